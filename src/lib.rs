@@ -22,6 +22,7 @@ pub mod node;
 // Layers with input and output.
 pub mod runtime;
 pub mod network;
+pub mod proxy;
 pub mod api;
 pub mod daemon;
 pub mod cli;

@@ -35,6 +35,7 @@ const LAYERS: &[&str] = &[
     LAST_PURE_LAYER,
     "runtime",
     "network",
+    "proxy",
     "api",
     "daemon",
     "cli",

@@ -4,6 +4,7 @@ mod access;
 mod access_token;
 mod blob;
 pub(crate) mod credential_text;
+mod host;
 mod id;
 mod label;
 mod lifecycle;
@@ -19,6 +20,7 @@ pub use access::{AccessRole, ProjectPattern, ProjectSelector};
 pub use access_token::{AccessToken, AuthorityId};
 pub use blob::{BlobDigest, InvalidDigest};
 pub use credential_text::{CredentialKind, CredentialTextError};
+pub use host::HostName;
 pub use id::{
     ClusterId, ContainerId, ContainerName, ContentHash, GrantName, ImageId, InvalidName, LockId,
     NodeId, NodeName, ProjectName, PublicKey, SecretName, SecretVersion, ServiceKey, ServiceName,

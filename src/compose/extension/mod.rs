@@ -42,6 +42,7 @@ pub(super) fn service(
         affinities: affinities(&placement, names, service_name),
         partition: partition(&cursor),
         ingress: ingress(&cursor.key("ingress")),
+        http: vec![],
         canary: update.key("canary").integer(1, u32::MAX.into()),
         canary_weight: canary_weight(&update),
         failed_after: health.key("failed_after").integer(1, u32::MAX.into()),

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ipnet::IpNet;
 
+use super::HttpRoute;
 use crate::model::{Millis, Schedule, ServiceName, TimeZone};
 
 /// `x-fizz` at the top level of a Compose file.
@@ -26,6 +27,8 @@ pub struct ServiceExtension {
     pub partition: Option<PartitionMode>,
     /// The settings of its published ports.
     pub ingress: Option<IngressSpec>,
+    /// `http`: the requests that the HTTP proxy of every node routes to it.
+    pub http: Vec<HttpRoute>,
     /// `update.canary`: the number of replicas with a new template until the rollout is promoted.
     pub canary: Option<u32>,
     /// `update.canary_weight`: the percentage of connections to published ports that all canaries together get. `None`:

@@ -7,6 +7,7 @@ mod container;
 mod deploy;
 mod extension;
 mod health;
+mod http;
 mod limits;
 mod mount;
 mod network_mode;
@@ -27,6 +28,7 @@ pub use extension::{
     PartitionMode, ProjectExtension, ServiceExtension, TcpCheck,
 };
 pub use health::{HealthSpec, HealthTest};
+pub use http::{BackendProtocol, HeaderEdits, HttpRoute, LabelSource, PathMatch, RouteTls};
 pub use limits::{
     BlkioSpec, ByteRate, DeviceRequest, DeviceSpec, IoRate, IoWeight, ResourceLimits, Ulimit,
 };
