@@ -13,6 +13,7 @@ use super::{
     normalise,
     problem::Problems,
     project::{self, Project},
+    proxy_labels,
     reader::{File, Folder, Reader, Scope},
     request::LoadRequest,
     select::ServiceSelection,
@@ -171,7 +172,7 @@ fn active_profiles(request: &LoadRequest, environment: &Environment) -> Vec<Stri
     listed.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
-/// Selects the services, checks them, and reads their `env_file`s and `label_file`s.
+/// Selects the services, checks them, reads their `env_file`s and `label_file`s, and derives HTTP routes from their labels.
 fn select_services(loaded: &mut LoadedProject, request: &LoadRequest, reader: &mut Reader<'_>) {
     let options = &request.options;
     let model = &mut loaded.model;
@@ -184,7 +185,7 @@ fn select_services(loaded: &mut LoadedProject, request: &LoadRequest, reader: &m
     if !request.profiles.is_empty() && !reader.problems.project_is_incomplete() {
         selection.check_profiles(model, &mut reader.problems);
     }
-    let active = selection.by_profile(model);
+    let mut active = selection.by_profile(model);
     let names = tree_query::section(model, "services").map(|(name, _)| name.to_owned());
     loaded.inactive_services = names.filter(|name| !active.contains(name)).collect();
     if options.check_consistency && !reader.problems.project_is_incomplete() {
@@ -194,9 +195,23 @@ fn select_services(loaded: &mut LoadedProject, request: &LoadRequest, reader: &m
     }
     // This includes active services that are not selected below: their missing files are errors, too.
     variables::read_service_files(reader, model, &loaded.environment, |name| active.contains(name));
+    let selected = match options.all_services {
+        true => active.clone(),
+        false => selection.selected_services(model, &mut reader.problems),
+    };
+    variables::read_service_files(reader, model, &loaded.environment, |name| {
+        selected.contains(name)
+    });
+    // A route can depend on the labels of any service, so this is done while all of them are in the model.
+    if options.produces_canonical_model()
+        && options.resolve_environment
+        && !reader.problems.has_errors()
+    {
+        active.extend(selected.iter().cloned());
+        proxy_labels::derive_routes(model, &active, &selected, &mut reader.problems);
+    }
     if !options.all_services {
-        selection.apply(model, &mut reader.problems);
-        variables::read_service_files(reader, model, &loaded.environment, |_| true);
+        selection.apply(model, &selected);
     }
 }
 

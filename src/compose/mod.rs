@@ -8,7 +8,7 @@
 //!
 //! The merged model then passes [`transform::fill_defaults`], [`transform::split_commands`],
 //! [`normalise::resolve_paths`], [`normalise::normalise`], [`consistency::check`], [`normalise::read_env_files`],
-//! [`normalise::read_label_files`] and [`select::ServiceSelection::apply`].
+//! [`normalise::read_label_files`], `proxy_labels::derive_routes` and [`select::ServiceSelection::apply`].
 //!
 //! [`decode`] converts the canonical model to typed specs. [`check()`] checks whether Fizz can run it, and
 //! [`check_confinement`] whether it stays inside its project.
@@ -38,6 +38,7 @@ mod tree_query;
 pub mod print;
 pub mod problem;
 pub mod project;
+mod proxy_labels;
 mod reader;
 mod request;
 mod reset;
@@ -56,4 +57,5 @@ pub mod yaml;
 pub use check::{check, check_scaled};
 pub use confinement::check_confinement;
 pub use load::{LoadedProject, load, load_to_check};
+pub use proxy_labels::remove_derived_routes;
 pub use request::{LoadOptions, LoadRequest};

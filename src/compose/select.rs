@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
+    extension::http,
     problem::Problems,
     suggest,
     tree::{Map, Node, Path, Position},
@@ -47,21 +48,21 @@ impl ServiceSelection {
     }
 
     /// Removes the services that are not selected, and by default the resources that no selected service uses.
-    pub fn apply(&self, root: &mut Node, problems: &mut Problems) {
-        let selected = self.selected_services(root, problems);
+    pub fn apply(&self, root: &mut Node, selected: &BTreeSet<String>) {
         let services = root.as_map_mut().and_then(|map| map.get_mut("services"));
         if let Some(services) = services.and_then(|service| service.node.as_map_mut()) {
             services.retain(|name, _| selected.contains(name));
         }
         if !self.services.is_empty() {
-            drop_dependencies(root, &selected);
+            drop_dependencies(root, selected);
         }
         if !self.all_resources {
             drop_unused(root);
         }
     }
 
-    fn selected_services(&self, root: &Node, problems: &mut Problems) -> BTreeSet<String> {
+    /// The names of the selected services.
+    pub fn selected_services(&self, root: &Node, problems: &mut Problems) -> BTreeSet<String> {
         if self.services.is_empty() {
             return self.by_profile(root);
         }
@@ -101,7 +102,7 @@ fn profiles_of(service: &Node) -> impl Iterator<Item = &str> {
         .filter_map(Node::as_text)
 }
 
-/// The requested services and their direct and indirect dependencies.
+/// The requested services and their direct and indirect dependencies, among them the DNS hooks of their routes.
 fn with_dependencies(
     root: &Node,
     requested: &[String],
@@ -125,6 +126,8 @@ fn with_dependencies(
         if !selected.insert(name.to_owned()) {
             continue;
         }
+        let hooks = services.get(name).into_iter().flat_map(|service| http::dns_hooks(service));
+        pending.extend(hooks.filter(|hook| active.contains(*hook)));
         let dependencies =
             services.get(name).and_then(|service| service.get("depends_on")?.as_map());
         for (dependency, entry) in dependencies.into_iter().flatten() {
@@ -252,7 +255,8 @@ configs: {c: {file: f}}
         };
         let mut root = canonical(PROJECT);
         let mut problems = Problems::default();
-        selection.apply(&mut root, &mut problems);
+        let selected = selection.selected_services(&root, &mut problems);
+        selection.apply(&mut root, &selected);
         (root, problem_lines(&problems))
     }
 
@@ -319,7 +323,8 @@ configs: {c: {file: f}}
         assert!(root.get("volumes").is_none());
         let mut root = canonical(PROJECT);
         let selection = ServiceSelection { all_resources: true, ..ServiceSelection::default() };
-        selection.apply(&mut root, &mut Problems::default());
+        let selected = selection.by_profile(&root);
+        selection.apply(&mut root, &selected);
         assert_eq!(names(&root, "networks"), "back front unused");
     }
 }

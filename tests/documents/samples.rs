@@ -11,6 +11,7 @@ pub(crate) fn sample(path: &str) -> Option<Value> {
         ("ports[]", "target") => json!(81),
         ("blkio_config.weight_device[]", "path") => json!("/dev/b"),
         ("x-fizz", "health") => json!({"tcp": {"port": 80}}),
+        ("x-fizz", "http") => json!([{"host": "example.com", "port": 80}]),
         ("x-fizz.job", "retries") => json!(3),
         ("deploy.update_config" | "deploy.rollback_config", "failure_action") => json!("continue"),
         ("deploy.update_config" | "deploy.rollback_config", "order") => json!("start-first"),

@@ -1,9 +1,12 @@
-//! Checks the names in namespaces that all projects share: volumes, networks and built images.
+//! Checks the names in namespaces that all projects share: volumes, networks, built images and the hosts of HTTP routes.
 //!
 //! The default name of a volume or network is `PROJECT_KEY`. Both parts can contain `_`, so `shop_a_data` can be the
 //! volume `a_data` of `shop`, or `data` of `shop_a`.
 
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use crate::{
     compose::{
@@ -11,7 +14,7 @@ use crate::{
         tree::{Path, Position},
     },
     model::{
-        ProjectName, registry,
+        HostName, ProjectName, registry,
         spec::{MountKind, ProjectSpec},
     },
 };
@@ -34,9 +37,13 @@ impl fmt::Display for ResourceKind {
     }
 }
 
-/// The project that owns each volume, network and built image.
+/// The project that owns each volume, network and built image, and the projects that have routes for each host.
 #[derive(Clone, Debug, Default)]
-pub struct ResourceOwners(BTreeMap<(ResourceKind, String), ProjectName>);
+pub struct ResourceOwners {
+    resources: BTreeMap<(ResourceKind, String), ProjectName>,
+    /// Projects of trusted users can share a host.
+    hosts: BTreeSet<(HostName, ProjectName)>,
+}
 
 impl ResourceOwners {
     /// Collects the resources that these projects create.
@@ -45,15 +52,21 @@ impl ResourceOwners {
         for project in projects {
             let names = resource_names(project).filter(|name| name.is_created);
             for ResourceName { kind, name, .. } in names {
-                owners.0.entry((kind, name)).or_insert_with(|| project.name.clone());
+                owners.resources.entry((kind, name)).or_insert_with(|| project.name.clone());
             }
+            let routes = project.services.values().flat_map(|service| &service.extension.http);
+            owners.hosts.extend(
+                routes.filter_map(|route| Some((route.host.clone()?, project.name.clone()))),
+            );
         }
         owners
     }
 
     /// Adds a volume that still has the data of a removed project.
     pub fn add_volume(&mut self, name: &str, project: &ProjectName) {
-        self.0.entry((ResourceKind::Volume, name.to_owned())).or_insert_with(|| project.clone());
+        self.resources
+            .entry((ResourceKind::Volume, name.to_owned()))
+            .or_insert_with(|| project.clone());
     }
 }
 
@@ -109,13 +122,13 @@ fn with_tag(image: &str) -> String {
     format!("{}:{tag}", registry::familiar_name(name))
 }
 
-/// Reports each volume, network and built image of another project that a project uses.
+/// Reports each volume, network, built image and host of another project that a project uses.
 #[must_use]
 pub fn check_shared(project: &ProjectSpec, owners: &ResourceOwners) -> Problems {
     let mut problems = Problems::default();
     for ResourceName { kind, name, path, .. } in resource_names(project) {
         let key = (kind, name);
-        let Some(owner) = owners.0.get(&key).filter(|owner| **owner != project.name) else {
+        let Some(owner) = owners.resources.get(&key).filter(|owner| **owner != project.name) else {
             continue;
         };
         let name = &key.1;
@@ -128,5 +141,30 @@ pub fn check_shared(project: &ProjectSpec, owners: &ResourceOwners) -> Problems 
             ),
         );
     }
+    check_hosts(project, owners, &mut problems);
     problems
+}
+
+/// Reports each route that can take requests that are meant for another project.
+fn check_hosts(project: &ProjectSpec, owners: &ResourceOwners, problems: &mut Problems) {
+    let owner_of = |host: &HostName| {
+        let mut others = owners.hosts.iter().filter(|(_, owner)| *owner != project.name);
+        others.find(|(other, _)| other.covers(host.as_str()) || host.covers(other.as_str()))
+    };
+    for service in project.services.values() {
+        let path =
+            Path::default().key("services").key(service.name.as_str()).key("x-fizz").key("http");
+        for (index, route) in service.extension.http.iter().enumerate() {
+            let reason = match route.host.as_ref().map(owner_of) {
+                None => "a route without a host takes requests for all hosts; name one".to_owned(),
+                Some(Some((host, owner))) => {
+                    format!("project `{owner}` has routes for `{host}`; use another host")
+                }
+                Some(None) => continue,
+            };
+            let message =
+                format!("leaves the project: {reason}, or ask for a grant with `--trusted`");
+            problems.error(Position::default(), path.index(index), message);
+        }
+    }
 }

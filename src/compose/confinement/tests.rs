@@ -537,6 +537,29 @@ fn a_resource_of_another_project_cannot_be_used_by_its_name() {
 }
 
 #[test]
+fn a_route_must_not_take_the_requests_of_another_project() {
+    let project = |name: &str, routes| {
+        let web = json!({"image": "a", "expose": ["80"], "x-fizz": {"http": routes}});
+        decode_project(json!({"name": name, "services": {"web": web}}))
+    };
+    let blog = project("blog", json!(["blog.example.com", "*.pages.example.com"]));
+    let owners = ResourceOwners::of([&blog, &project("shop", json!(["shop.example.com"]))]);
+    for (route, reason) in [
+        (json!("shop.example.com"), None),
+        (json!("*.shop.example.com"), None),
+        (json!("pages.example.com"), None),
+        (json!("blog.example.com/shop"), Some("`blog` has routes for `blog.example.com`")),
+        (json!("*.example.com"), Some("`blog` has routes for `blog.example.com`")),
+        (json!("shop.pages.example.com"), Some("`blog` has routes for `*.pages.example.com`")),
+        (json!({"path": "/shop"}), Some("without a host")),
+    ] {
+        let problems = check_shared(&project("shop", json!([route])), &owners);
+        assert_eq!(problems.has_errors(), reason.is_some(), "{route}");
+        assert!(problems.to_string().contains(reason.unwrap_or_default()), "{problems}");
+    }
+}
+
+#[test]
 fn an_image_must_be_from_the_repository_of_its_service() {
     let shop = decode_project(json!({
         "name": "shop", "services": {"web": {"image": "r.example:5000/shop/web:1"}},

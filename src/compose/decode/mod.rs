@@ -78,6 +78,7 @@ fn decode(root: &Cursor<'_>, mode: DecodeMode) -> Option<ProjectSpec> {
     if mode == DecodeMode::Complete {
         check_pre_deploy(root, &services);
         check_init_containers(root, &services);
+        extension::http::check_project(root, &services);
     }
     Some(ProjectSpec {
         networks: resource::decode_each(root, "networks", |cursor, key| {

@@ -27,7 +27,7 @@ pub(super) fn decode(
     let has_build = cursor.key("build").is_set();
     let mut container = container::decode(cursor, names);
     container.image = image(cursor, names, &name, container.image);
-    let extension = extension::service(&cursor.key("x-fizz"), names, &name);
+    let extension = extension::service(cursor, names, &name);
     let mut deploy = deploy::decode(cursor);
     if extension.job.is_some() || extension.cron.is_some() {
         deploy.mode = job_mode(deploy.mode);

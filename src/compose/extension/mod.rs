@@ -2,6 +2,8 @@
 //!
 //! As an `x-` key, it is ignored by other tools and kept in canonical models. An unknown key inside it is an error.
 
+pub(super) mod http;
+
 use std::{collections::BTreeMap, net::IpAddr};
 
 use ipnet::IpNet;
@@ -23,11 +25,11 @@ pub(super) fn project(cursor: &Cursor<'_>) -> ProjectExtension {
 
 /// Decodes `x-fizz` of a service.
 pub(super) fn service(
-    cursor: &Cursor<'_>,
+    service: &Cursor<'_>,
     names: &DeclaredNames<'_>,
     service_name: &ServiceName,
 ) -> ServiceExtension {
-    let cursor = mapping_with_keys(cursor, &KEYS);
+    let cursor = mapping_with_keys(&service.key("x-fizz"), &KEYS);
     let placement = mapping_with_keys(&cursor.key("placement"), &PLACEMENT_KEYS);
     let update = mapping_with_keys(&cursor.key("update"), &["canary", "canary_weight"]);
     let health = mapping_with_keys(&cursor.key("health"), &HEALTH_KEYS);
@@ -42,7 +44,7 @@ pub(super) fn service(
         affinities: affinities(&placement, names, service_name),
         partition: partition(&cursor),
         ingress: ingress(&cursor.key("ingress")),
-        http: vec![],
+        http: http::routes(service, &|name| names.service(name.text()?, name)),
         canary: update.key("canary").integer(1, u32::MAX.into()),
         canary_weight: canary_weight(&update),
         failed_after: health.key("failed_after").integer(1, u32::MAX.into()),
@@ -53,8 +55,8 @@ pub(super) fn service(
 }
 
 /// The keys of a service's `x-fizz`.
-pub(super) const KEYS: [&str; 8] =
-    ["cron", "health", "ingress", "job", "partition", "placement", "pre_deploy", "update"];
+pub(super) const KEYS: [&str; 9] =
+    ["cron", "health", "http", "ingress", "job", "partition", "placement", "pre_deploy", "update"];
 const PLACEMENT_KEYS: [&str; 4] = ["affinity", "anti_affinity", "labels", "nodes"];
 const HEALTH_KEYS: [&str; 8] = [
     "failed_after",

@@ -63,6 +63,7 @@ const RULES: &[(&str, Rule)] = &[
     ("services.*.sysctls", Rule::KeyValues),
     ("services.*.tmpfs", Rule::Texts),
     ("services.*.ulimits.*", Rule::Replace),
+    ("services.*.x-fizz.http", Rule::Replace),
     ("volumes.*.labels", Rule::KeyValues),
 ];
 

@@ -1,7 +1,10 @@
 //! The order in which `docker compose` prints keys. It is the order of the fields in compose-go's types. Names that
 //! users choose are sorted, and extensions are last.
 
-use super::super::tree::{Map, Node};
+use crate::compose::{
+    extension::http::ROUTE_KEYS,
+    tree::{Map, Node},
+};
 
 /// The order of the keys in a value.
 #[derive(Clone, Copy)]
@@ -217,9 +220,15 @@ static SERVICE: KeyOrder = KeyOrder {
         ("secrets", Many, &FILE_REFERENCE),
         ("ulimits", Many, &ULIMIT),
         ("volumes", Many, &MOUNT),
+        ("x-fizz", Single, &EXTENSION),
     ],
     is_capitalized: false,
 };
+
+static EXTENSION: KeyOrder =
+    KeyOrder { keys: &[], nested: &[("http", Many, &HTTP_ROUTE)], is_capitalized: false };
+
+static HTTP_ROUTE: KeyOrder = KeyOrder { keys: &ROUTE_KEYS, nested: &[], is_capitalized: false };
 
 static BUILD: KeyOrder = KeyOrder {
     keys: &[

@@ -268,6 +268,7 @@ pub(super) const HONOURED: &[(&str, Confinement)] = &[
     ("services.*.x-fizz", CONFINED),
     ("services.*.x-fizz.cron", CONFINED),
     ("services.*.x-fizz.health", CONFINED),
+    ("services.*.x-fizz.http", CONFINED),
     ("services.*.x-fizz.job", CONFINED),
     ("services.*.x-fizz.job.retries", CONFINED),
     ("services.*.x-fizz.job.timeout", CONFINED),
