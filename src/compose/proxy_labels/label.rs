@@ -131,7 +131,7 @@ impl<'a> Warnings<'a> {
     /// Warns that a label gives no route.
     pub(super) fn refuse(&mut self, Unsupported { label, reason }: Unsupported<'a>) {
         let message = format!(
-            "gives no HTTP route: {reason}; change that, or write the service's routes in `x-fizz.http`"
+            "gives no route: {reason}; change that, or write the service's routes in `x-fizz.http`"
         );
         self.0.insert(label, message);
     }

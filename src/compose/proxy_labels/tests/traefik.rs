@@ -102,6 +102,17 @@ fn middlewares_of_any_service_become_settings_of_the_route() {
 }
 
 #[test]
+fn a_route_strips_one_fixed_prefix() {
+    let project = |option: &str| {
+        Outcome::of_labels(&format!("R.a.rule=PathPrefix(`/a`)\nR.a.middlewares=m\nM.m.{option}"))
+    };
+    assert_eq!(project("stripprefixregex.regex=/a").http("web")[0]["strip"], "/a");
+    assert_eq!(project("stripprefix.prefixes=/b,/a/x").http("web")[0]["strip"], "/a/x");
+    project("stripprefixregex.regex=/a/[0-9]+").assert(&[], &["not a plain path"]);
+    project("stripprefix.prefixes=/a/x,/a").assert(&[], &["several prefixes"]);
+}
+
+#[test]
 fn a_router_that_may_restrict_access_gets_no_route_and_neither_does_a_wider_one() {
     for (labels, reason) in [
         ("R.admin.middlewares=sso@file", "not defined in the labels"),

@@ -137,7 +137,7 @@ fn apply<'a>(
                 _ => Err("redirects elsewhere than to HTTPS on port 443".to_owned()),
             }
         }
-        "stripprefix" => strip_prefix(options, pipeline),
+        "stripprefix" | "stripprefixregex" => strip_prefix(options, pipeline),
         _ if HARMLESS.contains(&kind) => {
             options
                 .values()
@@ -178,9 +178,16 @@ fn strip_prefix(options: &Options<'_>, pipeline: &mut Pipeline) -> Result<(), St
     if !pipeline.prefixes.is_empty() {
         return Err("is the router's second `stripprefix`".to_owned());
     }
-    for prefix in options.get("stripprefix.prefixes").copied().into_iter().flat_map(Label::list) {
+    let list = |option| options.get(option).copied().into_iter().flat_map(Label::list);
+    let is_literal = |regex: &str| {
+        regex.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_".contains(&byte))
+    };
+    if let Some(regex) = list("stripprefixregex.regex").find(|regex| !is_literal(regex)) {
+        return Err(format!("strips `{regex}`, which is not a plain path"));
+    }
+    for prefix in list("stripprefix.prefixes").chain(list("stripprefixregex.regex")) {
         values::check_path(prefix)
-            .map_err(|_| format!("strips `{prefix}`, which is not a path"))?;
+            .map_err(|_| format!("strips `{prefix}`, which is not a plain path"))?;
         pipeline.prefixes.push(prefix.to_owned());
     }
     Ok(())

@@ -191,8 +191,9 @@ impl<'a> Reader<'a> {
                     warnings.ignore(*label, "all routes have logs and metrics")
                 }
                 _ => {
-                    return Err(label
-                        .unsupported("this option may restrict access, and routes do not have it"));
+                    return Err(label.unsupported(
+                        "this option may restrict access, and routes do not have it",
+                    ));
                 }
             }
         }
