@@ -6,6 +6,35 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::spec::{BackendProtocol, HeaderEdits, PathMatch, RouteTls};
 
+/// The scheme of a listening socket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Scheme {
+    /// HTTP/1.1, and HTTP/2 with prior knowledge.
+    Http,
+    /// HTTP/1.1 and HTTP/2 over TLS.
+    Https,
+}
+
+impl Scheme {
+    /// The scheme as in a URL.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Http => "http",
+            Self::Https => "https",
+        }
+    }
+}
+
+/// An address at which the proxy accepts connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Listen {
+    /// What clients speak there.
+    pub scheme: Scheme,
+    /// The address. `[::]` stands for all addresses of both families, also on a host without IPv6.
+    pub address: SocketAddr,
+}
+
 /// All routes of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Routes {

@@ -1,5 +1,31 @@
 //! The HTTP proxy: a process without root that routes requests to replicas, and outlives the daemon.
+//!
+//! | Module | Runs in | Content |
+//! |---|---|---|
+//! | `config`, `report`, `control` | both | What the daemon and the proxy tell each other, and how |
+//! | `supervisor`, `listener`, `client` | the daemon | Binds the ports; starts, adopts, replaces and queries the process |
+//! | `process` | the proxy | Drops privileges, starts threads, accepts connections, drains |
+//! | `server` | the proxy | The path of a request |
+//!
+//! The proxy opens no file and resolves no name: all that it knows arrives on its control socket.
 
 mod config;
+mod report;
+mod control;
+mod limits;
+mod sync;
+mod tcp;
 
-pub use config::{Backend, Certificate, Certificates, Route, Routes};
+mod listener;
+mod client;
+mod supervisor;
+
+mod server;
+mod process;
+
+pub use client::Client;
+pub use config::{Backend, Certificate, Certificates, Listen, Route, Routes, Scheme};
+pub use process::serve;
+pub use report::{DURATION_BOUNDS_MS, LogEntry, RouteStats, Stats};
+pub use server::check_certificate;
+pub use supervisor::{Applied, Supervisor};

@@ -1,0 +1,71 @@
+//! Takes from the process all that it does not need to forward requests. It parses what anybody sends, so it is the part of Fizz
+//! that is most likely to be attacked.
+
+use std::{
+    fs::{self, DirBuilder},
+    io,
+    os::{fd::RawFd, unix::fs::DirBuilderExt},
+    path::Path,
+};
+
+use nix::{
+    errno::Errno,
+    libc,
+    sys::prctl,
+    unistd::{Gid, Uid, chdir, chroot, close, setgroups, setresgid, setresuid},
+};
+
+/// The id of the user `nobody` and of its group.
+const NOBODY: u32 = 65_534;
+
+/// `_LINUX_CAPABILITY_VERSION_3` (capset(2)).
+const CAPABILITY_VERSION: u32 = 0x2008_0522;
+
+/// Closes all descriptors but the standard streams. The process must not have opened any yet.
+pub(super) fn close_inherited_descriptors() -> io::Result<()> {
+    let descriptors: Vec<RawFd> = fs::read_dir("/proc/self/fd")?
+        .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
+        .collect();
+    for descriptor in descriptors.into_iter().filter(|fd| libc::STDERR_FILENO < *fd) {
+        // That of the listing itself is closed already.
+        let _ = close(descriptor);
+    }
+    Ok(())
+}
+
+/// Drops all privileges for good. Root is also confined to the directory `empty`, and becomes `nobody`.
+///
+/// Capabilities belong to a thread, so the process must have only one.
+pub(super) fn enter(empty: &Path) -> io::Result<()> {
+    let failed = |step| move |errno| io::Error::other(format!("cannot {step}: {errno}"));
+    if Uid::effective().is_root() {
+        DirBuilder::new().recursive(true).mode(0o500).create(empty)?;
+        chroot(empty).and_then(|()| chdir("/")).map_err(failed("chroot (CAP_SYS_CHROOT)"))?;
+        become_nobody().map_err(failed("become nobody (CAP_SETUID, CAP_SETGID)"))?;
+    }
+    clear_capabilities().map_err(failed("drop capabilities"))?;
+    prctl::set_no_new_privs().map_err(failed("set no_new_privs"))?;
+    // Other processes of the same user must not read the private keys.
+    prctl::set_dumpable(false).map_err(failed("forbid tracing"))
+}
+
+fn become_nobody() -> nix::Result<()> {
+    let (user, group) = (Uid::from_raw(NOBODY), Gid::from_raw(NOBODY));
+    match setresgid(group, group, group) {
+        // A user namespace without that id, as an ordinary user makes it: its root is that user.
+        Err(Errno::EINVAL) => return Ok(()),
+        result => result?,
+    }
+    setgroups(&[])?;
+    setresuid(user, user, user)
+}
+
+/// Clears the capabilities that a change of the user has not cleared, such as the ambient ones of a user other than root.
+fn clear_capabilities() -> nix::Result<()> {
+    let mut header = [CAPABILITY_VERSION, 0];
+    let sets = [0_u32; 6];
+    // SAFETY: both arrays outlive the call. They have the layouts of a `__user_cap_header_struct` for this thread, and of the two
+    // `__user_cap_data_struct` that version 3 reads.
+    let result = unsafe { libc::syscall(libc::SYS_capset, header.as_mut_ptr(), sets.as_ptr()) };
+    Errno::result(result).map(drop)
+}

@@ -1,0 +1,83 @@
+//! The reasons for which the proxy answers a request in place of a backend.
+
+use std::{error::Error as _, fmt::Write, io, iter};
+
+use hyper::StatusCode;
+
+/// The message is the body of the response. The sources, which tell about backends, are only logged.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    #[error("the request must name one valid host")]
+    InvalidHost,
+    #[error("the path is invalid")]
+    InvalidPath,
+    #[error("the path can be read in several ways")]
+    AmbiguousPath,
+    #[error("the request's body is invalid or incomplete")]
+    InvalidBody,
+    #[error("a user name and a password are required")]
+    Unauthorized,
+    #[error("the client's address is not allowed")]
+    Forbidden,
+    #[error("no route matches this host and path")]
+    NoRoute,
+    #[error("this proxy opens no tunnels")]
+    ConnectMethod,
+    #[error("the request's body did not arrive in time")]
+    UploadTimeout,
+    #[error("too many passwords are being checked")]
+    TooManyPasswords,
+    #[error("the only supported transfer coding is chunked")]
+    TransferCoding,
+    #[error("the replica accepts no connection")]
+    Connect(#[source] io::Error),
+    #[error("the replica sent no valid response")]
+    Backend(#[source] hyper::Error),
+    #[error("the replica switched protocols without being asked")]
+    UnexpectedUpgrade,
+    #[error("the service has no replica that is ready")]
+    NoBackend,
+    #[error("the replica did not answer in time")]
+    ResponseTimeout,
+}
+
+impl Error {
+    pub(super) fn status(&self) -> StatusCode {
+        match self {
+            Self::InvalidHost | Self::InvalidPath | Self::AmbiguousPath | Self::InvalidBody => {
+                StatusCode::BAD_REQUEST
+            }
+            Self::Unauthorized => StatusCode::UNAUTHORIZED,
+            Self::Forbidden => StatusCode::FORBIDDEN,
+            Self::NoRoute => StatusCode::NOT_FOUND,
+            Self::ConnectMethod => StatusCode::METHOD_NOT_ALLOWED,
+            Self::UploadTimeout => StatusCode::REQUEST_TIMEOUT,
+            Self::TooManyPasswords => StatusCode::TOO_MANY_REQUESTS,
+            Self::TransferCoding => StatusCode::NOT_IMPLEMENTED,
+            Self::Connect(_) | Self::Backend(_) | Self::UnexpectedUpgrade => {
+                StatusCode::BAD_GATEWAY
+            }
+            Self::NoBackend => StatusCode::SERVICE_UNAVAILABLE,
+            Self::ResponseTimeout => StatusCode::GATEWAY_TIMEOUT,
+        }
+    }
+
+    /// Whether the backend's host has stopped acknowledging data.
+    pub(super) fn is_silence(&self) -> bool {
+        self.sources()
+            .filter_map(|source| source.downcast_ref::<io::Error>())
+            .any(|error| error.kind() == io::ErrorKind::TimedOut)
+    }
+
+    /// The message with all its sources.
+    pub(super) fn detail(&self) -> String {
+        self.sources().fold(self.to_string(), |mut text, source| {
+            let _ = write!(text, ": {source}");
+            text
+        })
+    }
+
+    fn sources(&self) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+        iter::successors(self.source(), |error| (*error).source())
+    }
+}

@@ -1,0 +1,33 @@
+//! The path of a request through the proxy.
+//!
+//! 1. `connection` performs the handshake (`tls`), runs hyper's server, and closes the connection when `downstream` says so.
+//! 2. `handler` reads the request's `host` and `path`, finds its `route` in the `router`, and checks the client (`auth`).
+//! 3. `forward` rewrites the `headers`, lets the `balancer` select an `upstream`, and sends the request on a connection from
+//!    the upstream's pool or from `connect`. Both directions are streamed (`upload`, `response`).
+//! 4. `telemetry` counts and logs the request.
+
+mod error;
+mod transport;
+mod host;
+mod tls;
+mod downstream;
+mod path;
+mod auth;
+mod headers;
+mod upload;
+mod connect;
+mod upstream;
+mod balancer;
+mod response;
+mod telemetry;
+mod route;
+mod router;
+mod state;
+mod forward;
+mod handler;
+mod connection;
+
+pub(super) use connection::serve_connection;
+pub(super) use downstream::Slot;
+pub(super) use state::Server;
+pub use tls::check_certificate;

@@ -1,0 +1,80 @@
+//! Responses to clients: those of the proxy itself, and the body that streams those of backends.
+
+use std::{
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::{
+    Response, StatusCode,
+    body::{Body, Frame, Incoming, SizeHint},
+    header::{CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE},
+};
+
+use super::{downstream::OpenRequest, error::Error, upstream::Lease};
+
+#[derive(Debug)]
+pub(super) enum Content {
+    Text(Full<Bytes>),
+    Backend { body: Incoming, _lease: Lease },
+}
+
+pub(super) fn text(status: StatusCode, text: String) -> Response<Content> {
+    let mut response = Response::new(Content::Text(text.into()));
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+    response
+}
+
+pub(super) fn for_error(error: &Error) -> Response<Content> {
+    let mut response = text(error.status(), format!("{}: {error}\n", error.status()));
+    if matches!(error, Error::Unauthorized) {
+        let challenge = HeaderValue::from_static(r#"Basic realm="restricted", charset="UTF-8""#);
+        response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+    }
+    response
+}
+
+/// A response's body. Its request is open until hyper drops it.
+#[derive(Debug)]
+pub(super) struct ResponseBody {
+    pub(super) content: Content,
+    pub(super) request: OpenRequest,
+}
+
+impl Body for ResponseBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        match &mut self.content {
+            Content::Text(text) => {
+                Pin::new(text).poll_frame(context).map_err(|never| match never {})
+            }
+            Content::Backend { body, .. } => {
+                let frame = ready!(Pin::new(body).poll_frame(context));
+                self.request.downstream().record_progress();
+                Poll::Ready(frame)
+            }
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match &self.content {
+            Content::Text(text) => text.is_end_stream(),
+            Content::Backend { body, .. } => body.is_end_stream(),
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match &self.content {
+            Content::Text(text) => text.size_hint(),
+            Content::Backend { body, .. } => body.size_hint(),
+        }
+    }
+}
