@@ -72,6 +72,20 @@ async fn a_backend_that_does_not_answer_in_time_loses_its_connection() {
 }
 
 #[tokio::test]
+async fn a_client_that_leaves_an_endless_response_frees_the_backends_connection() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let proxy = Proxy::start([route(&[listener.local_addr().unwrap()])]).await;
+    let mut client = TcpStream::connect(proxy.http).await.unwrap();
+    client.write_all(b"GET /events HTTP/1.1\r\nhost: site.test\r\n\r\n").await.unwrap();
+    let (mut backend, _) = in_time(listener.accept()).await.unwrap();
+    read_head(&mut backend).await;
+    backend.write_all(b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n").await.unwrap();
+    read_head(&mut client).await;
+    drop(client);
+    assert_eq!(in_time(backend.read(&mut [0])).await.unwrap(), 0);
+}
+
+#[tokio::test]
 async fn a_removed_backend_finishes_its_requests_and_is_left_without_connections() {
     for protocol in [BackendProtocol::Http, BackendProtocol::H2c] {
         let (old, new) = (Backend::start().await, Backend::start().await);
