@@ -81,10 +81,7 @@ fn time(_: u64) {
             }
         }
         if totals.iter().any(|(_, requests)| *requests < REQUESTS_MIN) {
-            println!(
-                "| {name} | the machine is too busy: {:?} requests |",
-                totals.map(|total| total.1)
-            );
+            println!("| {name} | too few requests: {:?} |", totals.map(|total| total.1));
             continue;
         }
         let [fizz, nginx, haproxy, caddy] = totals.map(|(micros, requests)| micros / requests);
@@ -233,7 +230,9 @@ impl Bench {
         let directory = std::env::temp_dir().join(format!("fizz-bench-http-{}", address.port()));
         fs::create_dir(&directory).unwrap();
         fs::set_permissions(&directory, fs::Permissions::from_mode(0o755)).unwrap();
-        let made = rcgen::generate_simple_self_signed([HOST.to_owned()]).unwrap();
+        // wrk sends the address as the server's name, and Caddy refuses a name without a certificate.
+        let names = [HOST.to_owned(), address.ip().to_string()];
+        let made = rcgen::generate_simple_self_signed(names).unwrap();
         let pem = made.cert.pem() + &made.signing_key.serialize_pem();
         let mut bench = Self { directory, pem, backend };
         bench.write("site.pem", &bench.pem);
