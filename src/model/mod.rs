@@ -3,6 +3,7 @@
 mod access;
 mod access_token;
 mod blob;
+mod causes;
 pub(crate) mod credential_text;
 mod host;
 mod id;
@@ -19,6 +20,7 @@ pub mod spec;
 pub use access::{AccessRole, ProjectPattern, ProjectSelector};
 pub use access_token::{AccessToken, AuthorityId};
 pub use blob::{BlobDigest, InvalidDigest};
+pub use causes::with_causes;
 pub use credential_text::{CredentialKind, CredentialTextError};
 pub use host::HostName;
 pub use id::{

@@ -26,6 +26,7 @@ use aya::{
 use nix::net::if_::{if_nameindex, if_nametoindex};
 
 use super::IngressError;
+use crate::model::with_causes;
 
 /// The compiled programs (`ebpf/build.rs`).
 static OBJECT: &[u8] = aya::include_bytes_aligned!(concat!(env!("OUT_DIR"), "/ingress.bpf.o"));
@@ -195,7 +196,7 @@ impl Programs {
                 let options = TcAttachOptions::Netlink(options);
                 classifier.attach_with_options(&attach_point.name, TcAttachType::Ingress, options)
             })
-            .map_err(|error| attach_error(error_chain(&error)))?;
+            .map_err(|error| attach_error(with_causes(&error)))?;
         // Dropping the link would remove the filter.
         std::mem::forget(classifier.take_link(id));
         Ok(())
@@ -226,8 +227,8 @@ impl Programs {
         let options = TcAttachOptions::TcxOrder(LinkOrder::first());
         let id = classifier
             .attach_with_options(&attach_point.name, TcAttachType::Ingress, options)
-            .map_err(|error| attach_error(error_chain(&error)))?;
-        let link = classifier.take_link(id).map_err(|error| attach_error(error_chain(&error)))?;
+            .map_err(|error| attach_error(with_causes(&error)))?;
+        let link = classifier.take_link(id).map_err(|error| attach_error(with_causes(&error)))?;
         let link: FdLink = link.try_into().map_err(|error| attach_error(format!("{error}")))?;
         link.pin(&pin).map(drop).map_err(|error| attach_error(error.to_string()))
     }
@@ -292,9 +293,9 @@ impl Programs {
             let socket_program: &mut CgroupSockAddr = get_program(&mut self.loaded, program)?;
             let id = socket_program
                 .attach(&file, CgroupAttachMode::Single)
-                .map_err(|error| attach_error(error_chain(&error)))?;
+                .map_err(|error| attach_error(with_causes(&error)))?;
             let link =
-                socket_program.take_link(id).map_err(|error| attach_error(error_chain(&error)))?;
+                socket_program.take_link(id).map_err(|error| attach_error(with_causes(&error)))?;
             let link: FdLink = link.try_into().map_err(|error| attach_error(format!("{error}")))?;
             self.replace(program, link).map_err(|error| attach_error(error.to_string()))?;
         }
@@ -316,8 +317,8 @@ impl Programs {
             self.unpin(program)?;
         }
         let tracepoint: &mut BtfTracePoint = get_program(&mut self.loaded, program)?;
-        let id = tracepoint.attach().map_err(|error| attach_error(error_chain(&error)))?;
-        let link = tracepoint.take_link(id).map_err(|error| attach_error(error_chain(&error)))?;
+        let id = tracepoint.attach().map_err(|error| attach_error(with_causes(&error)))?;
+        let link = tracepoint.take_link(id).map_err(|error| attach_error(with_causes(&error)))?;
         let link: FdLink = link.into();
         link.pin(self.link_pins.join(program))
             .map(drop)
@@ -392,15 +393,4 @@ where
     };
     let loaded_program = loaded.program_mut(program).ok_or_else(not_in_build)?;
     loaded_program.try_into().map_err(|error| IngressError::Program { program, error })
-}
-
-/// An error with its causes, which include the kernel's own message.
-fn error_chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text.push_str(&format!(": {cause}"));
-        source = cause.source();
-    }
-    text
 }

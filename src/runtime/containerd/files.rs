@@ -30,7 +30,10 @@ use super::{
     metadata,
     rootfs::Rootfs,
 };
-use crate::runtime::{RuntimeError, RuntimeId};
+use crate::{
+    model::with_causes,
+    runtime::{RuntimeError, RuntimeId},
+};
 
 /// The hidden argument by which Fizz runs as the program that copies files.
 pub(super) const COPY_FILES_ARGUMENT: &str = "container-files";
@@ -70,17 +73,6 @@ fn change_root(root: &Path) -> io::Result<()> {
     nix::unistd::chroot(root)?;
     nix::unistd::chdir("/")?;
     Ok(())
-}
-
-/// An error with its causes, because errors of the `tar` crate only name the operation.
-fn with_causes(error: &io::Error) -> String {
-    let mut message = error.to_string();
-    let mut cause = error.get_ref().and_then(|inner| inner.source());
-    while let Some(error) = cause {
-        message = format!("{message}: {error}");
-        cause = error.source();
-    }
-    message
 }
 
 fn unpack(directory: &Path, input: impl Read) -> io::Result<()> {

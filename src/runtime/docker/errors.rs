@@ -6,7 +6,7 @@
 use bollard::errors::Error;
 
 use super::reference;
-use crate::runtime::RuntimeError;
+use crate::{model::with_causes, runtime::RuntimeError};
 
 /// The error of a call to the engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -250,20 +250,6 @@ impl From<Error> for CallError {
             other => Self::Unavailable(with_causes(&other)),
         }
     }
-}
-
-/// An error with all its causes, in one line. The outermost error alone is often only "client error".
-pub(super) fn with_causes(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(inner) = cause {
-        let inner_text = inner.to_string();
-        if !text.contains(&inner_text) {
-            text = format!("{text}: {inner_text}");
-        }
-        cause = inner.source();
-    }
-    text
 }
 
 /// Returns the error. If an image is missing, its name is replaced by the one that the caller used.

@@ -29,7 +29,8 @@ use tokio_util::{
     io::StreamReader,
 };
 
-use super::errors::{CallError, with_causes};
+use super::errors::CallError;
+use crate::model::with_causes;
 
 /// The longest response that is read as a whole, in bytes.
 const RESPONSE_BYTES_MAX: usize = 1024 * 1024;

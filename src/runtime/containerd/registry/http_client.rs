@@ -32,6 +32,7 @@ use tokio_rustls::{
 };
 
 use super::error::RegistryError;
+use crate::model::with_causes;
 
 /// The timeout until a response begins.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -277,16 +278,6 @@ fn redirect_target(uri: &Uri, location: &str) -> Option<Uri> {
     let mut parts = uri.clone().into_parts();
     parts.path_and_query = Some(location.path_and_query()?.clone());
     Uri::from_parts(parts).ok()
-}
-
-fn with_causes(error: &dyn std::error::Error) -> String {
-    let mut message = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        message = format!("{message}: {error}");
-        cause = error.source();
-    }
-    message
 }
 
 #[cfg(test)]
