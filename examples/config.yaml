@@ -113,6 +113,22 @@ api:
   # The private key of that certificate, as PEM. Default: none. --api-key, FIZZ_API_KEY
   #key: /etc/fizz/api.key
 
+# The HTTP proxy, which runs while a service has routes (`x-fizz.http`, or labels for Traefik, nginx-proxy or Caddy).
+http:
+  # Whether this node serves routes. Turn it off where a proxy of your own is to have ports 80 and 443.
+  # --http-enabled, FIZZ_HTTP_ENABLED
+  enabled: true
+  # The address and port for HTTP. `[::]` is every address of both families. --http-listen, FIZZ_HTTP_LISTEN
+  listen: "[::]:80"
+  # The address and port for HTTPS. --http-listen-tls, FIZZ_HTTP_LISTEN_TLS
+  listen_tls: "[::]:443"
+  # The port at which clients reach `listen_tls`, which redirects from HTTP name. --http-redirect-port,
+  # FIZZ_HTTP_REDIRECT_PORT
+  redirect_port: 443
+  # The addresses and ranges of load balancers in front of this node, separated by commas. Their `X-Forwarded-*` headers
+  # are believed; those of other clients are replaced. Default: none. --http-trusted-proxies, FIZZ_HTTP_TRUSTED_PROXIES
+  #trusted_proxies: 10.0.0.0/8, 192.0.2.7
+
 # What the node counts, for Prometheus. The API has it, too.
 metrics:
   # The address and port, TCP, on which the node serves its metrics over plain HTTP, and nothing else. Its clients can

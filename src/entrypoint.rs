@@ -8,7 +8,7 @@ use crate::{
     cli::{self, MainAction},
     daemon::{self, args::DaemonArgs},
     network::wireguard,
-    runtime,
+    proxy, runtime,
 };
 
 /// Runs the program that the command line selects, and returns its exit status.
@@ -27,5 +27,6 @@ pub fn run() -> ExitCode {
         MainAction::Daemon(args) => daemon::run(&args),
         MainAction::Reset(args) => daemon::reset(&args),
         MainAction::WireguardDevice { name, control } => wireguard::serve(&name, &control),
+        MainAction::HttpProxy(control) => proxy::serve(&control),
     }
 }

@@ -23,6 +23,7 @@ pub mod node;
 pub mod runtime;
 pub mod network;
 pub mod proxy;
+pub mod certificates;
 pub mod api;
 pub mod daemon;
 pub mod cli;

@@ -169,3 +169,20 @@ tests:
             exp_annotations:
               summary: No replica of shop/web takes connections to port 80/tcp
               description: All of them are stopping, or refuse connections. See `fizz ingress ls`.
+
+  - name: one certificate is not renewed, and another one is valid for long
+    interval: 1m
+    input_series:
+      - {series: 'fizz_certificate_expiry_timestamp_seconds{instance="a", name="shop.example.com"}', values: '2000000x90'}
+      - {series: 'fizz_certificate_failing{instance="a", name="shop.example.com"}', values: '0x10 1x80'}
+      - {series: 'fizz_certificate_expiry_timestamp_seconds{instance="a", name="blog.example.com"}', values: '2000000x90'}
+      - {series: 'fizz_certificate_failing{instance="a", name="blog.example.com"}', values: '0x90'}
+    alert_rule_test:
+      - {alertname: FizzCertificateExpiring, eval_time: 60m, exp_alerts: []}
+      - alertname: FizzCertificateExpiring
+        eval_time: 80m
+        exp_alerts:
+          - exp_labels: {severity: warning, name: shop.example.com}
+            exp_annotations:
+              summary: The certificate of shop.example.com is missing, is not renewed, or expires within two days
+              description: "`fizz cert ls` says why, and what to do."

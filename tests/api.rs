@@ -13,6 +13,8 @@ mod client;
 mod harness;
 #[path = "api/hostile_clients.rs"]
 mod hostile_clients;
+#[path = "api/http.rs"]
+mod http;
 #[path = "api/no_cluster.rs"]
 mod no_cluster;
 #[path = "api/openapi.rs"]

@@ -19,7 +19,7 @@ PACKAGES=(
     catatonit:catatonit runc:runc containerd:containerd ps:procps
     busybox:busybox-static openssl:openssl
     ip:iproute2 nft:nftables iptables:iptables
-    dig:bind9-dnsutils dnsmasq:dnsmasq-base age:age
+    dig:bind9-dnsutils dnsmasq:dnsmasq-base age:age pebble:pebble
     ssh:openssh-client /usr/sbin/sshd:openssh-server
 )
 
@@ -39,6 +39,8 @@ DEEP=(
     cluster::replicas::a_node_is_drained
     # topology::ingress has the parts that canaries get; other tests of meshed::published_ports:: have the connections.
     cluster::meshed::published_ports::a_canary
+    # The tests of the proxy replace it under load, and cluster::meshed::upgrade:: upgrades a cluster.
+    cluster::meshed::http::an_upgrade
     # daemon::disk::a_full_disk takes the same way.
     daemon::disk::a_disk_that_became_read_only
     # runtime:: is what an engine must do for Fizz, and runs on each of them.

@@ -121,6 +121,11 @@ impl App {
             || project.parse().is_ok_and(|project| self.projects.includes(&project))
     }
 
+    /// Whether the request's client may see a service, given as `PROJECT/SERVICE`.
+    pub(super) fn is_service_visible(&self, service: &str) -> bool {
+        self.is_visible(service.split_once('/').map_or("", |(project, _)| project))
+    }
+
     /// Sends a request to the node, and waits for its response.
     pub(super) async fn send_request(&self, request: Request) -> ApiResult<NodeResponse> {
         let (reply, response) = oneshot::channel();

@@ -1,7 +1,7 @@
 //! The API's backend: the node's view for reads, its event queue for requests, and the runtime for
 //! streams.
 
-use std::{collections::BTreeSet, io, sync::Arc};
+use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc};
 
 use age::x25519;
 use bytes::Bytes;
@@ -18,6 +18,7 @@ pub use super::{
 };
 use crate::{
     access::Authority,
+    certificates::acme::Registration,
     gossip::Epoch,
     model::{BlobDigest, ClusterId, Millis, NodeId, TokenId, WallTime, spec::ProjectSpec},
     node::{Now, Refusal, Request, Response, View},
@@ -195,6 +196,34 @@ pub trait Ingress: Send + Sync {
     fn status(&self) -> BoxFuture<'_, wire::NodeIngress>;
 }
 
+/// Reports on this node's HTTP proxy.
+pub trait Http: Send + Sync {
+    /// The addresses at which it is configured to listen. There are none if it is disabled.
+    fn addresses(&self) -> Vec<SocketAddr>;
+
+    /// Returns its listeners and its traffic.
+    fn status(&self) -> BoxFuture<'_, wire::HttpProxy>;
+
+    /// Returns its last `tail` requests, and with `follow` the further ones. `None`: no proxy runs.
+    fn log(
+        &self,
+        tail: usize,
+        follow: bool,
+    ) -> BoxFuture<'_, Option<BoxStream<'static, wire::HttpLogEntry>>>;
+}
+
+/// Operations on the cluster's ACME account, which need its key.
+pub trait Acme: Send + Sync {
+    /// The account, if there is one.
+    fn account(&self) -> Result<Option<wire::AcmeAccount>, Refusal>;
+
+    /// Creates an account with its authority, or changes the current one.
+    fn register(
+        &self,
+        registration: Registration,
+    ) -> BoxFuture<'_, Result<wire::AcmeAccount, Refusal>>;
+}
+
 /// Measures this machine, for the metrics.
 pub trait Host: Send + Sync {
     /// Takes the measurements.
@@ -228,6 +257,10 @@ pub struct Backend {
     pub doctor: Arc<dyn Doctor>,
     /// The state of the published ports.
     pub ingress: Arc<dyn Ingress>,
+    /// The HTTP proxy.
+    pub http: Arc<dyn Http>,
+    /// The ACME account.
+    pub acme: Arc<dyn Acme>,
     /// Measures this machine.
     pub host: Arc<dyn Host>,
     /// Records when images were pulled.

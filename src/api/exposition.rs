@@ -102,9 +102,10 @@ async fn not_found() -> (StatusCode, &'static str) {
 
 /// The current metrics in the OpenMetrics format.
 async fn collect(backend: &Backend) -> ApiResult<String> {
-    let (ingress, host) = tokio::join!(backend.ingress.status(), backend.host.measure());
+    let (ingress, http, host) =
+        tokio::join!(backend.ingress.status(), backend.http.status(), backend.host.measure());
     let (view, now) = (backend.view(), (backend.clock)());
-    let text = backend.metrics.encode(&view, &ingress, &host, now, backend.events.last());
+    let text = backend.metrics.encode(&view, &ingress, &http, &host, now, backend.events.last());
     text.map_err(ApiError::Internal)
 }
 

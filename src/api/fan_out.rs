@@ -68,6 +68,16 @@ pub(super) enum Scope {
     Node,
 }
 
+impl Scope {
+    /// The other members that a request for data of all nodes is sent to.
+    pub(super) fn members(self, view: &View) -> Vec<NodeId> {
+        match self {
+            Self::Cluster => living_members(view),
+            Self::Node => Vec::new(),
+        }
+    }
+}
+
 impl<S: Sync> FromRequestParts<S> for Scope {
     type Rejection = Infallible;
 

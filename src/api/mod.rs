@@ -35,8 +35,8 @@ pub mod wire;
 
 pub use app::Limits;
 pub use backend::{
-    Backend, BinaryInfo, Clock, Cluster, DiskSpace, Doctor, ExternalUses, Host, HostStatus,
-    Ingress, LockStatus, MemberStream, MeshPeer, NewToken, PendingRequest, PullTimes, Sealer,
+    Acme, Backend, BinaryInfo, Clock, Cluster, DiskSpace, Doctor, ExternalUses, Host, HostStatus,
+    Http, Ingress, LockStatus, MemberStream, MeshPeer, NewToken, PendingRequest, PullTimes, Sealer,
     Stream, TokenStatus,
 };
 pub use connection::RemoteClient;
@@ -44,6 +44,7 @@ pub use events::EventLog;
 pub use exposition::serve_metrics;
 pub use member::{get_from_member, request_member};
 pub use metrics::Metrics;
+pub use render::certificates;
 pub use server::serve;
 
 /// The OpenAPI document of all routes, as `/v1/openapi.json` serves it.

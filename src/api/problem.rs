@@ -81,6 +81,12 @@ pub(super) enum ApiError {
     /// The request needs a mesh, and this node is in none.
     #[error("this node is in no mesh: its runtime answers names")]
     NoMesh,
+    /// A request about certificates was refused.
+    #[error("{0}")]
+    Certificate(Refusal),
+    /// The request needs the ACME account, and there is none.
+    #[error("the cluster has no account with a certificate authority")]
+    NoAcmeAccount,
     /// The API has no such path.
     #[error("the API has nothing at `{0}`")]
     NoRoute(String),
@@ -211,12 +217,9 @@ impl ApiError {
         use StatusCode as S;
         match self {
             Self::Refused(refusal) => refusal_problem(refusal),
-            Self::Cluster(refusal) => cluster_problem(refusal),
+            Self::Cluster(refusal) => problem_with_hint(refusal, SEE_CLUSTER),
             Self::Runtime(error) => runtime_problem(error),
-            Self::Remote(problem) => {
-                let status = S::from_u16(problem.status).unwrap_or(S::BAD_GATEWAY);
-                (status, problem.kind.clone(), "another node refused", problem.hint.clone())
-            }
+            Self::Remote(problem) => remote_problem(problem),
             Self::NotFound { kind, .. } => not_found_problem(kind, None),
             Self::Misspelled { kind, suggestion, .. } => not_found_problem(kind, Some(suggestion)),
             Self::Ambiguous { kind, .. } => {
@@ -232,6 +235,8 @@ impl ApiError {
             Self::Conflict(_) => (S::CONFLICT, K::Conflict, "not in its state", CHECK_STATE.into()),
             Self::NoOtherNode => (S::CONFLICT, K::Conflict, "no other node", CREATE_CLUSTER.into()),
             Self::NoMesh => (S::CONFLICT, K::Conflict, "no mesh", ENABLE_MESH.into()),
+            Self::Certificate(refusal) => problem_with_hint(refusal, SEE_CERTIFICATES),
+            Self::NoAcmeAccount => (S::NOT_FOUND, K::NotFound, "not there", CREATE_ACCOUNT.into()),
             Self::NoRoute(_) => (S::NOT_FOUND, K::NoRoute, "no such path", SEE_DOCUMENT.into()),
             Self::WrongMethod { .. } => {
                 (S::METHOD_NOT_ALLOWED, K::Method, "no such method", SEE_DOCUMENT.into())
@@ -287,6 +292,8 @@ const LONGER_ID: &str = "write more of the id, or the whole name";
 const ADD_NODE: &str = "say which node's, with `--node` or `?node=`";
 const ADD_SCOPE: &str = "say whose, with `--project` or `--service`, or with `?scope=`";
 const SEE_NODES: &str = "see how the nodes are with `fizz nodes`, and ask again";
+const SEE_CERTIFICATES: &str = "look at the certificates with `fizz cert ls`";
+const CREATE_ACCOUNT: &str = "create one with `fizz cert account --email ADDRESS`";
 const SEE_CLUSTER: &str = "`fizz cluster status` shows how this node stands";
 const ENABLE_MESH: &str = "make a cluster with `fizz init`; in one, take `network.driver: bridge` out of all \
                          nodes' settings";
@@ -322,6 +329,12 @@ fn denied_problem(hint: &str) -> ProblemType {
     (StatusCode::FORBIDDEN, K::Denied, "not allowed", hint.into())
 }
 
+/// The problem of another node is passed on with its status and its hint.
+fn remote_problem(problem: &wire::Problem) -> ProblemType {
+    let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::BAD_GATEWAY);
+    (status, problem.kind.clone(), "another node refused", problem.hint.clone())
+}
+
 /// A secret was not encrypted. If the cluster's secrets are locked, that is no fault of the daemon.
 fn seal_problem(why: &VaultError) -> ProblemType {
     if *why == VaultError::Locked {
@@ -336,6 +349,8 @@ fn not_found_problem(kind: &str, suggestion: Option<&str>) -> ProblemType {
         Some(name) => format!("did you mean `{name}`?"),
         None => match kind {
             "access token" => "list what there is: `fizz access ls`".to_owned(),
+            "certificate" => "list what there is: `fizz cert ls`".to_owned(),
+            "node" => "list what there is: `fizz nodes`".to_owned(),
             "label" => "list what there is: `fizz node inspect`".to_owned(),
             "secret" => "list what there is: `fizz secret ls`".to_owned(),
             "version" => "list what there is: `fizz history`".to_owned(),
@@ -345,10 +360,10 @@ fn not_found_problem(kind: &str, suggestion: Option<&str>) -> ProblemType {
     (StatusCode::NOT_FOUND, K::NotFound, "not there", hint)
 }
 
-/// For a conflict, the refusal itself says what to do, and the hint shows how to see the cluster's state.
-fn cluster_problem(refusal: &Refusal) -> ProblemType {
+/// For a conflict, the refusal itself says what to do, and `conflict_hint` shows how to see the state that it is about.
+fn problem_with_hint(refusal: &Refusal, conflict_hint: &str) -> ProblemType {
     let (status, kind, title, hint) = refusal_problem(refusal);
-    let hint = if status == StatusCode::CONFLICT { SEE_CLUSTER.to_owned() } else { hint };
+    let hint = if status == StatusCode::CONFLICT { conflict_hint.to_owned() } else { hint };
     (status, kind, title, hint)
 }
 

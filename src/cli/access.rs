@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::{
     client::Route,
     error::CliError,
-    format::{ago, human_duration, now},
+    format::{ago, now, relative_time},
     invocation::Invocation,
     output::{ListFormat, Listing},
     table::columns,
@@ -132,13 +132,7 @@ async fn ls(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
 
 fn grants_table(grants: &[Grant], now: WallTime) -> String {
     let rows = grants.iter().map(|grant| {
-        let expires =
-            match grant.expires_ms.checked_sub(now.0).filter(|remaining_ms| *remaining_ms > 0) {
-                Some(remaining_ms) => {
-                    format!("in {}", human_duration(Millis(remaining_ms)).to_lowercase())
-                }
-                None => ago(now, grant.expires_ms),
-            };
+        let expires = relative_time(now, grant.expires_ms);
         let (name, role) = (grant.name.clone(), grant.role.to_string());
         let (projects, created) = (grant.projects.join(", "), ago(now, grant.created_ms));
         let trusted = if grant.trusted { "yes" } else { "no" }.to_owned();

@@ -10,11 +10,11 @@ use clap::{
 };
 
 use super::{
-    access, actions, build, cluster, completion, context, cp, deployments, dns, doctor, down,
-    drain, events, exec, explain,
+    access, actions, build, certificates, cluster, completion, context, cp, deployments, dns,
+    doctor, down, drain, events, exec, explain,
     globals::{Globals, later_globals},
-    history, images, ingress, inspect, lab, logs, manual, network, nodes, port, ps, pull, push,
-    rebalance, rollout, run, secrets, stats, tokens, top, up, version, volumes, wait,
+    history, http, images, ingress, inspect, lab, logs, manual, network, nodes, port, ps, pull,
+    push, rebalance, rollout, run, secrets, stats, tokens, top, up, version, volumes, wait,
 };
 
 /// Run Compose projects on your machines.
@@ -90,6 +90,12 @@ pub(super) enum Command<D: Args> {
     /// Look into what comes to published ports
     #[command(subcommand)]
     Ingress(ingress::IngressCommand),
+    /// Look at HTTP routes and their requests
+    #[command(subcommand)]
+    Http(http::HttpCommand),
+    /// Manage the certificates of HTTP routes
+    #[command(subcommand, visible_alias = "certs")]
+    Cert(certificates::CertCommand),
     /// Manage networks
     #[command(subcommand)]
     Network(network::NetworkCommand),
@@ -162,11 +168,18 @@ pub(super) enum Command<D: Args> {
     CompleteNames(completion::NamesArgs),
     /// Run this machine's part of the cluster
     Daemon(D),
-    /// Take away what a daemon that was stopped has left in the kernel, before Fizz is removed
+    /// Take away what a daemon that was stopped has left behind, before Fizz is removed
     Reset(D),
     /// Be a WireGuard device, where the kernel has none; the daemon starts it
     #[command(hide = true)]
     WireguardDevice(WireguardDeviceArgs),
+    /// Be the HTTP proxy; the daemon starts it
+    #[command(hide = true)]
+    HttpProxy {
+        /// The socket on which it is configured
+        #[arg(long, value_name = "PATH")]
+        control: PathBuf,
+    },
 }
 
 /// `fizz wireguard-device`.

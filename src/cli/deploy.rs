@@ -156,6 +156,7 @@ pub(super) async fn deploy(
     let ignored =
         if plan.overlay { &project.ignored_with_overlay } else { &project.ignored_without_overlay };
     note_ignored(invocation, ignored)?;
+    note_ignored(invocation, &project.locate_warnings(&plan.warnings))?;
     check_plan(invocation, project, &plan, flags)?;
     if !confirm_plan(invocation, &plan, flags)? {
         return Ok(None);

@@ -42,6 +42,15 @@ pub(super) fn ago(now: WallTime, event_ms: u64) -> String {
     format!("{} ago", human_duration(Millis(now.0.saturating_sub(event_ms))))
 }
 
+/// A time before or after now: `in 2 hours`, `5 seconds ago`.
+#[must_use]
+pub(super) fn relative_time(now: WallTime, time_ms: u64) -> String {
+    match time_ms.checked_sub(now.0).filter(|remaining_ms| *remaining_ms > 0) {
+        Some(remaining_ms) => format!("in {}", human_duration(Millis(remaining_ms)).to_lowercase()),
+        None => ago(now, time_ms),
+    }
+}
+
 /// A size in decimal units, for images: `187MB`.
 #[must_use]
 pub(super) fn decimal_bytes(bytes: u64) -> String {

@@ -11,6 +11,7 @@ mod progress_tracker;
 mod build;
 mod build_context;
 mod build_request;
+mod certificates;
 mod client;
 mod cluster;
 mod completion;
@@ -38,6 +39,7 @@ mod foreground;
 mod format;
 mod globals;
 mod history;
+mod http;
 mod images;
 mod ingress;
 mod inspect;
@@ -121,6 +123,8 @@ pub enum MainAction<D> {
         /// The path of the socket for its configuration.
         control: PathBuf,
     },
+    /// Run the HTTP proxy, with the socket for its configuration at this path.
+    HttpProxy(PathBuf),
 }
 
 /// Parses the command line, and runs the command if it is one of a client. The caller runs the daemon and the other
@@ -156,6 +160,9 @@ pub fn invoke<D: clap::Args>(
     }
     if let Command::WireguardDevice(args::WireguardDeviceArgs { name, control }) = cli.command {
         return MainAction::WireguardDevice { name, control };
+    }
+    if let Command::HttpProxy { control } = cli.command {
+        return MainAction::HttpProxy(control);
     }
     let globals = cli.globals;
     let output =
@@ -234,6 +241,8 @@ async fn dispatch<D: clap::Args>(
         Command::Explain(args) => Box::pin(explain::explain(invocation, args)),
         Command::Dns(command) => Box::pin(dns::dns(invocation, command)),
         Command::Ingress(command) => Box::pin(ingress::ingress(invocation, command)),
+        Command::Http(command) => Box::pin(http::http(invocation, command)),
+        Command::Cert(command) => Box::pin(certificates::cert(invocation, command)),
         Command::History(args) => Box::pin(history::history(invocation, args)),
         Command::Network(command) => Box::pin(network::network(invocation, command)),
         Command::Rollback(args) => Box::pin(rollout::rollback(invocation, args)),
@@ -262,7 +271,10 @@ async fn dispatch<D: clap::Args>(
         Command::Man(args) => return manual::man(invocation, &args),
         Command::CompleteNames(args) => Box::pin(completion::names(invocation, args)),
         // `invoke` has returned these to its caller.
-        Command::Daemon(_) | Command::Reset(_) | Command::WireguardDevice(_) => return Ok(()),
+        Command::Daemon(_)
+        | Command::Reset(_)
+        | Command::WireguardDevice(_)
+        | Command::HttpProxy { .. } => return Ok(()),
     };
     work.await
 }

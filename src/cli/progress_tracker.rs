@@ -94,6 +94,8 @@ impl ProgressTracker {
             | EventKind::ServiceRemoved
             | EventKind::ContainerHealth
             | EventKind::IngressState
+            | EventKind::HttpListener
+            | EventKind::CertificateState
             | EventKind::NodeState
             | EventKind::NodeChanged
             | EventKind::NodeQuorum

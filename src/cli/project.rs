@@ -167,6 +167,13 @@ impl Project {
         problems
     }
 
+    /// The daemon's warnings, with their positions in the files.
+    pub(super) fn locate_warnings(&self, warnings: &[PlanError]) -> Problems {
+        let mut problems = self.ignored_without_overlay.empty_with_same_sources();
+        problems.add_as_warnings(&self.locate_errors(warnings));
+        problems
+    }
+
     /// The service with a name, or an error.
     pub(super) fn service(&self, name: &str) -> Result<&ServiceSpec, CliError> {
         let entry = self.spec.services.iter().find(|(key, _)| key.as_str() == name);

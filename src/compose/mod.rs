@@ -57,5 +57,5 @@ pub mod yaml;
 pub use check::{check, check_scaled};
 pub use confinement::check_confinement;
 pub use load::{LoadedProject, load, load_to_check};
-pub use proxy_labels::remove_derived_routes;
+pub use proxy_labels::{is_proxy_image, remove_derived_routes};
 pub use request::{LoadOptions, LoadRequest};

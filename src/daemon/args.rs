@@ -106,6 +106,26 @@ pub struct DaemonArgs {
     #[arg(long, value_name = "PATH", env = "FIZZ_API_KEY")]
     pub api_key: Option<PathBuf>,
 
+    /// Whether this node serves HTTP routes
+    #[arg(long, value_name = "BOOL", env = "FIZZ_HTTP_ENABLED")]
+    pub http_enabled: Option<bool>,
+
+    /// Address and port of the HTTP proxy for HTTP
+    #[arg(long, value_name = "IP:PORT", env = "FIZZ_HTTP_LISTEN", value_parser = parse_socket_address)]
+    pub http_listen: Option<SocketAddr>,
+
+    /// Address and port of the HTTP proxy for HTTPS
+    #[arg(long, value_name = "IP:PORT", env = "FIZZ_HTTP_LISTEN_TLS", value_parser = parse_socket_address)]
+    pub http_listen_tls: Option<SocketAddr>,
+
+    /// Port that redirects to HTTPS name
+    #[arg(long, value_name = "PORT", env = "FIZZ_HTTP_REDIRECT_PORT")]
+    pub http_redirect_port: Option<u16>,
+
+    /// Addresses of proxies in front of this node, separated by commas
+    #[arg(long, value_name = "RANGES", env = "FIZZ_HTTP_TRUSTED_PROXIES")]
+    pub http_trusted_proxies: Option<String>,
+
     /// Address and port where Prometheus may scrape the metrics
     #[arg(long, value_name = "IP:PORT", env = "FIZZ_METRICS_LISTEN", value_parser = parse_socket_address)]
     pub metrics_listen: Option<SocketAddr>,

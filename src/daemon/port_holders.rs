@@ -4,6 +4,7 @@ use std::{
     fs,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::Path,
+    time::Duration,
 };
 
 use nix::net::if_::if_nametoindex;
@@ -15,13 +16,16 @@ use crate::{
         privileges::{ONLY_ROOT, is_root},
     },
     doctor::{FactResult, Holder, MeshMode, PortClients, PortFacts},
-    model::spec::Protocol,
+    model::{BlobDigest, spec::Protocol},
     network::sockets::{Listener, listeners},
     scheduler::HostPort,
 };
 
 /// The programs with which container runtimes publish ports.
 const PUBLISHERS: [&str; 5] = ["conmon", "docker-proxy", "dockerd", "rootlesskit", "rootlessport"];
+
+/// How long a port stays reserved for a program that has stopped listening, as the program may only be restarting.
+pub(super) const RESERVATION_TIME: Duration = Duration::from_secs(30);
 
 /// The ports on which this node listens according to its configuration, with their current holders.
 pub(super) fn inspect(config: &Config, mesh: MeshMode) -> Vec<PortFacts> {
@@ -68,6 +72,11 @@ impl Listeners {
             tables.into_iter().flat_map(|table| listeners(table).unwrap_or_default()).collect()
         };
         Self { udp: read(["udp", "udp6"]), tcp: read(["tcp", "tcp6"]) }
+    }
+
+    /// Whether any process listens at a TCP address.
+    pub(super) fn has_tcp(&self, address: SocketAddr) -> bool {
+        self.tcp.iter().any(|socket| conflicts_with(socket, address))
     }
 
     /// The holder of a port. Sockets at addresses for which `is_ignored` is true do not count.
@@ -176,11 +185,13 @@ fn find_process(inode: u64) -> Option<(String, bool)> {
     other_process
 }
 
+/// Whether a process runs the installed binary of Fizz, or that of an upgrade, which is named after its digest.
 fn is_fizz(process: &Path) -> bool {
     let Ok(program) = fs::read_link(process.join("exe")) else { return false };
     let name = program.file_name().unwrap_or_default().to_string_lossy();
     // The kernel appends this if the file was replaced or removed.
-    name.strip_suffix(" (deleted)").unwrap_or(&name) == "fizz"
+    let name = name.strip_suffix(" (deleted)").unwrap_or(&name);
+    name == "fizz" || name.parse::<BlobDigest>().is_ok()
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 
 use super::{disk::DiskError, identity};
 use crate::{
-    node::OpenVault,
+    node::{OpenVault, View},
     secrets::{Vault, VaultError},
     state::{SealedSecret, SecretPath},
 };
@@ -54,6 +54,16 @@ impl SharedVault {
         sealed: &SealedSecret,
     ) -> Result<Zeroizing<Vec<u8>>, VaultError> {
         self.get()?.open(path, sealed)
+    }
+
+    /// Opens the secret that a view has at a path, if it has one.
+    pub(super) fn open_stored(
+        &self,
+        view: &View,
+        path: &SecretPath,
+    ) -> Result<Option<Zeroizing<Vec<u8>>>, VaultError> {
+        let sealed = view.state.secrets().get(path);
+        sealed.map(|sealed| self.open(path, &*view.unwrap_secret(sealed)?)).transpose()
     }
 
     /// Opens the vault, and updates its file. The file has the identity only if the secrets are not locked.

@@ -8,6 +8,7 @@ mod clock;
 mod disk;
 mod finding;
 mod forwarding;
+mod http;
 mod identity;
 mod mtu;
 mod dns;
@@ -24,6 +25,7 @@ pub use disk::FileSystem;
 pub use dns::{DnsFacts, DnsServerStatus, Resolver};
 pub use finding::{Check, FactResult, Finding, Severity};
 pub use forwarding::ForwardingFacts;
+pub use http::{CertificateProblem, HttpFacts};
 pub use identity::IdentityFacts;
 pub use mtu::MtuFacts;
 pub use peer::{MeshPath, Peer, PeerReport};
@@ -58,6 +60,8 @@ pub struct Facts {
     pub forwarding: ForwardingFacts,
     /// This node's DNS server, and the host's resolvers.
     pub dns: DnsFacts,
+    /// The HTTP proxy, or the reason why it is unknown: no daemon.
+    pub http: FactResult<HttpFacts>,
     /// The file systems to which the daemon and the runtime write.
     pub disks: Vec<FactResult<FileSystem>>,
 }
@@ -77,6 +81,7 @@ pub fn examine(facts: &Facts) -> Vec<Check> {
         runtime::check(&facts.runtime),
         forwarding::check(&facts.forwarding, mesh),
         dns::check(&facts.dns),
+        http::check(&facts.http),
         disk::check(&facts.disks),
     ]
 }

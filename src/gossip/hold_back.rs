@@ -48,7 +48,8 @@ pub(super) fn project_of(change: &Change) -> Option<&ProjectName> {
         | Change::Container(..)
         | Change::IpAllocation(..)
         | Change::Upgrade(_)
-        | Change::Grant(..) => None,
+        | Change::Grant(..)
+        | Change::Certificate(..) => None,
     }
 }
 
@@ -202,7 +203,8 @@ impl Batch {
             | Change::Container(..)
             | Change::IpAllocation(..)
             | Change::Upgrade(_)
-            | Change::Grant(..) => {}
+            | Change::Grant(..)
+            | Change::Certificate(..) => {}
         }
         if self.deployment.is_none() {
             ready.append(&mut self.end());

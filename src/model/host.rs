@@ -9,7 +9,8 @@ const NAME_BYTES_MAX: usize = 253;
 const LABEL_BYTES_MAX: usize = 63;
 
 /// Domains that no public certificate authority issues certificates for (RFC 6761, RFC 6762, RFC 8375).
-const PRIVATE_DOMAINS: [&str; 6] = ["home.arpa", "internal", "invalid", "local", "localhost", "test"];
+const PRIVATE_DOMAINS: [&str; 6] =
+    ["home.arpa", "internal", "invalid", "local", "localhost", "test"];
 
 /// A host name in lower case, without a final dot. With `*.` in front, it stands for all names with one more label.
 ///

@@ -48,6 +48,14 @@ impl Sub for Moment {
     }
 }
 
+impl Add<Millis> for WallTime {
+    type Output = Self;
+
+    fn add(self, span: Millis) -> Self {
+        Self(self.0.saturating_add(span.0))
+    }
+}
+
 impl Add for Millis {
     type Output = Self;
 

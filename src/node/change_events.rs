@@ -10,8 +10,8 @@ use crate::{
     model::{NodeId, ProjectName, ServiceKey, ServiceName},
     reconcile::Plan,
     state::{
-        Availability, ChangedRecord, ClusterState, DeploymentRecord, NodeRecord, ServiceRecord,
-        StateUpdate,
+        Availability, CertificateKey, CertificateRecord, ChangedRecord, ClusterState,
+        DeploymentRecord, NodeRecord, ServiceRecord, StateUpdate,
     },
 };
 
@@ -20,6 +20,7 @@ use crate::{
 pub(super) struct PublishedState {
     deployments: BTreeMap<ProjectName, Arc<DeploymentRecord>>,
     nodes: BTreeMap<NodeId, ReportedSettings>,
+    certificates: BTreeMap<CertificateKey, Arc<CertificateRecord>>,
     /// The services that were last reported as ready.
     ready: BTreeSet<ServiceKey>,
     /// The services that were last reported as stuck, with the reasons. They will not become ready without a user's
@@ -47,9 +48,11 @@ impl PublishedState {
             state.deployments().iter().map(|(name, deployment)| (name.clone(), deployment.clone()));
         let nodes =
             state.nodes().iter().map(|(id, node)| (*id, ReportedSettings::from_record(node)));
+        let certificates = state.certificates().iter();
         Self {
             deployments: deployments.collect(),
             nodes: nodes.collect(),
+            certificates: certificates.map(|(key, record)| (key.clone(), record.clone())).collect(),
             ready: BTreeSet::new(),
             stuck: BTreeMap::new(),
         }
@@ -76,6 +79,9 @@ impl PublishedState {
                 ChangedRecord::Node(id) => {
                     let record = state.nodes().get(&id).map(AsRef::as_ref);
                     api_events.extend(self.node_updated(id, record, me));
+                }
+                ChangedRecord::Certificate(key) => {
+                    api_events.extend(self.certificate_updated(key, state.certificates().get(key)));
                 }
                 ChangedRecord::Revision(_)
                 | ChangedRecord::Secret(_)
@@ -116,6 +122,35 @@ impl PublishedState {
         }
         let version = version.map(|version| version.to_string());
         Some(ApiEvent::new(kind, EventSubject::Project(name.clone()), version, None))
+    }
+
+    /// The event about a certificate that was issued or removed, or whose order has begun or failed.
+    fn certificate_updated(
+        &mut self,
+        key: &CertificateKey,
+        after: Option<&Arc<CertificateRecord>>,
+    ) -> Option<ApiEvent> {
+        let before = match after {
+            Some(after) => self.certificates.insert(key.clone(), after.clone()).unwrap_or_default(),
+            None => self.certificates.remove(key)?,
+        };
+        let validity = |record: &CertificateRecord| {
+            record.issued.as_ref().map(|issued| (issued.not_before, issued.not_after))
+        };
+        let (state, reason) = match after {
+            None => ("removed", None),
+            Some(after) if validity(after) != validity(&before) => ("issued", None),
+            Some(after) if after.attempt.is_some() && before.attempt.is_none() => {
+                ("ordering", None)
+            }
+            Some(after) => {
+                let failure = after.failure.as_ref().filter(|_| after.failure != before.failure)?;
+                let advice = failure.problem.advice();
+                ("failed", Some(format!("{advice} ({})", failure.detail).into()))
+            }
+        };
+        let subject = EventSubject::Certificate(key.name.clone());
+        Some(ApiEvent::new("certificate.state", subject, Some(state.to_owned()), reason))
     }
 
     /// The event about a node's settings, if they have changed. A node that joins or leaves is reported as a change of

@@ -12,7 +12,7 @@ use super::{
     definition, init,
     parsed_model::{Definition, ParsedModel},
     parsed_project::ParsedProject,
-    preflight,
+    preflight::{self, FieldError},
 };
 use crate::{
     model::{
@@ -89,8 +89,7 @@ impl Node {
         let applies_all = selected.len() == project.services.len() && !request.no_recreate;
         let overlay = current.as_ref().is_some_and(|deployment| deployment.overlay)
             || (applies_all && self.can_use_overlay());
-        let mut errors = self.conflicts(project, &selected, &request.scale, overlay);
-        errors.extend(self.secret_errors(project, &selected));
+        let errors = self.deployment_errors(project, &selected, request, overlay);
         if !request.dry_run {
             preflight::refuse_errors(&errors)?;
         }
@@ -140,6 +139,20 @@ impl Node {
             self.apply(&name, deployment, decisions, &removed, now);
         }
         Ok(Response::Planned(Box::new(planned)))
+    }
+
+    /// The reasons why the selected services cannot run in the cluster as it is.
+    fn deployment_errors(
+        &self,
+        project: &ProjectSpec,
+        selected: &BTreeSet<ServiceName>,
+        request: &DeployRequest,
+        overlay: bool,
+    ) -> Vec<FieldError> {
+        let mut errors = self.conflicts(project, selected, &request.scale, overlay);
+        errors.extend(self.secret_errors(project, selected));
+        errors.extend(self.route_errors(project, selected));
+        errors
     }
 
     /// The keys of the project's new networks and volumes, without external ones.

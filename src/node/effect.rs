@@ -14,8 +14,8 @@ use super::{
 use crate::{
     gossip::Epoch,
     model::{
-        ContainerId, ContainerName, ContainerState, ImageId, LockId, Millis, NodeId, NodeName,
-        ProjectName, RuntimeId, ServiceKey, ServiceName, Slot, TemplateHash,
+        ContainerId, ContainerName, ContainerState, HostName, ImageId, LockId, Millis, NodeId,
+        NodeName, ProjectName, RuntimeId, ServiceKey, ServiceName, Slot, TemplateHash,
         spec::{ContainerSpec, HealthTest, HookSpec, ProjectSpec, PullPolicy},
     },
     state::{ContainerRecord, SealedSecret, StateUpdate, VersionVector, WriterId},
@@ -250,6 +250,8 @@ pub enum EventSubject {
     Project(ProjectName),
     /// A service.
     Service(ServiceKey),
+    /// A certificate, by its name.
+    Certificate(HostName),
     /// A container.
     Container {
         /// The container's id.

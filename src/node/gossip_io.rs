@@ -108,7 +108,8 @@ impl Node {
                 ChangedRecord::Revision(_)
                 | ChangedRecord::Address(_)
                 | ChangedRecord::Upgrade
-                | ChangedRecord::Grant(_) => {}
+                | ChangedRecord::Grant(_)
+                | ChangedRecord::Certificate(_) => {}
             }
         }
         self.outbox.report(self.last_published.state_updated(&update, &self.state, self.me));
@@ -186,7 +187,9 @@ impl Node {
             | SecretPath::Token(_)
             | SecretPath::Named(..)
             | SecretPath::PastVersion(..)
-            | SecretPath::Lock(_) => None,
+            | SecretPath::Lock(_)
+            | SecretPath::Certificate(_)
+            | SecretPath::AcmeAccount => None,
         });
         for epoch in epochs {
             self.outbox.extend(self.cluster.unwrap_key(epoch, &self.state));

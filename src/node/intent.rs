@@ -59,6 +59,7 @@ impl Node {
             Request::Upgrade(request) => self.upgrade(*request, now),
             Request::CreateGrant(name, grant) => self.create_grant(name, *grant, now),
             Request::RevokeGrant(name) => self.revoke_grant(name, now),
+            Request::Certificate(request) => self.change_certificate(*request, now),
             Request::Deploy(request) => self.deploy(&request, now),
             Request::Down(request) => self.down(&request, now),
             Request::Services(project, services, verb) => {

@@ -10,6 +10,10 @@ mod secrets_lock;
 mod locking;
 mod work_queue;
 mod network_connection;
+mod certificate_needs;
+mod certificate_request;
+mod certificates;
+mod http_routes;
 mod channel;
 mod teardown;
 mod cluster;
@@ -78,10 +82,14 @@ use std::{collections::BTreeMap, sync::Arc};
 
 pub use crate::model::Now;
 pub use advertised_resources::LocalResources;
+pub use certificate_needs::{CertificateNeed, CertificateSource, Issuer, ORDER_TIME_MAX};
+pub use certificate_request::{CertificateRequest, OrderError};
+pub use certificates::CERTIFICATES;
 pub use cluster::{ClusterConfig, MeshConfig};
 pub use container_runtime::{NO_RUNTIME, RuntimeStatus};
 pub use effect::{Activity, ApiEvent, Effect, EventSubject, Fetch, Launch, OpenVault};
 pub use event::{Event, Failure, IngressHealth, Observation, ProbeResult, Underlay};
+pub use http_routes::{HTTP_ROUTES, route_conflicts};
 pub use parsed_model::ParsedModel;
 pub use placements::Placements;
 pub use preflight::FieldError;
@@ -399,6 +407,11 @@ impl Node {
                 .projects
                 .iter()
                 .map(|(name, parsed)| (name.clone(), parsed.spec.clone()))
+                .collect(),
+            template_specs: self
+                .projects
+                .iter()
+                .flat_map(|(_, parsed)| parsed.routed_templates())
                 .collect(),
             activities: self.local_containers.activities(),
             checks: self.local_containers.checks(),

@@ -209,6 +209,21 @@ impl ParsedProject {
         Some((project, project.services.get(service)?))
     }
 
+    /// The specs of the other templates that have HTTP routes.
+    pub(super) fn routed_templates(
+        &self,
+    ) -> impl Iterator<Item = ((ServiceKey, TemplateHash), Arc<ServiceSpec>)> {
+        self.other_templates.iter().filter_map(|((service, hash), template)| {
+            let spec = template
+                .project
+                .services
+                .get(service)
+                .filter(|spec| !spec.extension.http.is_empty())?;
+            let key = ServiceKey { project: self.spec.name.clone(), service: service.clone() };
+            Some(((key, *hash), Arc::clone(spec)))
+        })
+    }
+
     /// Groups of services that must share a node. `must_colocate` tells whether the services that mount a path must
     /// share a node, because the model does not tell whether the path is on a network file system.
     pub(super) fn colocation_groups(

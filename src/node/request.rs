@@ -9,7 +9,10 @@ use std::{
 use serde_json::Value;
 use zeroize::Zeroizing;
 
-use super::{parsed_model::ParsedModel, preflight::FieldError, upgrade_request::UpgradeRequest};
+use super::{
+    certificate_request::CertificateRequest, parsed_model::ParsedModel, preflight::FieldError,
+    upgrade_request::UpgradeRequest,
+};
 use crate::{
     compose::diff::{self, Change},
     gossip::{Epoch, Key},
@@ -95,6 +98,8 @@ pub enum Request {
     CreateGrant(GrantName, Box<GrantRecord>),
     /// Revoke an access token.
     RevokeGrant(GrantName),
+    /// Change the HTTP proxy's certificates, or report the progress of an order.
+    Certificate(Box<CertificateRequest>),
     /// Leave the cluster.
     Leave,
 }
@@ -124,6 +129,7 @@ impl Request {
             | Self::Upgrade(_)
             | Self::CreateGrant(..)
             | Self::RevokeGrant(_)
+            | Self::Certificate(_)
             | Self::LockSecrets(_)
             | Self::Leave => true,
             Self::Explain(_)
@@ -165,6 +171,7 @@ impl Request {
             | Self::VolumeRemoved(_)
             | Self::Upgrade(_)
             | Self::CreateGrant(..)
+            | Self::Certificate(_)
             | Self::LockSecrets(_)
             | Self::UnlockSecrets(..)
             | Self::Leave => false,
@@ -177,6 +184,7 @@ impl Request {
     pub fn is_user_change(&self) -> bool {
         match self {
             Self::Upgrade(request) => request.is_user_change(),
+            Self::Certificate(request) => request.is_user_change(),
             Self::Deploy(_)
             | Self::Down(_)
             | Self::Services(..)

@@ -97,7 +97,9 @@ pub fn named_secrets(state: &ClusterState) -> impl Iterator<Item = (&SecretScope
         | SecretPath::Token(_)
         | SecretPath::ClusterKey(..)
         | SecretPath::PastVersion(..)
-        | SecretPath::Lock(_) => None,
+        | SecretPath::Lock(_)
+        | SecretPath::Certificate(_)
+        | SecretPath::AcmeAccount => None,
     })
 }
 
@@ -252,7 +254,7 @@ impl Node {
 
     /// Wraps a sealed secret with the newest cluster key and the current lock, if there is a cluster and all members
     /// support this.
-    fn wrap_secret(&self, path: &SecretPath, sealed: SealedSecret) -> SealedSecret {
+    pub(super) fn wrap_secret(&self, path: &SecretPath, sealed: SealedSecret) -> SealedSecret {
         let keys = self.cluster.keys().filter(|_| self.state.supports(NAMED_SECRETS).is_ok());
         let Some(cluster) = keys.filter(|_| is_wrapped_by_keys(path)) else { return sealed };
         let locks = self.secrets_lock.keys();
@@ -446,7 +448,9 @@ fn is_wrapped_by_keys(path: &SecretPath) -> bool {
         | SecretPath::Token(_)
         | SecretPath::Named(..)
         | SecretPath::PastVersion(..)
-        | SecretPath::Lock(_) => true,
+        | SecretPath::Lock(_)
+        | SecretPath::Certificate(_)
+        | SecretPath::AcmeAccount => true,
         SecretPath::ClusterKey(..) => false,
     }
 }

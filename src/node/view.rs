@@ -19,7 +19,7 @@ use crate::{
     },
     secrets::{self, LockKeys, VaultError, WrappingKeys},
     state::{ClusterState, ContainerRecord, SealedSecret},
-    topology::AddressPlan,
+    topology::{AddressPlan, TemplateSpecs},
 };
 
 /// An immutable snapshot of a node for readers.
@@ -31,6 +31,8 @@ pub struct View {
     pub state: Arc<ClusterState>,
     /// The decoded specs of the deployments.
     pub projects: BTreeMap<ProjectName, Arc<ProjectSpec>>,
+    /// The specs of other templates of services with HTTP routes, which containers may still have.
+    pub template_specs: TemplateSpecs,
     /// The current activity of each container that has one.
     pub activities: BTreeMap<ContainerId, Activity>,
     /// The last health checks of each container, the newest last.

@@ -64,7 +64,8 @@ impl Node {
                 | Change::Revision(..)
                 | Change::IpAllocation(..)
                 | Change::Upgrade(_)
-                | Change::Grant(..) => {}
+                | Change::Grant(..)
+                | Change::Certificate(..) => {}
             }
         }
         api_events

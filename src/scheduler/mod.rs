@@ -46,8 +46,10 @@ pub fn coordinator(
     nodes.into_iter().max_by_key(|node| (score(project.as_str(), *node), *node))
 }
 
-/// A node's score for a key. The function must never change: members of different versions must agree.
-fn score(key: &str, node: NodeId) -> u64 {
+/// A node's score for a key, for rendezvous hashing. The function must never change: members of different versions must
+/// agree.
+#[must_use]
+pub fn score(key: &str, node: NodeId) -> u64 {
     let hash = Sha256::new().chain_update(node.0.to_be_bytes()).chain_update(key).finalize();
     hash.iter().take(8).fold(0, |score, byte| score << 8 | u64::from(*byte))
 }

@@ -84,6 +84,8 @@ pub fn lock_records(state: &ClusterState) -> impl Iterator<Item = (LockId, &Seal
         | SecretPath::Token(_)
         | SecretPath::ClusterKey(..)
         | SecretPath::Named(..)
+        | SecretPath::Certificate(_)
+        | SecretPath::AcmeAccount
         | SecretPath::PastVersion(..) => None,
     })
 }

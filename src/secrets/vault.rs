@@ -16,7 +16,7 @@ use age::{secrecy::ExposeSecret, x25519};
 use crate::{
     gossip::Epoch,
     model::{ProjectName, SecretScope},
-    state::{MountedSecret, SealedSecret, SecretPath},
+    state::{CertificateKind, MountedSecret, SealedSecret, SecretPath},
 };
 
 /// The longest value, in bytes.
@@ -90,6 +90,16 @@ enum Plaintext<'a> {
         project: Option<&'a str>,
         service: Option<&'a str>,
         name: &'a str,
+        value: &'a [u8],
+    },
+    Certificate {
+        cluster: &'a str,
+        kind: u8,
+        name: &'a str,
+        value: &'a [u8],
+    },
+    AcmeAccount {
+        cluster: &'a str,
         value: &'a [u8],
     },
 }
@@ -199,7 +209,9 @@ impl Vault {
             | Plaintext::Registry { value, .. }
             | Plaintext::Token { value, .. }
             | Plaintext::ClusterKey { value, .. }
-            | Plaintext::Named { value, .. } => value,
+            | Plaintext::Named { value, .. }
+            | Plaintext::Certificate { value, .. }
+            | Plaintext::AcmeAccount { value, .. } => value,
         };
         let expected = encode(&self.plaintext(path, value)?, decrypted.len())?;
         if *expected == *decrypted {
@@ -226,6 +238,15 @@ impl Vault {
             SecretPath::ClusterKey(epoch, node) => {
                 Plaintext::ClusterKey { cluster, epoch: *epoch, node: node.0, value }
             }
+            SecretPath::Certificate(key) => {
+                let kind = match key.kind {
+                    CertificateKind::Managed => 0,
+                    CertificateKind::Own => 1,
+                    CertificateKind::Authority => 2,
+                };
+                Plaintext::Certificate { cluster, kind, name: key.name.as_str(), value }
+            }
+            SecretPath::AcmeAccount => Plaintext::AcmeAccount { cluster, value },
             SecretPath::Lock(_) => return Err(VaultError::WrongPath),
             SecretPath::Named(scope, name)
             | SecretPath::PastVersion(MountedSecret::Named(scope, name), _) => {
@@ -288,7 +309,10 @@ impl Plaintext<'_> {
                 cluster.len() + project.len() + key.len()
             }
             Self::Registry { cluster, registry, .. } => cluster.len() + registry.len(),
-            Self::Token { cluster, .. } | Self::ClusterKey { cluster, .. } => cluster.len(),
+            Self::Certificate { cluster, name, .. } => cluster.len() + name.len(),
+            Self::Token { cluster, .. }
+            | Self::ClusterKey { cluster, .. }
+            | Self::AcmeAccount { cluster, .. } => cluster.len(),
             Self::Named { cluster, project, service, name, .. } => {
                 let scope = [project, service].into_iter().flatten().map(|name| name.len());
                 cluster.len() + name.len() + scope.sum::<usize>()

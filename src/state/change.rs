@@ -6,8 +6,9 @@ use super::{
     clock::{Dot, Stamp},
     encoding_version::EncodingVersion,
     records::{
-        ContainerRecord, DeploymentRecord, GrantRecord, IpAllocation, NodeRecord, RevisionKey,
-        RevisionRecord, SealedSecret, SecretPath, ServiceRecord, UpgradeRecord,
+        CertificateKey, CertificateRecord, ContainerRecord, DeploymentRecord, GrantRecord,
+        IpAllocation, NodeRecord, RevisionKey, RevisionRecord, SealedSecret, SecretPath,
+        ServiceRecord, UpgradeRecord,
     },
     vector::VersionVector,
 };
@@ -34,6 +35,8 @@ pub enum Change {
     Upgrade(Option<Arc<UpgradeRecord>>),
     /// Sets the grant of an access token, or revokes the token.
     Grant(GrantName, Option<Arc<GrantRecord>>),
+    /// Sets a certificate's record, or removes it.
+    Certificate(CertificateKey, Option<Arc<CertificateRecord>>),
 }
 
 /// A change with its identity, its time and its causal past.
@@ -61,6 +64,7 @@ pub(super) enum RecordKey {
     IpAllocation(IpAllocation),
     Upgrade,
     Grant(GrantName),
+    Certificate(CertificateKey),
 }
 
 /// One of the collections.
@@ -75,10 +79,11 @@ pub(super) enum Collection {
     IpAllocations,
     Upgrades,
     Grants,
+    Certificates,
 }
 
 impl Collection {
-    pub(super) const ALL: [Self; 9] = [
+    pub(super) const ALL: [Self; 10] = [
         Self::Nodes,
         Self::Services,
         Self::Deployments,
@@ -88,6 +93,7 @@ impl Collection {
         Self::IpAllocations,
         Self::Upgrades,
         Self::Grants,
+        Self::Certificates,
     ];
 
     /// Whether it is a last-writer-wins map, in which a tombstone can win over a concurrent value.
@@ -99,7 +105,8 @@ impl Collection {
             | Self::Revisions
             | Self::Secrets
             | Self::Upgrades
-            | Self::Grants => true,
+            | Self::Grants
+            | Self::Certificates => true,
             Self::Containers | Self::IpAllocations => false,
         }
     }
@@ -117,6 +124,7 @@ impl Change {
             Self::IpAllocation(key, _) => RecordKey::IpAllocation(*key),
             Self::Upgrade(_) => RecordKey::Upgrade,
             Self::Grant(key, _) => RecordKey::Grant(key.clone()),
+            Self::Certificate(key, _) => RecordKey::Certificate(key.clone()),
         }
     }
 
@@ -131,6 +139,7 @@ impl Change {
             Self::IpAllocation(_, value) => value.is_none(),
             Self::Upgrade(value) => value.is_none(),
             Self::Grant(_, value) => value.is_none(),
+            Self::Certificate(_, value) => value.is_none(),
         }
     }
 
@@ -150,9 +159,11 @@ impl Change {
                 | SecretPath::ClusterKey(..) => EncodingVersion::FIRST,
                 SecretPath::Named(..) | SecretPath::PastVersion(..) => EncodingVersion(3),
                 SecretPath::Lock(_) => EncodingVersion(4),
+                SecretPath::Certificate(_) | SecretPath::AcmeAccount => EncodingVersion(5),
             },
             Self::Upgrade(_) => EncodingVersion(2),
             Self::Grant(..) => EncodingVersion(3),
+            Self::Certificate(..) => EncodingVersion(5),
         }
     }
 }
@@ -169,6 +180,7 @@ impl RecordKey {
             Self::IpAllocation(_) => Collection::IpAllocations,
             Self::Upgrade => Collection::Upgrades,
             Self::Grant(_) => Collection::Grants,
+            Self::Certificate(_) => Collection::Certificates,
         }
     }
 }

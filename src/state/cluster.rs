@@ -15,8 +15,9 @@ use super::{
     encoding_version::{EncodingVersion, Feature, MemberEncodingVersions, NodesTooOld},
     lww_map::LwwMap,
     records::{
-        ContainerRecord, DeploymentRecord, GrantRecord, IpAllocation, NodeRecord, RevisionKey,
-        RevisionRecord, SealedSecret, SecretPath, ServiceRecord, UpgradeRecord,
+        CertificateKey, CertificateRecord, ContainerRecord, DeploymentRecord, GrantRecord,
+        IpAllocation, NodeRecord, RevisionKey, RevisionRecord, SealedSecret, SecretPath,
+        ServiceRecord, UpgradeRecord,
     },
     update::{ApplyOutcome, StateUpdate},
     vector::VersionVector,
@@ -346,6 +347,12 @@ impl ClusterState {
     #[must_use]
     pub fn grants(&self) -> &LwwMap<GrantName, GrantRecord> {
         &self.collections.grants
+    }
+
+    /// The records of the HTTP proxy's certificates.
+    #[must_use]
+    pub fn certificates(&self) -> &LwwMap<CertificateKey, CertificateRecord> {
+        &self.collections.certificates
     }
 
     /// The records of all services.

@@ -9,14 +9,15 @@ use super::{
     lww_map::LwwMap,
     or_set::OrSet,
     records::{
-        ContainerRecord, DeploymentRecord, GrantRecord, IpAllocation, NodeRecord, RevisionKey,
-        RevisionRecord, SealedSecret, SecretPath, ServiceRecord, UpgradeRecord,
+        CertificateKey, CertificateRecord, ContainerRecord, DeploymentRecord, GrantRecord,
+        IpAllocation, NodeRecord, RevisionKey, RevisionRecord, SealedSecret, SecretPath,
+        ServiceRecord, UpgradeRecord,
     },
     vector::VersionVector,
 };
 use crate::model::{ContainerId, GrantName, NodeId, ProjectName, ServiceKey};
 
-/// The nine collections.
+/// The ten collections.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Collections {
     pub(super) nodes: LwwMap<NodeId, NodeRecord>,
@@ -28,6 +29,7 @@ pub(super) struct Collections {
     pub(super) ip_allocations: OrSet<IpAllocation, ()>,
     pub(super) upgrades: LwwMap<(), UpgradeRecord>,
     pub(super) grants: LwwMap<GrantName, GrantRecord>,
+    pub(super) certificates: LwwMap<CertificateKey, CertificateRecord>,
 }
 
 impl Collections {
@@ -44,6 +46,7 @@ impl Collections {
             Change::IpAllocation(key, _) => self.ip_allocations.0.merge_outcome(key, dot, past),
             Change::Upgrade(_) => self.upgrades.0.merge_outcome(&(), dot, past),
             Change::Grant(key, _) => self.grants.0.merge_outcome(key, dot, past),
+            Change::Certificate(key, _) => self.certificates.0.merge_outcome(key, dot, past),
         }
     }
 
@@ -75,6 +78,9 @@ impl Collections {
             Change::Grant(key, value) => {
                 self.grants.0.insert(key.clone(), sibling(write, value), superseded)
             }
+            Change::Certificate(key, value) => {
+                self.certificates.0.insert(key.clone(), sibling(write, value), superseded)
+            }
         }
     }
 
@@ -90,6 +96,7 @@ impl Collections {
             RecordKey::IpAllocation(key) => self.ip_allocations.0.drop_write(key, dot),
             RecordKey::Upgrade => self.upgrades.0.drop_write(&(), dot),
             RecordKey::Grant(key) => self.grants.0.drop_write(key, dot),
+            RecordKey::Certificate(key) => self.certificates.0.drop_write(key, dot),
         }
     }
 
@@ -105,6 +112,7 @@ impl Collections {
             RecordKey::IpAllocation(key) => self.ip_allocations.0.past_of(key, writer),
             RecordKey::Upgrade => self.upgrades.past_of(&(), writer),
             RecordKey::Grant(key) => self.grants.past_of(key, writer),
+            RecordKey::Certificate(key) => self.certificates.past_of(key, writer),
         }
     }
 
@@ -138,6 +146,9 @@ impl Collections {
             RecordKey::Grant(key) => {
                 writes(self.grants.0.siblings_of(key), |value| Change::Grant(key.clone(), value))
             }
+            RecordKey::Certificate(key) => writes(self.certificates.0.siblings_of(key), |value| {
+                Change::Certificate(key.clone(), value)
+            }),
         }
     }
 
@@ -152,6 +163,7 @@ impl Collections {
             || self.ip_allocations.0.has_tombstone_only_keys()
             || self.upgrades.0.has_tombstone_only_keys()
             || self.grants.0.has_tombstone_only_keys()
+            || self.certificates.0.has_tombstone_only_keys()
     }
 
     /// The keys with only tombstones, all of which are stable. Each comes with the tombstones and their causal pasts.
@@ -204,6 +216,12 @@ impl Collections {
             |key| RecordKey::Grant(key.clone()),
             &mut stable_keys,
         );
+        collectable(
+            &self.certificates.0,
+            is_stable,
+            |key| RecordKey::Certificate(key.clone()),
+            &mut stable_keys,
+        );
         stable_keys
     }
 
@@ -219,6 +237,7 @@ impl Collections {
             Collection::IpAllocations => self.ip_allocations.0.collected(),
             Collection::Upgrades => self.upgrades.0.collected(),
             Collection::Grants => self.grants.0.collected(),
+            Collection::Certificates => self.certificates.0.collected(),
         }
     }
 
@@ -234,6 +253,7 @@ impl Collections {
             Collection::IpAllocations => self.ip_allocations.0.note_collected(writes),
             Collection::Upgrades => self.upgrades.0.note_collected(writes),
             Collection::Grants => self.grants.0.note_collected(writes),
+            Collection::Certificates => self.certificates.0.note_collected(writes),
         }
     }
 

@@ -11,7 +11,9 @@ use super::{
     clock::{Dot, WriterId},
     codec_error::CodecError,
     lists::List,
-    records::{IpAllocation, MountedSecret, RevisionKey, SecretPath},
+    records::{
+        CertificateKey, CertificateKind, IpAllocation, MountedSecret, RevisionKey, SecretPath,
+    },
     vector::VersionVector,
 };
 use crate::model::{
@@ -39,6 +41,16 @@ pub(super) enum RecordKeyEncoding {
     PastSecretVersion(MountedSecretEncoding, u128),
     Grant(String),
     Lock(u32),
+    Certificate(CertificateKeyEncoding),
+    CertificateSecret(CertificateKeyEncoding),
+    AcmeAccount,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum CertificateKeyEncoding {
+    Managed(String),
+    Own(String),
+    Authority(String),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -88,6 +100,9 @@ impl From<&RecordKey> for RecordKeyEncoding {
             }
             RecordKey::Upgrade => Self::Upgrade,
             RecordKey::Grant(name) => Self::Grant(name.to_string()),
+            RecordKey::Certificate(key) => Self::Certificate(key.into()),
+            RecordKey::Secret(SecretPath::Certificate(key)) => Self::CertificateSecret(key.into()),
+            RecordKey::Secret(SecretPath::AcmeAccount) => Self::AcmeAccount,
         }
     }
 }
@@ -136,6 +151,11 @@ impl RecordKeyEncoding {
             }
             Self::Grant(name) => RecordKey::Grant(name.parse()?),
             Self::Lock(lock) => RecordKey::Secret(SecretPath::Lock(LockId(lock))),
+            Self::Certificate(key) => RecordKey::Certificate(key.into_key()?),
+            Self::CertificateSecret(key) => {
+                RecordKey::Secret(SecretPath::Certificate(key.into_key()?))
+            }
+            Self::AcmeAccount => RecordKey::Secret(SecretPath::AcmeAccount),
         })
     }
 }
@@ -176,6 +196,28 @@ impl From<&MountedSecret> for MountedSecretEncoding {
     }
 }
 
+impl From<&CertificateKey> for CertificateKeyEncoding {
+    fn from(key: &CertificateKey) -> Self {
+        let name = key.name.to_string();
+        match key.kind {
+            CertificateKind::Managed => Self::Managed(name),
+            CertificateKind::Own => Self::Own(name),
+            CertificateKind::Authority => Self::Authority(name),
+        }
+    }
+}
+
+impl CertificateKeyEncoding {
+    fn into_key(self) -> Result<CertificateKey, CodecError> {
+        let (name, kind) = match self {
+            Self::Managed(name) => (name, CertificateKind::Managed),
+            Self::Own(name) => (name, CertificateKind::Own),
+            Self::Authority(name) => (name, CertificateKind::Authority),
+        };
+        Ok(CertificateKey { name: name.parse()?, kind })
+    }
+}
+
 pub(super) fn collection_number(collection: Collection) -> u8 {
     match collection {
         Collection::Nodes => 0,
@@ -187,6 +229,7 @@ pub(super) fn collection_number(collection: Collection) -> u8 {
         Collection::Revisions => 6,
         Collection::Upgrades => 7,
         Collection::Grants => 8,
+        Collection::Certificates => 9,
     }
 }
 

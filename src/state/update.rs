@@ -4,7 +4,7 @@ use super::{
     change::{Change, Collection, RecordKey, Write},
     clock::{Dot, HybridClock, WriterId},
     encoding_version::EncodingVersion,
-    records::{IpAllocation, RevisionKey, SecretPath},
+    records::{CertificateKey, IpAllocation, RevisionKey, SecretPath},
 };
 use crate::model::{ContainerId, GrantName, NodeId, ProjectName};
 
@@ -72,6 +72,8 @@ pub enum ChangedRecord<'a> {
     Upgrade,
     /// The grant of an access token.
     Grant(&'a GrantName),
+    /// A certificate's record.
+    Certificate(&'a CertificateKey),
 }
 
 impl<'a> ChangedRecord<'a> {
@@ -86,6 +88,7 @@ impl<'a> ChangedRecord<'a> {
             Change::IpAllocation(allocation, _) => Self::Address(allocation),
             Change::Upgrade(_) => Self::Upgrade,
             Change::Grant(name, _) => Self::Grant(name),
+            Change::Certificate(key, _) => Self::Certificate(key),
         }
     }
 
@@ -100,6 +103,7 @@ impl<'a> ChangedRecord<'a> {
             RecordKey::IpAllocation(allocation) => Self::Address(allocation),
             RecordKey::Upgrade => Self::Upgrade,
             RecordKey::Grant(name) => Self::Grant(name),
+            RecordKey::Certificate(key) => Self::Certificate(key),
         }
     }
 }

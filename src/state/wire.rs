@@ -18,8 +18,8 @@ use super::{
     codec_error::{CodecError, VERSION},
     encoding_version::EncodingVersion,
     encodings::{
-        ContainerEncoding, DeploymentEncoding, GrantEncoding, NodeEncoding, RevisionEncoding,
-        SecretEncoding, ServiceEncoding, UpgradeEncoding,
+        CertificateEncoding, ContainerEncoding, DeploymentEncoding, GrantEncoding, NodeEncoding,
+        RevisionEncoding, SecretEncoding, ServiceEncoding, UpgradeEncoding,
     },
     exchange::Inventory,
     keys::{self, RecordKeyEncoding, VectorEncoding},
@@ -212,6 +212,9 @@ pub(super) fn append_body(write: &Write, bytes: Vec<u8>) -> Result<Vec<u8>, Code
         Change::Upgrade(value) => {
             append_value(write, value.as_deref().map(UpgradeEncoding::from), bytes)
         }
+        Change::Certificate(_, value) => {
+            append_value(write, value.as_deref().map(CertificateEncoding::from), bytes)
+        }
         Change::Grant(_, value) => {
             append_value(write, value.as_deref().map(GrantEncoding::from), bytes)
         }
@@ -264,6 +267,11 @@ pub(super) fn decode_body(
         }
         RecordKey::Upgrade => {
             decode_value(dot, bytes, UpgradeEncoding::into_record, Change::Upgrade)
+        }
+        RecordKey::Certificate(key) => {
+            decode_value(dot, bytes, CertificateEncoding::into_record, |value| {
+                Change::Certificate(key, value)
+            })
         }
         RecordKey::Grant(key) => {
             decode_value(dot, bytes, GrantEncoding::into_record, |value| Change::Grant(key, value))

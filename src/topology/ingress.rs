@@ -4,22 +4,17 @@
 //! whichever node it connects to.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     net::{IpAddr, Ipv4Addr},
 };
 
-use ipnet::IpNet;
-
 use super::{
     TopologyView,
-    maglev::{self, WeightedBackend},
+    pool::{Backend, Pool, PoolBuilder, Replica},
 };
-use crate::{
-    model::{
-        ContainerId, NodeId, ObservedPort, ServiceKey, mix,
-        spec::{PortSpec, Protocol, ServiceSpec},
-    },
-    state::{ContainerRecord, ServiceRecord, Stage},
+use crate::model::{
+    ObservedPort,
+    spec::{PortSpec, Protocol, ServiceSpec},
 };
 
 /// A published port.
@@ -68,256 +63,35 @@ impl PublishedPort {
     }
 }
 
-/// A replica's port.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Backend {
-    /// The container's id.
-    pub container: ContainerId,
-    /// Its address in the mesh.
-    pub address: Ipv4Addr,
-    /// The container's port.
-    pub port: u16,
-    /// The node that it runs on.
-    pub node: NodeId,
-    /// Whether it serves IPv6 too.
-    pub ipv6: bool,
-}
-
-/// The backends of a published port, and how they are chosen.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Pool {
-    /// The services of these replicas.
-    pub services: BTreeSet<ServiceKey>,
-    /// Replicas that get new connections: the healthy ones, or all running ones that are not terminating if none is
-    /// healthy.
-    pub active: BTreeSet<Backend>,
-    /// Replicas that keep their connections, but get no new ones.
-    pub draining: BTreeSet<Backend>,
-    /// The services whose connections are split between canaries and the other replicas.
-    pub canary_groups: Vec<CanaryGroup>,
-    /// Whether a node prefers its own replicas for the connections that it accepts.
-    pub local_first: bool,
-    /// Whether the replica is selected by the client's address alone (session affinity).
-    pub affinity: bool,
-    /// The client ranges that are allowed; empty allows all.
-    pub source_ranges: BTreeSet<IpNet>,
-}
-
-/// A service with canaries that get a configured percentage of its connections.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CanaryGroup {
-    /// The percentage of the service's connections that all canaries together get.
-    pub percent: u32,
-    /// The canaries.
-    pub canaries: BTreeSet<Backend>,
-    /// The other replicas.
-    pub others: BTreeSet<Backend>,
-}
-
-impl CanaryGroup {
-    fn new(percent: u32) -> Self {
-        Self { percent, canaries: BTreeSet::new(), others: BTreeSet::new() }
-    }
-
-    fn add(&mut self, backend: Backend, is_canary: bool) {
-        if is_canary { &mut self.canaries } else { &mut self.others }.insert(backend);
-    }
-}
-
-/// The weight of a replica without a canary split. It is large, to keep rounding errors small when it is divided.
-const DEFAULT_WEIGHT: u32 = 10_000;
-
-impl Pool {
-    /// The replicas that get a node's new connections, for round-robin: only local ones if `local_first` is set and there
-    /// are any. Replicas with a higher weight are listed more often.
-    #[must_use]
-    pub fn active_backends(&self, node: NodeId) -> Vec<Backend> {
-        let weights = self.weights_on(node);
-        let have_equal_weights = weights.values().collect::<BTreeSet<_>>().len() < 2;
-        if have_equal_weights {
-            weights.into_keys().collect()
-        } else {
-            maglev_slots(&weights, |backend| *backend)
-        }
-    }
-
-    /// The Maglev table of a node. `key_of`: what the table has for a backend.
-    #[must_use]
-    pub fn table<T: Copy>(&self, node: NodeId, key_of: impl Fn(&Backend) -> T) -> Vec<T> {
-        maglev_slots(&self.weights_on(node), key_of)
-    }
-
-    /// The Maglev table of all active backends, without a preference for local ones.
-    #[must_use]
-    pub fn fallback_table<T: Copy>(&self, key_of: impl Fn(&Backend) -> T) -> Vec<T> {
-        maglev_slots(&self.weights(|_| false), key_of)
-    }
-
-    fn weights_on(&self, node: NodeId) -> BTreeMap<Backend, u32> {
-        self.weights(|backend| self.local_first && backend.node == node)
-    }
-
-    /// The weights of the replicas that get new connections. Of the canaries, and of the other replicas, only the preferred
-    /// ones get connections if there are any. The canaries' percentage stays the same.
-    fn weights(&self, is_preferred: impl Fn(&Backend) -> bool) -> BTreeMap<Backend, u32> {
-        let active =
-            |backends: &BTreeSet<Backend>| -> BTreeSet<Backend> { &self.active & backends };
-        let mut ungrouped = self.active.clone();
-        let mut weighted_sets = vec![];
-        for group in &self.canary_groups {
-            let (canaries, others) = (active(&group.canaries), active(&group.others));
-            if canaries.is_empty() || others.is_empty() {
-                continue;
-            }
-            ungrouped = &(&ungrouped - &canaries) - &others;
-            let group_weight = total_weight(canaries.len() + others.len());
-            let canary_weight = group_weight / 100 * u64::from(group.percent);
-            weighted_sets
-                .extend([(canary_weight, canaries), (group_weight - canary_weight, others)]);
-        }
-        weighted_sets.push((total_weight(ungrouped.len()), ungrouped));
-        let mut weights = BTreeMap::new();
-        for (weight, backends) in weighted_sets {
-            let preferred: BTreeSet<Backend> =
-                backends.iter().filter(|backend| is_preferred(backend)).copied().collect();
-            let chosen = if preferred.is_empty() { backends } else { preferred };
-            let backend_weight = weight / u64::try_from(chosen.len().max(1)).unwrap_or(u64::MAX);
-            let backend_weight = u32::try_from(backend_weight).unwrap_or(u32::MAX / 2);
-            weights.extend(chosen.into_iter().map(|backend| (backend, backend_weight)));
-        }
-        weights
-    }
-}
-
-fn total_weight(replicas: usize) -> u64 {
-    u64::from(DEFAULT_WEIGHT) * u64::try_from(replicas).unwrap_or(u64::from(u32::MAX))
-}
-
-fn maglev_slots<T: Copy>(
-    weights: &BTreeMap<Backend, u32>,
-    key_of: impl Fn(&Backend) -> T,
-) -> Vec<T> {
-    let weighted = |(backend, weight): (&Backend, &u32)| WeightedBackend {
-        hash: backend.hash(),
-        weight: *weight,
-    };
-    let weighted_backends: Vec<WeightedBackend> = weights.iter().map(weighted).collect();
-    let keys: Vec<T> = weights.keys().map(key_of).collect();
-    maglev::table(&weighted_backends).into_iter().map(|index| keys[index]).collect()
-}
-
-impl Backend {
-    /// The hash of the container and the port. It is the same on all nodes.
-    fn hash(&self) -> u64 {
-        let id = self.container.0;
-        let [high, low] = [(id >> 64) as u64, (id & u128::from(u64::MAX)) as u64];
-        mix(mix(high ^ u64::from(self.port)) ^ low)
-    }
-}
-
 impl TopologyView<'_> {
     /// The published ports with their backends: those of all nodes, and those in host mode of this node.
     #[must_use]
     pub fn ingress(&self) -> BTreeMap<PublishedPort, Pool> {
-        let mut ports: BTreeMap<PublishedPort, PortBackends> = BTreeMap::new();
+        let mut ports: BTreeMap<PublishedPort, PoolBuilder> = BTreeMap::new();
         for (id, address) in self.addresses() {
-            let Some(record) = self.container(*id).filter(|container| container.state.is_up())
+            let Some(container) = self.container(*id).filter(|container| container.state.is_up())
             else {
                 continue;
             };
-            let spec = self.service_spec(&record.service);
-            let ingress =
-                spec.and_then(|service| service.extension.ingress.clone()).unwrap_or_default();
-            let is_healthy = record.is_serving() && self.reaches(record.node);
-            let split = self.canary_split(&record.service);
-            let is_local = record.node == self.me();
-            for port in record.ports.iter().filter(|port| is_local || !port.host_mode) {
-                let published = PublishedPort::for_ingress(port, spec);
-                let PortBackends { pool, unhealthy, canary_groups } =
-                    ports.entry(published).or_default();
+            let replica = Replica {
+                container,
+                service: self.service_record(&container.service),
+                spec: self.service_spec(&container.service),
+                is_reachable: self.reaches(container.node),
+            };
+            let is_local = container.node == self.me();
+            for port in container.ports.iter().filter(|port| is_local || !port.host_mode) {
                 let backend = Backend {
                     container: *id,
                     address: *address,
                     port: port.target,
-                    node: record.node,
+                    node: container.node,
                     ipv6: self.serves_over_ipv6(*id),
                 };
-                match (is_healthy, record.is_terminating()) {
-                    (_, true) => pool.draining.insert(backend),
-                    (true, false) => pool.active.insert(backend),
-                    (false, false) => unhealthy.insert(backend),
-                };
-                if let Some(split) = split.filter(|_| record.may_receive_traffic()) {
-                    let (_, group) = canary_groups
-                        .entry(&record.service)
-                        .or_insert_with(|| (split, CanaryGroup::new(split.percent)));
-                    group.add(backend, split.is_canary(record));
-                }
-                pool.services.insert(record.service.clone());
-                pool.local_first |= ingress.local_first;
-                pool.affinity |= ingress.affinity;
-                pool.source_ranges.extend(&ingress.allow);
+                let published = PublishedPort::for_ingress(port, replica.spec);
+                ports.entry(published).or_default().add(replica, backend);
             }
         }
-        ports.into_iter().map(|(port, backends)| (port, backends.into_pool())).collect()
-    }
-
-    /// How a service's connections are split between canaries and other replicas. `None`: all replicas are equal.
-    fn canary_split(&self, service: &ServiceKey) -> Option<CanarySplit<'_>> {
-        let (record, spec) = (self.service_record(service)?, self.service_spec(service)?);
-        let extension = &spec.extension;
-        let canaries = extension.canary.map_or(1, |count| count as usize);
-        let (percent, canaries_max) = match record.rollout.stage {
-            Stage::Done | Stage::Progressing => return None,
-            Stage::Canary => (extension.canary_weight?, usize::MAX),
-            // If the rollout was paused after the promotion, there are more new replicas than canaries, and no split.
-            Stage::Paused => (extension.canary_weight?, canaries),
-            // During a rollback the failed version gets no new connections if it has no more replicas than there are
-            // canaries, as the others can then carry the load.
-            Stage::RollingBack => (0, canaries),
-        };
-        Some(CanarySplit { record, percent, canaries_max })
-    }
-}
-
-/// How a service's connections are split between two versions of it.
-#[derive(Clone, Copy)]
-struct CanarySplit<'a> {
-    record: &'a ServiceRecord,
-    /// The percentage for the canaries, or for the version that a rollback replaces.
-    percent: u32,
-    /// The split applies as long as there are no more canaries than this.
-    canaries_max: usize,
-}
-
-impl CanarySplit<'_> {
-    fn is_canary(&self, container: &ContainerRecord) -> bool {
-        let has_current_template = container.is_made_from(&self.record.template);
-        has_current_template != (self.record.rollout.stage == Stage::RollingBack)
-    }
-}
-
-/// The backends of a port, while [`TopologyView::ingress`] collects them.
-#[derive(Default)]
-struct PortBackends<'a> {
-    pool: Pool,
-    unhealthy: BTreeSet<Backend>,
-    /// The canary splits by service.
-    canary_groups: BTreeMap<&'a ServiceKey, (CanarySplit<'a>, CanaryGroup)>,
-}
-
-impl PortBackends<'_> {
-    fn into_pool(self) -> Pool {
-        let Self { mut pool, unhealthy, canary_groups } = self;
-        // If no replica is healthy, new connections are routed to the unhealthy ones. Otherwise those only keep the
-        // connections that they have.
-        if pool.active.is_empty() { &mut pool.active } else { &mut pool.draining }
-            .extend(unhealthy);
-        let is_within_limit = |(split, group): &(CanarySplit<'_>, CanaryGroup)| {
-            group.canaries.len() <= split.canaries_max
-        };
-        pool.canary_groups =
-            canary_groups.into_values().filter(is_within_limit).map(|(_, group)| group).collect();
-        pool
+        ports.into_iter().map(|(port, builder)| (port, builder.build())).collect()
     }
 }

@@ -1,4 +1,4 @@
-//! The network topology, derived from the replicated state: addresses, blocks, WireGuard peers, ingress and DNS.
+//! The network topology, derived from the replicated state: addresses, blocks, WireGuard peers, ingress, HTTP routes and DNS.
 //!
 //! Every node computes the same result, and its daemon configures the kernel accordingly. Nothing in this module reads the
 //! kernel's state.
@@ -9,12 +9,14 @@
 
 mod addresses;
 mod blocks;
+mod http;
 mod ingress;
 mod view;
 mod maglev;
 mod mesh;
 mod mesh_node;
 mod plan;
+mod pool;
 mod relays;
 #[cfg(test)]
 mod tests;
@@ -22,10 +24,12 @@ pub mod zone;
 
 pub use addresses::{RESOLVER, allocate, capacity, gateway};
 pub use blocks::{BlockClaim, Blocks};
-pub use ingress::{Backend, CanaryGroup, Pool, PublishedPort};
+pub use http::{DeployedRoute, HttpBackends, TemplateSpecs, deployed_routes, port_publisher};
+pub use ingress::PublishedPort;
 pub use maglev::MAGLEV_TABLE_SIZE;
 pub use mesh::{MTU_BYTES_MIN, Mesh, Peer, WIREGUARD_BYTES, assign_blocks, observed_endpoints};
 pub use mesh_node::MeshNode;
 pub use plan::{AddressPlan, AddressPlanError};
+pub use pool::{Backend, CanaryGroup, Pool};
 pub use relays::relays;
 pub use view::{Isolation, TopologyView, is_behind_nat, mesh_nodes};

@@ -413,3 +413,31 @@ async fn a_build_needs_a_trusted_token() {
         assert_eq!(harness.send_remote(request).await.status, status);
     }
 }
+
+#[tokio::test]
+async fn a_token_of_one_project_neither_sees_nor_takes_the_sites_of_another() {
+    let harness = Harness::new();
+    let site =
+        |host: &str| json!({"web": {"image": "web", "expose": ["80"], "x-fizz": {"http": [host]}}});
+    for project in ["shop", "blog"] {
+        harness.deploy(project, site(&format!("{project}.example.com"))).await;
+    }
+    let token = create_token(&harness, "deploy", &["shop"]).await;
+    for path in ["/v1/http/routes", "/v1/certificates", "/metrics"] {
+        let response = send_with_token(&harness, &token, "get", path, Value::Null).await;
+        let text = String::from_utf8_lossy(&response.body);
+        assert!(text.contains("shop.example.com") && !text.contains("blog"), "{path}: {text}");
+    }
+    let proxy_port =
+        json!({"web": {"image": "web", "ports": [{"target": 80, "published": "8480"}]}});
+    for (services, reason) in
+        [(site("blog.example.com/shop"), "blog.example.com"), (proxy_port, "the HTTP proxy")]
+    {
+        let model = json!({"name": "shop", "services": services, "networks": {"default": {"name": "shop_default"}}});
+        let refused =
+            send_with_token(&harness, &token, "post", "/v1/deployments", json!({"model": model}))
+                .await;
+        let problem = refused.expect_problem(403, "denied");
+        assert!(format!("{problem:?}").contains(reason), "{problem:?}");
+    }
+}

@@ -109,6 +109,8 @@ impl Harness {
             metrics: Arc::clone(&metrics),
             doctor: Arc::new(doctor(&directory)),
             ingress: Arc::new(NoCluster),
+            http: Arc::new(NoCluster),
+            acme: Arc::new(NoCluster),
             host: Arc::new(NoCluster),
             pull_times: Arc::new(pull_times(&directory)),
             address_order: fizz::topology::zone::AddressOrder::default(),

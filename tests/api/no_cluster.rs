@@ -1,14 +1,15 @@
 //! A node that is in no cluster, for an API server that runs without a daemon.
 
-use std::{io, path::Path, sync::Arc};
+use std::{io, net::SocketAddr, path::Path, sync::Arc};
 
 use age::x25519;
 use bytes::Bytes;
 use fizz::{
     api::{
-        BinaryInfo, Cluster, DiskSpace, Host, HostStatus, Ingress, LockStatus, MemberStream,
-        NewToken, TokenStatus, wire,
+        Acme, BinaryInfo, Cluster, DiskSpace, Host, HostStatus, Http, Ingress, LockStatus,
+        MemberStream, NewToken, TokenStatus, wire,
     },
+    certificates::acme::Registration,
     daemon::{
         args::DaemonArgs, clock::Clock, config::Config, doctor::Doctor, pull_times::PullTimes,
         store::Store,
@@ -55,6 +56,34 @@ impl Ingress for NoCluster {
         let (ports, dropped) = <_>::default();
         let status = wire::NodeIngress { node, node_name, carried_by, degraded, ports, dropped };
         async { status }.boxed()
+    }
+}
+
+impl Http for NoCluster {
+    fn addresses(&self) -> Vec<SocketAddr> {
+        [8480, 443].map(|port| SocketAddr::from(([0, 0, 0, 0], port))).into()
+    }
+
+    fn status(&self) -> BoxFuture<'_, wire::HttpProxy> {
+        async { wire::HttpProxy { enabled: true, ..wire::HttpProxy::default() } }.boxed()
+    }
+
+    fn log(
+        &self,
+        _: usize,
+        _: bool,
+    ) -> BoxFuture<'_, Option<BoxStream<'static, wire::HttpLogEntry>>> {
+        async { None }.boxed()
+    }
+}
+
+impl Acme for NoCluster {
+    fn account(&self) -> Result<Option<wire::AcmeAccount>, Refusal> {
+        Ok(None)
+    }
+
+    fn register(&self, _: Registration) -> BoxFuture<'_, Result<wire::AcmeAccount, Refusal>> {
+        async { Err(Refusal::Conflict("no authority is reached from here".to_owned())) }.boxed()
     }
 }
 

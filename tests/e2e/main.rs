@@ -1,7 +1,7 @@
 //! Fizz against real container engines. Needs root, dockerd, docker, docker-registry, podman, nft and
-//! busybox-static, dig, dnsmasq, age, ssh and sshd (Debian: `apt-get install docker.io docker-registry podman netavark
+//! busybox-static, dig, dnsmasq, age, pebble, ssh and sshd (Debian: `apt-get install docker.io docker-registry podman netavark
 //! aardvark-dns catatonit runc nftables busybox-static iproute2 iptables bind9-dnsutils dnsmasq-base age openssh-client
-//! openssh-server`).
+//! openssh-server pebble`).
 //!
 //! Run it with `cargo test --test e2e`: the tests run in parallel and share one engine. A runner that
 //! gives each test a process of its own starts an engine for each.

@@ -31,7 +31,8 @@ fn project_of(change: &Change) -> Option<&ProjectName> {
         | Change::Container(..)
         | Change::IpAllocation(..)
         | Change::Upgrade(_)
-        | Change::Grant(..) => None,
+        | Change::Grant(..)
+        | Change::Certificate(..) => None,
     }
 }
 

@@ -134,7 +134,8 @@ impl Simulation {
             | Change::Secret(..)
             | Change::Revision(..)
             | Change::Upgrade(_)
-            | Change::Grant(..) => {
+            | Change::Grant(..)
+            | Change::Certificate(..) => {
                 self.workload().other_writes += 1;
                 return;
             }

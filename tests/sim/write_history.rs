@@ -51,6 +51,7 @@ pub(crate) fn key_of(change: &Change) -> (String, bool) {
         Change::IpAllocation(key, value) => (format!("address {key:?}"), value.is_some()),
         Change::Upgrade(value) => ("upgrade".to_owned(), value.is_some()),
         Change::Grant(key, value) => (format!("grant {key}"), value.is_some()),
+        Change::Certificate(key, value) => (format!("certificate {key:?}"), value.is_some()),
     }
 }
 

@@ -7,6 +7,7 @@ mod cluster;
 #[cfg(test)]
 mod guide;
 mod host;
+mod http;
 mod ingress;
 mod project_filter;
 mod prometheus_text;
@@ -24,12 +25,17 @@ use prometheus_client::{
 };
 
 use crate::{
-    api::{host_status::HostStatus, wire::NodeIngress},
+    api::{
+        host_status::HostStatus,
+        render,
+        wire::{HttpProxy, NodeIngress},
+    },
     model::ContainerState,
     node::{Now, RuntimeStatus, View},
 };
 use cluster::ClusterMetrics;
 use host::HostMetrics;
+use http::HttpMetrics;
 use ingress::IngressMetrics;
 pub(super) use project_filter::filter_by_project;
 use services::ServiceMetrics;
@@ -97,6 +103,7 @@ pub struct Metrics {
     host: HostMetrics,
     cluster: ClusterMetrics,
     ingress: IngressMetrics,
+    http: HttpMetrics,
     /// Held while a text is encoded, as samples are removed and created anew for each text.
     encoding: Mutex<()>,
 }
@@ -153,6 +160,7 @@ impl Metrics {
             host: HostMetrics::default(),
             cluster: ClusterMetrics::default(),
             ingress: IngressMetrics::default(),
+            http: HttpMetrics::default(),
             encoding: Mutex::default(),
         };
         metrics.register();
@@ -193,6 +201,7 @@ impl Metrics {
         self.host.register(registry);
         self.cluster.register(registry);
         self.ingress.register(registry);
+        self.http.register(registry);
     }
 
     /// Counts an iteration of the node's loop, and the events that it handled.
@@ -232,6 +241,7 @@ impl Metrics {
         &self,
         view: &View,
         ingress: &NodeIngress,
+        http: &HttpProxy,
         host: &HostStatus,
         now: Now,
         last_event_id: u64,
@@ -242,6 +252,7 @@ impl Metrics {
         self.host.update(host);
         self.cluster.update(view, now);
         self.ingress.update(ingress);
+        self.http.update(http, &render::certificates(view, now.wall));
         self.events_last.set(last_event_id);
         let mut text = String::new();
         text::encode(&mut text, &self.registry).map_err(|why| why.to_string())?;

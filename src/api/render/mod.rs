@@ -1,15 +1,19 @@
 //! Converts the node's records to wire types. Pure functions.
 
+mod certificates;
 mod containers;
+mod http;
 mod nodes;
 mod plan;
 mod resources;
 mod services;
 mod upgrade;
 
+pub use certificates::certificates;
 pub(super) use containers::{container, definition, log_line, stats};
+pub(super) use http::http_routes;
 pub(super) use nodes::{member_status, node, nodes, token};
-pub(super) use plan::plan;
+pub(super) use plan::{plan, plan_error};
 pub(super) use resources::{image, volume};
 pub(super) use services::{cron, deployment, service, stage};
 pub(super) use upgrade::{planned_upgrade, upgrade};

@@ -190,6 +190,7 @@ pub(super) mod tests {
             me: NodeId(1),
             state: Arc::new(cluster_state),
             projects: BTreeMap::new(),
+            template_specs: BTreeMap::new(),
             activities: BTreeMap::new(),
             checks: BTreeMap::new(),
             stuck: BTreeMap::new(),

@@ -38,10 +38,12 @@ pub(in crate::api) fn plan(view: &View, project: String, planned: DeploymentPlan
             .collect(),
         errors: planned.errors.into_iter().map(plan_error).collect(),
         unplaced: planned.unplaced.into_iter().map(plan_error).collect(),
+        warnings: vec![],
     }
 }
 
-fn plan_error(error: FieldError) -> wire::PlanError {
+/// An error or a warning about a part of a model.
+pub(in crate::api) fn plan_error(error: FieldError) -> wire::PlanError {
     wire::PlanError { path: error.path, message: error.message }
 }
 

@@ -18,7 +18,7 @@ use serde_json::Value;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
-use super::{networks, preflight, volumes};
+use super::{http_checks, networks, preflight, volumes};
 use crate::{
     api::{
         app::App,
@@ -73,6 +73,7 @@ pub(super) async fn deploy(
     let (project, mut request) = deploy_request(deploy, &app.backend.seal)?;
     let state = &app.backend.view().state;
     pin_secret_versions(state, &project, &mut request.model, &request.secrets);
+    let left_out = http_checks::leave_out_derived_routes(state, &mut request.model);
     // If the model cannot be parsed, the node reports that together with all other errors.
     let parsed_model = ParsedModel::parse(&request.model).ok().map(Arc::new);
     let spec = parsed_model.as_ref().map(|parsed_model| &parsed_model.project);
@@ -107,9 +108,14 @@ pub(super) async fn deploy(
         let errors = preflight::check(&app, spec, &planned).await;
         planned.errors.extend(errors);
     }
+    let warnings = match spec.filter(|_| violations.is_empty()) {
+        Some(spec) => http_checks::warnings(&app, spec).await,
+        None => vec![],
+    };
     planned.errors.extend(violations);
     let version = planned.version;
-    let plan = render::plan(&app.backend.view(), project.to_string(), *planned);
+    let mut plan = render::plan(&app.backend.view(), project.to_string(), *planned);
+    plan.warnings = left_out.into_iter().chain(warnings).map(render::plan_error).collect();
     Ok(if dry_run {
         Json(plan).into_response()
     } else {
@@ -126,7 +132,11 @@ async fn find_violations(
     spec: Option<&Arc<ProjectSpec>>,
 ) -> ApiResult<Vec<FieldError>> {
     let existing = volumes::existing_names(app, project).await;
-    let problems = confinement::check_deploy(project, request, spec.map(AsRef::as_ref), &existing);
+    let mut problems =
+        confinement::check_deploy(project, request, spec.map(AsRef::as_ref), &existing);
+    if let Some(spec) = spec.filter(|_| !problems.has_errors()) {
+        problems = http_checks::port_violations(app, spec);
+    }
     if !problems.has_errors() {
         confinement::check_deployed(&app.backend.view().state, project)?;
     } else if !request.dry_run {

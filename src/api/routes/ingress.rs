@@ -13,23 +13,16 @@ pub(super) async fn list(
     State(app): State<App>,
     scope: Scope,
 ) -> ApiResult<(HeaderMap, Json<Vec<wire::NodeIngress>>)> {
-    let nodes = match scope {
-        Scope::Cluster => fan_out::living_members(&app.backend.view()),
-        Scope::Node => Vec::new(),
-    };
+    let nodes = scope.members(&app.backend.view());
     let (local_ports, (remote_lists, warnings)) = tokio::join!(
         app.backend.ingress.status(),
         fan_out::fetch_lists::<wire::NodeIngress>(&app, nodes, "/v1/ingress"),
     );
     let mut all = vec![local_ports];
     all.extend(remote_lists.into_iter().flat_map(|(_, list)| list));
-    if !app.projects.is_all() {
-        let is_visible = |service: &String| {
-            service.split_once('/').is_some_and(|(project, _)| app.is_visible(project))
-        };
-        all.iter_mut().for_each(|node| {
-            node.ports.retain(|port| port.services.iter().all(is_visible));
-        });
+    for node in &mut all {
+        node.ports
+            .retain(|port| port.services.iter().all(|service| app.is_service_visible(service)));
     }
     all.sort_by(|a, b| (&a.node_name, &a.node).cmp(&(&b.node_name, &b.node)));
     Ok((fan_out::warning_headers(&warnings), Json(all)))

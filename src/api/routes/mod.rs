@@ -1,12 +1,15 @@
 //! The handlers of all routes, and the table of routes.
 
 mod archive;
+mod certificates;
 mod cluster;
 mod containers;
 mod deployments;
 mod doctor;
 mod events;
 mod grants;
+mod http;
+mod http_checks;
 mod images;
 mod ingress;
 mod logs;
@@ -48,6 +51,7 @@ pub(super) fn table() -> Vec<Route> {
     table.extend(rollouts());
     table.extend(containers());
     table.extend(resources());
+    table.extend(http());
     table.extend(secrets());
     table.extend(upgrades());
     table.extend(meta());
@@ -350,6 +354,50 @@ fn resources() -> Vec<Route> {
             .query::<events::EventsQuery>()
             .header("Last-Event-ID", "Overrides `since`")
             .stream_response::<wire::Event>("text/event-stream", "The events"),
+    ]
+}
+
+fn http() -> Vec<Route> {
+    vec![
+        Route::get("/v1/http/routes", read(Listed), http::routes)
+            .summary("Lists the HTTP routes of deployed services")
+            .list_response::<wire::HttpRoute>("Routes"),
+        Route::get("/v1/http/proxies", read(Listed), http::proxies)
+            .summary("Lists the HTTP proxies of all nodes, with their traffic")
+            .list_response::<wire::HttpProxy>("The proxy of each node"),
+        Route::get("/v1/http/log", read(Listed), http::log)
+            .summary("Sends the requests that the HTTP proxies have answered")
+            .query::<http::LogQuery>()
+            .stream_response::<wire::HttpLogEntry>(
+                NDJSON,
+                "The last requests by their time; with `follow` also further ones",
+            ),
+        Route::get("/v1/certificates", read(Listed), certificates::list)
+            .summary("Lists the certificates that the cluster has or needs, without their keys")
+            .list_response::<wire::Certificate>("Certificates"),
+        Route::post("/v1/certificates", ADMIN, certificates::add)
+            .summary("Adds a certificate or an authority, or replaces the one of its name")
+            .json_body::<wire::AddCertificate>()
+            .response::<wire::Certificate>("201", "The certificate, without its key"),
+        Route::post("/v1/certificates/{name}/renew", ADMIN, certificates::renew)
+            .summary("Orders a host's certificate now")
+            .empty_response("202", "The order is due"),
+        Route::delete("/v1/certificates/{name}", ADMIN, certificates::remove)
+            .summary("Removes a certificate with its key")
+            .query::<certificates::KindQuery>()
+            .empty_response("204", "The certificate is removed"),
+        Route::get("/v1/acme/account", ADMIN, certificates::account)
+            .summary("Shows the account that certificates are ordered with")
+            .response::<wire::AcmeAccount>("200", "The account, without its key"),
+        Route::post("/v1/acme/account", ADMIN, certificates::set_account)
+            .summary(
+                "Creates or changes that account, and agrees to the authority's terms of service",
+            )
+            .json_body::<wire::SetAcmeAccount>()
+            .response::<wire::AcmeAccount>("200", "The account, without its key"),
+        Route::delete("/v1/acme/account", ADMIN, certificates::remove_account)
+            .summary("Removes that account")
+            .empty_response("204", "The account is removed"),
     ]
 }
 

@@ -2,25 +2,18 @@
 //!
 //! On disk it is encrypted in an age file, as it contains all secrets in the clear.
 
-use std::{collections::BTreeMap, fmt, str, sync::Arc};
+use std::{collections::BTreeMap, str, sync::Arc};
 
-use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
-use serde::{
-    Deserialize, Deserializer, Serialize, Serializer,
-    de::{Error, MapAccess, Visitor},
-    ser::SerializeMap,
-};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 use utoipa::ToSchema;
-use zeroize::Zeroizing;
 
-use super::{AccessRole, NodeAvailability, RegistryCredentials, ServiceIntent};
+use super::{
+    AccessRole, CertificateKind, NodeAvailability, RegistryCredentials, SecretValue, ServiceIntent,
+};
 
 /// The version of this format. It is incremented with every change of what a backup can contain.
-pub const BACKUP_VERSION: u32 = 2;
-
-/// The key of the JSON object that represents a secret that is not text.
-const BINARY: &str = "base64";
+pub const BACKUP_VERSION: u32 = 3;
 
 /// A request for a backup.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -58,6 +51,26 @@ pub struct Backup {
     /// The access tokens by their names. They stay valid in the restored cluster.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub grants: BTreeMap<String, SavedGrant>,
+    /// The certificates of the HTTP proxy, and the authorities that users have added. Since version 3.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub certificates: Vec<SavedCertificate>,
+    /// The ACME account with its key, as JSON. Since version 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub acme_account: Option<SecretValue>,
+}
+
+/// A certificate with its key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SavedCertificate {
+    /// Its name.
+    pub name: String,
+    /// Where it comes from.
+    pub kind: CertificateKind,
+    /// Its chain and its private key, in PEM.
+    #[schema(value_type = String)]
+    pub pem: SecretValue,
 }
 
 /// An access token and its rights.
@@ -266,54 +279,6 @@ impl<'de> Deserialize<'de> for JsonText {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let value = Value::deserialize(deserializer)?;
         Ok(Self(value.as_str().map_or_else(|| value.to_string().into(), Into::into)))
-    }
-}
-
-/// A secret in the clear: text, or an object whose `base64` has its bytes. `Debug` does not show it, and its memory is
-/// wiped.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct SecretValue(pub Zeroizing<Vec<u8>>);
-
-impl fmt::Debug for SecretValue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SecretValue({} bytes)", self.0.len())
-    }
-}
-
-impl Serialize for SecretValue {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if let Ok(text) = str::from_utf8(&self.0) {
-            return serializer.serialize_str(text);
-        }
-        let mut map = serializer.serialize_map(Some(1))?;
-        map.serialize_entry(BINARY, &*Zeroizing::new(BASE64.encode(&*self.0)))?;
-        map.end()
-    }
-}
-
-impl<'de> Deserialize<'de> for SecretValue {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct SecretVisitor;
-        impl<'de> Visitor<'de> for SecretVisitor {
-            type Value = SecretValue;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("text, or an object with `base64`")
-            }
-
-            fn visit_str<E: Error>(self, text: &str) -> Result<SecretValue, E> {
-                Ok(SecretValue(Zeroizing::new(text.as_bytes().to_vec())))
-            }
-
-            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<SecretValue, A::Error> {
-                let Some((BINARY, text)) = map.next_entry::<&str, String>()? else {
-                    return Err(A::Error::custom("a secret that is not text has only `base64`"));
-                };
-                let bytes = BASE64.decode(Zeroizing::new(text).as_bytes());
-                bytes.map(|bytes| SecretValue(Zeroizing::new(bytes))).map_err(A::Error::custom)
-            }
-        }
-        deserializer.deserialize_any(SecretVisitor)
     }
 }
 

@@ -133,6 +133,9 @@ pub struct Plan {
     /// Services that no node could run, with the reasons, if the deployment is only planned.
     #[serde(default)]
     pub unplaced: Vec<PlanError>,
+    /// What will not work as the model asks, although it can be deployed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<PlanError>,
 }
 
 /// Why a part of a model can't be deployed.

@@ -38,6 +38,8 @@ text_enum! {
         Forwarding = "forwarding",
         /// Whether DNS names are resolved.
         Dns = "dns",
+        /// The HTTP proxy and its certificates.
+        Http = "http",
         /// Free disk space.
         Disk = "disk",
     }

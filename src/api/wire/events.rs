@@ -38,6 +38,12 @@ text_enum! {
         /// A node stops or resumes sending connections of published ports to a container.
         /// State: `refused`, `silent`, `open`.
         IngressState = "ingress.state",
+        /// A node's HTTP proxy listens at an address, or leaves it to another program.
+        /// State: `listening`, `published`, `taken`, `failed`.
+        HttpListener = "http.listener",
+        /// The order of a certificate begins or ends, or a certificate is added or removed.
+        /// State: `ordering`, `issued`, `failed`, `removed`.
+        CertificateState = "certificate.state",
         /// An image is pulled or built.
         ImageProgress = "image.progress",
         /// A node joins, leaves, stops answering, or answers again.
@@ -111,7 +117,7 @@ pub struct Event {
     /// Its id in the runtime, once it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub runtime_id: Option<String>,
-    /// The container's, network's, volume's, image's or node's name.
+    /// The container's, network's, volume's, image's, certificate's or node's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The new state. What it contains depends on the kind of event: see [`EventKind`].

@@ -7,6 +7,7 @@
 //! milliseconds since the Unix epoch (`..._ms`), durations are milliseconds, and sizes are bytes.
 
 mod backup;
+mod certificates;
 mod cluster;
 mod containers;
 mod credentials;
@@ -16,6 +17,7 @@ mod events;
 pub mod frame;
 mod grants;
 pub mod header;
+mod http;
 mod images;
 mod ingress;
 mod logs;
@@ -24,6 +26,7 @@ mod nodes;
 mod operation;
 mod problem;
 mod rollouts;
+mod secret_value;
 mod secrets;
 mod services;
 #[cfg(test)]
@@ -36,8 +39,12 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use backup::{
-    BACKUP_VERSION, Backup, BackupError, JsonText, MakeBackup, SavedGrant, SavedNode, SavedProject,
-    SavedRevision, SavedSecret, SavedService, SavedTemplate, SecretValue,
+    BACKUP_VERSION, Backup, BackupError, JsonText, MakeBackup, SavedCertificate, SavedGrant,
+    SavedNode, SavedProject, SavedRevision, SavedSecret, SavedService, SavedTemplate,
+};
+pub use certificates::{
+    AcmeAccount, AddCertificate, Certificate, CertificateKind, CertificateState, OrderProblem,
+    SetAcmeAccount,
 };
 pub use cluster::{
     Cluster, CreateToken, Founded, Join, Joined, Labels, Leave, NewToken, RemoveNode, Rotated,
@@ -57,6 +64,10 @@ pub use doctor::{
 };
 pub use events::{Event, EventKind, HealthOutcome, ResourceKind};
 pub use grants::{AccessRole, CreateGrant, Grant, NewGrant};
+pub use http::{
+    DurationBucket, HttpListener, HttpListenerState, HttpLogEntry, HttpProxy, HttpRequest,
+    HttpRoute, HttpScheme, HttpTraffic, PathMatch, RouteTls,
+};
 pub use images::{Build, Image, LayerState, Progress, Pull, Push};
 pub use ingress::{
     DropReason, IngressCarrier, IngressPort, IngressReplica, IngressReplicaState, NodeIngress,
@@ -70,6 +81,7 @@ pub use rollouts::{
     ChangeKind, Explanation, Migrate, Move, NodeVerdict, Rebalance, ReplicaPlace, Revision,
     RevisionChange, Rollback, RolloutAction, RolloutVerb,
 };
+pub use secret_value::SecretValue;
 pub use secrets::{
     CreateSecret, GiveShare, LockSecrets, LockShares, RotateSecret, Secret, SecretRotated,
     SecretsLock,

@@ -46,9 +46,7 @@ impl<'a> Service<'a> {
 
     /// The name of its image, without the registry, the owner and the tag.
     pub(super) fn image_name(self) -> &'a str {
-        let image = self.node.get("image").and_then(Node::as_text).unwrap_or_default();
-        let name = image.rsplit('/').next().unwrap_or_default();
-        name.split([':', '@']).next().unwrap_or_default()
+        image_name(self.node.get("image").and_then(Node::as_text).unwrap_or_default())
     }
 
     /// Whether the TCP ports that it publishes include this port of the node.
@@ -148,4 +146,10 @@ impl<'a> Warnings<'a> {
     pub(super) fn into_messages(self) -> impl Iterator<Item = (Label<'a>, String)> {
         self.0.into_iter()
     }
+}
+
+/// The name of an image, without the registry, the owner and the tag.
+pub(super) fn image_name(image: &str) -> &str {
+    let name = image.rsplit('/').next().unwrap_or_default();
+    name.split([':', '@']).next().unwrap_or_default()
 }

@@ -41,6 +41,12 @@ const PROXY_PORTS: [u16; 2] = [80, 443];
 /// The images of the proxies whose labels are read.
 const PROXY_IMAGES: [&str; 3] = ["caddy-docker-proxy", "nginx-proxy", "traefik"];
 
+/// Whether an image is that of a proxy whose labels are read.
+#[must_use]
+pub fn is_proxy_image(image: &str) -> bool {
+    PROXY_IMAGES.contains(&label::image_name(image))
+}
+
 /// Adds `x-fizz.http` to the `active` services that have labels of a proxy instead. Warns about the labels of the
 /// `selected` ones.
 ///
@@ -128,7 +134,7 @@ fn is_own_proxy(service: Service<'_>) -> bool {
         || service.node.get("network_mode").and_then(Node::as_text) == Some("host");
     service.is_active
         && (PROXY_PORTS.into_iter().any(|port| service.publishes(port))
-            || (is_reachable && PROXY_IMAGES.contains(&service.image_name())))
+            || (is_reachable && is_proxy_image(service.image_name())))
 }
 
 /// Removes the claims that forward to services that cannot have derived routes.

@@ -7,9 +7,9 @@ use zeroize::Zeroizing;
 
 use crate::{
     api::wire::{
-        BACKUP_VERSION, Backup, JsonText, NodeAvailability, RegistryCredentials, SavedGrant,
-        SavedNode, SavedProject, SavedRevision, SavedSecret, SavedService, SavedTemplate,
-        SecretValue, ServiceIntent,
+        BACKUP_VERSION, Backup, JsonText, NodeAvailability, RegistryCredentials, SavedCertificate,
+        SavedGrant, SavedNode, SavedProject, SavedRevision, SavedSecret, SavedService,
+        SavedTemplate, SecretValue, ServiceIntent,
     },
     model::{ProjectName, WallTime},
     secrets::{Vault, WrappingKeys, unwrap_secret},
@@ -35,10 +35,8 @@ pub(in crate::daemon) fn collect(
     vault: &Vault,
     origin: Origin,
 ) -> Result<Backup, String> {
-    let mut registries = vec![];
-    // The current and the earlier values of each secret.
-    let mut secrets: BTreeMap<MountedSecret, (Option<SecretValue>, Vec<SecretValue>)> =
-        BTreeMap::new();
+    let (mut registries, mut certificates, mut acme_account) = (vec![], vec![], None);
+    let mut secrets = SecretValues::new();
     for (path, sealed) in state.secrets().iter() {
         let open_secret = |description: String| {
             let opened = unwrap_secret(keys, sealed).and_then(|sealed| vault.open(path, &sealed));
@@ -61,28 +59,22 @@ pub(in crate::daemon) fn collect(
                 let login = parse_login(&open_secret(description.clone())?);
                 registries.push(login.map_err(|error| format!("{description}: {error}"))?);
             }
+            SecretPath::Certificate(key) => {
+                let pem = SecretValue(open_secret(format!("the certificate `{}`", key.name))?);
+                certificates.push(SavedCertificate {
+                    name: key.name.to_string(),
+                    kind: key.kind.into(),
+                    pem,
+                });
+            }
+            SecretPath::AcmeAccount => {
+                acme_account = Some(SecretValue(open_secret("the ACME account".to_owned())?))
+            }
             // A new cluster creates its own keys and tokens, and has no lock.
             SecretPath::Token(_) | SecretPath::ClusterKey(..) | SecretPath::Lock(_) => {}
         }
     }
-    let mut named_secrets = vec![];
-    let mut project_secrets: BTreeMap<ProjectName, ProjectSecrets> = BTreeMap::new();
-    for (secret, (value, earlier)) in secrets {
-        match secret {
-            MountedSecret::Named(scope, name) => {
-                let Some(value) = value else { continue };
-                let (name, scope) = (name.to_string(), scope.to_string());
-                named_secrets.push(SavedSecret { name, scope, value, earlier });
-            }
-            MountedSecret::Project(project, key) => {
-                let saved = project_secrets.entry(project).or_default();
-                if !earlier.is_empty() {
-                    saved.earlier.insert(key.clone(), earlier);
-                }
-                saved.current.extend(value.map(|value| (key, value)));
-            }
-        }
-    }
+    let (named_secrets, mut project_secrets) = by_owner(secrets);
     let deployments = state.deployments().iter();
     let projects = deployments.filter(|(_, deployment)| deployment.removal.is_none());
     let projects = projects.map(|(name, deployment)| {
@@ -103,7 +95,35 @@ pub(in crate::daemon) fn collect(
         secrets: named_secrets,
         projects,
         grants: grants.map(|(name, record)| (name.to_string(), saved_grant(record))).collect(),
+        certificates,
+        acme_account,
     })
+}
+
+/// The current and the earlier values of each secret.
+type SecretValues = BTreeMap<MountedSecret, (Option<SecretValue>, Vec<SecretValue>)>;
+
+/// Separates the named secrets from those of projects.
+fn by_owner(secrets: SecretValues) -> (Vec<SavedSecret>, BTreeMap<ProjectName, ProjectSecrets>) {
+    let mut named_secrets = vec![];
+    let mut project_secrets: BTreeMap<ProjectName, ProjectSecrets> = BTreeMap::new();
+    for (secret, (value, earlier)) in secrets {
+        match secret {
+            MountedSecret::Named(scope, name) => {
+                let Some(value) = value else { continue };
+                let (name, scope) = (name.to_string(), scope.to_string());
+                named_secrets.push(SavedSecret { name, scope, value, earlier });
+            }
+            MountedSecret::Project(project, key) => {
+                let saved = project_secrets.entry(project).or_default();
+                if !earlier.is_empty() {
+                    saved.earlier.insert(key.clone(), earlier);
+                }
+                saved.current.extend(value.map(|value| (key, value)));
+            }
+        }
+    }
+    (named_secrets, project_secrets)
 }
 
 /// The values of a project's secrets, by their keys in the Compose file.

@@ -12,18 +12,19 @@ use zeroize::Zeroizing;
 
 use crate::{
     api::wire::{
-        Backup, NodeAvailability, RegistryCredentials, SavedGrant, SavedNode, SavedProject,
-        SavedRevision, SavedService, SavedTemplate, SecretValue, ServiceIntent,
+        Backup, NodeAvailability, RegistryCredentials, SavedCertificate, SavedGrant, SavedNode,
+        SavedProject, SavedRevision, SavedService, SavedTemplate, SecretValue, ServiceIntent,
     },
+    certificates::Bundle,
     model::{
         ImageId, NodeId, NodeName, NodeState, ProjectName, ProjectPattern, ScheduledTime,
         ServiceKey, ServiceName, WallTime, registry,
     },
     secrets::Vault,
     state::{
-        Availability, Change, ClusterState, DeploymentRecord, GrantRecord, Intent, MountedSecret,
-        NodeRecord, NodeSettings, RevisionKey, RevisionRecord, Rollout, SecretPath, ServiceRecord,
-        Stage, StateUpdate, Template, WriterId,
+        Availability, CertificateKey, CertificateRecord, Change, ClusterState, DeploymentRecord,
+        GrantRecord, Intent, MountedSecret, NodeRecord, NodeSettings, RevisionKey, RevisionRecord,
+        Rollout, SecretPath, ServiceRecord, Stage, StateUpdate, Template, WriterId,
     },
 };
 
@@ -58,6 +59,12 @@ pub(in crate::daemon) fn restore(
     }
     for (name, saved) in &backup.grants {
         cluster_changes.push(grant_change(name, saved)?);
+    }
+    for saved in &backup.certificates {
+        cluster_changes.extend(certificate_changes(saved, vault)?);
+    }
+    if let Some(account) = &backup.acme_account {
+        cluster_changes.push(secret_change(SecretPath::AcmeAccount, &account.0, vault)?);
     }
     let mut batches = vec![cluster_changes];
     for (name, saved) in &backup.projects {
@@ -135,6 +142,16 @@ fn node_settings(saved: &SavedNode) -> Result<NodeSettings, String> {
 
 fn unknown_value(key: &str, value: &str) -> String {
     format!("{key}: `{value}` is not known")
+}
+
+fn certificate_changes(saved: &SavedCertificate, vault: &Vault) -> Result<[Change; 2], String> {
+    let kind = (&saved.kind).try_into().map_err(|other| unknown_value("certificates", other))?;
+    let key = CertificateKey { name: parse("certificates", &saved.name)?, kind };
+    let bundle = Bundle::from_bytes(&saved.pem.0)
+        .map_err(|why| format!("certificates: `{}`: {why}", saved.name))?;
+    let record = CertificateRecord { issued: Some(bundle.info), ..CertificateRecord::default() };
+    let secret = secret_change(SecretPath::Certificate(key.clone()), &saved.pem.0, vault)?;
+    Ok([secret, Change::Certificate(key, Some(Arc::new(record)))])
 }
 
 fn login_change(login: &RegistryCredentials, vault: &Vault) -> Result<Change, String> {

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::*;
 use crate::{
     api::wire::Backup,
+    certificates::challenge_certificate,
     gossip::{Epoch, Key, Keyring},
     model::{
         AccessRole, ContentHash, ImageId, NodeId, NodeState, ScheduledTime, SecretScope,
@@ -12,9 +13,9 @@ use crate::{
     },
     secrets::{LockKeys, Vault, WrappingKeys, rewrap},
     state::{
-        Availability, Change, ClusterState, DeploymentRecord, GrantRecord, Intent, MountedSecret,
-        NodeRecord, Removal, RevisionKey, RevisionRecord, Rollout, SecretPath, ServiceRecord,
-        Stage, Template, WriterId, decode_row, encode_rows,
+        Availability, CertificateKey, Change, ClusterState, DeploymentRecord, GrantRecord, Intent,
+        MountedSecret, NodeRecord, Removal, RevisionKey, RevisionRecord, Rollout, SecretPath,
+        ServiceRecord, Stage, Template, WriterId, decode_row, encode_rows,
     },
 };
 
@@ -97,6 +98,7 @@ fn cluster(vault: &Vault) -> ClusterState {
     let keys = WrappingKeys { cluster: &keys, locks: &LockKeys::default() };
     let earlier = rewrap(keys, None, earlier);
     let login = br#"{"registry":"https://index.docker.io/v1/","username":"me","password":"p","identity_token":""}"#;
+    let host = "shop.example.com".parse().unwrap();
     let mut changes = vec![
         Change::Node(NodeId(1), Some(node("kitchen", 1, "ssd"))),
         Change::Node(NodeId(2), Some(node("cellar", 2, "hdd"))),
@@ -120,6 +122,11 @@ fn cluster(vault: &Vault) -> ClusterState {
             Some(Arc::new(earlier)),
         ),
         Change::Grant("ci".parse().unwrap(), Some(Arc::new(grant()))),
+        secret(SecretPath::AcmeAccount, b"{}"),
+        secret(
+            SecretPath::Certificate(CertificateKey::managed(&host)),
+            challenge_certificate(&host, &[0; 32]).unwrap().as_bytes(),
+        ),
     ];
     for version in 1..=3 {
         let key = RevisionKey {
@@ -188,7 +195,9 @@ fn a_restored_cluster_has_the_same_projects_secrets_and_versions() {
         restored_secret.fingerprint, original_secret.fingerprint,
         "otherwise `fizz up` would treat it as changed"
     );
-    assert_eq!(restored.secrets().iter().count(), 4, "tokens are not restored");
+    assert_eq!(restored.secrets().iter().count(), 6, "tokens are not restored");
+    let (_, certificate) = restored.certificates().iter().next().unwrap();
+    assert_eq!(certificate.issued.as_ref().unwrap().names[0].as_str(), "shop.example.com");
     let earlier =
         restored.secrets().iter().find(|(path, _)| matches!(path, SecretPath::PastVersion(..)));
     let (path, sealed) = earlier.unwrap();

@@ -42,6 +42,8 @@ pub(super) struct ConfigFile {
     #[serde(deserialize_with = "optional_section")]
     pub(super) api: ApiFile,
     #[serde(deserialize_with = "optional_section")]
+    pub(super) http: HttpFile,
+    #[serde(deserialize_with = "optional_section")]
     pub(super) metrics: MetricsFile,
     #[serde(deserialize_with = "optional_section")]
     pub(super) upgrades: UpgradesFile,
@@ -109,6 +111,18 @@ pub(super) struct ApiFile {
     pub(super) certificate: Option<PathBuf>,
     #[serde(deserialize_with = "absolute_path")]
     pub(super) key: Option<PathBuf>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct HttpFile {
+    pub(super) enabled: Option<bool>,
+    #[serde(deserialize_with = "address")]
+    pub(super) listen: Option<SocketAddr>,
+    #[serde(deserialize_with = "address")]
+    pub(super) listen_tls: Option<SocketAddr>,
+    pub(super) redirect_port: Option<u16>,
+    pub(super) trusted_proxies: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]

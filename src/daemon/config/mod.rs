@@ -5,6 +5,7 @@
 
 mod error;
 mod file;
+mod http;
 pub(super) mod values;
 
 use std::{
@@ -25,6 +26,7 @@ use crate::{
 };
 pub use error::ConfigError;
 use file::{ApiFile, ConfigFile, read_file};
+pub use http::HttpSettings;
 pub use values::{DnsOrder, IngressDriver, LogFormat, LogLevel, NetworkDriver, RuntimeKind};
 
 /// The path of the configuration file, if no other is given. It need not exist.
@@ -54,6 +56,8 @@ pub struct Config {
     pub runtime: RuntimeSettings,
     /// The API.
     pub api: ApiSettings,
+    /// The HTTP proxy.
+    pub http: HttpSettings,
     /// The metrics.
     pub metrics: MetricsSettings,
     /// Upgrades of the cluster.
@@ -186,6 +190,7 @@ impl Config {
         let cluster_address = ("cluster.listen", Some(cluster_listen));
         let api = ApiSettings::new(file.api, args, cluster_address)?;
         let used_addresses = [cluster_address, ("api.listen", api.listen)];
+        let http = HttpSettings::new(file.http, args)?;
         let args = args.clone();
         let path = |flag: Option<PathBuf>, file: Option<PathBuf>, default: &str| {
             absolute_path(flag.or(file).unwrap_or_else(|| default.into()))
@@ -232,6 +237,7 @@ impl Config {
                 credential_helpers: file.runtime.credential_helpers.unwrap_or_default(),
             },
             api,
+            http,
             metrics: MetricsSettings {
                 listen: check_served_address(
                     "metrics.listen",
@@ -372,7 +378,7 @@ impl ClusterSettings {
 mod tests {
     use super::{
         file::{
-            ClusterFile, LoggingFile, MetricsFile, NetworkFile, NodeFile, RuntimeFile,
+            ClusterFile, HttpFile, LoggingFile, MetricsFile, NetworkFile, NodeFile, RuntimeFile,
             UpgradesFile, parse_file,
         },
         *,
@@ -410,6 +416,7 @@ mod tests {
             network,
             runtime,
             api,
+            http,
             metrics,
             upgrades,
             data_dir,
@@ -452,6 +459,16 @@ mod tests {
         } = api
         else {
             panic!("{api:?}")
+        };
+        let HttpFile {
+            enabled: Some(_),
+            listen: Some(_),
+            listen_tls: Some(_),
+            redirect_port: Some(_),
+            trusted_proxies: Some(_),
+        } = http
+        else {
+            panic!("{http:?}")
         };
         let MetricsFile { listen: Some(_) } = metrics else { panic!("{metrics:?}") };
         let LoggingFile { level: Some(_), format: Some(_) } = logging else {

@@ -3,6 +3,7 @@
 //! A running daemon collects them itself, with its own access to files, links and sockets. Without a daemon, the
 //! command `fizz doctor` runs the same code, but has no facts about other members. No check leaves a lasting change.
 
+mod http;
 mod machine;
 mod network;
 mod peers;
@@ -20,7 +21,8 @@ use super::{
     args::DaemonArgs,
     clock::Clock,
     config::{Config, NetworkDriver},
-    members::ClusterAdmin,
+    http::HttpController,
+    members::{ClusterAdmin, MemberContext},
     mesh::MeshController,
     port_holders,
 };
@@ -45,6 +47,7 @@ pub(super) struct DaemonContext {
     me: NodeId,
     admin: Arc<ClusterAdmin>,
     mesh: Option<MeshController>,
+    http: HttpController,
     events: mpsc::Sender<Event>,
     clock: Clock,
     /// A random id of this run of the daemon.
@@ -62,15 +65,10 @@ pub fn examine_without_daemon(
 }
 
 impl DaemonContext {
-    pub(super) fn new(
-        me: NodeId,
-        admin: &Arc<ClusterAdmin>,
-        mesh: Option<MeshController>,
-        events: mpsc::Sender<Event>,
-        clock: Clock,
-    ) -> Self {
+    pub(super) fn new(me: NodeId, context: MemberContext, clock: Clock) -> Self {
+        let MemberContext { admin, events, mesh, http } = context;
         let run_id = format!("{:016x}", OsRng.next_u64());
-        Self { me, admin: Arc::clone(admin), mesh, events, clock, run_id }
+        Self { me, admin, mesh, http, events, clock, run_id }
     }
 }
 
@@ -138,6 +136,7 @@ impl Doctor {
             runtime,
             forwarding,
             dns,
+            http: self.http_facts().await,
         }
     }
 
@@ -148,6 +147,11 @@ impl Doctor {
             NetworkDriver::Wireguard => MeshMode::Kernel,
             NetworkDriver::Userspace => MeshMode::Userspace,
         }
+    }
+
+    async fn http_facts(&self) -> FactResult<doctor::HttpFacts> {
+        let daemon = self.daemon.as_ref().ok_or("no daemon was asked about routes")?;
+        Ok(http::facts(&daemon.http, &daemon.admin.view(), daemon.clock.now().wall).await)
     }
 
     async fn peer_facts(&self) -> FactResult<Vec<doctor::Peer>> {

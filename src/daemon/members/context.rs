@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 
 use super::cluster_admin::ClusterAdmin;
 use crate::{
-    daemon::mesh::MeshController,
+    daemon::{http::HttpController, mesh::MeshController},
     model::{NodeId, NodeState},
     node::{Event, Refusal, Request, Response},
 };
@@ -21,6 +21,8 @@ pub(in crate::daemon) struct MemberContext {
     pub(in crate::daemon) events: mpsc::Sender<Event>,
     /// The mesh of this node, if it has one.
     pub(in crate::daemon) mesh: Option<MeshController>,
+    /// The HTTP proxy of this node.
+    pub(in crate::daemon) http: HttpController,
 }
 
 impl MemberContext {

@@ -5,8 +5,10 @@
 mod join;
 mod endpoint_withdrawal;
 mod cluster_admin;
+mod confirmation;
 mod context;
 mod lock_key;
+mod order_confirmation;
 mod binary_transfer;
 mod sync;
 
@@ -280,6 +282,9 @@ async fn serve(
         Purpose::Binary if admin.is_member(peer.id) => {
             binary_transfer::serve(&context, secure_stream).await
         }
+        Purpose::ConfirmOrder if admin.is_member(peer.id) => {
+            order_confirmation::serve(&context, secure_stream).await
+        }
         Purpose::LockKey if admin.is_member(peer.id) => {
             lock_key::serve(&context, secure_stream).await
         }
@@ -287,7 +292,8 @@ async fn serve(
         | Purpose::Api
         | Purpose::WithdrawEndpoint
         | Purpose::Binary
-        | Purpose::LockKey => Err("it is no member".to_owned()),
+        | Purpose::LockKey
+        | Purpose::ConfirmOrder => Err("it is no member".to_owned()),
     };
     if let Err(error) = result {
         debug!(node = %peer.id, %error, "a stream ended early");

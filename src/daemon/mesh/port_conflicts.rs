@@ -1,9 +1,6 @@
 //! Detects published ports on which another program of this host listens. Connections to them reach no replica.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
 use tracing::{debug, error};
@@ -14,9 +11,6 @@ use crate::{
     node::View,
     topology::{Pool, PublishedPort, TopologyView},
 };
-
-/// How long a port stays reserved for a program that has stopped listening, as the program may only be restarting.
-const RESERVATION_TIME: Duration = Duration::from_secs(30);
 
 /// The published ports of this host on which other programs listen.
 #[derive(Default)]
@@ -80,7 +74,8 @@ impl PortConflicts {
             }
             // The runtime does not listen again for a container that was replaced.
             !holder.is_runtime
-                && holder.stopped_at.get_or_insert_with(Instant::now).elapsed() < RESERVATION_TIME
+                && holder.stopped_at.get_or_insert_with(Instant::now).elapsed()
+                    < port_holders::RESERVATION_TIME
         });
         for (port, program) in find_holders(new_ports, member_ports, ignores_loopback).await {
             let (number, protocol) = (port.port, port.protocol.name());

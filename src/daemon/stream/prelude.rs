@@ -37,6 +37,8 @@ pub enum Purpose {
     Binary,
     /// To fetch the key that the cluster's secrets are locked with.
     LockKey,
+    /// To wait until the node's HTTP proxy can answer the challenge of a certificate's order.
+    ConfirmOrder,
 }
 
 /// The secret that the initiator of a stream knows.
@@ -186,6 +188,7 @@ impl Purpose {
             Self::WithdrawEndpoint => 3,
             Self::Binary => 4,
             Self::LockKey => 5,
+            Self::ConfirmOrder => 6,
         }
     }
 
@@ -197,6 +200,7 @@ impl Purpose {
             3 => Some(Self::WithdrawEndpoint),
             4 => Some(Self::Binary),
             5 => Some(Self::LockKey),
+            6 => Some(Self::ConfirmOrder),
             _ => None,
         }
     }
@@ -211,6 +215,7 @@ impl fmt::Display for Purpose {
             Self::WithdrawEndpoint => "withdraw endpoint",
             Self::Binary => "binary",
             Self::LockKey => "lock key",
+            Self::ConfirmOrder => "confirm order",
         })
     }
 }

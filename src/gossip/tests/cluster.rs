@@ -324,6 +324,7 @@ fn changed_node(changed_record: ChangedRecord<'_>) -> Option<NodeId> {
         | ChangedRecord::Container(_)
         | ChangedRecord::Address(_)
         | ChangedRecord::Upgrade
-        | ChangedRecord::Grant(_) => None,
+        | ChangedRecord::Grant(_)
+        | ChangedRecord::Certificate(_) => None,
     }
 }

@@ -20,7 +20,8 @@ fn version_of(write: &Write) -> EncodingVersion {
         | Change::Container(..)
         | Change::IpAllocation(..)
         | Change::Upgrade(_)
-        | Change::Grant(..) => EncodingVersion::FIRST,
+        | Change::Grant(..)
+        | Change::Certificate(..) => EncodingVersion::FIRST,
     }
 }
 

@@ -58,6 +58,13 @@ impl HttpRoute {
         }
     }
 
+    /// Its host and path, for people: `shop.example.com/api`. `*` stands for any host.
+    #[must_use]
+    pub fn name(&self) -> String {
+        let path = if self.path == PathMatch::default() { "" } else { self.path.as_str() };
+        format!("{}{path}", self.host.as_ref().map_or("*", HostName::as_str))
+    }
+
     /// Whether both routes are for the same requests, so that only one of them can get these.
     #[must_use]
     pub fn conflicts_with(&self, other: &Self) -> bool {

@@ -41,7 +41,7 @@ pub(super) fn enter(empty: &Path) -> io::Result<()> {
     if Uid::effective().is_root() {
         DirBuilder::new().recursive(true).mode(0o500).create(empty)?;
         chroot(empty).and_then(|()| chdir("/")).map_err(failed("chroot (CAP_SYS_CHROOT)"))?;
-        become_nobody().map_err(failed("become nobody (CAP_SETUID, CAP_SETGID)"))?;
+        become_nobody().map_err(failed("become nobody without CAP_SETUID and CAP_SETGID; install the fizz.service of this release"))?;
     }
     clear_capabilities().map_err(failed("drop capabilities"))?;
     prctl::set_no_new_privs().map_err(failed("set no_new_privs"))?;

@@ -3,6 +3,7 @@
 //! Later releases must read them. So the order and the types of fields and variants never change, and additions need a
 //! new [`EncodingVersion`](super::EncodingVersion). Names are not encoded. The records themselves may change freely.
 
+mod certificate;
 mod grant;
 mod node;
 mod upgrade;
@@ -19,6 +20,7 @@ use super::{
         SealedSecret, ServiceRecord, Stage, Template,
     },
 };
+pub(super) use certificate::CertificateEncoding;
 pub(super) use grant::GrantEncoding;
 pub(super) use node::NodeEncoding;
 pub(super) use upgrade::UpgradeEncoding;

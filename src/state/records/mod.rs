@@ -1,6 +1,7 @@
 //! The records of the replicated collections.
 
 mod address;
+mod certificate;
 mod container;
 mod deployment;
 mod grant;
@@ -10,6 +11,10 @@ mod service;
 mod upgrade;
 
 pub use address::IpAllocation;
+pub use certificate::{
+    CertificateInfo, CertificateKey, CertificateKind, CertificateRecord, OrderAttempt,
+    OrderFailure, OrderProblem,
+};
 pub use container::{AppliedStarts, ContainerRecord, OneOff};
 pub use deployment::{DeploymentRecord, Removal, RevisionKey, RevisionRecord};
 pub use grant::GrantRecord;

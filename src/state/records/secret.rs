@@ -1,5 +1,6 @@
 //! The records of secrets.
 
+use super::CertificateKey;
 use crate::model::{LockId, NodeId, ProjectName, SecretName, SecretScope, SecretVersion, TokenId};
 
 /// The key of a secret.
@@ -19,6 +20,10 @@ pub enum SecretPath {
     PastVersion(MountedSecret, SecretVersion),
     /// The record of a lock of all secrets, by its epoch. A new lock replaces the previous one.
     Lock(LockId),
+    /// A certificate's chain and its private key, in PEM.
+    Certificate(CertificateKey),
+    /// The cluster's account with an ACME authority.
+    AcmeAccount,
 }
 
 /// A secret that services mount.
@@ -49,7 +54,12 @@ impl SecretPath {
             Self::Project(project, key) => Some(MountedSecret::Project(project, key)),
             Self::Named(scope, name) => Some(MountedSecret::Named(scope, name)),
             Self::PastVersion(secret, _) => Some(secret),
-            Self::Registry(_) | Self::Token(_) | Self::ClusterKey(..) | Self::Lock(_) => None,
+            Self::Registry(_)
+            | Self::Token(_)
+            | Self::ClusterKey(..)
+            | Self::Lock(_)
+            | Self::Certificate(_)
+            | Self::AcmeAccount => None,
         }
     }
 
@@ -63,7 +73,9 @@ impl SecretPath {
             | Self::Token(_)
             | Self::ClusterKey(..)
             | Self::Named(..)
-            | Self::Lock(_) => None,
+            | Self::Lock(_)
+            | Self::Certificate(_)
+            | Self::AcmeAccount => None,
         }
     }
 
@@ -78,7 +90,9 @@ impl SecretPath {
             | Self::ClusterKey(..)
             | Self::Named(..)
             | Self::PastVersion(MountedSecret::Named(..), _)
-            | Self::Lock(_) => None,
+            | Self::Lock(_)
+            | Self::Certificate(_)
+            | Self::AcmeAccount => None,
         }
     }
 }

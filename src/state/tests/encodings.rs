@@ -7,8 +7,9 @@ use crate::{
         SecretScope, SecretVersion, TokenId,
     },
     state::{
-        Admission, Availability, CodecError, DeploymentRecord, EncodingVersion, GrantRecord,
-        Intent, MeshRecord, MountedSecret, NodeRecord, NodeSettings, NodeUpgrade, Removal,
+        Admission, Availability, CertificateInfo, CertificateKey, CertificateRecord, CodecError,
+        DeploymentRecord, EncodingVersion, GrantRecord, Intent, MeshRecord, MountedSecret,
+        NodeRecord, NodeSettings, NodeUpgrade, OrderAttempt, OrderFailure, OrderProblem, Removal,
         RevisionKey, RevisionRecord, Rollout, ServiceRecord, Stage, Template, UpgradeRecord,
         UpgradeStage, WRITE_BYTES_MAX, codec_error::VERSION, decode_dot,
     },
@@ -146,6 +147,20 @@ fn grant() -> GrantRecord {
     }
 }
 
+fn certificate() -> CertificateRecord {
+    let issued = CertificateInfo {
+        names: vec!["a.b".parse().unwrap()],
+        issuer: "ca".to_owned(),
+        not_before: WallTime(1),
+        not_after: WallTime(9),
+        renew_at: WallTime(6),
+    };
+    let attempt = OrderAttempt { node: NodeId(3), started: WallTime(7), tls_alpn: None };
+    let (problem, detail) = (OrderProblem::PortClosed, "no".to_owned());
+    let failure = OrderFailure { problem, detail, count: 2, retry_at: WallTime(8) };
+    CertificateRecord { issued: Some(issued), attempt: Some(attempt), failure: Some(failure) }
+}
+
 /// Writes of all collections, with all kinds of keys, and removals.
 fn sample_writes() -> Vec<Write> {
     let key = ServiceKey { project: "shop".parse().unwrap(), service: "web".parse().unwrap() };
@@ -153,6 +168,7 @@ fn sample_writes() -> Vec<Write> {
     let sealed = Arc::new(SealedSecret { ciphertext: vec![1, 2], fingerprint: [9; 16] });
     let named = SecretPath::Named(SecretScope::Service(key.clone()), "db".parse().unwrap());
     let project_secret = MountedSecret::Project("shop".parse().unwrap(), "key".to_owned());
+    let managed = CertificateKey::managed(&"a.b".parse().unwrap());
     [
         Change::Node(NodeId(1), Some(Arc::new(node()))),
         Change::Service(key, Some(Arc::new(service()))),
@@ -166,6 +182,9 @@ fn sample_writes() -> Vec<Write> {
         Change::Secret(named, Some(sealed)),
         Change::Secret(SecretPath::PastVersion(project_secret, SecretVersion(7)), None),
         Change::Grant("ci".parse().unwrap(), Some(Arc::new(grant()))),
+        Change::Certificate(managed.clone(), Some(Arc::new(certificate()))),
+        Change::Secret(SecretPath::Certificate(managed), None),
+        Change::Secret(SecretPath::AcmeAccount, None),
     ]
     .map(write)
     .into()
@@ -199,6 +218,10 @@ fn a_write_has_the_same_bytes_in_every_release() {
         "03040d026369820203e8070101090401070909090909090909090909090909090909090909090909\
          090909090909090909010106\
          73686f702d2a0503ac0201",
+        "05060f0003612e62820203e8070101090401010103612e6202636101090601030700010202\
+         6e6f0208",
+        "0506100003612e62820203e8070101090400",
+        "050111820203e8070101090400",
     ];
     let bytes: Vec<String> =
         sample_writes().iter().map(|write| hex(&encode_write(write).unwrap())).collect();

@@ -8,6 +8,7 @@ mod engines;
 mod faults;
 mod forwarded_commands;
 mod health;
+mod http;
 mod locked_secrets;
 mod meshed;
 pub(crate) mod nodes;

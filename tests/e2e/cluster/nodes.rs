@@ -196,6 +196,11 @@ impl Nodes {
         nodes.iter().find(|listed| listed["name"] == node).unwrap().clone()
     }
 
+    /// A node's IP address.
+    pub(crate) fn ip(&self, node: &str) -> String {
+        self.lab_status(node)["address"].as_str().unwrap().to_owned()
+    }
+
     /// A node's network namespace.
     pub(crate) fn open_netns(&self, node: &str) -> File {
         File::open(format!("/proc/{}/ns/net", self.lab_status(node)["pid"])).unwrap()

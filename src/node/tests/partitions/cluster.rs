@@ -17,7 +17,7 @@ use crate::{
     },
     node::{
         ClusterConfig, DeployRequest, Effect, Event, Fetch, Launch, LocalResources, Node, Now,
-        Observation, ProbeResult, Request, RequestId,
+        Observation, ProbeResult, Request, RequestId, View,
     },
     state::{Availability, Change, ClusterState, EncodingVersion, NodeRecord, WriterId},
     swim::Config,
@@ -285,6 +285,14 @@ impl Cluster {
         machines
             .flat_map(|(index, machine)| std::iter::repeat_n(index, running_count(machine)))
             .collect()
+    }
+
+    pub(super) fn view(&self, index: usize) -> View {
+        self.machines[index].node.as_ref().unwrap().view()
+    }
+
+    pub(super) fn wall(&self) -> WallTime {
+        self.now.wall
     }
 
     /// The encoding version that each running node writes.

@@ -3,6 +3,7 @@
 
 mod runtime_outages;
 mod backups;
+mod certificates;
 mod health_checks;
 mod cluster;
 mod data_affinity;

@@ -82,15 +82,15 @@ pub(super) fn http_get(address: SocketAddr, page: &str) -> std::io::Result<Strin
     Ok(response)
 }
 
-/// Runs `work` while clients outside send requests to every node, to the fast and to the slow page. Expects that none of the
+/// Runs `work` while clients outside send requests to a port of every node, to the fast and to the slow page. Expects that none of the
 /// requests fails. `work` gets the number of responses so far.
-pub(super) fn expect_no_failures_while(nodes: &Nodes, work: impl FnOnce(&AtomicUsize)) {
+pub(super) fn expect_no_failures_while(nodes: &Nodes, port: u16, work: impl FnOnce(&AtomicUsize)) {
     // With few source ports, connections to different nodes often have the same one.
     nodes.shell("d", "echo 40000 40099 > /proc/sys/net/ipv4/ip_local_port_range");
     let (netns, state) = (nodes.open_netns("d"), RequestState::default());
     let address = |node: &str| -> SocketAddr {
-        let address = nodes.lab_status(node)["address"].as_str().unwrap().to_owned();
-        format!("{address}:8080").parse().unwrap()
+        let address = nodes.ip(node);
+        format!("{address}:{port}").parse().unwrap()
     };
     let failures: Vec<String> = thread::scope(|scope| {
         let clients: Vec<ScopedJoinHandle<'_, Vec<String>>> = NODES
@@ -113,7 +113,7 @@ pub(super) fn expect_no_failures_while(nodes: &Nodes, work: impl FnOnce(&AtomicU
 }
 
 /// Number of responses until which all replicas are replaced again and again. They are replaced once in any case.
-fn responses_min() -> usize {
+pub(super) fn responses_min() -> usize {
     std::env::var("FIZZ_E2E_ANSWERS").map_or(0, |count| count.parse().unwrap())
 }
 
@@ -133,7 +133,7 @@ fn no_request_fails_while_replicas_are_updated_and_removed_and_a_node_is_drained
     };
     nodes.wait_until("all nodes forward to the service", || all_answer("one"));
     let mut version = "one";
-    expect_no_failures_while(&nodes, |responses| {
+    expect_no_failures_while(&nodes, 8080, |responses| {
         loop {
             version = if version == "one" { "two" } else { "one" };
             deploy(&nodes, "a", &BUSY.replace("VERSION: one", &format!("VERSION: {version}")));
@@ -143,8 +143,10 @@ fn no_request_fails_while_replicas_are_updated_and_removed_and_a_node_is_drained
         }
     });
     assert!(all_answer(version));
-    expect_no_failures_while(&nodes, |_| drop(nodes.run("b", &["-p", "busy", "scale", "web=2"])));
-    expect_no_failures_while(&nodes, |_| drop(nodes.run("a", &["drain", "c"])));
+    expect_no_failures_while(&nodes, 8080, |_| {
+        drop(nodes.run("b", &["-p", "busy", "scale", "web=2"]))
+    });
+    expect_no_failures_while(&nodes, 8080, |_| drop(nodes.run("a", &["drain", "c"])));
 }
 
 /// A service whose response is larger than the buffers on the way to a client.
@@ -164,7 +166,7 @@ services:
 
 /// Starts a download from a client on one node, through another node, and leaves it unfinished.
 fn start_download(nodes: &Nodes, client: &str, server: &str) -> TcpStream {
-    let address = nodes.lab_status(server)["address"].as_str().unwrap().to_owned();
+    let address = nodes.ip(server);
     let connect = || -> std::io::Result<TcpStream> {
         let mut stream = TcpStream::connect((address.as_str(), 8080))?;
         stream.set_read_timeout(Some(TIMEOUT))?;

@@ -67,7 +67,7 @@ fn five_nodes_reach_each_other_encrypt_their_traffic_and_agree_after_a_partition
 /// Sends a datagram without encryption, and expects to find it. Otherwise the check for encryption would prove nothing.
 fn expect_plaintext_is_captured(nodes: &Nodes) {
     let capture = Capture::start(nodes);
-    let address = (nodes.lab_status("b")["address"].as_str().unwrap().to_owned(), 9);
+    let address = (nodes.ip("b"), 9);
     in_netns(&nodes.open_netns("a"), || {
         UdpSocket::bind("0.0.0.0:0").unwrap().send_to(b"this is a Quokka", address).unwrap();
     });

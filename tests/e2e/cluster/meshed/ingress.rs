@@ -64,7 +64,7 @@ fn observed_client_addresses(nodes: &Nodes) -> BTreeSet<String> {
 
 /// A node's address outside the mesh.
 fn address(nodes: &Nodes, node: &str) -> String {
-    nodes.lab_status(node)["address"].as_str().unwrap().to_owned()
+    nodes.ip(node)
 }
 
 #[test]

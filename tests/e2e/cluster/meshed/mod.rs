@@ -7,6 +7,7 @@ mod disconnected_node;
 mod draining;
 mod failures;
 mod five_nodes;
+mod http;
 mod ingress;
 mod nat;
 mod netns_client;

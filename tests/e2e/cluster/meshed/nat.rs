@@ -206,7 +206,7 @@ fn nodes_behind_endpoint_independent_nat_connect_directly() {
     }
     assert_eq!(path_through_a(), (50, 0));
     // The router gets another public address.
-    let old_address = nodes.lab_status("b")["address"].as_str().unwrap().to_owned();
+    let old_address = nodes.ip("b");
     let new_address = old_address.rsplit_once('.').map(|parts| format!("{}.200", parts.0)).unwrap();
     let started = Instant::now();
     routers[0].run_script(&format!("ip addr add {new_address}/24 dev eth0 && ip addr del {old_address}/24 dev eth0; ip addr add {new_address}/24 dev eth0 || true"));
@@ -262,7 +262,7 @@ fn a_node_whose_address_changes_is_found_at_the_new_one() {
     let running_ping =
         nodes.exec_command("a", &client, &ping).stdout(Stdio::piped()).spawn().unwrap();
     std::thread::sleep(Duration::from_secs(1));
-    let old_address = nodes.lab_status("b")["address"].as_str().unwrap().to_owned();
+    let old_address = nodes.ip("b");
     let new_address = old_address.rsplit_once('.').map(|parts| format!("{}.201", parts.0)).unwrap();
     let started = Instant::now();
     nodes.shell("b", &format!("ip addr add {new_address}/24 dev eth0; ip addr del {old_address}/24 dev eth0; ip addr replace {new_address}/24 dev eth0"));

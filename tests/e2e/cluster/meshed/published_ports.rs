@@ -166,7 +166,7 @@ fn an_answer_to_a_container_without_fizz_is_not_forwarded_to_a_published_port() 
     };
     let id = docker(&["run", "-d", "busybox", "sleep", "1000"]);
     let pid = docker(&["inspect", "-f", "{{.State.Pid}}", &id]);
-    let address = nodes.lab_status("d")["address"].as_str().unwrap().to_owned();
+    let address = nodes.ip("d");
     let dig = format!("dig +short +tries=1 -b 0.0.0.0#20005 -p 7000 @{address} outside.example");
     assert_eq!(nodes.shell("a", &format!("nsenter -n -t {pid} {dig}")).trim(), "192.0.2.7");
 }

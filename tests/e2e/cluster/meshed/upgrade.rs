@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// A copy of this build with another digest.
-fn modified_program() -> TempFile {
+pub(super) fn modified_program() -> TempFile {
     let program = TempFile::new("another");
     let mut bytes = fs::read(env!("CARGO_BIN_EXE_fizz")).unwrap();
     bytes.extend(b"another");
@@ -37,7 +37,7 @@ fn status(nodes: &Nodes, node: &str) -> Option<Value> {
 }
 
 /// Waits until all nodes report this state of the upgrade.
-fn wait_for_state(nodes: &Nodes, state: &str) -> Value {
+pub(super) fn wait_for_state(nodes: &Nodes, state: &str) -> Value {
     let has_state = |node| status(nodes, node).is_some_and(|upgrade| upgrade["state"] == state);
     nodes.wait_until(&format!("the upgrade is {state}"), || {
         NODES.iter().all(|node| has_state(node))
@@ -85,7 +85,7 @@ fn a_cluster_is_upgraded_without_failed_requests_or_restarted_containers() {
     assert_eq!(node_states(&planned), waiting);
     assert_eq!(status(&nodes, "a").unwrap()["state"], "none", "a dry run started the upgrade");
     let mut done = Value::Null;
-    expect_no_failures_while(&nodes, |_| {
+    expect_no_failures_while(&nodes, 8080, |_| {
         nodes.run("a", &["cluster", "upgrade", "--file", &program.0, "--canary", "b"]);
         for (node, _) in waiting {
             nodes.wait_until(&format!("{node} is upgraded"), || {

@@ -1,0 +1,69 @@
+//! HTTP routes.
+
+use std::collections::BTreeMap;
+
+use super::{super::wire, certificates::certificates};
+use crate::{
+    model::{
+        HostName, ServiceKey, WallTime,
+        spec::{PathMatch, RouteTls},
+    },
+    node::{CertificateSource, View},
+    state::CertificateKey,
+    topology::{DeployedRoute, deployed_routes},
+};
+
+/// The routes of all deployed services.
+pub(in crate::api) fn http_routes(view: &View, now: WallTime) -> Vec<wire::HttpRoute> {
+    let mut replicas: BTreeMap<&ServiceKey, u32> = BTreeMap::new();
+    for container in view.state.containers() {
+        if container.one_off.is_none() && view.is_serving(container) {
+            *replicas.entry(&container.service).or_default() += 1;
+        }
+    }
+    let states = certificate_states(view, now);
+    let wire_route = |deployed: DeployedRoute<'_>| {
+        let route = deployed.route;
+        let host_with_tls = route.host.as_ref().filter(|_| route.tls.forwards_https());
+        wire::HttpRoute {
+            name: route.name(),
+            host: route.host.as_ref().map(ToString::to_string),
+            path: route.path.as_str().to_owned(),
+            path_match: match route.path {
+                PathMatch::Segments(_) => wire::PathMatch::Segments,
+                PathMatch::Prefix(_) => wire::PathMatch::Prefix,
+                PathMatch::Exact(_) => wire::PathMatch::Exact,
+            },
+            tls: match route.tls {
+                RouteTls::Redirect => wire::RouteTls::Redirect,
+                RouteTls::Optional => wire::RouteTls::Optional,
+                RouteTls::Off => wire::RouteTls::Off,
+            },
+            service: deployed.service.to_string(),
+            port: route.port,
+            replicas: replicas.get(&deployed.service).copied().unwrap_or(0),
+            certificate: host_with_tls.and_then(|host| states.get(host)).cloned(),
+            from: route.source.map(|source| source.as_str().to_owned()),
+            shadowed_by: deployed.shadowed_by.map(|service| service.to_string()),
+        }
+    };
+    deployed_routes(&view.projects).into_iter().map(wire_route).collect()
+}
+
+/// The state of the certificate that each host is served with.
+fn certificate_states(view: &View, now: WallTime) -> BTreeMap<HostName, wire::CertificateState> {
+    let all = certificates(view, now).into_iter();
+    let states: BTreeMap<_, _> =
+        all.map(|certificate| ((certificate.name, certificate.kind), certificate.state)).collect();
+    let needs = view.certificate_needs(now).into_iter();
+    let host_states = needs.filter_map(|(host, need)| {
+        let key = match need.source {
+            CertificateSource::Covered(key) => key,
+            CertificateSource::Ordered(_)
+            | CertificateSource::NoAccount
+            | CertificateSource::NoDnsHook => CertificateKey::managed(&host),
+        };
+        Some((host, states.get(&(key.name.to_string(), key.kind.into()))?.clone()))
+    });
+    host_states.collect()
+}

@@ -1,0 +1,44 @@
+//! Shows and sets the cluster's ACME account, for the API.
+
+use futures_util::future::BoxFuture;
+
+use super::context::CertificateContext;
+use crate::{
+    api::{self, wire},
+    certificates::acme::{Account, Registration},
+    node::{CERTIFICATES, CertificateRequest, Refusal},
+    state::SecretPath,
+};
+
+impl api::Acme for CertificateContext {
+    fn account(&self) -> Result<Option<wire::AcmeAccount>, Refusal> {
+        Ok(self.stored_account().map_err(Refusal::Conflict)?.map(wire_account))
+    }
+
+    fn register(
+        &self,
+        registration: Registration,
+    ) -> BoxFuture<'_, Result<wire::AcmeAccount, Refusal>> {
+        Box::pin(async move {
+            let conflict = |why: &dyn std::fmt::Display| Refusal::Conflict(why.to_string());
+            // No account is created that could not be stored.
+            self.view().state.supports(CERTIFICATES).map_err(|error| conflict(&error))?;
+            let vault = self.vault.get().map_err(|error| conflict(&error))?;
+            let current = self.stored_account().map_err(Refusal::Conflict)?;
+            let is_new_authority =
+                current.as_ref().is_none_or(|current| current.directory != registration.directory);
+            let account = Account::register(registration, current).await;
+            let account = account
+                .map_err(|why| Refusal::Conflict(format!("the account was not set: {why}")))?;
+            let json = account.to_json().map_err(Refusal::Conflict)?;
+            let sealed =
+                vault.seal(&SecretPath::AcmeAccount, &json).map_err(|error| conflict(&error))?;
+            self.request(CertificateRequest::SetAccount { sealed, is_new_authority }).await?;
+            Ok(wire_account(account))
+        })
+    }
+}
+
+fn wire_account(account: Account) -> wire::AcmeAccount {
+    wire::AcmeAccount { email: account.email, directory: account.directory }
+}

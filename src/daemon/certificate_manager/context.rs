@@ -1,0 +1,55 @@
+//! What orders and the account use of the daemon.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+use zeroize::Zeroizing;
+
+use crate::{
+    certificates::{Bundle, acme::Account},
+    daemon::{clock::Clock, members::MemberContext, shared_vault::SharedVault},
+    node::{CertificateRequest, Refusal, Request, View},
+    runtime::Runtime,
+    state::{CertificateKey, SecretPath},
+};
+
+/// What orders and the account use of the daemon.
+pub(in crate::daemon) struct CertificateContext {
+    /// Sends requests to the node and to other members.
+    pub(in crate::daemon) members: MemberContext,
+    /// The node's view.
+    pub(in crate::daemon) views: watch::Receiver<Arc<View>>,
+    /// Seals and opens keys.
+    pub(in crate::daemon) vault: Arc<SharedVault>,
+    /// Has the output of jobs for DNS records.
+    pub(in crate::daemon) runtime: Arc<dyn Runtime>,
+    /// The daemon's clock.
+    pub(in crate::daemon) clock: Clock,
+}
+
+impl CertificateContext {
+    pub(super) fn view(&self) -> Arc<View> {
+        self.views.borrow().clone()
+    }
+
+    /// Sends a request about certificates to the node.
+    pub(super) async fn request(&self, request: CertificateRequest) -> Result<(), Refusal> {
+        self.members.execute(Request::Certificate(Box::new(request))).await.map(drop)
+    }
+
+    /// The cluster's ACME account, if it has one.
+    pub(super) fn stored_account(&self) -> Result<Option<Account>, String> {
+        self.open(&SecretPath::AcmeAccount)?.map(|json| Account::from_json(&json)).transpose()
+    }
+
+    /// A stored certificate with its key.
+    pub(super) fn stored_bundle(&self, key: &CertificateKey) -> Result<Option<Bundle>, String> {
+        self.open(&SecretPath::Certificate(key.clone()))?
+            .map(|pem| Bundle::from_bytes(&pem))
+            .transpose()
+    }
+
+    fn open(&self, path: &SecretPath) -> Result<Option<Zeroizing<Vec<u8>>>, String> {
+        self.vault.open_stored(&self.view(), path).map_err(|error| error.to_string())
+    }
+}

@@ -1,0 +1,243 @@
+//! Creates the components of a running daemon, and connects them by bounded queues.
+
+use std::{net::SocketAddr, sync::Arc};
+
+use rand_core::{OsRng, RngCore};
+use tokio::sync::{mpsc, watch};
+
+use super::{
+    certificate_manager::{CertificateContext, CertificateManager},
+    clock::Clock,
+    commits::Commits,
+    config::Config,
+    container_inspector::ContainerInspector,
+    container_runtime::runtime,
+    data_directory::DataDirectory,
+    doctor::{DaemonContext, Doctor},
+    error::DaemonError,
+    event_loop::EventLoop,
+    executor::{Executor, ExecutorContext},
+    host_info,
+    host_stats::HostStats,
+    http::{HttpController, HttpLoop},
+    ingress_stats::IngressStats,
+    members::{self, ClusterAdmin, MemberClient, MemberContext, MemberListener},
+    mesh::{self, MeshController},
+    observer::Observer,
+    own_address,
+    prober::Prober,
+    pull_times::PullTimes,
+    shared_vault::SharedVault,
+    systemd,
+    tasks::Tasks,
+    upgrade,
+};
+use crate::{
+    access::Authority,
+    api::{self, Backend, EventLog, Metrics, PendingRequest, Sealer},
+    node::{ClusterConfig, Node, Now},
+    state::ClusterState,
+};
+
+/// The capacity of the node's queues of requests and of events.
+const REQUESTS_QUEUED_MAX: usize = 64;
+const EVENTS_QUEUED_MAX: usize = 1024;
+
+/// The capacity of the node's queue of datagrams. Further ones are dropped.
+const DATAGRAMS_QUEUED_MAX: usize = 2048;
+
+/// The components of a running daemon.
+pub(super) struct Components {
+    pub(super) event_loop: EventLoop,
+    pub(super) backend: Backend,
+    pub(super) observer: Observer,
+    pub(super) context: MemberContext,
+    pub(super) listener: Option<MemberListener>,
+    pub(super) http_loop: HttpLoop,
+    pub(super) certificate_manager: CertificateManager,
+}
+
+/// Creates the components and connects them.
+pub(super) async fn assemble(
+    config: &Config,
+    data: &DataDirectory,
+    state: ClusterState,
+    clock: Clock,
+    tasks: &Tasks,
+) -> Result<Components, DaemonError> {
+    let (me, now, runtime) = (data.identity.id(), clock.now(), runtime(config));
+    let mesh = open_mesh(config, data).await?;
+    let node = create_node(config, data, state, mesh.as_ref(), now)?;
+    let (view_sender, view) = watch::channel(Arc::new(node.view()));
+    let (requests, request_receiver) = mpsc::channel(REQUESTS_QUEUED_MAX);
+    let (events, event_receiver) = mpsc::channel(EVENTS_QUEUED_MAX);
+    let (datagrams, datagram_receiver) = mpsc::channel(DATAGRAMS_QUEUED_MAX);
+    let (log, vault) = (Arc::new(EventLog::starting_at(now.wall)), Arc::clone(&data.vault));
+    let inspector = Arc::new(ContainerInspector::new(Arc::clone(&runtime), view.clone()));
+    let admin =
+        Arc::new(ClusterAdmin::new(config, data, view.clone(), requests.clone(), clock, tasks));
+    let (http, http_loop) =
+        HttpController::new(config, me, Arc::clone(&vault), Arc::clone(&log), clock);
+    let context = MemberContext { admin, events: events.clone(), mesh: mesh.clone(), http };
+    let executor_context = ExecutorContext {
+        node: me,
+        runtime: Arc::clone(&runtime),
+        mesh,
+        member_context: context.clone(),
+        inspector: Arc::clone(&inspector),
+        vault: Arc::clone(&vault),
+        view: view.clone(),
+        credential_helpers: config.runtime.credential_helpers.clone(),
+        pull_times: Arc::new(PullTimes::new(Arc::clone(&data.store), clock)),
+        log: Arc::clone(&log),
+        events: events.clone(),
+        clock,
+        data_dir: config.data_dir.clone(),
+        run_dir: config.run_dir.clone(),
+    };
+    let certificates = Arc::new(CertificateContext {
+        members: context.clone(),
+        views: view,
+        vault,
+        runtime: Arc::clone(&runtime),
+        clock,
+    });
+    let backend = api_backend(config, data, &executor_context, requests, &certificates);
+    let (members, listener) =
+        open_members(config, data, context.clone(), datagrams, tasks).await?.unzip();
+    let event_loop = EventLoop {
+        node,
+        name: config.node.name.clone(),
+        commits: Commits::new(Arc::clone(&data.store), Arc::clone(&backend.metrics)),
+        members,
+        executor: Executor::new(executor_context, tasks),
+        prober: Prober::new(Arc::clone(&runtime), events.clone(), tasks),
+        view: view_sender,
+        log,
+        metrics: Arc::clone(&backend.metrics),
+        clock,
+        requests: request_receiver,
+        events: event_receiver,
+        datagrams: datagram_receiver,
+        watchdog: systemd::watchdog_interval(),
+    };
+    let observer = Observer { node: me, runtime, inspector, events };
+    let certificate_manager = CertificateManager::new(certificates);
+    Ok(Components {
+        event_loop,
+        backend,
+        observer,
+        context,
+        listener,
+        http_loop,
+        certificate_manager,
+    })
+}
+
+/// The API's backend, which shares most of its parts with the executor.
+fn api_backend(
+    config: &Config,
+    data: &DataDirectory,
+    shared: &ExecutorContext,
+    requests: mpsc::Sender<PendingRequest>,
+    certificates: &Arc<CertificateContext>,
+) -> Backend {
+    let ExecutorContext { runtime, mesh, member_context, view, .. } = shared;
+    let clock = shared.clock;
+    let daemon = DaemonContext::new(shared.node, member_context.clone(), clock);
+    Backend {
+        requests,
+        view: view.clone(),
+        events: Arc::clone(&shared.log),
+        runtime: Arc::clone(runtime),
+        external_uses: query_external_uses(&shared.inspector),
+        seal: sealer(&data.vault),
+        cluster: Arc::clone(&member_context.admin) as _,
+        authority: Arc::new(Authority::new(&data.authority_key)),
+        clock: Arc::new(move || clock.now()),
+        metrics: Arc::new(Metrics::new()),
+        doctor: Arc::new(Doctor::for_daemon(config.clone(), Arc::clone(runtime), daemon)),
+        ingress: Arc::new(IngressStats::new(view.clone(), mesh.clone())),
+        http: Arc::new(member_context.http.clone()),
+        acme: Arc::clone(certificates) as _,
+        host: Arc::new(HostStats::new(config, view.clone(), mesh.clone())),
+        pull_times: Arc::clone(&shared.pull_times) as _,
+        address_order: config.network.dns_order.into(),
+    }
+}
+
+/// Opens this node's part of the mesh, if its cluster has one. Otherwise removes what an earlier mesh has left.
+async fn open_mesh(
+    config: &Config,
+    data: &DataDirectory,
+) -> Result<Option<MeshController>, DaemonError> {
+    let me = data.identity.id();
+    let mesh = match &data.credentials {
+        Some(cluster) => {
+            MeshController::open(config, cluster.id, cluster.keys.newest(), me).await?
+        }
+        None => None,
+    };
+    if mesh.is_none() {
+        systemd::store_sockets(vec![]);
+        mesh::remove_stale_mesh(config).await;
+    }
+    Ok(mesh)
+}
+
+/// Creates the node with its identity and state from the disk.
+fn create_node(
+    config: &Config,
+    data: &DataDirectory,
+    state: ClusterState,
+    mesh_controller: Option<&MeshController>,
+    now: Now,
+) -> Result<Node, DaemonError> {
+    let (me, name) = (data.identity.id(), config.node.name.clone());
+    let mut initial_record = host_info::measure(name, config.node.labels.clone(), None, now.wall);
+    initial_record.age_recipient = data.node_vault.recipient();
+    initial_record.address = own_address::advertised(&config.cluster, &state, me);
+    let encoding_version_max = upgrade::encoding_version();
+    initial_record.version = encoding_version_max.announced_version(env!("CARGO_PKG_VERSION"));
+    let advertised = initial_record.address;
+    let node = Node::new(
+        me,
+        initial_record,
+        state.with_encoding_version_max(encoding_version_max),
+        OsRng.next_u64(),
+    );
+    let Some(credentials) = &data.credentials else { return Ok(node) };
+    let incarnation = data.store.next_incarnation(now.wall)?;
+    let mesh = mesh_controller.map(|controller| controller.config(advertised));
+    let (keys, config) = (credentials.keys.clone(), config.cluster.membership.clone());
+    Ok(node.with_cluster(ClusterConfig { keys, incarnation, config, mesh }, now))
+}
+
+/// Opens the sockets for other members, if this node is in a cluster.
+async fn open_members(
+    config: &Config,
+    data: &DataDirectory,
+    context: MemberContext,
+    datagrams: mpsc::Sender<(SocketAddr, Vec<u8>)>,
+    tasks: &Tasks,
+) -> Result<Option<(MemberClient, MemberListener)>, DaemonError> {
+    if data.credentials.is_none() {
+        return Ok(None);
+    }
+    let mesh =
+        context.mesh.as_ref().map(|controller| controller.address_and_mtu(data.identity.id()).0);
+    Ok(Some(members::open(config, mesh, context, datagrams, tasks).await?))
+}
+
+fn sealer(vault: &Arc<SharedVault>) -> Sealer {
+    let vault = Arc::clone(vault);
+    Arc::new(move |path, value| vault.seal(path, value))
+}
+
+fn query_external_uses(inspector: &Arc<ContainerInspector>) -> api::ExternalUses {
+    let inspector = Arc::clone(inspector);
+    Arc::new(move |planned| {
+        let inspector = Arc::clone(&inspector);
+        Box::pin(async move { inspector.external_uses(Some(&planned)).await })
+    })
+}

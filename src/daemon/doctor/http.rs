@@ -1,0 +1,39 @@
+//! Collects the facts about this node's HTTP proxy.
+
+use crate::{
+    api::{
+        self, Http,
+        wire::{Certificate, HttpListenerState},
+    },
+    daemon::http::HttpController,
+    doctor::{CertificateProblem, HttpFacts},
+    model::WallTime,
+    node::View,
+    topology::deployed_routes,
+};
+
+pub(super) async fn facts(http: &HttpController, view: &View, now: WallTime) -> HttpFacts {
+    let status = http.status().await;
+    let (listening, unbound): (Vec<_>, Vec<_>) = status
+        .listeners
+        .iter()
+        .partition(|listener| listener.state == HttpListenerState::Listening);
+    // If another proxy has all ports, it has the certificates, too.
+    let certificates = api::certificates(view, now).into_iter().filter(|_| !listening.is_empty());
+    let in_use = certificates.filter(|certificate| !certificate.services.is_empty());
+    let problem = |certificate: Certificate| {
+        Some(CertificateProblem {
+            host: certificate.name,
+            is_valid: certificate.not_after_ms.is_some_and(|end| now.0 < end),
+            detail: certificate.detail,
+            advice: certificate.advice?,
+        })
+    };
+    HttpFacts {
+        is_enabled: status.enabled,
+        routes: deployed_routes(&view.projects).len(),
+        error: status.error.clone(),
+        unbound: unbound.iter().map(|listener| listener.summary()).collect(),
+        certificates: in_use.filter_map(problem).collect(),
+    }
+}
