@@ -5,6 +5,7 @@
 # Installs missing packages, builds Fizz, and creates a cluster of three nodes in network namespaces of this machine (see
 # docs/guide/lab.md), each with its own Docker engine. Deploys a shop of four services and inspects it, deploys a service
 # with three replicas, kills a node and shows how its replica moves, rolls out a new version, and rolls it back.
+# Serves a site by HTTPS, with a certificate from an ACME authority that runs on one of the nodes.
 # Removes everything at the end, also after Ctrl-C. Does not touch a Docker engine that runs on this machine.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/../tests/machine.sh"
@@ -12,7 +13,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/../tests/machine.sh"
 DISK_GIB=4
 PACKAGES=(
     cc:gcc clang:clang ld:binutils /usr/include/stdio.h:libc6-dev curl:curl nft:nftables
-    dockerd:docker.io docker:docker.io busybox:busybox-static iptables:iptables
+    dockerd:docker.io docker:docker.io busybox:busybox-static iptables:iptables openssl:openssl pebble:pebble
 )
 export FIZZ_LAB=demo
 NODES=(a b c)
@@ -96,10 +97,40 @@ demonstrate() {
     on "$db_node" fizz history hello
     on "$db_node" fizz rollback hello
 
+    serve_site
+
     say "and everything goes"
+    on "$other_node" fizz -p site down
     on "$other_node" fizz -p hello down
     on "$other_node" fizz down -v
     on "$other_node" fizz ls
+}
+
+serve_site() {
+    local authority node
+    authority=$(address_of a)
+    say "a site with a name: its certificate comes from an authority for tests, here on node a, which finds the name at node b"
+    fizz lab exec a -- ../site/pebble.sh "$work/pebble" "$authority" "$(address_of b)" </dev/null
+    on c fizz cert account --email ops@example.com --directory "https://$authority:14000/dir" --root "$work/pebble/server.pem"
+    on c fizz up -f ../site/compose.yaml --wait
+    wait_for 60 has_certificate c
+    on c fizz cert ls
+    say "every node answers for it, and tells of the requests to all"
+    for node in "${NODES[@]}"; do
+        on "$node" curl -fsS --retry 5 --retry-all-errors --cacert "$work/pebble/root.pem" --connect-to ::127.0.0.1: https://www.site.test/
+    done
+    on a fizz http ls
+    on a fizz http log --tail 3
+}
+
+# address_of NODE: prints a node's IP address.
+address_of() {
+    fizz lab status | awk -v node="$1" '$1 == node' | grep -oE '([0-9]+\.){3}[0-9]+'
+}
+
+# has_certificate OBSERVER: whether OBSERVER reports a valid certificate.
+has_certificate() {
+    fizz lab exec "$1" -- fizz cert ls </dev/null | grep -q ' valid '
 }
 
 # Builds the examples' images on one node and copies them to the others, as there is no registry.

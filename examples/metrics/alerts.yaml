@@ -109,3 +109,12 @@ groups:
         annotations:
           summary: "No replica of {{ $labels.service }} takes connections to port {{ $labels.port }}/{{ $labels.protocol }}"
           description: All of them are stopping, or refuse connections. See `fizz ingress ls`.
+
+      - alert: FizzCertificateExpiring
+        # The value of a certificate that was never issued is 0.
+        expr: max by (name) (fizz_certificate_expiry_timestamp_seconds) - time() < 2 * 86400 or max by (name) (fizz_certificate_failing) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.name }} is missing, is not renewed, or expires within two days"
+          description: "`fizz cert ls` says why, and what to do."
