@@ -124,7 +124,10 @@ pub(super) fn check_deploy(
 }
 
 /// Refuses to change a project, or to run commands in it, while a container of it reaches the node or other projects.
-pub(super) fn check_deployed(state: &ClusterState, project: &ProjectName) -> ApiResult<()> {
+pub(super) fn require_confined_project(
+    state: &ClusterState,
+    project: &ProjectName,
+) -> ApiResult<()> {
     let mut problems = Problems::default();
     for model in container_models(state, project)? {
         problems.add_unless_reported(check_processes(&json::to_tree(&model), project));
@@ -172,7 +175,7 @@ fn parse_definition(definition: &str) -> ApiResult<Value> {
 /// Refuses a one-off container that reaches beyond its project. `added` is the part of its definition that differs from
 /// the service's.
 pub(super) fn check_run(state: &ClusterState, run: &RunRequest, added: &Value) -> ApiResult<()> {
-    check_deployed(state, &run.project)?;
+    require_confined_project(state, &run.project)?;
     let service = run.service.as_str();
     let service_tree =
         |definition: &Value| json::to_tree(&json!({"services": {service: definition}}));
@@ -189,7 +192,7 @@ pub(super) fn check_rollback(
     existing: &ExistingNames,
 ) -> ApiResult<()> {
     let project = &request.project;
-    check_deployed(state, project)?;
+    require_confined_project(state, project)?;
     let mut model = parse_definition(&version.model)?;
     let mut problems = Problems::default();
     let (mut all, mut restored) = (Map::new(), Map::new());

@@ -137,12 +137,12 @@ async fn check_right(
             let project = container_project(view, grant, &mut parts).await?;
             let is_confined = Trust::from_grant(grant) == Trust::Confined;
             if is_confined {
-                confinement::check_deployed(&view.state, &project)?;
+                confinement::require_confined_project(&view.state, &project)?;
             }
             let is_command = right.scope == RouteScope::Command;
             if is_confined && is_command { require_unprivileged(app, body).await? } else { body }
         }
-        RouteScope::Listed => {
+        RouteScope::Filtered => {
             if let Some(project) = queried_project(&parts)? {
                 authorize_target(Target::Project(&project))?;
             }

@@ -29,7 +29,7 @@ pub(super) enum RouteScope {
     Model,
     /// Several projects. The response is limited to the token's projects, and to the one that the query names as
     /// `project`, if any.
-    Listed,
+    Filtered,
     /// Nothing that belongs to a project.
     Common,
     /// All projects, or the cluster that they run on: the token must cover all projects.
@@ -62,7 +62,7 @@ impl RouteScope {
             Self::Project => "project",
             Self::Container | Self::Processes | Self::Command => "container",
             Self::Model => "model",
-            Self::Listed => "listed",
+            Self::Filtered => "filtered",
             Self::Common => "common",
             Self::Cluster => "cluster",
         }

@@ -176,7 +176,7 @@ impl Node {
 
     /// Reports the services whose status has changed.
     pub(super) fn report_services(&mut self, project: &ProjectName, batch: &Batch, plan: &Plan) {
-        let api_events = self.last_published.services_reconciled(project, &batch.services, plan);
+        let api_events = self.last_reported.services_reconciled(project, &batch.services, plan);
         self.outbox.report(api_events);
     }
 }

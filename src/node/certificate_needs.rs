@@ -13,7 +13,7 @@ use super::{ClusterView, View};
 use crate::{
     model::{HostName, Millis, NodeId, NodeState, ServiceKey, WallTime},
     scheduler,
-    state::{CertificateKey, CertificateKind, CertificateRecord, ClusterState, SecretPath},
+    state::{CertificateId, CertificateKind, CertificateRecord, ClusterState, SecretPath},
     topology::deployed_routes,
 };
 
@@ -39,7 +39,7 @@ pub struct CertificateNeed {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CertificateSource {
     /// Another certificate is valid for it: one that a user has added, or the managed one of a wildcard.
-    Covered(CertificateKey),
+    Covered(CertificateId),
     /// The cluster orders one for it.
     Ordered(Issuer),
     /// It gets none, as there is neither an ACME account nor an authority for its domain.
@@ -52,7 +52,7 @@ pub enum CertificateSource {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Issuer {
     /// An authority that a user has added.
-    Authority(CertificateKey),
+    Authority(CertificateId),
     /// The authority of the ACME account.
     Acme {
         /// The job that publishes DNS records. Without one, the proxy answers the challenge.
@@ -73,7 +73,7 @@ impl CertificateSource {
     }
 
     fn from_added(
-        added: &[(&CertificateKey, &[HostName])],
+        added: &[(&CertificateId, &[HostName])],
         state: &ClusterState,
         host: &HostName,
         dns_hook: Option<ServiceKey>,
@@ -118,7 +118,7 @@ impl CertificateSource {
 
 /// The certificates and authorities that users have added and that have not expired, with their hosts. Those that are
 /// valid for longest come first.
-fn added_certificates(state: &ClusterState, now: WallTime) -> Vec<(&CertificateKey, &[HostName])> {
+fn added_certificates(state: &ClusterState, now: WallTime) -> Vec<(&CertificateId, &[HostName])> {
     let added = state.certificates().iter().filter(|(key, _)| key.kind != CertificateKind::Managed);
     let mut added: Vec<_> =
         added.filter_map(|(key, record)| Some((key, record.issued.as_ref()?))).collect();
@@ -175,7 +175,7 @@ impl View {
                 (
                     _,
                     Some((name, CertificateNeed { source: CertificateSource::Ordered(_), .. })),
-                ) => CertificateSource::Covered(CertificateKey::managed(name)),
+                ) => CertificateSource::Covered(CertificateId::managed(name)),
                 (source, _) => source,
             };
             needs.insert(host, CertificateNeed { services, source });
@@ -186,13 +186,13 @@ impl View {
     /// The certificates that the proxy serves, by falling precedence. A managed one is left out while another one covers
     /// its host, as it is not renewed then.
     #[must_use]
-    pub fn served_certificates(&self, now: WallTime) -> Vec<CertificateKey> {
+    pub fn served_certificates(&self, now: WallTime) -> Vec<CertificateId> {
         let (needs, records) = (self.certificate_needs(now), self.state.certificates());
-        let is_valid = |key: &CertificateKey| {
+        let is_valid = |key: &CertificateId| {
             let issued = records.get(key).and_then(|record| record.issued.as_ref());
             issued.is_some_and(|issued| now < issued.not_after)
         };
-        let is_needed = |key: &CertificateKey| {
+        let is_needed = |key: &CertificateId| {
             let source = needs.get(&key.name).map(|need| &need.source);
             !matches!(source, Some(CertificateSource::Covered(other)) if is_valid(other))
         };
@@ -221,7 +221,7 @@ impl View {
     #[must_use]
     pub fn order_delay(&self, host: &HostName, now: WallTime) -> Option<Millis> {
         let record =
-            self.state.certificates().get(&CertificateKey::managed(host)).map(AsRef::as_ref);
+            self.state.certificates().get(&CertificateId::managed(host)).map(AsRef::as_ref);
         if !is_order_due(record, self.me, now) {
             return None;
         }

@@ -2,16 +2,16 @@
 
 use crate::{
     model::{HostName, NodeId, WallTime},
-    state::{CertificateInfo, CertificateKey, OrderProblem, SealedSecret},
+    state::{CertificateId, CertificateInfo, OrderProblem, SealedSecret},
 };
 
 /// A request about the HTTP proxy's certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CertificateRequest {
     /// Store a user's certificate or authority, with its sealed chain and key.
-    Add(CertificateKey, CertificateInfo, SealedSecret),
+    Add(CertificateId, CertificateInfo, SealedSecret),
     /// Remove a certificate with its key. A managed one is ordered again if a route needs it.
-    Remove(CertificateKey),
+    Remove(CertificateId),
     /// Order a host's certificate now, even if it is not due or its last order has failed.
     Renew(HostName),
     /// Store the ACME account.

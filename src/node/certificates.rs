@@ -12,7 +12,7 @@ use super::{
 use crate::{
     model::{HostName, Millis, WallTime},
     state::{
-        CertificateInfo, CertificateKey, CertificateKind, CertificateRecord, Change,
+        CertificateId, CertificateInfo, CertificateKind, CertificateRecord, Change,
         EncodingVersion, Feature, OrderAttempt, OrderFailure, SealedSecret, SecretPath,
     },
 };
@@ -42,7 +42,7 @@ impl Node {
                 self.store_certificate(key, info, sealed, now)?
             }
             CertificateRequest::Issued(host, info, sealed) => {
-                self.store_certificate(CertificateKey::managed(&host), info, sealed, now)?;
+                self.store_certificate(CertificateId::managed(&host), info, sealed, now)?;
             }
             CertificateRequest::Remove(key) => {
                 self.certificate(&key)?;
@@ -87,7 +87,7 @@ impl Node {
     }
 
     /// A copy of a certificate's record.
-    fn certificate(&self, key: &CertificateKey) -> Result<CertificateRecord, Refusal> {
+    fn certificate(&self, key: &CertificateId) -> Result<CertificateRecord, Refusal> {
         let record =
             self.state.certificates().get(key).map(|record| CertificateRecord::clone(record));
         record.ok_or_else(|| Refusal::NotFound { what: "certificate", name: key.name.to_string() })
@@ -103,7 +103,7 @@ impl Node {
     /// Stores a certificate and its key. A new authority replaces the managed certificates of its domain.
     fn store_certificate(
         &mut self,
-        key: CertificateKey,
+        key: CertificateId,
         info: CertificateInfo,
         sealed: SealedSecret,
         now: Now,
@@ -141,7 +141,7 @@ impl Node {
 
     fn claim_order(&mut self, host: &HostName, now: Now) -> Result<(), Refusal> {
         self.check_unlocked()?;
-        let key = CertificateKey::managed(host);
+        let key = CertificateId::managed(host);
         let current = self.certificate(&key).ok();
         if !is_order_due(current.as_ref(), self.me, now.wall) {
             return Err(Refusal::Conflict(format!("no order for {host} is due")));
@@ -159,7 +159,7 @@ impl Node {
         now: Now,
         change: impl FnOnce(OrderAttempt, &mut Option<OrderFailure>) -> Option<OrderAttempt>,
     ) -> Result<(), Refusal> {
-        let key = CertificateKey::managed(host);
+        let key = CertificateId::managed(host);
         let mut record = self.certificate(&key)?;
         let Some(attempt) = record.attempt.filter(|attempt| attempt.node == self.me) else {
             return Err(Refusal::Conflict(format!(
@@ -179,7 +179,7 @@ impl Node {
         renew_at: WallTime,
         now: Now,
     ) -> Result<(), Refusal> {
-        let key = CertificateKey::managed(host);
+        let key = CertificateId::managed(host);
         let mut record = self.certificate(&key)?;
         let issued = record.issued.as_mut();
         if let Some(issued) =

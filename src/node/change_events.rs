@@ -10,17 +10,17 @@ use crate::{
     model::{NodeId, ProjectName, ServiceKey, ServiceName},
     reconcile::Plan,
     state::{
-        Availability, CertificateKey, CertificateRecord, ChangedRecord, ClusterState,
+        Availability, CertificateId, CertificateRecord, ChangedRecord, ClusterState,
         DeploymentRecord, NodeRecord, ServiceRecord, StateUpdate,
     },
 };
 
 /// The state as this node has last reported it.
 #[derive(Debug)]
-pub(super) struct PublishedState {
+pub(super) struct ReportedState {
     deployments: BTreeMap<ProjectName, Arc<DeploymentRecord>>,
     nodes: BTreeMap<NodeId, ReportedSettings>,
-    certificates: BTreeMap<CertificateKey, Arc<CertificateRecord>>,
+    certificates: BTreeMap<CertificateId, Arc<CertificateRecord>>,
     /// The services that were last reported as ready.
     ready: BTreeSet<ServiceKey>,
     /// The services that were last reported as stuck, with the reasons. They will not become ready without a user's
@@ -41,7 +41,7 @@ impl ReportedSettings {
     }
 }
 
-impl PublishedState {
+impl ReportedState {
     /// The published state of a node that has just started. What its state contains is not reported again.
     pub(super) fn from_state(state: &ClusterState) -> Self {
         let deployments =
@@ -127,7 +127,7 @@ impl PublishedState {
     /// The event about a certificate that was issued or removed, or whose order has begun or failed.
     fn certificate_updated(
         &mut self,
-        key: &CertificateKey,
+        key: &CertificateId,
         after: Option<&Arc<CertificateRecord>>,
     ) -> Option<ApiEvent> {
         let before = match after {
@@ -274,7 +274,7 @@ mod tests {
 
     #[test]
     fn a_service_status_is_reported_only_when_it_changes() {
-        let mut published = PublishedState::from_state(&ClusterState::new(WriterId(1)));
+        let mut published = ReportedState::from_state(&ClusterState::new(WriterId(1)));
         let (shop, web): (ProjectName, ServiceName) =
             ("shop".parse().unwrap(), "web".parse().unwrap());
         let mut reported_states = |plan: Plan| {

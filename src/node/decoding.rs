@@ -12,7 +12,7 @@ const DEFINITIONS_MAX: usize = 64;
 impl Node {
     /// Decodes projects that other nodes have changed, up to [`DEFINITIONS_MAX`] definitions. Rate-limited projects are
     /// left out.
-    pub(super) fn decode_due(&mut self, now: Now) {
+    pub(super) fn decode_due_projects(&mut self, now: Now) {
         let is_rate_limited =
             |name: &ProjectName| self.work_queue.rate_limited_until(name, now.moment).is_some();
         let due: Vec<ProjectName> =
@@ -26,7 +26,7 @@ impl Node {
     }
 
     /// Decodes all projects that have changed.
-    pub(super) fn decode_changed(&mut self) {
+    pub(super) fn decode_changed_projects(&mut self) {
         for name in self.projects.take_dirty() {
             self.reparse_project(&name);
         }
@@ -48,7 +48,7 @@ impl Node {
             Decoding::Unreadable(refusal) => {
                 let reason: Arc<str> = format!("this fizz cannot read it: {refusal}").into();
                 for (key, _) in self.state.services_of(name) {
-                    self.last_published.service_unreadable(key, &reason);
+                    self.last_reported.service_unreadable(key, &reason);
                 }
                 self.advertised_resources.recompute(&self.projects);
             }

@@ -258,7 +258,7 @@ impl Node {
         has_canary: bool,
     ) -> (Option<Arc<Template>>, Rollout) {
         let is_job = spec.deploy.mode.is_job();
-        let is_ready = self.last_published.is_ready(key);
+        let is_ready = self.last_reported.is_ready(key);
         let (previous, rollout) =
             reconcile::begin_rollout(current, template, has_canary && !is_job, is_ready);
         // A job has no previous template to roll back to. The runs of a scheduled service keep the template that they

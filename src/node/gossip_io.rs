@@ -112,7 +112,7 @@ impl Node {
                 | ChangedRecord::Certificate(_) => {}
             }
         }
-        self.outbox.report(self.last_published.state_updated(&update, &self.state, self.me));
+        self.outbox.report(self.last_reported.state_updated(&update, &self.state, self.me));
         self.outbox.persist(update);
         projects.iter().for_each(|project| self.work_queue.enqueue(project));
         self.projects.mark_dirty(projects);

@@ -77,7 +77,7 @@ impl Node {
                 Ok(Response::Done)
             }
             Request::Run(request) => self.run_one_off(*request, now),
-            Request::Release(container) => self.start_after_attach(container),
+            Request::StartAttached(container) => self.start_after_attach(container),
             Request::Remove { container, force, volumes } => {
                 self.remove_on_request(container, force, volumes)
             }

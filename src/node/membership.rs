@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{AdmitRequest, Node, Now, Refusal, Response, Rotation};
+use super::{AdmitRequest, KeyRotation, Node, Now, Refusal, Response};
 use crate::{
     gossip::Epoch,
     model::{ContainerId, NodeId, NodeName, NodeState},
@@ -89,7 +89,7 @@ impl Node {
         &mut self,
         node: NodeId,
         force: bool,
-        rotation: Option<Rotation>,
+        rotation: Option<KeyRotation>,
         now: Now,
     ) -> Result<Response, Refusal> {
         let not_found = || Refusal::NotFound { what: "node", name: node.to_string() };
@@ -134,10 +134,10 @@ impl Node {
     /// Rotates the cluster's key, and deletes wrapped keys that are older than the previous one.
     pub(super) fn rotate_cluster_key(
         &mut self,
-        rotation: Rotation,
+        rotation: KeyRotation,
         now: Now,
     ) -> Result<Response, Refusal> {
-        let Rotation { epoch, key, wrapped } = rotation;
+        let KeyRotation { epoch, key, wrapped } = rotation;
         self.cluster.check_next_epoch(epoch)?;
         let newest = self.cluster.key_epoch();
         let is_obsolete = |epoch: &Epoch| epoch.number() + 1 < newest.number();

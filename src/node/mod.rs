@@ -95,10 +95,10 @@ pub use placements::Placements;
 pub use preflight::FieldError;
 pub use refusal::Refusal;
 pub use request::{
-    AdmitRequest, DataLocation, DeployRequest, DeploymentPlan, DownRequest, LockRequest,
-    MigrateRequest, PlacementExplanation, PlannedAction, PlannedService, RemovedImages, Request,
-    RequestId, RequiredNode, Response, RollbackRequest, RolloutVerb, RotateSecretRequest, Rotation,
-    RunRequest, ServiceVerb,
+    AdmitRequest, DataLocation, DeployRequest, DeploymentPlan, DownRequest, KeyRotation,
+    LockRequest, MigrateRequest, PlacementExplanation, PlannedAction, PlannedService,
+    RemovedImages, Request, RequestId, RequiredNode, Response, RollbackRequest, RolloutVerb,
+    RotateSecretRequest, RunRequest, ServiceVerb,
 };
 pub use rollout::rollback_target;
 pub use secrets::{
@@ -107,7 +107,7 @@ pub use secrets::{
 };
 pub use upgrade::planned_upgrade;
 pub use upgrade_request::{UpgradeRequest, UpgradeStart, UpgradeVerb};
-pub use upgrade_turns::{Readiness, Turn, UpgradeBlocker};
+pub use upgrade_turns::{Turn, UpgradeBlocker, UpgradeReadiness};
 pub use view::{CheckResult, ClusterView, Contact, MemberStatus, Traffic, View};
 
 use crate::{
@@ -116,7 +116,7 @@ use crate::{
     state::{ClusterState, NodeRecord},
 };
 use advertised_resources::AdvertisedResources;
-use change_events::PublishedState;
+use change_events::ReportedState;
 use cluster::Cluster;
 use cluster_containers::ClusterContainers;
 use container_runtime::ContainerRuntime;
@@ -161,7 +161,7 @@ pub struct Node {
     address_allocator: Option<AddressAllocator>,
     // Pending work, and the output of the current step.
     work_queue: WorkQueue,
-    last_published: PublishedState,
+    last_reported: ReportedState,
     outbox: Outbox,
 }
 
@@ -180,7 +180,7 @@ impl Node {
             ),
             runtime: ContainerRuntime::new(initial_record.runtime.clone()),
             initial_record: NodeRecord { state: NodeState::Alive, ..initial_record },
-            last_published: PublishedState::from_state(&state),
+            last_reported: ReportedState::from_state(&state),
             state: Arc::new(state),
             cluster: Cluster::default(),
             secrets_lock: SecretsLock::default(),
@@ -200,7 +200,7 @@ impl Node {
         let names: Vec<ProjectName> =
             node.state.deployments().iter().map(|(name, _)| name.clone()).collect();
         node.projects.mark_dirty(names);
-        node.decode_changed();
+        node.decode_changed_projects();
         let containers: Vec<ContainerId> =
             node.state.containers().map(|container| container.id).collect();
         for id in containers {
@@ -238,7 +238,7 @@ impl Node {
         let deferred = self.cluster.take_deferred_events();
         if !deferred.is_empty() {
             // Deferred reports of the runtime must be compared with the current definitions.
-            self.decode_changed();
+            self.decode_changed_projects();
         }
         for event in deferred {
             needs_reconcile |= self.apply_event(event, now);
@@ -286,7 +286,7 @@ impl Node {
             Event::Tick if self.cluster.is_joined() => return self.handle_gossip(Input::Tick, now),
             Event::Tick => {}
             Event::Requested(id, request) => {
-                self.decode_changed();
+                self.decode_changed_projects();
                 self.write_own_record(now);
                 let response = self.handle_request(request, now);
                 self.outbox.push(Effect::Reply(id, response));
@@ -320,7 +320,7 @@ impl Node {
             | Event::HealthChecked(container, _)
             | Event::Requested(
                 _,
-                Request::Release(container) | Request::Remove { container, .. },
+                Request::StartAttached(container) | Request::Remove { container, .. },
             ) => {
                 if let Some(record) = self.state.container(*container) {
                     self.work_queue.enqueue(&record.service.project);
@@ -345,7 +345,7 @@ impl Node {
 
     /// Reconciles the desired with the observed state, and starts the health checks that are due.
     fn reconcile_due(&mut self, now: Now) {
-        self.decode_due(now);
+        self.decode_due_projects(now);
         self.advertise_external_uses(now);
         self.check_quorum(now);
         self.fail_over_on_runtime_outage(now);
@@ -415,8 +415,8 @@ impl Node {
                 .collect(),
             activities: self.local_containers.activities(),
             checks: self.local_containers.checks(),
-            stuck: self.last_published.stuck().clone(),
-            ready: self.last_published.ready().clone(),
+            stuck: self.last_reported.stuck().clone(),
+            ready: self.last_reported.ready().clone(),
             runtime: self.runtime.status().clone(),
             address_plan: self.address_allocator.as_ref().map(AddressAllocator::plan),
             cluster: self.cluster.view(),

@@ -76,7 +76,7 @@ impl NodeCache {
     /// Whether a node accepts new containers, or may do so soon: an unreachable node is soon alive or dead.
     pub(super) fn may_accept_containers(&self, id: NodeId) -> bool {
         self.nodes.get(id).is_some_and(|node| match node.schedulability {
-            Schedulability::Open | Schedulability::Unreachable => true,
+            Schedulability::Schedulable | Schedulability::Unreachable => true,
             Schedulability::Cordoned | Schedulability::Draining | Schedulability::Dead => false,
         })
     }
@@ -121,7 +121,7 @@ fn schedulability(
 ) -> Schedulability {
     match membership_state {
         Some(NodeState::Alive) => match availability {
-            Availability::Open => Schedulability::Open,
+            Availability::Open => Schedulability::Schedulable,
             Availability::Cordoned => Schedulability::Cordoned,
             Availability::Draining => Schedulability::Draining,
         },

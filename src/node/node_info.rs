@@ -46,6 +46,6 @@ impl Node {
             Some(record) => node_cache::node_info(id, record, membership_state),
             None => node_cache::node_info(id, &self.measured_record(), membership_state),
         };
-        is_me.then(|| NodeInfo { schedulability: Schedulability::Open, ..local_node() })
+        is_me.then(|| NodeInfo { schedulability: Schedulability::Schedulable, ..local_node() })
     }
 }

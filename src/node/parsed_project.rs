@@ -9,7 +9,7 @@ use std::{
 use super::{definition, definition_cache::DefinitionCache};
 use crate::{
     model::{
-        ImageId, ProjectName, ServiceName, TemplateHash,
+        ImageId, ProjectName, ServiceKey, ServiceName, TemplateHash,
         spec::{NetworkMode, ProjectSpec, ServiceSpec},
     },
     reconcile,

@@ -276,7 +276,7 @@ impl Node {
     pub(super) fn delete_service_records(&mut self, keys: Vec<ServiceKey>, now: Now) {
         self.write_batch(keys.iter().map(|key| Change::Service(key.clone(), None)).collect(), now);
         for key in keys {
-            self.last_published.forget_service(&key);
+            self.last_reported.forget_service(&key);
             self.outbox.notify("service.removed", EventSubject::Service(key), None, None);
         }
     }
@@ -456,7 +456,7 @@ impl Node {
         self.projects.remove(name);
         self.advertised_resources.recompute(&self.projects);
         self.work_queue.schedule_at(name, None);
-        self.last_published.forget_services_of(name);
+        self.last_reported.forget_services_of(name);
     }
 }
 

@@ -55,7 +55,7 @@ pub enum Request {
     /// Create a one-off container of a service (`fizz run`).
     Run(Box<RunRequest>),
     /// Start a one-off container that has waited for a client to attach ([`RunRequest::waits_for_attach`]).
-    Release(ContainerId),
+    StartAttached(ContainerId),
     /// Remove a one-off container, or one that has exited.
     Remove {
         /// The container's id.
@@ -76,10 +76,10 @@ pub enum Request {
         /// Remove it even if it is alive.
         force: bool,
         /// Rotate the cluster key with the removal, so that the node does not have the new key.
-        rotation: Option<Box<Rotation>>,
+        rotation: Option<Box<KeyRotation>>,
     },
     /// Rotate the cluster key.
-    Rotate(Box<Rotation>),
+    Rotate(Box<KeyRotation>),
     /// Store a sealed secret, or remove it.
     PutSecret(SecretPath, Option<SealedSecret>),
     /// Give a secret a new value, and roll out the services that mount it.
@@ -133,7 +133,7 @@ impl Request {
             | Self::LockSecrets(_)
             | Self::Leave => true,
             Self::Explain(_)
-            | Self::Release(_)
+            | Self::StartAttached(_)
             | Self::VolumeRemoved(_)
             | Self::UnlockSecrets(..) => false,
         }
@@ -160,7 +160,7 @@ impl Request {
             | Self::Rebalance { .. }
             | Self::SetAvailability(_)
             | Self::Run(_)
-            | Self::Release(_)
+            | Self::StartAttached(_)
             | Self::Admit(_)
             | Self::Readmit(..)
             | Self::RemoveNode { .. }
@@ -205,7 +205,7 @@ impl Request {
             // A wrong clock must not keep a token valid. The removal is ordered after the grant even then.
             Self::RevokeGrant(_)
             | Self::Explain(_)
-            | Self::Release(_)
+            | Self::StartAttached(_)
             | Self::Admit(_)
             | Self::Readmit(..)
             | Self::VolumeRemoved(_)
@@ -433,7 +433,7 @@ pub struct RunRequest {
     pub no_deps: bool,
     /// Remove the container when it has exited.
     pub remove: bool,
-    /// Wait for [`Request::Release`] before the start, so that a client can attach first.
+    /// Wait for [`Request::StartAttached`] before the start, so that a client can attach first.
     pub waits_for_attach: bool,
 }
 
@@ -607,7 +607,7 @@ impl std::fmt::Debug for LockRequest {
 
 /// A new cluster key, wrapped for each member that must get it.
 #[derive(Clone, Debug)]
-pub struct Rotation {
+pub struct KeyRotation {
     /// The key's epoch, which follows the newest one.
     pub epoch: Epoch,
     /// The key, which the daemon has already stored on disk.

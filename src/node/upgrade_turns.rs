@@ -15,7 +15,7 @@ use crate::{
 
 /// Whether a member works, so that the next one may be upgraded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Readiness {
+pub enum UpgradeReadiness {
     /// The member is alive, and its container runtime answers.
     Ready,
     /// The member is not ready, as far as this node knows.
@@ -48,7 +48,7 @@ pub enum UpgradeBlocker {
 
 /// The next step of an upgrade. `readiness` is the readiness of a member, and `None` for a node that is no member any
 /// more.
-fn turn(upgrade: &UpgradeRecord, readiness: impl Fn(NodeId) -> Option<Readiness>) -> Turn {
+fn turn(upgrade: &UpgradeRecord, readiness: impl Fn(NodeId) -> Option<UpgradeReadiness>) -> Turn {
     let members = || {
         let members = upgrade.nodes.iter();
         members.filter_map(|(id, progress)| Some((*id, progress, readiness(*id)?)))
@@ -75,7 +75,7 @@ fn turn(upgrade: &UpgradeRecord, readiness: impl Fn(NodeId) -> Option<Readiness>
         (UpgradeStage::Running, None) => {}
     }
     let mut until_next = members().take(next + 1);
-    match until_next.find(|(.., readiness)| *readiness == Readiness::NotReady) {
+    match until_next.find(|(.., readiness)| *readiness == UpgradeReadiness::NotReady) {
         Some((id, ..)) => Turn::Blocked(UpgradeBlocker::NotReady(id)),
         None => members().nth(next).map_or(Turn::Finished, |(id, ..)| Turn::Node(id)),
     }
@@ -118,13 +118,13 @@ impl View {
 
     /// Whether a member works. `None` for a node that is no member.
     #[must_use]
-    pub fn readiness(&self, node: NodeId) -> Option<Readiness> {
+    pub fn readiness(&self, node: NodeId) -> Option<UpgradeReadiness> {
         self.state.nodes().get(&node).filter(|_| !self.state.has_left(node))?;
         let member = self.cluster.as_ref().and_then(|cluster| cluster.members.get(&node));
         let is_alive =
             node == self.me || member.is_some_and(|member| member.state == NodeState::Alive);
         let is_ready = is_alive && !self.is_runtime_down(node);
-        Some(if is_ready { Readiness::Ready } else { Readiness::NotReady })
+        Some(if is_ready { UpgradeReadiness::Ready } else { UpgradeReadiness::NotReady })
     }
 }
 
@@ -152,11 +152,13 @@ mod tests {
     const STAGES: [UpgradeStage; 3] =
         [UpgradeStage::Running, UpgradeStage::Paused, UpgradeStage::Aborted];
 
-    const READINESS: [Option<Readiness>; 3] =
-        [Some(Readiness::Ready), Some(Readiness::NotReady), None];
+    const READINESS: [Option<UpgradeReadiness>; 3] =
+        [Some(UpgradeReadiness::Ready), Some(UpgradeReadiness::NotReady), None];
 
     /// Checks every upgrade of three nodes, with every combination of their progress and readiness.
-    fn check_all_cases(mut check: impl FnMut(&UpgradeRecord, [Option<Readiness>; 3], &Turn)) {
+    fn check_all_cases(
+        mut check: impl FnMut(&UpgradeRecord, [Option<UpgradeReadiness>; 3], &Turn),
+    ) {
         let progress_values =
             [NodeUpgrade::Waiting, NodeUpgrade::Upgrading, NodeUpgrade::Upgraded, failed()];
         for case in 0..STAGES.len() * 4_usize.pow(3) * 3_usize.pow(3) {
@@ -189,10 +191,10 @@ mod tests {
             }
             assert_eq!(record.nodes[index].1, NodeUpgrade::Waiting, "{record:?} {all_readiness:?}");
             assert_eq!(record.stage, UpgradeStage::Running);
-            assert_eq!(all_readiness[index], Some(Readiness::Ready));
+            assert_eq!(all_readiness[index], Some(UpgradeReadiness::Ready));
             for ((_, progress), readiness) in record.nodes.iter().zip(all_readiness).take(index) {
-                let is_done =
-                    *progress == NodeUpgrade::Upgraded && readiness == Some(Readiness::Ready);
+                let is_done = *progress == NodeUpgrade::Upgraded
+                    && readiness == Some(UpgradeReadiness::Ready);
                 assert!(is_done || readiness.is_none(), "{record:?} {all_readiness:?}");
             }
             for ((_, progress), readiness) in record.nodes.iter().zip(all_readiness) {
@@ -216,9 +218,10 @@ mod tests {
     #[test]
     fn a_blocked_upgrade_has_a_reason() {
         use NodeUpgrade::{Upgraded, Waiting};
-        let ready = |_| Some(Readiness::Ready);
-        let first_not_ready =
-            |id| Some(if id == NodeId(1) { Readiness::NotReady } else { Readiness::Ready });
+        let ready = |_| Some(UpgradeReadiness::Ready);
+        let first_not_ready = |id| {
+            Some(if id == NodeId(1) { UpgradeReadiness::NotReady } else { UpgradeReadiness::Ready })
+        };
         let running = upgrade(UpgradeStage::Running, &[Upgraded, Waiting]);
         assert_eq!(turn(&running, ready), Turn::Node(NodeId(2)));
         assert_eq!(
@@ -230,7 +233,7 @@ mod tests {
         let broken = upgrade(UpgradeStage::Running, &[failed(), Waiting]);
         let blocker = UpgradeBlocker::Failed(NodeId(1), "it did not start".into());
         assert_eq!(turn(&broken, ready), Turn::Blocked(blocker));
-        let without_first = |id| (id != NodeId(1)).then_some(Readiness::Ready);
+        let without_first = |id| (id != NodeId(1)).then_some(UpgradeReadiness::Ready);
         assert_eq!(turn(&broken, without_first), Turn::Node(NodeId(2)), "it was removed");
     }
 
@@ -251,7 +254,7 @@ mod tests {
                 }
                 let record = &versions[received[index]];
                 let me = record.nodes[index].0;
-                if turn(record, |_| Some(Readiness::Ready)) != Turn::Node(me) {
+                if turn(record, |_| Some(UpgradeReadiness::Ready)) != Turn::Node(me) {
                     continue;
                 }
                 let mut next = record.clone();

@@ -49,7 +49,7 @@ impl Node {
                 }
                 Change::Service(key, new_record) => {
                     let current = self.state.services().get(key).map(AsRef::as_ref);
-                    api_events.extend(self.last_published.service_written(
+                    api_events.extend(self.last_reported.service_written(
                         key,
                         current,
                         new_record.as_deref(),
@@ -79,7 +79,7 @@ impl Node {
                 self.update_cluster_container(id, now.moment);
             }
         }
-        self.outbox.report(self.last_published.state_updated(&update, &self.state, self.me));
+        self.outbox.report(self.last_reported.state_updated(&update, &self.state, self.me));
         self.outbox.report(api_events);
         if self.cluster.is_joined() {
             self.outbox.announce(update.writes());

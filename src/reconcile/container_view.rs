@@ -98,7 +98,7 @@ impl ContainerView<'_> {
     }
 
     /// The sort key for the oldest container first, with the id as the tie-breaker.
-    pub(super) fn age(&self) -> (WallTime, ContainerId) {
+    pub(super) fn creation_order(&self) -> (WallTime, ContainerId) {
         (self.record.created, self.record.id)
     }
 

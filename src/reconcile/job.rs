@@ -172,7 +172,8 @@ fn steps_to_run(
             && (has_finished(container) || container.is_usable(context.restart))
     });
     // A finished container has precedence over one that another node started before it knew the result.
-    let current = candidates.min_by_key(|container| (!has_finished(container), container.age()));
+    let current =
+        candidates.min_by_key(|container| (!has_finished(container), container.creation_order()));
     let others = || {
         let current = current.map(|container| container.record.id);
         containers.iter().filter(move |container| Some(container.record.id) != current)

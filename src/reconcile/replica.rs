@@ -6,7 +6,7 @@
 
 use super::{
     Assignment, ContainerView, StartReason, Step, TemplateVersion,
-    container_step::{ReplicaContext, create_step, next_step, remove_step, replacement_step},
+    container_step::{ReplicaContext, create_step, new_container_step, next_step, remove_step},
     singleton_gate::blocks_start,
 };
 use crate::state::{Intent, ServiceRecord};
@@ -54,7 +54,7 @@ fn steps_to_keep_stopped(
     let is_local = assignment.node == ctx.me;
     let Some(current) = up_to_date
         .filter(|container| container.record.node == assignment.node)
-        .min_by_key(|container| container.age())
+        .min_by_key(|container| container.creation_order())
     else {
         return if is_local {
             vec![Step::CreateRecord(assignment.slot, TemplateVersion::Current)]
@@ -108,8 +108,10 @@ impl<'i, 'a> ReplicaContainers<'i, 'a> {
         let is_surplus = |container: &ContainerView<'_>| {
             assignment.node != ctx.me && containers.iter().any(|other| supersedes(other, container))
         };
-        let current =
-            containers.iter().filter(may_be_current).min_by_key(|container| container.age());
+        let current = containers
+            .iter()
+            .filter(may_be_current)
+            .min_by_key(|container| container.creation_order());
         let mut sets = Self { current, surplus: vec![], replaced: vec![], remote: vec![] };
         let is_kept = |container: &ContainerView<'_>| {
             current.is_some_and(|current| current.record.id == container.record.id)
@@ -156,10 +158,9 @@ fn steps_to_run(
         .surplus
         .iter()
         .filter_map(|container| remove_step(container, volumes, ctx.has_running_dependents));
-    let replaced = sets
-        .replaced
-        .iter()
-        .filter_map(|container| replaced_step(container, (current, all_stopped), service, ctx));
+    let replaced = sets.replaced.iter().filter_map(|container| {
+        old_container_step(container, (current, all_stopped), service, ctx)
+    });
     let current_step = current_step(current, &sets, service, ctx);
     current_step.into_iter().chain(surplus).chain(replaced).collect()
 }
@@ -200,12 +201,12 @@ fn current_step(
     // While the old container runs, the new one is only created.
     let waits = ctx.stops_first
         && others.any(|other| blocks_start(other, current.record.node, ctx.singleton_gate));
-    if waits { replacement_step(current, service, ctx) } else { next_step(current, service, ctx) }
+    if waits { new_container_step(current, service, ctx) } else { next_step(current, service, ctx) }
 }
 
 /// The step of a container that the current one replaces. `all_stopped`: whether no container of the replica is
 /// running.
-fn replaced_step(
+fn old_container_step(
     container: &ContainerView<'_>,
     (current, all_stopped): (&ContainerView<'_>, bool),
     service: &ServiceRecord,
@@ -219,7 +220,7 @@ fn replaced_step(
         && container.is_usable(ctx.restart);
     // Until the new container may start, the old one is kept running, and restarted if it ends.
     if is_waiting && may_start && may_continue {
-        let unblocked = ReplicaContext { blocked: None, transient_wait: None, ..ctx };
+        let unblocked = ReplicaContext { blocked: None, transient_blocker: None, ..ctx };
         return next_step(container, service, unblocked);
     }
     // The old container serves until the new one can.

@@ -98,7 +98,7 @@ impl<'s, 'a> Colocation<'s, 'a> {
                             && !self.has_external_conflict(index);
                         (may_keep(schedulability) && is_suitable).then_some(index)
                     });
-                    let is_counted = !checks_data || holder.rank != 0;
+                    let is_counted = !checks_data || holder.is_created();
                     index.filter(|index| is_counted || !self.lacks_data(*index)).zip(Some(holder))
                 });
                 let Some((index, holder)) = kept else { continue };

@@ -84,7 +84,7 @@ impl<'a> PlacementContext<'a> {
 
     /// Whether a node accepts new containers.
     pub(super) fn is_schedulable(&self, index: usize) -> bool {
-        self.node_table.entries()[index].node_info.schedulability == Schedulability::Open
+        self.node_table.entries()[index].node_info.schedulability == Schedulability::Schedulable
     }
 
     /// Whether a service waits for an unreachable node, because its volume is to be created there. The node will soon
@@ -268,7 +268,7 @@ impl<'a> PlacementContext<'a> {
             .and_then(|by_node| by_node.get(&capacity.node.node_info.id));
         let resource_claim = request.rules.resource_claim();
         let containers = u64::from(capacity.count) + 1;
-        0 < holder.rank
+        holder.is_created()
             && usage.is_some_and(|usage| {
                 resource_claim.cpus_milli.saturating_mul(containers) <= usage.cpus_milli
                     && resource_claim.memory_bytes.saturating_mul(containers) <= usage.memory_bytes

@@ -76,7 +76,7 @@ impl fmt::Display for RuntimeAvailability {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Schedulability {
     /// It accepts new containers.
-    Open,
+    Schedulable,
     /// It keeps its containers and accepts no new ones.
     Cordoned,
     /// Its containers must move to other nodes.
@@ -91,7 +91,7 @@ impl Schedulability {
     /// Whether the containers on such a node may stay.
     pub(super) fn keeps_containers(self) -> bool {
         match self {
-            Self::Open | Self::Cordoned | Self::Unreachable => true,
+            Self::Schedulable | Self::Cordoned | Self::Unreachable => true,
             Self::Draining | Self::Dead => false,
         }
     }
@@ -100,7 +100,7 @@ impl Schedulability {
 impl fmt::Display for Schedulability {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Open => "open",
+            Self::Schedulable => "open",
             Self::Cordoned => "cordoned",
             Self::Draining => "draining",
             Self::Unreachable => "unreachable",

@@ -284,7 +284,7 @@ fn place_global<'a>(
         let node_info = &context.node_table.entries()[index].node_info;
         let (keeps_containers, is_open) = (
             node_info.schedulability.keeps_containers(),
-            node_info.schedulability == Schedulability::Open,
+            node_info.schedulability == Schedulability::Schedulable,
         );
         if !keeps_containers || !context.meets_rules(request, index) {
             return GlobalStatus::Excluded;
@@ -299,7 +299,7 @@ fn place_global<'a>(
             return GlobalStatus::Placed(PlacementReason::Kept);
         }
         if let Some(missing_image) = missing_image {
-            let was_started = holders_on_node().any(|holder| holder.rank != 0);
+            let was_started = holders_on_node().any(|holder| holder.is_created());
             return if was_started {
                 GlobalStatus::Unplaced(missing_image)
             } else {

@@ -194,7 +194,8 @@ impl<'a> Rebalancer<'a> {
     /// scheduler moves the others anyway.
     fn is_movable(&self, node: usize, reason: PlacementReason) -> bool {
         reason == PlacementReason::Kept
-            && self.node_table.entries()[node].node_info.schedulability == Schedulability::Open
+            && self.node_table.entries()[node].node_info.schedulability
+                == Schedulability::Schedulable
     }
 
     /// Distributes a number of replicas over the shares of these nodes, by weight.

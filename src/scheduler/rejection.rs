@@ -221,7 +221,7 @@ impl fmt::Display for Rejection {
 
 fn nodes_text(nodes: &[(String, Schedulability)]) -> String {
     let nodes = nodes.iter().map(|(name, schedulability)| match schedulability {
-        Schedulability::Open => name.clone(),
+        Schedulability::Schedulable => name.clone(),
         Schedulability::Cordoned
         | Schedulability::Draining
         | Schedulability::Unreachable

@@ -99,7 +99,7 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
     /// Whether the container has not been started yet and the service's volume is on another node. This applies only to
     /// a service with one replica: if there are several, each creates its own volume.
     fn lacks_volume(&self, holder: &SlotHolder, index: usize) -> bool {
-        holder.rank == 0
+        !holder.is_created()
             && self.assignments.len() == 1
             && self.context.missing_data(self.request, index).is_some()
     }

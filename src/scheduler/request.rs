@@ -56,6 +56,11 @@ pub struct PlacementRequest<'a> {
 }
 
 impl SlotHolder {
+    /// Whether the runtime has created the container, so that it may have written data.
+    pub(super) fn is_created(&self) -> bool {
+        self.rank != 0
+    }
+
     /// Whether the container exists and is up to date, so that it need not be recreated.
     pub(super) fn is_up_to_date(&self) -> bool {
         self.is_current && 1 < self.rank

@@ -6,7 +6,7 @@ use super::{
     clock::{Dot, Stamp},
     encoding_version::EncodingVersion,
     records::{
-        CertificateKey, CertificateRecord, ContainerRecord, DeploymentRecord, GrantRecord,
+        CertificateId, CertificateRecord, ContainerRecord, DeploymentRecord, GrantRecord,
         IpAllocation, NodeRecord, RevisionKey, RevisionRecord, SealedSecret, SecretPath,
         ServiceRecord, UpgradeRecord,
     },
@@ -36,7 +36,7 @@ pub enum Change {
     /// Sets the grant of an access token, or revokes the token.
     Grant(GrantName, Option<Arc<GrantRecord>>),
     /// Sets a certificate's record, or removes it.
-    Certificate(CertificateKey, Option<Arc<CertificateRecord>>),
+    Certificate(CertificateId, Option<Arc<CertificateRecord>>),
 }
 
 /// A change with its identity, its time and its causal past.
@@ -64,7 +64,7 @@ pub(super) enum RecordKey {
     IpAllocation(IpAllocation),
     Upgrade,
     Grant(GrantName),
-    Certificate(CertificateKey),
+    Certificate(CertificateId),
 }
 
 /// One of the collections.

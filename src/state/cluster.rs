@@ -15,7 +15,7 @@ use super::{
     encoding_version::{EncodingVersion, Feature, MemberEncodingVersions, NodesTooOld},
     lww_map::LwwMap,
     records::{
-        CertificateKey, CertificateRecord, ContainerRecord, DeploymentRecord, GrantRecord,
+        CertificateId, CertificateRecord, ContainerRecord, DeploymentRecord, GrantRecord,
         IpAllocation, NodeRecord, RevisionKey, RevisionRecord, SealedSecret, SecretPath,
         ServiceRecord, UpgradeRecord,
     },
@@ -351,7 +351,7 @@ impl ClusterState {
 
     /// The records of the HTTP proxy's certificates.
     #[must_use]
-    pub fn certificates(&self) -> &LwwMap<CertificateKey, CertificateRecord> {
+    pub fn certificates(&self) -> &LwwMap<CertificateId, CertificateRecord> {
         &self.collections.certificates
     }
 

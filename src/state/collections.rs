@@ -9,7 +9,7 @@ use super::{
     lww_map::LwwMap,
     or_set::OrSet,
     records::{
-        CertificateKey, CertificateRecord, ContainerRecord, DeploymentRecord, GrantRecord,
+        CertificateId, CertificateRecord, ContainerRecord, DeploymentRecord, GrantRecord,
         IpAllocation, NodeRecord, RevisionKey, RevisionRecord, SealedSecret, SecretPath,
         ServiceRecord, UpgradeRecord,
     },
@@ -29,7 +29,7 @@ pub(super) struct Collections {
     pub(super) ip_allocations: OrSet<IpAllocation, ()>,
     pub(super) upgrades: LwwMap<(), UpgradeRecord>,
     pub(super) grants: LwwMap<GrantName, GrantRecord>,
-    pub(super) certificates: LwwMap<CertificateKey, CertificateRecord>,
+    pub(super) certificates: LwwMap<CertificateId, CertificateRecord>,
 }
 
 impl Collections {

@@ -12,7 +12,7 @@ use super::{
     codec_error::CodecError,
     lists::List,
     records::{
-        CertificateKey, CertificateKind, IpAllocation, MountedSecret, RevisionKey, SecretPath,
+        CertificateId, CertificateKind, IpAllocation, MountedSecret, RevisionKey, SecretPath,
     },
     vector::VersionVector,
 };
@@ -41,13 +41,13 @@ pub(super) enum RecordKeyEncoding {
     PastSecretVersion(MountedSecretEncoding, u128),
     Grant(String),
     Lock(u32),
-    Certificate(CertificateKeyEncoding),
-    CertificateSecret(CertificateKeyEncoding),
+    Certificate(CertificateIdEncoding),
+    CertificateSecret(CertificateIdEncoding),
     AcmeAccount,
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) enum CertificateKeyEncoding {
+pub(super) enum CertificateIdEncoding {
     Managed(String),
     Own(String),
     Authority(String),
@@ -196,8 +196,8 @@ impl From<&MountedSecret> for MountedSecretEncoding {
     }
 }
 
-impl From<&CertificateKey> for CertificateKeyEncoding {
-    fn from(key: &CertificateKey) -> Self {
+impl From<&CertificateId> for CertificateIdEncoding {
+    fn from(key: &CertificateId) -> Self {
         let name = key.name.to_string();
         match key.kind {
             CertificateKind::Managed => Self::Managed(name),
@@ -207,14 +207,14 @@ impl From<&CertificateKey> for CertificateKeyEncoding {
     }
 }
 
-impl CertificateKeyEncoding {
-    fn into_key(self) -> Result<CertificateKey, CodecError> {
+impl CertificateIdEncoding {
+    fn into_key(self) -> Result<CertificateId, CodecError> {
         let (name, kind) = match self {
             Self::Managed(name) => (name, CertificateKind::Managed),
             Self::Own(name) => (name, CertificateKind::Own),
             Self::Authority(name) => (name, CertificateKind::Authority),
         };
-        Ok(CertificateKey { name: name.parse()?, kind })
+        Ok(CertificateId { name: name.parse()?, kind })
     }
 }
 

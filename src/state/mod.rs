@@ -48,7 +48,7 @@ pub use exchange::Inventory;
 pub use lww_map::LwwMap;
 pub use or_set::OrSet;
 pub use records::{
-    Admission, AppliedStarts, Availability, CertificateInfo, CertificateKey, CertificateKind,
+    Admission, AppliedStarts, Availability, CertificateId, CertificateInfo, CertificateKind,
     CertificateRecord, ContainerRecord, DeploymentRecord, GrantRecord, Intent, IpAllocation,
     MeshRecord, MountedSecret, NodeRecord, NodeSettings, NodeUpgrade, OneOff, OrderAttempt,
     OrderFailure, OrderProblem, Removal, RevisionKey, RevisionRecord, Rollout, SealedSecret,

@@ -4,7 +4,7 @@ use super::{
     change::{Change, Collection, RecordKey, Write},
     clock::{Dot, HybridClock, WriterId},
     encoding_version::EncodingVersion,
-    records::{CertificateKey, IpAllocation, RevisionKey, SecretPath},
+    records::{CertificateId, IpAllocation, RevisionKey, SecretPath},
 };
 use crate::model::{ContainerId, GrantName, NodeId, ProjectName};
 
@@ -73,7 +73,7 @@ pub enum ChangedRecord<'a> {
     /// The grant of an access token.
     Grant(&'a GrantName),
     /// A certificate's record.
-    Certificate(&'a CertificateKey),
+    Certificate(&'a CertificateId),
 }
 
 impl<'a> ChangedRecord<'a> {

@@ -80,7 +80,7 @@ fn example_request(path: &str, scope: &str, project: &str) -> (String, Value) {
     let path = path.replace("{id}", &format!("{project}-web-1")).replace("{name}", "none");
     match scope {
         "model" => (path, json!({"model": {"name": project, "services": {}}, "dry_run": true})),
-        "listed" => (format!("{path}?project={project}"), Value::Null),
+        "filtered" => (format!("{path}?project={project}"), Value::Null),
         _ => (path, Value::Null),
     }
 }
@@ -110,7 +110,7 @@ async fn every_route_accepts_exactly_the_roles_and_projects_of_its_table() {
                         && (!is_limited
                             || project == "shop"
                             || ["common", "container"].contains(&scope.as_str()));
-                    let removes = method == "delete" && scope != "listed";
+                    let removes = method == "delete" && scope != "filtered";
                     if is_allowed && (is_slow || removes) {
                         continue;
                     }
@@ -146,7 +146,7 @@ async fn responses_contain_nothing_of_projects_outside_a_tokens_grant() {
     for (method, path, _, scope) in operations() {
         // These responses are streams: of events, or from the container runtime, which does not exist here.
         let is_stream = ["/v1/events", "/v1/logs", "/v1/stats"].contains(&path.as_str());
-        if scope != "listed" || method != "get" || is_stream {
+        if scope != "filtered" || method != "get" || is_stream {
             continue;
         }
         let path = path.replace("{name}", "none");

@@ -64,7 +64,7 @@ fn node_info(number: u128) -> NodeInfo {
         cpus_milli: 16_000,
         memory_bytes: 64 << 30,
         runtime: RuntimeAvailability::Available,
-        schedulability: Schedulability::Open,
+        schedulability: Schedulability::Schedulable,
         local_resources: [].into(),
     }
 }

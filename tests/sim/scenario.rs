@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fizz::{
     gossip::{Epoch, Key, Keyring, PacketSealer},
     model::NodeId,
-    node::{Request, Rotation},
+    node::{KeyRotation, Request},
     state::{ClusterState, SealedSecret},
 };
 
@@ -344,7 +344,7 @@ impl Simulation {
     }
 
     /// A rotation to a new key, wrapped for all members except one that is removed.
-    fn new_rotation(&mut self, index: usize, removed: Option<NodeId>) -> Option<Rotation> {
+    fn new_rotation(&mut self, index: usize, removed: Option<NodeId>) -> Option<KeyRotation> {
         let key = self.random_key();
         let machine = &mut self.machines[index];
         let run = machine.run.as_ref()?;
@@ -366,7 +366,7 @@ impl Simulation {
         let wrapped: BTreeMap<_, _> = others.map(|id| (id, sealed.clone())).collect();
         machine.disk.keys.add(epoch, Key::new(key));
         self.counters.count("rotations");
-        Some(Rotation { epoch, key: Key::new(key), wrapped })
+        Some(KeyRotation { epoch, key: Key::new(key), wrapped })
     }
 
     /// Restores the backup of a random member's disk. The keys are files of their own, which stay.

@@ -6,7 +6,7 @@ use super::super::wire::{self, CertificateState};
 use crate::{
     model::{ServiceKey, WallTime},
     node::{CertificateSource, Issuer, ORDER_TIME_MAX, View},
-    state::{CertificateKey, CertificateKind, CertificateRecord, OrderProblem},
+    state::{CertificateId, CertificateKind, CertificateRecord, OrderProblem},
 };
 
 /// What routes need of a certificate.
@@ -21,7 +21,7 @@ struct Use {
 #[must_use]
 pub fn certificates(view: &View, now: WallTime) -> Vec<wire::Certificate> {
     let stored = view.state.certificates().iter();
-    let mut uses: BTreeMap<CertificateKey, Use> =
+    let mut uses: BTreeMap<CertificateId, Use> =
         stored.map(|(key, _)| (key.clone(), Use::default())).collect();
     for (host, need) in view.certificate_needs(now) {
         if let CertificateSource::Covered(key)
@@ -30,7 +30,7 @@ pub fn certificates(view: &View, now: WallTime) -> Vec<wire::Certificate> {
             uses.entry(key.clone()).or_default().services.extend(need.services.iter().cloned());
         }
         if !matches!(need.source, CertificateSource::Covered(_)) {
-            let managed = uses.entry(CertificateKey::managed(&host)).or_default();
+            let managed = uses.entry(CertificateId::managed(&host)).or_default();
             managed.services.extend(need.services);
             managed.source = Some(need.source);
         }
@@ -41,7 +41,7 @@ pub fn certificates(view: &View, now: WallTime) -> Vec<wire::Certificate> {
         .collect()
 }
 
-fn certificate(view: &View, key: &CertificateKey, used: &Use, now: WallTime) -> wire::Certificate {
+fn certificate(view: &View, key: &CertificateId, used: &Use, now: WallTime) -> wire::Certificate {
     let none = CertificateRecord::default();
     let record = view.state.certificates().get(key).map_or(&none, AsRef::as_ref);
     let is_ordered = matches!(used.source, Some(CertificateSource::Ordered(_)));

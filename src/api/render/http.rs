@@ -9,7 +9,7 @@ use crate::{
         spec::{PathMatch, RouteTls},
     },
     node::{CertificateSource, View},
-    state::CertificateKey,
+    state::CertificateId,
     topology::{DeployedRoute, deployed_routes},
 };
 
@@ -61,7 +61,7 @@ fn certificate_states(view: &View, now: WallTime) -> BTreeMap<HostName, wire::Ce
             CertificateSource::Covered(key) => key,
             CertificateSource::Ordered(_)
             | CertificateSource::NoAccount
-            | CertificateSource::NoDnsHook => CertificateKey::managed(&host),
+            | CertificateSource::NoDnsHook => CertificateId::managed(&host),
         };
         Some((host, states.get(&(key.name.to_string(), key.kind.into()))?.clone()))
     });

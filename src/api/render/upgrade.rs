@@ -3,7 +3,7 @@
 use crate::{
     api::wire::{self, NodeUpgradeState, UpgradeState},
     model::NodeId,
-    node::{Readiness, Turn, UpgradeBlocker, View},
+    node::{Turn, UpgradeBlocker, UpgradeReadiness, View},
     state::{NodeUpgrade, UpgradeRecord},
 };
 
@@ -26,8 +26,10 @@ pub(in crate::api) fn upgrade(view: &View, upgrade: Option<&UpgradeRecord>) -> w
 
 /// An upgrade that is only planned, with the first node that would block it.
 pub(in crate::api) fn planned_upgrade(view: &View, planned: &UpgradeRecord) -> wire::Upgrade {
-    let not_ready =
-        planned.nodes.iter().find(|(id, _)| view.readiness(*id) == Some(Readiness::NotReady));
+    let not_ready = planned
+        .nodes
+        .iter()
+        .find(|(id, _)| view.readiness(*id) == Some(UpgradeReadiness::NotReady));
     let turn = not_ready.map_or_else(
         || view.upgrade_turn(planned),
         |(id, _)| Turn::Blocked(UpgradeBlocker::NotReady(*id)),

@@ -19,7 +19,7 @@ use crate::{
     model::{HostName, WallTime},
     node::{CertificateRequest, CertificateSource, Refusal, Request},
     proxy::check_certificate,
-    state::{CertificateKey, CertificateKind, SecretPath},
+    state::{CertificateId, CertificateKind, SecretPath},
 };
 
 /// Which certificate of a name.
@@ -62,7 +62,7 @@ pub(super) async fn add(
 fn parse_added(
     added: &wire::AddCertificate,
     now: WallTime,
-) -> Result<(CertificateKey, Bundle), String> {
+) -> Result<(CertificateId, Bundle), String> {
     let bundle = Bundle::from_bytes(&added.pem.0).map_err(|why| format!("pem: {why}"))?;
     check_certificate(&bundle.pem).map_err(|why| format!("pem: {why}"))?;
     if bundle.info.not_after <= now {
@@ -76,9 +76,9 @@ fn parse_added(
                 return Err("pem: the certificate is no authority's, as it lacks `CA:TRUE`; leave `--authority` out".to_owned());
             }
             crate::certificates::issue(&bundle, &name, now).map_err(|why| format!("pem: {why}"))?;
-            CertificateKey { name, kind: CertificateKind::Authority }
+            CertificateId { name, kind: CertificateKind::Authority }
         }
-        (None, Some(name)) => CertificateKey { name: name.clone(), kind: CertificateKind::Own },
+        (None, Some(name)) => CertificateId { name: name.clone(), kind: CertificateKind::Own },
         (None, None) if bundle.is_authority => {
             return Err("pem: the first certificate is an authority's; name its domain with `--authority`, or put the server's certificate first".to_owned());
         }
@@ -122,7 +122,7 @@ pub(super) async fn remove(
 ) -> ApiResult<StatusCode> {
     let (name, view) = (parse_name(&name)?, app.backend.view());
     let keys = view.state.certificates().iter().map(|(key, _)| key);
-    let is_meant = |key: &&CertificateKey| {
+    let is_meant = |key: &&CertificateId| {
         key.name == name && query.kind.as_ref().is_none_or(|kind| *kind == key.kind.into())
     };
     let key = match keys.filter(is_meant).collect::<Vec<_>>()[..] {

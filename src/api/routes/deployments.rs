@@ -138,7 +138,7 @@ async fn find_violations(
         problems = http_checks::port_violations(app, spec);
     }
     if !problems.has_errors() {
-        confinement::check_deployed(&app.backend.view().state, project)?;
+        confinement::require_confined_project(&app.backend.view().state, project)?;
     } else if !request.dry_run {
         confinement::refuse_violations("the model", &problems)?;
     }

@@ -17,7 +17,7 @@ use crate::{
         spec::{ProjectSpec, ServiceSpec},
     },
     node::{CertificateSource, FieldError, HTTP_ROUTES, View, route_conflicts},
-    state::{CertificateKey, ClusterState},
+    state::{CertificateId, ClusterState},
     topology::{deployed_routes, port_publisher},
 };
 
@@ -128,7 +128,7 @@ fn certificate_warnings(
     for service in routed {
         for route in service.extension.http.iter().filter(|route| route.tls.forwards_https()) {
             let Some(host) = &route.host else { continue };
-            let stored = view.state.certificates().get(&CertificateKey::managed(host));
+            let stored = view.state.certificates().get(&CertificateId::managed(host));
             let hook = route
                 .dns_hook
                 .clone()

@@ -83,6 +83,7 @@ pub(super) async fn readiness_problems(app: &App) -> Vec<String> {
 /// Checks whether the node's loop answers, by a request without effect: no container has the id zero, so the node
 /// refuses it.
 async fn node_answers(app: &App) -> bool {
-    let response = timeout(READY_TIMEOUT, app.send_request(Request::Release(ContainerId(0)))).await;
+    let response =
+        timeout(READY_TIMEOUT, app.send_request(Request::StartAttached(ContainerId(0)))).await;
     matches!(response, Ok(Ok(_) | Err(ApiError::Refused(_))))
 }

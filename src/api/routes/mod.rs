@@ -32,7 +32,7 @@ use super::{
     extract::{JSON, TAR},
     rights::{
         ADMIN,
-        RouteScope::{Cluster, Command, Common, Container, Listed, Model, Processes, Project},
+        RouteScope::{Cluster, Command, Common, Container, Filtered, Model, Processes, Project},
         deploy, read,
     },
     table::Route,
@@ -131,7 +131,7 @@ fn nodes() -> Vec<Route> {
             .summary("Looks up a name or an address, as the node's DNS server answers it")
             .query::<names::NameQuery>()
             .response::<wire::NameAnswer>("200", "The records"),
-        Route::get("/v1/ingress", read(Listed), ingress::list)
+        Route::get("/v1/ingress", read(Filtered), ingress::list)
             .summary("Lists the published ports of all nodes, with their replicas and traffic")
             .list_response::<wire::NodeIngress>("The published ports of each node"),
         Route::delete("/v1/nodes/{id}", ADMIN, nodes::remove)
@@ -168,7 +168,7 @@ fn nodes() -> Vec<Route> {
 fn deployments() -> Vec<Route> {
     let project = "/v1/deployments/{project}";
     vec![
-        Route::get("/v1/deployments", read(Listed), deployments::list)
+        Route::get("/v1/deployments", read(Filtered), deployments::list)
             .summary("Lists deployments")
             .list_response::<wire::Deployment>("Deployments"),
         Route::post("/v1/deployments", deploy(Model), deployments::deploy)
@@ -187,7 +187,7 @@ fn deployments() -> Vec<Route> {
             .summary("Starts, stops, restarts, kills, removes or scales services")
             .json_body::<wire::ServiceAction>()
             .response::<wire::Accepted>("202", "The change is durable, and is being carried out"),
-        Route::get("/v1/services", read(Listed), services::list)
+        Route::get("/v1/services", read(Filtered), services::list)
             .summary("Lists services")
             .query::<services::ServicesQuery>()
             .list_response::<wire::Service>("Services"),
@@ -250,7 +250,7 @@ fn rollouts() -> Vec<Route> {
 fn containers() -> Vec<Route> {
     let session = "The connection is upgraded to a session, which consists of frames";
     vec![
-        Route::get("/v1/containers", read(Listed), containers::list)
+        Route::get("/v1/containers", read(Filtered), containers::list)
             .summary("Lists containers")
             .query::<containers::ContainersQuery>()
             .list_response::<wire::Container>("Containers"),
@@ -295,14 +295,14 @@ fn containers() -> Vec<Route> {
             .query::<archive::ArchiveQuery>()
             .tar_body()
             .empty_response("204", "The files are extracted"),
-        Route::get("/v1/stats", read(Listed), stats::get_all)
+        Route::get("/v1/stats", read(Filtered), stats::get_all)
             .summary("Shows the resource usage of containers")
             .query::<stats::StatsFilter>()
             .stream_response::<wire::Stats>(
                 NDJSON,
                 "A line for each container; with `stream` one about every second",
             ),
-        Route::get("/v1/logs", read(Listed), logs::get)
+        Route::get("/v1/logs", read(Filtered), logs::get)
             .summary("Sends the logs of containers; with `follow` also of those that start later")
             .query::<logs::LogsQuery>()
             .stream_response::<wire::LogLine>(NDJSON, "The lines, sorted by time; with `follow` in the order in which they are written"),
@@ -311,7 +311,7 @@ fn containers() -> Vec<Route> {
 
 fn resources() -> Vec<Route> {
     vec![
-        Route::get("/v1/images", read(Listed), images::list)
+        Route::get("/v1/images", read(Filtered), images::list)
             .summary("Lists the images of deployments")
             .query::<images::ImagesQuery>()
             .list_response::<wire::Image>("Images"),
@@ -337,19 +337,19 @@ fn resources() -> Vec<Route> {
             .header(wire::header::CREDENTIALS, "Base64 of a JSON list of RegistryCredentials")
             .tar_body()
             .stream_response::<wire::Progress>(NDJSON, "Steps; the last has `image` or `error`"),
-        Route::get("/v1/volumes", read(Listed), volumes::list)
+        Route::get("/v1/volumes", read(Filtered), volumes::list)
             .summary("Lists the volumes of deployments")
             .query::<volumes::VolumesQuery>()
             .list_response::<wire::Volume>("Volumes"),
-        Route::get("/v1/volumes/{name}", read(Listed), volumes::get_one)
+        Route::get("/v1/volumes/{name}", read(Filtered), volumes::get_one)
             .summary("Shows a volume")
             .query::<volumes::VolumeQuery>()
             .response::<wire::Volume>("200", "The volume"),
-        Route::delete("/v1/volumes/{name}", deploy(Listed), volumes::remove)
+        Route::delete("/v1/volumes/{name}", deploy(Filtered), volumes::remove)
             .summary("Removes an unused volume that a deployment created")
             .query::<volumes::VolumeQuery>()
             .empty_response("204", "The volume is removed"),
-        Route::get("/v1/events", read(Listed), events::get)
+        Route::get("/v1/events", read(Filtered), events::get)
             .summary("Sends events as they happen; with `since`, also those after that event")
             .query::<events::EventsQuery>()
             .header("Last-Event-ID", "Overrides `since`")
@@ -359,20 +359,20 @@ fn resources() -> Vec<Route> {
 
 fn http() -> Vec<Route> {
     vec![
-        Route::get("/v1/http/routes", read(Listed), http::routes)
+        Route::get("/v1/http/routes", read(Filtered), http::routes)
             .summary("Lists the HTTP routes of deployed services")
             .list_response::<wire::HttpRoute>("Routes"),
-        Route::get("/v1/http/proxies", read(Listed), http::proxies)
+        Route::get("/v1/http/proxies", read(Filtered), http::proxies)
             .summary("Lists the HTTP proxies of all nodes, with their traffic")
             .list_response::<wire::HttpProxy>("The proxy of each node"),
-        Route::get("/v1/http/log", read(Listed), http::log)
+        Route::get("/v1/http/log", read(Filtered), http::log)
             .summary("Sends the requests that the HTTP proxies have answered")
             .query::<http::LogQuery>()
             .stream_response::<wire::HttpLogEntry>(
                 NDJSON,
                 "The last requests by their time; with `follow` also further ones",
             ),
-        Route::get("/v1/certificates", read(Listed), certificates::list)
+        Route::get("/v1/certificates", read(Filtered), certificates::list)
             .summary("Lists the certificates that the cluster has or needs, without their keys")
             .list_response::<wire::Certificate>("Certificates"),
         Route::post("/v1/certificates", ADMIN, certificates::add)
@@ -469,7 +469,7 @@ fn meta() -> Vec<Route> {
         Route::get("/v1/openapi.json", read(Common), meta::document)
             .summary("Sends this document")
             .raw_response(JSON, "This document"),
-        Route::get("/metrics", read(Listed), meta::metrics)
+        Route::get("/metrics", read(Filtered), meta::metrics)
             .summary("Sends the metrics for Prometheus")
             .raw_response(
                 "text/plain",

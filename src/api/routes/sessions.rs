@@ -144,7 +144,7 @@ pub(super) async fn attach(
     let tty = render::definition(&app.backend.view(), &record)["tty"] == true;
     let streams = app.backend.runtime.attach(&runtime_id, AttachRequest { stdin, tty }).await?;
     if record.one_off.is_some() && record.state == ContainerState::Pending {
-        app.send_request(Request::Release(record.id)).await?;
+        app.send_request(Request::StartAttached(record.id)).await?;
     }
     let (id, app_handle) = (record.id, app.clone());
     let exit_code = async move { wait_for_exit(&app_handle, id, events).await };

@@ -67,7 +67,7 @@ const OFF: AllowedValues = AllowedValues::OneOf(&["false"]);
 // The rules, named after their subjects.
 
 pub(super) const CONFINED: Confinement = Confinement::Confined;
-pub(super) const RESOLVED: Confinement = Confinement::ResolvedByClient;
+pub(super) const CLIENT_SIDE: Confinement = Confinement::ResolvedByClient;
 
 pub(super) const ANNOTATIONS: Confinement = Confinement::Escapes(
     "container runtimes take orders from annotations, such as to set up devices or to run programs of the node",

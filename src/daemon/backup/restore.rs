@@ -22,7 +22,7 @@ use crate::{
     },
     secrets::Vault,
     state::{
-        Availability, CertificateKey, CertificateRecord, Change, ClusterState, DeploymentRecord,
+        Availability, CertificateId, CertificateRecord, Change, ClusterState, DeploymentRecord,
         GrantRecord, Intent, MountedSecret, NodeRecord, NodeSettings, RevisionKey, RevisionRecord,
         Rollout, SecretPath, ServiceRecord, Stage, StateUpdate, Template, WriterId,
     },
@@ -146,7 +146,7 @@ fn unknown_value(key: &str, value: &str) -> String {
 
 fn certificate_changes(saved: &SavedCertificate, vault: &Vault) -> Result<[Change; 2], String> {
     let kind = (&saved.kind).try_into().map_err(|other| unknown_value("certificates", other))?;
-    let key = CertificateKey { name: parse("certificates", &saved.name)?, kind };
+    let key = CertificateId { name: parse("certificates", &saved.name)?, kind };
     let bundle = Bundle::from_bytes(&saved.pem.0)
         .map_err(|why| format!("certificates: `{}`: {why}", saved.name))?;
     let record = CertificateRecord { issued: Some(bundle.info), ..CertificateRecord::default() };

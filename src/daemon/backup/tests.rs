@@ -13,7 +13,7 @@ use crate::{
     },
     secrets::{LockKeys, Vault, WrappingKeys, rewrap},
     state::{
-        Availability, CertificateKey, Change, ClusterState, DeploymentRecord, GrantRecord, Intent,
+        Availability, CertificateId, Change, ClusterState, DeploymentRecord, GrantRecord, Intent,
         MountedSecret, NodeRecord, Removal, RevisionKey, RevisionRecord, Rollout, SecretPath,
         ServiceRecord, Stage, Template, WriterId, decode_row, encode_rows,
     },
@@ -66,6 +66,22 @@ fn grant() -> GrantRecord {
         created_by: NodeId(2),
         expires: WallTime(300),
     }
+}
+
+fn revision(version: u64) -> Change {
+    let key = RevisionKey {
+        project: "shop".parse().unwrap(),
+        version,
+        content: ContentHash(version.into()),
+    };
+    let record = RevisionRecord {
+        created: WallTime(version),
+        created_by: NodeId(1 + u128::from(version % 2)),
+        returns_to: (version == 3).then_some(1),
+        model: r#"{"name":"shop"}"#.into(),
+        services: [("web".parse().unwrap(), template(version.into()))].into(),
+    };
+    Change::Revision(key, Some(Arc::new(record)))
 }
 
 /// A cluster of two nodes, with a project of three versions and one that is being removed.
@@ -124,25 +140,11 @@ fn cluster(vault: &Vault) -> ClusterState {
         Change::Grant("ci".parse().unwrap(), Some(Arc::new(grant()))),
         secret(SecretPath::AcmeAccount, b"{}"),
         secret(
-            SecretPath::Certificate(CertificateKey::managed(&host)),
+            SecretPath::Certificate(CertificateId::managed(&host)),
             challenge_certificate(&host, &[0; 32]).unwrap().as_bytes(),
         ),
     ];
-    for version in 1..=3 {
-        let key = RevisionKey {
-            project: "shop".parse().unwrap(),
-            version,
-            content: ContentHash(version.into()),
-        };
-        let record = RevisionRecord {
-            created: WallTime(version),
-            created_by: NodeId(1 + u128::from(version % 2)),
-            returns_to: (version == 3).then_some(1),
-            model: r#"{"name":"shop"}"#.into(),
-            services: [("web".parse().unwrap(), template(version.into()))].into(),
-        };
-        changes.push(Change::Revision(key, Some(Arc::new(record))));
-    }
+    changes.extend((1..=3).map(revision));
     let mut state = ClusterState::new(WriterId(1));
     drop(state.write_batch(changes, NOW));
     state

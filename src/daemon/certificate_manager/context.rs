@@ -10,7 +10,7 @@ use crate::{
     daemon::{clock::Clock, members::MemberContext, shared_vault::SharedVault},
     node::{CertificateRequest, Refusal, Request, View},
     runtime::Runtime,
-    state::{CertificateKey, SecretPath},
+    state::{CertificateId, SecretPath},
 };
 
 /// What orders and the account use of the daemon.
@@ -43,7 +43,7 @@ impl CertificateContext {
     }
 
     /// A stored certificate with its key.
-    pub(super) fn stored_bundle(&self, key: &CertificateKey) -> Result<Option<Bundle>, String> {
+    pub(super) fn stored_bundle(&self, key: &CertificateId) -> Result<Option<Bundle>, String> {
         self.open(&SecretPath::Certificate(key.clone()))?
             .map(|pem| Bundle::from_bytes(&pem))
             .transpose()

@@ -10,13 +10,13 @@ use super::context::CertificateContext;
 use crate::{
     model::WallTime,
     node::{CertificateRequest, CertificateSource, Issuer, ORDER_TIME_MAX},
-    state::{CertificateInfo, CertificateKey, CertificateRecord},
+    state::{CertificateId, CertificateInfo, CertificateRecord},
 };
 
 /// Checks a certificate once. `source`: where its host gets a certificate from, if any route has that host.
 pub(super) async fn run(
     context: Arc<CertificateContext>,
-    key: CertificateKey,
+    key: CertificateId,
     record: Arc<CertificateRecord>,
     source: Option<CertificateSource>,
 ) {
@@ -45,7 +45,7 @@ fn has_run_out(record: &CertificateRecord, now: WallTime) -> bool {
 /// Asks the authority when to renew a certificate. Returns a request if the planned time is outside its window.
 async fn suggested_renewal(
     context: &CertificateContext,
-    key: &CertificateKey,
+    key: &CertificateId,
     issued: &CertificateInfo,
 ) -> Option<CertificateRequest> {
     let (account, bundle) = (context.stored_account().ok()??, context.stored_bundle(key).ok()??);

@@ -16,7 +16,7 @@ use crate::{
     },
     model::{HostName, Millis, NodeId, ServiceKey},
     node::{CertificateRequest, Issuer, ORDER_TIME_MAX, OrderError},
-    state::{CertificateKey, OrderAttempt, OrderProblem, SecretPath},
+    state::{CertificateId, OrderAttempt, OrderProblem, SecretPath},
 };
 
 /// How long an order may take. It ends well before its claim does.
@@ -41,14 +41,14 @@ impl From<OrderError> for Abort {
 /// An order in progress.
 struct OrderJob {
     context: Arc<CertificateContext>,
-    key: CertificateKey,
+    key: CertificateId,
     /// The DNS record that must be removed afterwards.
     dns_record: Option<DnsRecord>,
 }
 
 /// Claims the order of a host's certificate, and carries it out unless another node's claim wins.
 pub(super) async fn run(context: Arc<CertificateContext>, host: HostName, issuer: Issuer) {
-    let mut job = OrderJob { context, key: CertificateKey::managed(&host), dns_record: None };
+    let mut job = OrderJob { context, key: CertificateId::managed(&host), dns_record: None };
     let was_handed_over = job.own_attempt().is_some();
     if let Err(error) = job.context.request(CertificateRequest::Claim(host.clone())).await {
         debug!(%error, %host, "the order of a certificate is not claimed");

@@ -11,7 +11,7 @@ use crate::{
     node::View,
     proxy::{Certificate, Certificates},
     secrets::VaultError,
-    state::{CertificateKey, SecretPath},
+    state::{CertificateId, SecretPath},
 };
 
 /// The certificates of this node's proxy.
@@ -28,7 +28,7 @@ pub(super) struct ServedCertificates {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Inputs {
     /// The secrets of the certificates, by falling precedence.
-    certificates: Vec<(CertificateKey, SecretVersion)>,
+    certificates: Vec<(CertificateId, SecretVersion)>,
     account: Option<SecretVersion>,
     /// The digests of pending TLS-ALPN-01 challenges.
     challenges: Vec<(HostName, [u8; 32])>,
@@ -113,7 +113,7 @@ impl Opener {
         Ok((opened, all))
     }
 
-    fn open_certificate(&self, key: &CertificateKey) -> Result<Option<Certificate>, VaultError> {
+    fn open_certificate(&self, key: &CertificateId) -> Result<Option<Certificate>, VaultError> {
         let bundle = self.open(&SecretPath::Certificate(key.clone()), Bundle::from_bytes)?;
         Ok(bundle.map(|Bundle { pem, info, .. }| Certificate {
             names: info.names.iter().map(ToString::to_string).collect(),

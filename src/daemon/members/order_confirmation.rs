@@ -9,7 +9,7 @@ use crate::{
     daemon::stream::{Purpose, SecureStream},
     model::HostName,
     node::View,
-    state::{CertificateKey, OrderAttempt, SecretPath},
+    state::{CertificateId, OrderAttempt, SecretPath},
     topology::deployed_routes,
 };
 
@@ -35,7 +35,7 @@ impl ClaimRequest {
     /// Whether a view has the claim, its account and a route for its host.
     fn is_known_in(&self, view: &View) -> bool {
         let Ok(host) = self.host.parse() else { return false };
-        let record = view.state.certificates().get(&CertificateKey::managed(&host));
+        let record = view.state.certificates().get(&CertificateId::managed(&host));
         record.and_then(|record| record.attempt).map(encode_attempt) == Some(self.attempt)
             && account_version(view) == self.account
             && deployed_routes(&view.projects)

@@ -88,7 +88,7 @@ fn a_one_off_run_waits_for_its_client_and_is_removed_when_it_exits() {
     harness.up(json!({"db": {"image": "db"}, "job": {"image": "job", "scale": 0}}));
     let id = harness.run_one_off("job", true);
     assert_eq!(harness.running(), ["shop-db-1"]);
-    harness.request(Request::Release(id)).unwrap();
+    harness.request(Request::StartAttached(id)).unwrap();
     assert_eq!(harness.running().len(), 2);
     let name = harness.name_of(id);
     harness.exit_container(&name, 0);

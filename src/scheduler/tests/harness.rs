@@ -45,7 +45,7 @@ pub(super) fn node(id: u128) -> NodeInfo {
         cpus_milli: 4000,
         memory_bytes: 8 * GIB,
         runtime: RuntimeAvailability::Available,
-        schedulability: Schedulability::Open,
+        schedulability: Schedulability::Schedulable,
         local_resources: [].into(),
     }
 }

@@ -23,7 +23,7 @@ fn random_cluster_with_changes(seed: u64) -> Harness {
             1 => Schedulability::Draining,
             2 => Schedulability::Unreachable,
             3 => Schedulability::Dead,
-            _ => Schedulability::Open,
+            _ => Schedulability::Schedulable,
         };
     }
     harness

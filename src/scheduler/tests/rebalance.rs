@@ -45,7 +45,7 @@ fn a_small_number_of_replicas_is_balanced_too() {
         Harness::with_nodes(2).with_services(&json!({"web": {"deploy": {"replicas": 6}}}));
     harness.node(2).schedulability = Schedulability::Dead;
     harness.settle();
-    harness.node(2).schedulability = Schedulability::Open;
+    harness.node(2).schedulability = Schedulability::Schedulable;
     let moves = compute_moves(&harness, false);
     assert_eq!(moves.len(), 3);
     apply_moves(&mut harness, &moves);
@@ -68,8 +68,8 @@ fn a_new_zone_gets_its_share() {
     let deploy = json!({"replicas": 8, "placement": spread});
     harness.deploy(&json!({"web": {"deploy": deploy}}), &json!({}));
     harness.settle();
-    harness.node(3).schedulability = Schedulability::Open;
-    harness.node(4).schedulability = Schedulability::Open;
+    harness.node(3).schedulability = Schedulability::Schedulable;
+    harness.node(4).schedulability = Schedulability::Schedulable;
     let moves = compute_moves(&harness, false);
     assert_eq!(moves.len(), 4);
     apply_moves(&mut harness, &moves);

@@ -33,7 +33,7 @@ fn only_the_slots_of_a_dead_node_move() {
     assert!(moved.clone().all(|(_, node)| node.0 == 3));
     assert_eq!(moved.count(), lost_count);
     // The node returns without containers, and nothing moves back by itself.
-    harness.node(3).schedulability = Schedulability::Open;
+    harness.node(3).schedulability = Schedulability::Schedulable;
     harness.settle();
     assert_eq!(harness.container_count(3), 0);
 }
@@ -248,7 +248,7 @@ fn colocated_services_are_placed_and_moved_together() {
     // A constraint of one service applies to all.
     let placement = json!({"constraints": ["node.hostname == n4"]});
     harness.deploy(&json!({"db": {"deploy": {"placement": placement}}}), &json!({}));
-    harness.node(4).schedulability = Schedulability::Open;
+    harness.node(4).schedulability = Schedulability::Schedulable;
     harness.service("db").requested_nodes = BTreeMap::new();
     assert_eq!(harness.settle_as(true), 0);
     assert_eq!(harness.container_count(4), 5);

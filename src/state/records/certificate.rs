@@ -3,17 +3,17 @@
 
 use crate::model::{HostName, NodeId, WallTime};
 
-/// The key of a certificate.
+/// Identifies a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct CertificateKey {
+pub struct CertificateId {
     /// Its name: see [`CertificateKind`].
     pub name: HostName,
     /// Where it comes from.
     pub kind: CertificateKind,
 }
 
-impl CertificateKey {
-    /// The key of the certificate that the cluster obtains for a host.
+impl CertificateId {
+    /// The id of the certificate that the cluster obtains for a host.
     #[must_use]
     pub fn managed(host: &HostName) -> Self {
         Self { name: host.clone(), kind: CertificateKind::Managed }

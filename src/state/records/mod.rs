@@ -12,8 +12,8 @@ mod upgrade;
 
 pub use address::IpAllocation;
 pub use certificate::{
-    CertificateInfo, CertificateKey, CertificateKind, CertificateRecord, OrderAttempt,
-    OrderFailure, OrderProblem,
+    CertificateId, CertificateInfo, CertificateKind, CertificateRecord, OrderAttempt, OrderFailure,
+    OrderProblem,
 };
 pub use container::{AppliedStarts, ContainerRecord, OneOff};
 pub use deployment::{DeploymentRecord, Removal, RevisionKey, RevisionRecord};

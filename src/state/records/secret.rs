@@ -1,6 +1,6 @@
 //! The records of secrets.
 
-use super::CertificateKey;
+use super::CertificateId;
 use crate::model::{LockId, NodeId, ProjectName, SecretName, SecretScope, SecretVersion, TokenId};
 
 /// The key of a secret.
@@ -21,7 +21,7 @@ pub enum SecretPath {
     /// The record of a lock of all secrets, by its epoch. A new lock replaces the previous one.
     Lock(LockId),
     /// A certificate's chain and its private key, in PEM.
-    Certificate(CertificateKey),
+    Certificate(CertificateId),
     /// The cluster's account with an ACME authority.
     AcmeAccount,
 }

@@ -7,7 +7,7 @@ use crate::{
         SecretScope, SecretVersion, TokenId,
     },
     state::{
-        Admission, Availability, CertificateInfo, CertificateKey, CertificateRecord, CodecError,
+        Admission, Availability, CertificateId, CertificateInfo, CertificateRecord, CodecError,
         DeploymentRecord, EncodingVersion, GrantRecord, Intent, MeshRecord, MountedSecret,
         NodeRecord, NodeSettings, NodeUpgrade, OrderAttempt, OrderFailure, OrderProblem, Removal,
         RevisionKey, RevisionRecord, Rollout, ServiceRecord, Stage, Template, UpgradeRecord,
@@ -168,7 +168,7 @@ fn sample_writes() -> Vec<Write> {
     let sealed = Arc::new(SealedSecret { ciphertext: vec![1, 2], fingerprint: [9; 16] });
     let named = SecretPath::Named(SecretScope::Service(key.clone()), "db".parse().unwrap());
     let project_secret = MountedSecret::Project("shop".parse().unwrap(), "key".to_owned());
-    let managed = CertificateKey::managed(&"a.b".parse().unwrap());
+    let managed = CertificateId::managed(&"a.b".parse().unwrap());
     [
         Change::Node(NodeId(1), Some(Arc::new(node()))),
         Change::Service(key, Some(Arc::new(service()))),

@@ -193,7 +193,7 @@ async fn run_released_containers(
     runtime: Arc<dyn Runtime>,
 ) {
     while let Some(pending) = pending_requests.recv().await {
-        let Request::Release(id) = pending.request else {
+        let Request::StartAttached(id) = pending.request else {
             drop(pending.reply.send(Err(Refusal::Conflict("no test sends this request".into()))));
             continue;
         };

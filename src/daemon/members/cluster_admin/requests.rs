@@ -17,14 +17,14 @@ use crate::{
     },
     gossip::{ClusterSecret, Epoch, Keyring},
     model::{BlobDigest, ClusterId, Millis, NodeId, NodeState, TokenId},
-    node::{Refusal, Request, Response, Rotation},
+    node::{KeyRotation, Refusal, Request, Response},
     state::SecretPath,
 };
 
 impl ClusterAdmin {
     /// Creates a new key of the cluster, and encrypts it for all members except for `excluded`. Stores it on this
     /// node's disk.
-    async fn create_rotation(&self, excluded: Option<NodeId>) -> Result<Rotation, Refusal> {
+    async fn create_rotation(&self, excluded: Option<NodeId>) -> Result<KeyRotation, Refusal> {
         let conflict = Refusal::Conflict;
         let root = random_key();
         let epoch = self.keys().newest().next_with_root(&root);
@@ -39,7 +39,7 @@ impl ClusterAdmin {
             wrapped.insert(id, sealed.map_err(|error| conflict(error.to_string()))?);
         }
         self.store_key(epoch, &root).await.map_err(conflict)?;
-        Ok(Rotation { epoch, key: root, wrapped })
+        Ok(KeyRotation { epoch, key: root, wrapped })
     }
 
     /// Removes the new key from the disk if the request to use it was refused. Otherwise the next start would load it.

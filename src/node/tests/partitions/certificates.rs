@@ -9,7 +9,7 @@ use crate::{
     model::{HostName, Millis, WallTime},
     node::{CertificateRequest, CertificateSource, Issuer, ORDER_TIME_MAX, OrderError, Request},
     state::{
-        CertificateInfo, CertificateKey, CertificateKind, CertificateRecord, EncodingVersion,
+        CertificateId, CertificateInfo, CertificateKind, CertificateRecord, EncodingVersion,
         OrderProblem, SealedSecret,
     },
 };
@@ -72,7 +72,7 @@ impl Cluster {
     }
 
     fn certificate(&self, node: usize) -> Arc<CertificateRecord> {
-        self.view(node).state.certificates().get(&CertificateKey::managed(&host())).unwrap().clone()
+        self.view(node).state.certificates().get(&CertificateId::managed(&host())).unwrap().clone()
     }
 }
 
@@ -170,7 +170,7 @@ fn a_host_is_served_by_an_added_certificate_or_a_wildcard_before_it_gets_its_own
         ["a.example.com", "b.example.com", "a.b.example.com", "*.example.org", "nas.home.arpa"];
     let routes = hosts.map(|host| json!(host)).into_iter().chain([wildcard, plain]);
     let mut cluster = Cluster::with_routes(routes.collect());
-    let key = |name: &str, kind| CertificateKey { name: name.parse().unwrap(), kind };
+    let key = |name: &str, kind| CertificateId { name: name.parse().unwrap(), kind };
     let (own, authority) =
         (key("b.example.com", CertificateKind::Own), key("home.arpa", CertificateKind::Authority));
     for added in [&own, &authority] {
@@ -207,8 +207,8 @@ fn a_host_is_served_by_an_added_certificate_or_a_wildcard_before_it_gets_its_own
 #[test]
 fn an_added_wildcard_replaces_a_managed_certificate_until_it_expires() {
     let mut cluster = Cluster::with_routes(json!([host().as_str()]));
-    let managed = CertificateKey::managed(&host());
-    let own = CertificateKey { name: "*.example.com".parse().unwrap(), kind: CertificateKind::Own };
+    let managed = CertificateId::managed(&host());
+    let own = CertificateId { name: "*.example.com".parse().unwrap(), kind: CertificateKind::Own };
     cluster.send(
         0,
         CertificateRequest::Issued(host(), info(host().as_str(), cluster.wall()), sealed()),
