@@ -26,9 +26,16 @@ pub(super) const ALPN_ACME: &[u8] = b"acme-tls/1";
 
 /// Checks that the proxy can serve a chain with its private key, both in PEM. The error is a reason for people.
 pub fn check_certificate(pem: &str) -> Result<(), String> {
-    parse(pem).map(drop)
+    match parse(pem)?.keys_match() {
+        Ok(()) => Ok(()),
+        Err(rustls::Error::InconsistentKeys(_)) => {
+            Err("the private key does not belong to the first certificate".to_owned())
+        }
+        Err(error) => Err(format!("the first certificate cannot be used: {error}")),
+    }
 }
 
+/// Does not read the certificate itself: rustls refuses that of a TLS-ALPN-01 challenge for its critical extension.
 fn parse(pem: &str) -> Result<CertifiedKey, String> {
     let chain: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes())
         .collect::<Result<_, _>>()
@@ -41,17 +48,10 @@ fn parse(pem: &str) -> Result<CertifiedKey, String> {
     let key = ring::sign::any_supported_type(&key).map_err(
         |_| "the private key must be RSA of 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519",
     )?;
-    let certified = CertifiedKey::new(chain, key);
-    match certified.keys_match() {
-        Ok(()) => Ok(certified),
-        Err(rustls::Error::InconsistentKeys(_)) => {
-            Err("the private key does not belong to the first certificate".to_owned())
-        }
-        Err(error) => Err(format!("the first certificate cannot be used: {error}")),
-    }
+    Ok(CertifiedKey::new(chain, key))
 }
 
-/// The certificates, ready for handshakes. One that [`check_certificate`] refuses is left out.
+/// The certificates, ready for handshakes. One without a usable key is left out.
 #[derive(Debug, Default)]
 pub(super) struct CertificateStore {
     pub(super) config: Certificates,
