@@ -247,6 +247,7 @@ impl Fixture {
 /// The place in containerd's answer (an OCI runtime specification) of a value of Docker's API.
 fn oci_pointer(pointer: &str) -> &str {
     match pointer {
+        "/HostConfig/MemoryReservation" => "/spec/linux/resources/memory/reservation",
         "/HostConfig/MemorySwap" => "/spec/linux/resources/memory/swap",
         "/HostConfig/MemorySwappiness" => "/spec/linux/resources/memory/swappiness",
         "/HostConfig/OomKillDisable" => "/spec/linux/resources/memory/disableOOMKiller",

@@ -1,5 +1,7 @@
 //! Resource limits and devices, inside the container or in the engine's API.
 
+use std::{fs, path::Path, process};
+
 use fizz::model::spec::{
     BlkioSpec, ByteRate, DeviceRequest, DeviceSpec, IoRate, LoggingSpec, Ulimit,
 };
@@ -14,6 +16,20 @@ const CGROUP: &str =
 
 async fn cgroup(fixture: &Fixture, id: &fizz::runtime::RuntimeId, v1: &str, v2: &str) -> String {
     fixture.sh(id, &format!("set -- {v1} {v2}; {CGROUP}")).await
+}
+
+/// Whether the machine has version 1 of cgroups, and a kernel that accepts a soft limit there without keeping it, as 7.3 does.
+fn kernel_ignores_soft_limits() -> bool {
+    let root = Path::new("/sys/fs/cgroup/memory");
+    if !root.join("memory.soft_limit_in_bytes").exists() {
+        return false;
+    }
+    let probe = root.join(format!("fizz-soft-limit-{}", process::id()));
+    let file = probe.join("memory.soft_limit_in_bytes");
+    fs::create_dir(&probe).unwrap();
+    let kept = fs::write(&file, "1048576").and_then(|()| fs::read_to_string(&file));
+    fs::remove_dir(&probe).unwrap();
+    kept.unwrap().trim() != "1048576"
 }
 
 #[tokio::test]
@@ -36,10 +52,11 @@ async fn memory_and_processes_are_bounded() {
         cgroup(&fixture, &id, "memory/memory.limit_in_bytes", "memory.max").await,
         "67108864"
     );
-    assert_eq!(
-        cgroup(&fixture, &id, "memory/memory.soft_limit_in_bytes", "memory.low").await,
-        "33554432"
-    );
+    assert_eq!(fixture.inspect_value(&id, "/HostConfig/MemoryReservation").await, 32 << 20);
+    if !kernel_ignores_soft_limits() {
+        let limit = cgroup(&fixture, &id, "memory/memory.soft_limit_in_bytes", "memory.low").await;
+        assert_eq!(limit, "33554432");
+    }
     assert_eq!(cgroup(&fixture, &id, "pids/pids.max", "pids.max").await, "77");
     assert_eq!(fixture.sh(&id, "cat /proc/1/oom_score_adj").await, "321");
     assert_eq!(fixture.sh(&id, "df -k /dev/shm | awk 'END{print $2}'").await, "3072");
