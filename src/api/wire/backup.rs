@@ -348,9 +348,9 @@ mod tests {
                 "{other}"
             );
         }
-        let newer = json!({"fizz_backup": 3, "fizz": "0.9.0", "moons": []}).to_string();
+        let newer = json!({"fizz_backup": 99, "fizz": "0.9.0", "moons": []}).to_string();
         let error = Backup::read(newer.as_bytes()).unwrap_err().to_string();
-        assert!(error.starts_with("it was made by fizz 0.9.0 and has format 3"), "{error}");
+        assert!(error.starts_with("it was made by fizz 0.9.0 and has format 99"), "{error}");
         assert!(error.ends_with("restore it with fizz 0.9.0 or a later version"), "{error}");
         let unknown = whole.replace("\"overlay\"", "\"underlay\"");
         assert!(matches!(Backup::read(unknown.as_bytes()), Err(BackupError::Damaged(_))));

@@ -342,7 +342,7 @@ mod tests {
         };
         assert_eq!(with(3, b'y'), PreludeError::NotFizz);
         assert_eq!(with(4, 2), PreludeError::Version(2));
-        assert_eq!(with(5, 6), PreludeError::Purpose(6));
+        assert_eq!(with(5, 200), PreludeError::Purpose(200));
         assert_eq!(with(6, 3), PreludeError::Credential(3));
         assert_eq!(with(original.len() - 1, 4), PreludeError::Role(4));
     }
