@@ -43,6 +43,8 @@ pub(super) fn enter(empty: &Path) -> io::Result<()> {
         chroot(empty).and_then(|()| chdir("/")).map_err(failed("chroot (CAP_SYS_CHROOT)"))?;
         become_nobody().map_err(failed("become nobody without CAP_SETUID and CAP_SETGID; install the fizz.service of this release"))?;
     }
+    // The process was started as `/proc/self/exe`, and `top` would show it as `exe`.
+    prctl::set_name(c"fizz-http-proxy").map_err(failed("name the process"))?;
     clear_capabilities().map_err(failed("drop capabilities"))?;
     prctl::set_no_new_privs().map_err(failed("set no_new_privs"))?;
     // Other processes of the same user must not read the private keys.
