@@ -23,6 +23,8 @@ pub(super) struct GcTimers {
     pub(super) undeployed_services: GracePeriod,
     /// For absent members that keep the cluster at an older encoding version.
     pub(super) absent_members: GracePeriod,
+    /// For secrets that the first member in the ring does not wrap with the newest key.
+    pub(super) stale_secrets: GracePeriod,
 }
 
 /// The grace period of a condition that may still end by itself. It has the time when the condition was first seen.

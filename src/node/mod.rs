@@ -6,6 +6,7 @@
 
 mod runtime_outage;
 mod secrets;
+mod secret_wrapping;
 mod secrets_lock;
 mod locking;
 mod work_queue;

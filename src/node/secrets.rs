@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::{
     DeployRequest, DeploymentPlan, FieldError, Node, Now, ParsedModel, Refusal, Response,
-    RotateSecretRequest, definition, preflight,
+    RotateSecretRequest, definition, preflight, secret_wrapping::is_wrapped_by_keys,
 };
 use crate::{
     compose::{decode::SECRET_VERSION, suggest},
@@ -20,7 +20,6 @@ use crate::{
         ProjectName, SecretName, SecretScope, SecretVersion, ServiceKey, ServiceName,
         spec::{ProjectSpec, SecretSpec},
     },
-    secrets::{self, Wrapping, WrappingKeys},
     state::{
         Change, ClusterState, EncodingVersion, Feature, Intent, MountedSecret, SealedSecret,
         SecretPath, Template,
@@ -33,9 +32,6 @@ pub const NAMED_SECRETS: Feature = Feature {
     encoding_version: EncodingVersion(3),
     first_release: "0.2",
 };
-
-/// The maximum number of bytes of secrets that are wrapped again in one step.
-const REWRAPPED_BYTES_MAX: usize = 1 << 20;
 
 /// The value that a service's containers get for a secret, and the path where it is stored. The error says why there is
 /// none.
@@ -252,53 +248,6 @@ impl Node {
         Ok(Response::Done)
     }
 
-    /// Wraps a sealed secret with the newest cluster key and the current lock, if there is a cluster and all members
-    /// support this.
-    pub(super) fn wrap_secret(&self, path: &SecretPath, sealed: SealedSecret) -> SealedSecret {
-        let keys = self.cluster.keys().filter(|_| self.state.supports(NAMED_SECRETS).is_ok());
-        let Some(cluster) = keys.filter(|_| is_wrapped_by_keys(path)) else { return sealed };
-        let locks = self.secrets_lock.keys();
-        secrets::rewrap(WrappingKeys { cluster, locks }, locks.current_lock(), sealed)
-    }
-
-    /// Wraps secrets that have an older cluster key or lock with the newest ones, as removed nodes may have the old
-    /// key, and people the shares of the old lock. A user's concurrent change of a secret wins over this.
-    pub(super) fn rewrap_secrets(&mut self, now: Now) {
-        if !self.cluster.is_first_in_ring() || self.state.supports(NAMED_SECRETS).is_err() {
-            return;
-        }
-        let (cluster, locks) = (self.cluster.keys(), self.secrets_lock.keys());
-        let Some(cluster) = cluster.filter(|_| !locks.is_locked()) else { return };
-        let keys = WrappingKeys { cluster, locks };
-        let sealed_secrets =
-            self.state.secrets().iter().filter(|(path, _)| is_wrapped_by_keys(path));
-        // Secrets that this node cannot unwrap do not change.
-        let wrapped = sealed_secrets.filter_map(|(path, sealed)| {
-            let wrapping = secrets::wrapping_of(sealed);
-            // The record of a lock is wrapped with that lock itself.
-            let own_lock = wrapping.filter(|_| matches!(path, SecretPath::Lock(_)));
-            let lock = own_lock.map_or_else(|| locks.current_lock(), |wrapping| wrapping.lock);
-            let newest = Wrapping { epoch: cluster.newest(), lock };
-            let is_stale = wrapping.is_none_or(|wrapping| {
-                wrapping != newest
-                    && wrapping.epoch <= newest.epoch
-                    && cluster.contains(wrapping.epoch)
-            });
-            let wrapped =
-                is_stale.then(|| secrets::rewrap(keys, lock, SealedSecret::clone(sealed)))?;
-            (wrapped != **sealed).then(|| (path.clone(), wrapped))
-        });
-        let mut budget = REWRAPPED_BYTES_MAX;
-        let wrapped = wrapped.take_while(|(_, wrapped)| {
-            let is_within_budget = budget > 0;
-            budget = budget.saturating_sub(wrapped.ciphertext.len());
-            is_within_budget
-        });
-        let changes: Vec<Change> =
-            wrapped.map(|(path, wrapped)| Change::Secret(path, Some(Arc::new(wrapped)))).collect();
-        changes.into_iter().for_each(|change| self.write_derived(change, now));
-    }
-
     /// Gives a secret a new value, and rolls out the services that mount it. If any of them cannot be deployed, nothing
     /// changes.
     pub(super) fn rotate_secret(
@@ -436,22 +385,6 @@ impl Node {
         format!(
             "there is no secret `{name}`{suggestion}; make it with `fizz secret create {name} < FILE`"
         )
-    }
-}
-
-/// Whether the secret at a path is wrapped with the cluster's keys. Those themselves are wrapped for each member
-/// instead.
-fn is_wrapped_by_keys(path: &SecretPath) -> bool {
-    match path {
-        SecretPath::Project(..)
-        | SecretPath::Registry(_)
-        | SecretPath::Token(_)
-        | SecretPath::Named(..)
-        | SecretPath::PastVersion(..)
-        | SecretPath::Lock(_)
-        | SecretPath::Certificate(_)
-        | SecretPath::AcmeAccount => true,
-        SecretPath::ClusterKey(..) => false,
     }
 }
 

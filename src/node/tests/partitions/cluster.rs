@@ -50,6 +50,8 @@ struct Machine {
     node: Option<Node>,
     /// The state on its disk.
     state: ClusterState,
+    /// The cluster's keys on its disk.
+    keys: Keyring,
     run_id: u32,
     containers: BTreeMap<RuntimeId, ObservedContainer>,
     labels: BTreeMap<String, String>,
@@ -99,6 +101,7 @@ impl Cluster {
                 id: id(index),
                 node: None,
                 state,
+                keys: Keyring::new(Epoch(0), Key::new([7; 32])),
                 run_id: 1,
                 containers: BTreeMap::new(),
                 labels: BTreeMap::new(),
@@ -291,6 +294,10 @@ impl Cluster {
         self.machines[index].node.as_ref().unwrap().view()
     }
 
+    pub(super) fn keys_on_disk(&mut self, index: usize) -> &mut Keyring {
+        &mut self.machines[index].keys
+    }
+
     pub(super) fn wall(&self) -> WallTime {
         self.now.wall
     }
@@ -428,7 +435,7 @@ impl Cluster {
 
     fn boot_daemon(&mut self, index: usize, runtime_delay: u64) {
         let machine = &mut self.machines[index];
-        let keys = Keyring::new(Epoch(0), Key::new([7; 32]));
+        let keys = machine.keys.clone();
         let config =
             ClusterConfig { keys, incarnation: machine.run_id, config: Config::lan(), mesh: None };
         let seed = index as u64 + 100 * u64::from(machine.run_id);

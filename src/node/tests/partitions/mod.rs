@@ -8,6 +8,7 @@ mod health_checks;
 mod cluster;
 mod data_affinity;
 mod jobs;
+mod keys;
 mod init;
 mod node_labels;
 mod merge;
