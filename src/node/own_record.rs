@@ -13,7 +13,7 @@ impl Node {
         NodeRecord { local_resources, runtime, ..self.initial_record.clone() }
     }
 
-    /// Writes this node's own record if it has changed.
+    /// Writes this node's own record if it has changed, or if another member wrote it last.
     pub(super) fn write_own_record(&mut self, now: Now) {
         let current = self.state.nodes().get(&self.me).map(|node| &**node);
         if self.state.has_left(self.me) || !self.cluster.may_write() {
@@ -37,7 +37,10 @@ impl Node {
             record.settings.clone_from(&current.settings);
         }
         let has_new_state = current.is_none_or(|current| current.state != record.state);
-        if current.is_none_or(|current| *current != record) {
+        // Members keep old keys until the latest write of each node's record is that node's own.
+        let is_own_write =
+            self.state.nodes().dot(&self.me).is_some_and(|dot| dot.writer == record.writer);
+        if !is_own_write || current != Some(&record) {
             let state = Some(record.state.to_string());
             self.write(Change::Node(self.me, Some(Arc::new(record))), now);
             if has_new_state {

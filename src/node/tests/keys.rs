@@ -9,7 +9,7 @@ use crate::{
         RingRange,
     },
     model::{Moment, NodeId, NodeState, WallTime},
-    node::{ClusterConfig, Effect, Event, Node, Now},
+    node::{ClusterConfig, Effect, Event, LocalResources, Node, Now},
     secrets::{self, LockKeys, WrappingKeys},
     state::{
         Change, ClusterState, EncodingVersion, NodeRecord, SealedSecret, SecretPath, WriterId,
@@ -132,4 +132,37 @@ fn secrets_get_the_newest_key_and_damaged_ones_stay_as_they_are() {
     let first = state_after(10);
     assert_eq!((&first.1, first.2), (&damaged, Some(Epoch(2))));
     assert_eq!(state_after(10), first, "nothing more is written");
+}
+
+/// The epochs of the keys that a node has.
+fn epochs(node: &Node) -> Vec<u32> {
+    node.view().cluster.unwrap().keys.iter().map(|(epoch, _)| epoch.0).collect()
+}
+
+/// A member that readmits a node, or rewrites an orphaned write, may write exactly the record that the node would write.
+#[test]
+fn old_keys_are_forgotten_after_another_member_wrote_this_nodes_record() {
+    let mut now = Now { moment: Moment(1_000), wall: WallTime(1_000_000) };
+    let start = |state, now| {
+        let keys = keyring(1..=2);
+        let config = ClusterConfig { keys, incarnation: 2, config: Config::lan(), mesh: None };
+        Node::new(ME, record("here", 1, 2), state, 1).with_cluster(config, now)
+    };
+    let run = |node: &mut Node, now: &mut Now| {
+        drop(node.handle(Event::LocalResources(LocalResources::default()), *now));
+        for _ in 0..1_000 {
+            now.moment.0 += 10;
+            drop(node.handle(Event::Tick, *now));
+        }
+    };
+    let mut first = start(ClusterState::new(WriterId(1)), now);
+    run(&mut first, &mut now);
+    let same = Change::Node(ME, first.state().nodes().get(&ME).cloned());
+    let update = ClusterState::new(WriterId(2)).write(same, now.wall);
+    let mut state = ClusterState::new(WriterId(1));
+    assert!(state.apply_all(update.writes().to_vec(), now.wall).1);
+
+    let mut node = start(state, now);
+    run(&mut node, &mut now);
+    assert_eq!(epochs(&node), [2]);
 }
