@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fizz::{
+    gossip::Keyring,
     model::{NodeId, NodeState},
-    node::View,
-    state::{SecretPath, VersionVector},
+    node::{NAMED_SECRETS, View},
+    secrets,
+    state::{ClusterState, SecretPath, VersionVector},
 };
 
 use crate::{
@@ -311,7 +313,7 @@ impl Simulation {
             if !state.is_gc_safe() {
                 return Some(format!("n{index} has writes that cannot be garbage-collected"));
             }
-            if cluster.keys.newest() != newest || cluster.keys.iter().count() != 1 {
+            if cluster.keys.newest() != newest || has_unneeded_keys(&cluster.keys, state) {
                 return Some(format!("n{index} has {:?}, the newest is {newest:?}", cluster.keys));
             }
             let empty = VersionVector::default();
@@ -333,4 +335,13 @@ impl Simulation {
         }
         None
     }
+}
+
+/// Whether a member has keys that it should have forgotten. A node of the first release may join while the others begin
+/// to wrap secrets. Those secrets then keep their key until that node is upgraded.
+fn has_unneeded_keys(keys: &Keyring, state: &ClusterState) -> bool {
+    let can_rewrap = state.supports(NAMED_SECRETS).is_ok();
+    let in_use = state.secrets().iter().filter_map(|(_, sealed)| secrets::epoch_of(sealed));
+    let oldest_needed = in_use.filter(|_| !can_rewrap).min().unwrap_or(keys.newest());
+    keys.iter().any(|(epoch, _)| epoch < oldest_needed)
 }

@@ -23,7 +23,15 @@ impl Simulation {
         run.request_count += 1;
         let (run_id, id) = (run.id, RequestId(run.request_count));
         self.log_message(|| format!("n{index} gets a request: {}", abbreviate(&request)));
-        self.pending_requests.insert((run_id, id), PendingRequest { purpose, write: None });
+        let new_key = if let Request::Rotate(rotation)
+        | Request::RemoveNode { rotation: Some(rotation), .. } = &request
+        {
+            Some(rotation.epoch)
+        } else {
+            None
+        };
+        let pending = PendingRequest { purpose, write: None, new_key };
+        self.pending_requests.insert((run_id, id), pending);
         self.queue.schedule(
             self.queue.now,
             SimEvent::DeliverEvent(index, run_id, Event::Requested(id, request)),
@@ -44,6 +52,9 @@ impl Simulation {
         self.update_trace(id.0);
         let is_ok = response.is_ok();
         self.log_message(|| format!("n{index} responds: {:?}", response.as_ref().map(|_| ())));
+        if let Some(epoch) = pending.new_key.filter(|_| !is_ok) {
+            self.machines[index].disk.keys.forget(epoch);
+        }
         match pending.purpose {
             Purpose::Write { key } => {
                 let counter =

@@ -30,6 +30,10 @@ pub(crate) const REGRESSIONS: &[(u64, &str)] = &[
         997,
         "a member with a restored data directory trusted a digest that did not include writes received out of order",
     ),
+    (277, "the simulator kept the key of a refused rotation, which the daemon removes"),
+    (305, "the simulator expected secrets to get a new key while a member could not unwrap any"),
+    (325, "a secret kept an old key that the first member in the ring did not have"),
+    (380, "old keys were never forgotten after another member had written a node's record"),
 ];
 
 /// The seeds of scenarios with deployments, with the fault that they found.

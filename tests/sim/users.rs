@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use fizz::{
+    gossip::Epoch,
     model::{NodeId, Random},
     node::{DeployRequest, DownRequest, Request},
     state::{Change, SealedSecret, SecretPath, Write, WriterId},
@@ -30,6 +31,8 @@ pub(crate) struct PendingRequest {
     pub(crate) purpose: Purpose,
     /// The write that resulted from it.
     pub(crate) write: Option<Write>,
+    /// The epoch of a key that was stored for it. As the daemon does, the machine removes the key after a refusal.
+    pub(crate) new_key: Option<Epoch>,
 }
 
 /// A secret of random bytes.
