@@ -1,0 +1,176 @@
+"""A lab that runs a web service, and clients that count the requests that fail: what `upgrade.py` and `routes.py` share.
+
+Run as a program, this is the clients' side: `lab.py PORT ADDRESS...`.
+"""
+
+import json
+import shutil
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+CLIENTS = 4
+REQUEST_TIMEOUT = 10.0
+WAIT_TIMEOUT = 1800.0
+PROJECT = "busy"
+
+
+class Lab:
+    """Nodes with Docker and the service's image. It boots with one program and runs commands with another."""
+
+    def __init__(self, name: str, nodes: int, daemon: Path, cli: Path) -> None:
+        self.name, self.nodes, self.daemon, self.cli = name, nodes, daemon.resolve(), cli.resolve()
+        self.dir = Path(tempfile.mkdtemp(prefix=f"fizz-{name}-"))
+        self.names: list[str] = []
+
+    def up(self) -> None:
+        self.lab("up", "--nodes", self.nodes, "--runtime", "docker")
+        self.names = [node["name"] for node in self.json("nodes")]
+        archive = self.image()
+        for node in self.names:
+            self.on(node, "docker", "import", "--change", "ENV PATH=/bin", archive, "busy:1")
+
+    def down(self) -> None:
+        self.lab("down")
+        shutil.rmtree(self.dir)
+
+    def deploy(self, keys: dict) -> None:
+        """Deploys a web server with a replica on each node and these further keys, and waits for it."""
+        service = {
+            "image": "busy:1",
+            "command": ["httpd", "-f", "-p", "80", "-h", "/www"],
+            "pull_policy": "never",
+            "healthcheck": {"test": ["CMD", "true"], "interval": "1s"},
+            "deploy": {"replicas": self.nodes, "placement": {"max_replicas_per_node": 1}},
+        }
+        file = self.dir / "compose.yaml"
+        file.write_text(json.dumps({"services": {"web": service | keys}}))
+        self.fizz("-p", PROJECT, "up", "-f", file, "--wait")
+
+    def image(self) -> Path:
+        root = self.dir / "image"
+        for folder in ("bin", "tmp", "www"):
+            (root / folder).mkdir(parents=True)
+        shutil.copy(shutil.which("busybox"), root / "bin")
+        for name in ("httpd", "true"):
+            (root / "bin" / name).symlink_to("busybox")
+        (root / "www/index.html").write_text("served\n")
+        archive = root.with_suffix(".tar")
+        run(["tar", "-C", root, "-cf", archive, "."])
+        return archive
+
+    def lab(self, command: str, *words: object) -> str:
+        return run([self.daemon, "lab", command, "--name", self.name, *words])
+
+    def on(self, node: str, *words: object) -> str:
+        return self.lab("exec", node, "--", *words)
+
+    def fizz(self, *words: object) -> str:
+        return self.on("a", self.cli, *words)
+
+    def json(self, *words: object) -> list[dict]:
+        return json.loads(self.fizz(*words, "-o", "json"))
+
+    def addresses(self) -> list[str]:
+        return [node["address"].rsplit(":", 1)[0] for node in self.json("nodes")]
+
+    def upgrade_status(self) -> dict:
+        """From the first node that answers; one may be between two programs."""
+        for node in self.names[:3]:
+            try:
+                return json.loads(self.on(node, self.cli, "cluster", "upgrade", "status", "-o", "json"))
+            except RuntimeError:
+                pass
+        return {"state": "unknown", "nodes": []}
+
+    def upgrade(self, program: Path, expected: str) -> dict:
+        """Starts an upgrade, and returns its status once it is in the expected state."""
+        self.fizz("cluster", "upgrade", "--file", program)
+        wait_until(f"the upgrade is {expected}", lambda: self.upgrade_status()["state"] == expected)
+        return self.upgrade_status()
+
+
+class Clients:
+    """Clients on node a that request the addresses in turn, with a new connection each time."""
+
+    def __init__(self, lab: Lab, port: int, addresses: list[str]) -> None:
+        words = [lab.daemon, "lab", "exec", "--name", lab.name, "a", "--", sys.executable, Path(__file__).resolve(), port]
+        self.process = subprocess.Popen(
+            [*map(str, words), *addresses], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        )
+
+    def counts(self) -> dict:
+        """`requests`, `failures`, the first `reasons` of those, and the seconds of the `slowest` request."""
+        print(file=self.process.stdin, flush=True)
+        return json.loads(self.process.stdout.readline())
+
+    def stop_after(self, requests: int) -> dict:
+        """Lets the clients go on until they have made so many requests, and returns the last counts."""
+        wait_until(f"{requests} requests are made", lambda: requests <= self.counts()["requests"])
+        return json.loads(self.process.communicate()[0])
+
+
+def make_requests(port: int, addresses: list[str]) -> None:
+    """Prints the counts for each line of input, and once more after the input and the last request have ended."""
+    over, made, failed, slowest = threading.Event(), [0] * CLIENTS, [], [0.0] * CLIENTS
+
+    def client(number: int) -> None:
+        while not over.is_set():
+            address = addresses[(made[number] + number) % len(addresses)]
+            started = time.monotonic()
+            reason = get(address, port)
+            slowest[number] = max(slowest[number], time.monotonic() - started)
+            made[number] += 1
+            if reason:
+                failed.append(f"{address}: {reason}")
+
+    def report() -> None:
+        counts = {"requests": sum(made), "failures": len(failed), "reasons": failed[:20], "slowest": max(slowest)}
+        print(json.dumps(counts), flush=True)
+
+    threads = [threading.Thread(target=client, args=(number,)) for number in range(CLIENTS)]
+    for thread in threads:
+        thread.start()
+    for _ in sys.stdin:
+        report()
+    over.set()
+    for thread in threads:
+        thread.join()
+    report()
+
+
+def get(address: str, port: int) -> str | None:
+    """Why a request failed, or `None`."""
+    try:
+        with socket.create_connection((address, port), REQUEST_TIMEOUT) as connection:
+            connection.sendall(b"GET / HTTP/1.1\r\nHost: busy.test\r\nConnection: close\r\n\r\n")
+            response = b""
+            while part := connection.recv(4096):
+                response += part
+            return None if b" 200 " in response and response.endswith(b"served\n") else f"responded {response!r}"
+    except OSError as error:
+        return str(error)
+
+
+def wait_until(state: str, is_reached: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + WAIT_TIMEOUT
+    while not is_reached():
+        if deadline < time.monotonic():
+            raise RuntimeError(f"timed out waiting until {state}")
+        time.sleep(1)
+
+
+def run(words: list[object]) -> str:
+    done = subprocess.run([str(word) for word in words], capture_output=True, text=True, stdin=subprocess.DEVNULL)
+    if done.returncode:
+        raise RuntimeError(f"{' '.join(map(str, words))}: {done.stderr or done.stdout}")
+    return done.stdout
+
+
+if __name__ == "__main__":
+    make_requests(int(sys.argv[1]), sys.argv[2:])
