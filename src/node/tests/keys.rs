@@ -12,8 +12,8 @@ use crate::{
     node::{ClusterConfig, Effect, Event, LocalResources, Node, Now},
     secrets::{self, LockKeys, WrappingKeys},
     state::{
-        Change, ClusterState, EncodingVersion, NodeRecord, SealedSecret, SecretPath, WriterId,
-        encode_write,
+        Change, ClusterState, EncodingVersion, NodeRecord, SealedSecret, SecretPath, VersionVector,
+        WriterId, encode_write,
     },
     swim::Config,
 };
@@ -158,8 +158,11 @@ fn old_keys_are_forgotten_after_another_member_wrote_this_nodes_record() {
     let mut first = start(ClusterState::new(WriterId(1)), now);
     run(&mut first, &mut now);
     let same = Change::Node(ME, first.state().nodes().get(&ME).cloned());
-    let update = ClusterState::new(WriterId(2)).write(same, now.wall);
-    let mut state = ClusterState::new(WriterId(1));
+    let mut state = ClusterState::clone(first.state());
+    let mut other = ClusterState::new(WriterId(2));
+    let writes = state.delta_since(&VersionVector::default()).collect();
+    assert!(other.apply_all(writes, now.wall).1);
+    let update = other.write(same, now.wall);
     assert!(state.apply_all(update.writes().to_vec(), now.wall).1);
 
     let mut node = start(state, now);
