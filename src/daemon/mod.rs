@@ -1,4 +1,4 @@
-//! `fizz daemon`: the event loop around a [`Node`].
+//! `fizz daemon`: the event loop around a [`Node`](crate::node::Node).
 //!
 //! The [event loop](event_loop) is connected by bounded queues to the API, to the [observer] that follows the container
 //! runtime, and to the [executor] and the [prober], which carry out what the node decides. Containers keep running when

@@ -3,7 +3,10 @@
 
 use std::sync::Arc;
 
-use super::{Node, Now, secrets::NAMED_SECRETS};
+use super::{
+    Node, Now,
+    secrets::{NAMED_SECRETS, is_wrapped_by_keys},
+};
 use crate::{
     secrets::{self, Wrapping, WrappingKeys},
     state::{Change, SealedSecret, SecretPath},
@@ -81,20 +84,4 @@ fn due_wrapping(keys: WrappingKeys<'_>, path: &SecretPath, sealed: &SealedSecret
     let own = secrets::wrapping_of(sealed).filter(|_| matches!(path, SecretPath::Lock(_)));
     let lock = own.map_or_else(|| keys.locks.current_lock(), |wrapping| wrapping.lock);
     Wrapping { epoch: keys.cluster.newest(), lock }
-}
-
-/// Whether the secret at a path is wrapped with the cluster's keys. Those themselves are wrapped for each member
-/// instead.
-pub(super) fn is_wrapped_by_keys(path: &SecretPath) -> bool {
-    match path {
-        SecretPath::Project(..)
-        | SecretPath::Registry(_)
-        | SecretPath::Token(_)
-        | SecretPath::Named(..)
-        | SecretPath::PastVersion(..)
-        | SecretPath::Lock(_)
-        | SecretPath::Certificate(_)
-        | SecretPath::AcmeAccount => true,
-        SecretPath::ClusterKey(..) => false,
-    }
 }

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::{
     DeployRequest, DeploymentPlan, FieldError, Node, Now, ParsedModel, Refusal, Response,
-    RotateSecretRequest, definition, preflight, secret_wrapping::is_wrapped_by_keys,
+    RotateSecretRequest, definition, preflight,
 };
 use crate::{
     compose::{decode::SECRET_VERSION, suggest},
@@ -400,4 +400,20 @@ fn is_in_use(state: &ClusterState, version: &str) -> bool {
         || state.revisions().iter().any(|(_, revision)| {
             contains(&revision.model) || revision.services.values().any(has_version)
         })
+}
+
+/// Whether the secret at a path is wrapped with the cluster's keys. Those themselves are wrapped for each member
+/// instead.
+pub(super) fn is_wrapped_by_keys(path: &SecretPath) -> bool {
+    match path {
+        SecretPath::Project(..)
+        | SecretPath::Registry(_)
+        | SecretPath::Token(_)
+        | SecretPath::Named(..)
+        | SecretPath::PastVersion(..)
+        | SecretPath::Lock(_)
+        | SecretPath::Certificate(_)
+        | SecretPath::AcmeAccount => true,
+        SecretPath::ClusterKey(..) => false,
+    }
 }
