@@ -69,7 +69,7 @@ impl CertificateRequest {
 pub struct OrderError {
     /// The kind of problem.
     pub problem: OrderProblem,
-    /// The problem in the words of the authority, or of whatever else failed.
+    /// The error message of the authority, or of the step that failed.
     pub detail: String,
     /// The time before which the authority takes no further order, if it has named one.
     pub retry_at: Option<WallTime>,

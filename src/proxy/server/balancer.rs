@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::upstream::Upstream;
 
-/// 2^64 divided by the golden ratio. Its multiples are spread evenly, so a backend's turns are, whatever the weights.
+/// 2^64 divided by the golden ratio. Its multiples spread a backend's turns evenly for all weights.
 const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 
 #[derive(Debug)]

@@ -73,7 +73,7 @@ pub struct OrderAttempt {
 pub struct OrderFailure {
     /// The kind of problem.
     pub problem: OrderProblem,
-    /// The problem in the words of the authority, or of whatever else failed.
+    /// The error message of the authority, or of the step that failed.
     pub detail: String,
     /// How many orders in a row have failed.
     pub count: u32,
