@@ -6,7 +6,8 @@
 //!
 //! - scheduling, scaling, start order, restarts and updates: `scale`, `restart`, `depends_on`, and all of `deploy`
 //!   except `resources`;
-//! - settings that Fizz itself applies while the container runs: `healthcheck`, `pre_stop`, `x-fizz`;
+//! - settings that Fizz itself applies while the container runs: `healthcheck`, `pre_stop`, `x-fizz`, also that
+//!   of a mount;
 //! - settings for the machine that `fizz up` runs on: `build`, `develop`, `attach`, `profiles`, `pull_policy`; a rebuilt
 //!   or newly pulled image is detected by its digest, not here;
 //! - keys that the loader has resolved into other keys: `extends`, `env_file`, `label_file`;
@@ -140,7 +141,10 @@ impl DefinitionHash {
             included.map(|(key, value)| (key.as_str(), value)).chain(deploy_keys).collect();
         for (key, value) in included {
             hash_bytes(&mut hash, b'k', key.as_bytes());
-            hash_value(&mut hash, value);
+            match key {
+                "volumes" => hash_value(&mut hash, &without_extensions(value)),
+                _ => hash_value(&mut hash, value),
+            }
         }
         Self(hash)
     }
@@ -166,6 +170,15 @@ pub fn template_hash<'a>(
     contents: impl Iterator<Item = &'a [u8]>,
 ) -> TemplateHash {
     DefinitionHash::of(service).template_hash(contents)
+}
+
+/// The mounts of a service without their `x-fizz`.
+fn without_extensions(mounts: &Value) -> Value {
+    let mut mounts = mounts.clone();
+    for mount in mounts.as_array_mut().into_iter().flatten().filter_map(Value::as_object_mut) {
+        mount.shift_remove("x-fizz");
+    }
+    mounts
 }
 
 /// Hashes a kind, the length and the bytes, so that different models never hash the same bytes.

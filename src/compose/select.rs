@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    extension::http,
+    extension::{backup, http},
     problem::Problems,
     suggest,
     tree::{Map, Node, Path, Position},
@@ -171,6 +171,7 @@ fn drop_unused(root: &mut Node) {
             used.entry(resource.section).or_default().insert(resource.name);
         }
     }
+    used.entry("secrets").or_default().extend(backup::secret_keys(root).map(str::to_owned));
     let Some(root) = root.as_map_mut() else { return };
     for section in ["networks", "volumes", "secrets", "configs", "models"] {
         let Some(map) = root.get_mut(section).and_then(|entry| entry.node.as_map_mut()) else {

@@ -177,6 +177,14 @@ impl Runtime for NoRuntime {
         refused()
     }
 
+    fn pause(&self, _: &RuntimeId) -> Reply<'_, ()> {
+        success(())
+    }
+
+    fn unpause(&self, _: &RuntimeId) -> Reply<'_, ()> {
+        success(())
+    }
+
     fn remove(&self, _: &RuntimeId, _: bool) -> Reply<'_, ()> {
         success(())
     }

@@ -10,6 +10,7 @@ pub(crate) fn sample(path: &str) -> Option<Value> {
         ("configs[]" | "secrets[]", "mode") => json!("0400"),
         ("ports[]", "target") => json!(81),
         ("blkio_config.weight_device[]", "path") => json!("/dev/b"),
+        ("volumes[].x-fizz", "backup") => json!({"to": "/r", "secrets": {"password": "n"}}),
         ("x-fizz", "health") => json!({"tcp": {"port": 80}}),
         ("x-fizz", "http") => json!([{"host": "example.com", "port": 80}]),
         ("x-fizz.job", "retries") => json!(3),
@@ -122,7 +123,8 @@ fn required_keys(path: &str) -> Value {
         | "volumes[].bind.create_host_path"
         | "volumes[].bind.propagation"
         | "volumes[].bind.recursive"
-        | "volumes[].bind.selinux" => {
+        | "volumes[].bind.selinux"
+        | "volumes[].x-fizz.backup" => {
             json!({"volumes": [{"type": "bind", "source": "/b", "target": "/a"}]})
         }
         "volumes[].tmpfs" | "volumes[].tmpfs.size" | "volumes[].tmpfs.mode" => {

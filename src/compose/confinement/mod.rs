@@ -47,6 +47,7 @@ const CREATION_KEYS: &[&str] = &[
     "services.*.storage_opt",
     "services.*.sysctls",
     "volumes.*.labels",
+    "volumes.*.x-fizz.backup",
 ];
 
 /// Reports each setting with which processes in the containers of a deployed model reach beyond their project. A user

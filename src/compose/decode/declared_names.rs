@@ -73,6 +73,14 @@ impl<'a> DeclaredNames<'a> {
         }
     }
 
+    /// Adds an error if a backup names a secret that is not declared. A stored deployment can have the volume of an
+    /// earlier version without its secrets.
+    pub(in crate::compose) fn check_backup_secret(&self, name: &str, cursor: &Cursor<'_>) {
+        if self.mode != DecodeMode::Stored {
+            self.check_declared("secrets", name, cursor);
+        }
+    }
+
     /// Adds an error if the top-level `section` does not declare a name.
     pub(super) fn check_declared(&self, section: &'static str, name: &str, cursor: &Cursor<'_>) {
         let is_known = self.resources.get(section).is_some_and(|names| names.contains(name));

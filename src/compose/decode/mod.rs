@@ -85,7 +85,7 @@ fn decode(root: &Cursor<'_>, mode: DecodeMode) -> Option<ProjectSpec> {
             resource::network(cursor, &name, key)
         }),
         volumes: resource::decode_each(root, "volumes", |cursor, key| {
-            resource::volume(cursor, &name, key)
+            resource::volume(cursor, &names, key)
         }),
         configs: resource::decode_each(root, "configs", |cursor, key| {
             resource::config(cursor, &name, key)

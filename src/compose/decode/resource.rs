@@ -6,11 +6,15 @@ use super::{
     base64,
     contents::{CONTENT_BASE64, SECRET_VERSION},
     cursor::Cursor,
+    declared_names::DeclaredNames,
     text,
 };
-use crate::model::{
-    ProjectName,
-    spec::{ConfigSpec, IpamPool, IpamSpec, NetworkSpec, SecretSpec, VolumeSpec},
+use crate::{
+    compose::extension,
+    model::{
+        ProjectName,
+        spec::{ConfigSpec, IpamPool, IpamSpec, NetworkSpec, SecretSpec, VolumeSpec},
+    },
 };
 
 /// Decodes every resource of a top-level section.
@@ -71,9 +75,10 @@ fn ipam(cursor: &Cursor<'_>) -> IpamSpec {
     }
 }
 
-pub(super) fn volume(cursor: &Cursor<'_>, project: &ProjectName, key: &str) -> VolumeSpec {
+pub(super) fn volume(cursor: &Cursor<'_>, names: &DeclaredNames<'_>, key: &str) -> VolumeSpec {
     VolumeSpec {
-        name: name(cursor, project, key),
+        name: name(cursor, names.project, key),
+        extension: extension::volume::decode(cursor, names),
         external: is_external(cursor),
         driver: cursor.key("driver").string(),
         driver_options: cursor.key("driver_opts").pairs(),

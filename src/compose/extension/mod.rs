@@ -2,7 +2,10 @@
 //!
 //! As an `x-` key, it is ignored by other tools and kept in canonical models. An unknown key inside it is an error.
 
+pub(super) mod backup;
 pub(super) mod http;
+mod keys;
+pub(super) mod volume;
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -16,6 +19,7 @@ use crate::model::{
         MissedRunPolicy, PartitionMode, ProjectExtension, ServiceExtension, TcpCheck,
     },
 };
+use keys::mapping_with_keys;
 
 /// Decodes `x-fizz` of the top level.
 pub(super) fn project(cursor: &Cursor<'_>) -> ProjectExtension {
@@ -51,6 +55,7 @@ pub(super) fn service(
         job: job(&cursor.key("job")),
         cron: cron(&cursor.key("cron")),
         pre_deploy: pre_deploy(&cursor.key("pre_deploy"), names, service_name),
+        bind_backups: backup::of_bind_mounts(service, names),
     }
 }
 
@@ -68,13 +73,6 @@ const HEALTH_KEYS: [&str; 8] = [
     "tcp",
     "timeout",
 ];
-
-/// Checks that a value is a mapping with only these keys, and returns its cursor.
-fn mapping_with_keys<'a>(cursor: &Cursor<'a>, keys: &[&str]) -> Cursor<'a> {
-    cursor.members();
-    cursor.allow_only(keys);
-    *cursor
-}
 
 fn partition(cursor: &Cursor<'_>) -> Option<PartitionMode> {
     cursor.key("partition").keyword(&[

@@ -72,6 +72,9 @@ pub(super) const CLIENT_SIDE: Confinement = Confinement::ResolvedByClient;
 pub(super) const ANNOTATIONS: Confinement = Confinement::Escapes(
     "container runtimes take orders from annotations, such as to set up devices or to run programs of the node",
 );
+pub(super) const BACKUP: Confinement = Confinement::Escapes(
+    "the node writes as root to the directory or server that `to` names, and removes snapshots there",
+);
 pub(super) const BUILD: Confinement = Confinement::Escapes(
     "a build can read and replace all images of the node, so push one that was built elsewhere and name it in `image`",
 );

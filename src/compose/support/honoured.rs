@@ -1,12 +1,12 @@
 //! The largest part of the support table: the keys that work as specified.
 
 use super::confinement::{
-    BUILD, CAPABILITIES, CGROUP, CGROUP_PARENT, CLIENT_SIDE, CONFINED, CONTAINER_NAME, Confinement,
-    DEVICE_LIMITS, DEVICES, DNS, ENDPOINT_OPTIONS, EXTERNAL, EXTERNAL_LINKS, IMAGE, IPAM_DRIVER,
-    IPAM_OPTIONS, IPC, LABELS, LOG_OPTIONS, MOUNT_SOURCE, NETWORK_DRIVER, NETWORK_MODE,
-    NETWORK_OPTIONS, OCI_RUNTIME, OOM, OOM_SCORE, PID, PORT, PORT_ADDRESS, PRIVILEGED, PROJECT,
-    REALTIME, RESOURCE_NAME, SECURITY_OPTIONS, STORAGE_OPTIONS, SUBNETS, SYSCTLS, TMPFS, ULIMITS,
-    USER_NAMESPACE, UTS, VOLUME_DRIVER, VOLUMES_FROM,
+    BACKUP, BUILD, CAPABILITIES, CGROUP, CGROUP_PARENT, CLIENT_SIDE, CONFINED, CONTAINER_NAME,
+    Confinement, DEVICE_LIMITS, DEVICES, DNS, ENDPOINT_OPTIONS, EXTERNAL, EXTERNAL_LINKS, IMAGE,
+    IPAM_DRIVER, IPAM_OPTIONS, IPC, LABELS, LOG_OPTIONS, MOUNT_SOURCE, NETWORK_DRIVER,
+    NETWORK_MODE, NETWORK_OPTIONS, OCI_RUNTIME, OOM, OOM_SCORE, PID, PORT, PORT_ADDRESS,
+    PRIVILEGED, PROJECT, REALTIME, RESOURCE_NAME, SECURITY_OPTIONS, STORAGE_OPTIONS, SUBNETS,
+    SYSCTLS, TMPFS, ULIMITS, USER_NAMESPACE, UTS, VOLUME_DRIVER, VOLUMES_FROM,
 };
 
 /// The keys that work as specified, with the rule whether their values stay inside the project.
@@ -263,6 +263,8 @@ pub(super) const HONOURED: &[(&str, Confinement)] = &[
     ("services.*.volumes[].volume", CONFINED),
     ("services.*.volumes[].volume.labels", LABELS),
     ("services.*.volumes[].volume.nocopy", CONFINED),
+    ("services.*.volumes[].x-fizz", CONFINED),
+    ("services.*.volumes[].x-fizz.backup", BACKUP),
     ("services.*.volumes_from", VOLUMES_FROM),
     ("services.*.working_dir", CONFINED),
     ("services.*.x-fizz", CONFINED),
@@ -282,5 +284,7 @@ pub(super) const HONOURED: &[(&str, Confinement)] = &[
     ("volumes.*.external.name", CLIENT_SIDE),
     ("volumes.*.labels", LABELS),
     ("volumes.*.name", RESOURCE_NAME),
+    ("volumes.*.x-fizz", CONFINED),
+    ("volumes.*.x-fizz.backup", BACKUP),
     ("x-fizz", CONFINED),
 ];

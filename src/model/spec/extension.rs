@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ipnet::IpNet;
 
-use super::HttpRoute;
+use super::{BackupSpec, HttpRoute};
 use crate::model::{Millis, Schedule, ServiceName, TimeZone};
 
 /// `x-fizz` at the top level of a Compose file.
@@ -44,6 +44,15 @@ pub struct ServiceExtension {
     /// `pre_deploy.service`: the job that must complete for each version of the service before that version is rolled
     /// out.
     pub pre_deploy: Option<ServiceName>,
+    /// `x-fizz.backup` of its bind mounts, by their paths on the node.
+    pub bind_backups: BTreeMap<String, BackupSpec>,
+}
+
+/// `x-fizz` of a top-level volume.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VolumeExtension {
+    /// Its backups.
+    pub backup: Option<BackupSpec>,
 }
 
 /// An affinity or anti-affinity to another service.

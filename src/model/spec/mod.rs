@@ -15,6 +15,7 @@ mod placement;
 mod port;
 mod resource;
 mod security;
+mod volume_backup;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -25,7 +26,7 @@ pub use deploy::{
 };
 pub use extension::{
     Affinity, ConcurrencyPolicy, CronSpec, HttpCheck, IngressSpec, JobSpec, MissedRunPolicy,
-    PartitionMode, ProjectExtension, ServiceExtension, TcpCheck,
+    PartitionMode, ProjectExtension, ServiceExtension, TcpCheck, VolumeExtension,
 };
 pub use health::{HealthSpec, HealthTest};
 pub use http::{BackendProtocol, HeaderEdits, HttpRoute, LabelSource, PathMatch, RouteTls};
@@ -40,6 +41,9 @@ pub use resource::{
     ConfigSpec, IpamPool, IpamSpec, NetworkSpec, SecretSpec, VolumeSpec, is_node_local_volume,
 };
 pub use security::{NamespaceMode, Security};
+pub use volume_backup::{
+    BackupCredential, BackupHook, BackupRepository, BackupRepositoryKind, BackupSpec,
+};
 
 use super::{ContainerName, ProjectName, ServiceName};
 

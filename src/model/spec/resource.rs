@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::VolumeExtension;
 use crate::model::SecretVersion;
 
 /// A network of a project.
@@ -77,6 +78,8 @@ pub struct VolumeSpec {
     pub driver_options: BTreeMap<String, String>,
     /// The labels, by name.
     pub labels: BTreeMap<String, String>,
+    /// `x-fizz` of the volume.
+    pub extension: VolumeExtension,
 }
 
 /// A config of a project, which containers can mount as a file.

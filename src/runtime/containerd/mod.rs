@@ -18,6 +18,7 @@ mod events;
 mod files;
 mod hosts;
 mod ids;
+mod freezer;
 mod images;
 mod lifecycle;
 mod log;
@@ -244,6 +245,16 @@ impl Runtime for Containerd {
     fn kill(&self, id: &RuntimeId, signal: &str) -> Reply<'_, ()> {
         let (id, signal) = (id.clone(), signal.to_owned());
         Box::pin(async move { lifecycle::kill(&self.connection, &id.0, &signal).await })
+    }
+
+    fn pause(&self, id: &RuntimeId) -> Reply<'_, ()> {
+        let id = id.clone();
+        Box::pin(async move { freezer::set_paused(&self.connection, &id.0, true).await })
+    }
+
+    fn unpause(&self, id: &RuntimeId) -> Reply<'_, ()> {
+        let id = id.clone();
+        Box::pin(async move { freezer::set_paused(&self.connection, &id.0, false).await })
     }
 
     fn remove(&self, id: &RuntimeId, anonymous_volumes: bool) -> Reply<'_, ()> {

@@ -168,6 +168,12 @@ pub trait Runtime: Send + Sync + 'static {
     /// Sends a container a signal.
     fn kill(&self, id: &RuntimeId, signal: &str) -> Reply<'_, ()>;
 
+    /// Freezes the processes of a container. Succeeds if it is paused already, does not run, or does not exist.
+    fn pause(&self, id: &RuntimeId) -> Reply<'_, ()>;
+
+    /// Lets the processes of a paused container continue. Succeeds if it is not paused, or does not exist.
+    fn unpause(&self, id: &RuntimeId) -> Reply<'_, ()>;
+
     /// Removes a container, also a running one, and its anonymous volumes if `anonymous_volumes` is set.
     fn remove(&self, id: &RuntimeId, anonymous_volumes: bool) -> Reply<'_, ()>;
 

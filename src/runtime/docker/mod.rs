@@ -18,6 +18,7 @@ mod events;
 mod flavour;
 mod frames;
 mod http_client;
+mod freezer;
 mod images;
 mod logs;
 mod networks;
@@ -245,6 +246,20 @@ impl Runtime for Docker {
         let (id, signal) = (id.clone(), signal.to_owned());
         Box::pin(async move {
             containers::kill(&*self.connection.engine().await?, &id.0, &signal).await
+        })
+    }
+
+    fn pause(&self, id: &RuntimeId) -> Reply<'_, ()> {
+        let id = id.clone();
+        Box::pin(async move {
+            freezer::set_paused(&*self.connection.engine().await?, &id.0, true).await
+        })
+    }
+
+    fn unpause(&self, id: &RuntimeId) -> Reply<'_, ()> {
+        let id = id.clone();
+        Box::pin(async move {
+            freezer::set_paused(&*self.connection.engine().await?, &id.0, false).await
         })
     }
 

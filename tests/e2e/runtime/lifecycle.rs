@@ -188,6 +188,23 @@ async fn the_engine_neither_restarts_containers_nor_checks_their_health() {
 }
 
 #[tokio::test]
+async fn pausing_and_unpausing_are_idempotent() {
+    let fixture = Fixture::new();
+    let id = fixture.run(&fixture.request("web")).await;
+    for _ in 0..2 {
+        fixture.runtime.pause(&id).await.unwrap();
+        assert!(matches!(fixture.state(&id).await, RuntimeState::Running { paused: true, .. }));
+    }
+    for _ in 0..2 {
+        fixture.runtime.unpause(&id).await.unwrap();
+        assert!(matches!(fixture.state(&id).await, RuntimeState::Running { paused: false, .. }));
+    }
+    fixture.runtime.remove(&id, true).await.unwrap();
+    fixture.runtime.pause(&id).await.unwrap();
+    fixture.runtime.unpause(&id).await.unwrap();
+}
+
+#[tokio::test]
 async fn only_events_of_the_nodes_own_containers_are_reported() {
     let fixture = Fixture::new();
     let other = Fixture::new();

@@ -180,6 +180,13 @@ pub(in super::super) struct CloseIo {
     pub(in super::super) stdin: bool,
 }
 
+/// Pauses a container.
+#[derive(Clone, PartialEq, Message)]
+pub(in super::super) struct PauseTask {
+    #[prost(string, tag = "1")]
+    pub(in super::super) container_id: String,
+}
+
 /// Resumes a paused container.
 #[derive(Clone, PartialEq, Message)]
 pub(in super::super) struct ResumeTask {
@@ -229,6 +236,7 @@ calls! { "tasks.v1.Tasks":
     ExecProcess => "Exec" Empty;
     ResizePty => "ResizePty" Empty;
     CloseIo => "CloseIO" Empty;
+    PauseTask => "Pause" Empty;
     ResumeTask => "Resume" Empty;
     ListPids => "ListPids" ListPidsResponse;
     WaitTask => "Wait" WaitTaskResponse;
