@@ -21,6 +21,7 @@ PACKAGES=(
     ip:iproute2 nft:nftables iptables:iptables
     dig:bind9-dnsutils dnsmasq:dnsmasq-base age:age pebble:pebble
     ssh:openssh-client /usr/sbin/sshd:openssh-server
+    ganesha.nfsd:nfs-ganesha rpcbind:rpcbind smbd:samba
 )
 
 # Tests that only --all runs: each takes most of a minute or more, and another one finds the same kind of fault.

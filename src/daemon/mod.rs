@@ -55,6 +55,7 @@ pub mod stream;
 mod systemd;
 mod tcp_listener;
 mod external_uses;
+mod file_servers;
 pub mod tasks;
 mod upgrade;
 mod yaml;

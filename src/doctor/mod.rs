@@ -17,6 +17,7 @@ mod range;
 mod ruleset;
 mod runtime;
 mod udp;
+mod volumes;
 mod wireguard;
 
 pub use bpf::BpfFacts;
@@ -33,6 +34,7 @@ pub use range::{RangeFacts, Route};
 pub use ruleset::{BlockingChain, Hook, blocking_chains, legacy_blocking_chains};
 pub use runtime::{RuntimeFacts, RuntimeProbe};
 pub use udp::{Holder, PortClients, PortFacts};
+pub use volumes::FileServerFacts;
 pub use wireguard::{MeshMode, WireguardFacts};
 
 /// The facts about a machine, and about its connections to the other members.
@@ -64,6 +66,8 @@ pub struct Facts {
     pub http: FactResult<HttpFacts>,
     /// The file systems to which the daemon and the runtime write.
     pub disks: Vec<FactResult<FileSystem>>,
+    /// The servers of deployed NFS and CIFS volumes, or the reason why they are unknown: no daemon.
+    pub file_servers: FactResult<Vec<FileServerFacts>>,
 }
 
 /// Runs all checks.
@@ -83,5 +87,6 @@ pub fn examine(facts: &Facts) -> Vec<Check> {
         dns::check(&facts.dns),
         http::check(&facts.http),
         disk::check(&facts.disks),
+        volumes::check(&facts.file_servers),
     ]
 }

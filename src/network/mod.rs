@@ -9,6 +9,7 @@ mod diag;
 pub mod dns;
 pub mod echo;
 mod error;
+pub mod file_server;
 pub mod firewall;
 mod gateway;
 pub mod host;

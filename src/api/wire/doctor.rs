@@ -42,6 +42,8 @@ text_enum! {
         Http = "http",
         /// Free disk space.
         Disk = "disk",
+        /// The servers of NFS and CIFS volumes.
+        Volumes = "volumes",
     }
 }
 

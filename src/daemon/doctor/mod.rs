@@ -7,6 +7,7 @@ mod http;
 mod machine;
 mod network;
 mod peers;
+mod volumes;
 
 pub(super) use crate::doctor::FileSystem;
 pub(super) use machine::file_systems;
@@ -104,11 +105,12 @@ impl Doctor {
         let config = &self.config;
         let mesh = self.daemon.as_ref().and_then(|daemon| daemon.mesh.as_ref());
         // These wait for different things, so they run concurrently.
-        let (peers, (runtime, runtime_root), dns, wireguard) = tokio::join!(
+        let (peers, (runtime, runtime_root), dns, wireguard, file_servers) = tokio::join!(
             self.peer_facts(),
             machine::runtime_facts(config, &*self.runtime),
             network::dns_facts(mesh),
             network::wireguard_facts(config, self.mesh_mode()),
+            self.file_server_facts(),
         );
         let (mtu, range, forwarding) = tokio::join!(
             network::mtu_facts(config),
@@ -137,6 +139,7 @@ impl Doctor {
             forwarding,
             dns,
             http: self.http_facts().await,
+            file_servers,
         }
     }
 
@@ -152,6 +155,11 @@ impl Doctor {
     async fn http_facts(&self) -> FactResult<doctor::HttpFacts> {
         let daemon = self.daemon.as_ref().ok_or("no daemon was asked about routes")?;
         Ok(http::facts(&daemon.http, &daemon.admin.view(), daemon.clock.now().wall).await)
+    }
+
+    async fn file_server_facts(&self) -> FactResult<Vec<doctor::FileServerFacts>> {
+        let daemon = self.daemon.as_ref().ok_or("no daemon was asked about volumes")?;
+        Ok(volumes::facts(&*self.runtime, &daemon.admin.view()).await)
     }
 
     async fn peer_facts(&self) -> FactResult<Vec<doctor::Peer>> {

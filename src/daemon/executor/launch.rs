@@ -46,6 +46,8 @@ impl Inner {
             image = self.ensure_images(launch) => image?,
             () = self.until_removed(launch) => return Ok(()),
         };
+        // Runtimes mount volumes already to create a container, to copy the image's files into them.
+        self.probe_file_servers(launch).await?;
         let created = {
             let _permit = self.worker_permits.acquire().await;
             if !should_exist(&self.context.view.borrow(), launch) {
@@ -60,6 +62,7 @@ impl Inner {
 
     /// Starts an existing container: files, name, start, hooks.
     pub(super) async fn start(&self, launch: &Launch, id: &RuntimeId) -> Result<(), Failure> {
+        let file_servers = self.probe_file_servers(launch).await;
         let was_running = {
             let _permit = self.worker_permits.acquire().await;
             if !should_run(&self.context.view.borrow(), launch) {
@@ -71,6 +74,7 @@ impl Inner {
                 .as_ref()
                 .is_some_and(|container| matches!(container.state, RuntimeState::Running { .. }));
             if !is_running {
+                file_servers?;
                 let lacks_network = |container: &ObservedContainer| {
                     container.lacks_network(&launch.project, &launch.spec)
                 };

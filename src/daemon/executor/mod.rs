@@ -10,6 +10,7 @@ mod files;
 mod launch;
 mod locks;
 mod login;
+mod network_volumes;
 mod pull;
 mod request;
 mod sandbox;

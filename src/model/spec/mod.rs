@@ -6,6 +6,7 @@
 mod container;
 mod deploy;
 mod extension;
+mod file_server;
 mod health;
 mod http;
 mod limits;
@@ -28,6 +29,7 @@ pub use extension::{
     Affinity, ConcurrencyPolicy, CronSpec, HttpCheck, IngressSpec, JobSpec, MissedRunPolicy,
     PartitionMode, ProjectExtension, ServiceExtension, TcpCheck, VolumeExtension,
 };
+pub use file_server::{FileProtocol, FileServer};
 pub use health::{HealthSpec, HealthTest};
 pub use http::{BackendProtocol, HeaderEdits, HttpRoute, LabelSource, PathMatch, RouteTls};
 pub use limits::{

@@ -11,6 +11,7 @@ mod health;
 mod http;
 mod locked_secrets;
 mod meshed;
+mod network_volumes;
 pub(crate) mod nodes;
 mod replicas;
 mod scrapes;
