@@ -24,6 +24,7 @@ pub mod runtime;
 pub mod network;
 pub mod proxy;
 pub mod certificates;
+pub mod registry;
 pub mod api;
 pub mod daemon;
 pub mod cli;

@@ -37,6 +37,7 @@ const LAYERS: &[&str] = &[
     "network",
     "proxy",
     "certificates",
+    "registry",
     "api",
     "daemon",
     "cli",

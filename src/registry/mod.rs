@@ -1,0 +1,24 @@
+//! Images without a registry server: a store of blobs on each node, which the node's engine reaches as a registry, and
+//! which other members ask for the blobs that they lack (`docs/protocol/images.md`).
+//!
+//! [`Store`] keeps blobs by their digests, and `load` fills it from archives. [`Registry`] adds the two protocols:
+//! `engine`, the OCI distribution protocol, and `peer`, the transfers between members.
+
+mod digest;
+mod engine;
+mod error;
+mod load;
+mod manifest;
+mod name;
+mod peer;
+mod service;
+mod store;
+#[cfg(test)]
+mod testing;
+
+pub use digest::Digest;
+pub use error::RegistryError;
+pub use name::ImageName;
+pub use peer::{PeerStream, Peers, Stream, Transferred};
+pub use service::Registry;
+pub use store::{Collected, Store, StoredImage};

@@ -1,0 +1,12 @@
+//! Transfers of blobs between members (`docs/protocol/images.md`).
+
+mod download;
+mod search;
+#[cfg(test)]
+mod tests;
+mod upload;
+mod wire;
+
+pub(super) use download::Downloads;
+pub(super) use upload::Uploads;
+pub use wire::{PeerStream, Peers, Stream, Transferred};

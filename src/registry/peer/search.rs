@@ -1,0 +1,172 @@
+//! Finds a member that sends a blob.
+//!
+//! The nodes that had other blobs of the image are asked first. Then all are probed, in the order of a hash of the blob
+//! and both nodes, so that the requests of many nodes spread over all holders.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Mutex,
+    time::Duration,
+};
+
+use futures_util::{StreamExt, stream};
+use tokio::time::timeout;
+
+use super::wire::{Method, PeerStream, Peers, Reply, Request};
+use crate::{
+    model::NodeId,
+    registry::{
+        digest::Digest,
+        error::{RegistryError, lock},
+    },
+};
+
+/// How many nodes are probed at once, so that one that hangs delays nothing.
+const PROBES_MAX: usize = 4;
+
+/// How long a node may take from the connection to its reply.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The nodes that have sent blobs of one image.
+pub(super) type Holders = Mutex<BTreeSet<NodeId>>;
+
+/// A member that is sending a blob.
+pub(super) struct Source {
+    pub(super) node: NodeId,
+    pub(super) stream: PeerStream,
+    /// The size of the whole blob.
+    pub(super) size: u64,
+}
+
+/// The search for one blob, over all of its transfers.
+pub(super) struct Search<'a> {
+    peers: &'a dyn Peers,
+    digest: &'a Digest,
+    holders: &'a Holders,
+    asked: BTreeSet<NodeId>,
+    /// The last failure of each node.
+    failed: BTreeMap<NodeId, String>,
+    /// The nodes that are not asked again.
+    excluded: BTreeSet<NodeId>,
+    /// The nodes whose transfers broke after some bytes. They are asked again once no other node is left.
+    deferred: BTreeSet<NodeId>,
+}
+
+impl<'a> Search<'a> {
+    pub(super) fn new(peers: &'a dyn Peers, digest: &'a Digest, holders: &'a Holders) -> Self {
+        let (asked, excluded, deferred) = Default::default();
+        Self { peers, digest, holders, asked, failed: BTreeMap::new(), excluded, deferred }
+    }
+
+    /// Notes that a node has failed, and is not to be asked again.
+    pub(super) fn exclude(&mut self, node: NodeId, why: String) {
+        self.excluded.insert(node);
+        self.defer(node, why);
+    }
+
+    /// Notes that a node has failed, and is to be asked last.
+    pub(super) fn defer(&mut self, node: NodeId, why: String) {
+        lock(self.holders).remove(&node);
+        self.deferred.insert(node);
+        self.failed.insert(node, why);
+    }
+
+    pub(super) fn unavailable(&self) -> RegistryError {
+        RegistryError::Unavailable {
+            digest: self.digest.clone(),
+            asked: self.asked.iter().copied().collect(),
+            failed: self.failed.clone().into_iter().collect(),
+        }
+    }
+
+    /// Finds a node that sends the blob from this offset. Each node gets each kind of request once at most.
+    pub(super) async fn find(&mut self, offset: u64) -> Option<Source> {
+        let mut nodes = self.peers.reachable();
+        nodes.retain(|node| !self.excluded.contains(node));
+        nodes.sort_by_cached_key(|node| self.rank(*node));
+        let (mut last, nodes): (Vec<_>, Vec<_>) =
+            nodes.into_iter().partition(|node| self.deferred.contains(node));
+        let known = lock(self.holders).clone();
+        let (known, mut unprobed): (Vec<_>, Vec<_>) =
+            nodes.iter().partition(|node| known.contains(node));
+        let mut queue: VecDeque<_> = known.into_iter().map(|node| (node, Method::Get)).collect();
+        let (mut referred, mut busy) = (BTreeSet::new(), Vec::new());
+        loop {
+            let (node, method) = if let Some(next) = queue.pop_front() {
+                next
+            } else if let Some(node) = busy.pop() {
+                (node, Method::Insist)
+            } else if let Some(node) = self.probe(&mut unprobed, offset).await {
+                (node, Method::Get)
+            } else {
+                (last.pop()?, Method::Insist)
+            };
+            if self.excluded.contains(&node) {
+                continue;
+            }
+            self.asked.insert(node);
+            match ask(self.peers, node, self.request(method, offset)).await {
+                Ok((Reply::Found { size }, stream)) => {
+                    lock(self.holders).insert(node);
+                    return Some(Source { node, stream, size });
+                }
+                Ok((Reply::Referral(receivers), _)) if method != Method::Insist => {
+                    busy.push(node);
+                    // In front, so that the search descends the tree, and in this node's own order, which balances it.
+                    for next in nodes.iter().rev().filter(|node| receivers.contains(node)) {
+                        if referred.insert(*next) {
+                            queue.push_front((*next, Method::GetReferred));
+                        }
+                    }
+                }
+                Ok((Reply::Missing | Reply::Referral(_), _)) => {}
+                Err(why) => self.exclude(node, why),
+            }
+        }
+    }
+
+    /// Probes nodes until one has the blob, and removes those that have answered from the list.
+    async fn probe(&mut self, nodes: &mut Vec<NodeId>, offset: u64) -> Option<NodeId> {
+        nodes.retain(|node| !self.excluded.contains(node));
+        let (peers, request) = (self.peers, self.request(Method::Probe, offset));
+        let probes = stream::iter(nodes.clone()).map(move |node| {
+            let request = request.clone();
+            async move { (node, ask(peers, node, request).await.map(|(reply, _)| reply)) }
+        });
+        let mut replies = probes.buffer_unordered(PROBES_MAX);
+        while let Some((node, reply)) = replies.next().await {
+            nodes.retain(|other| *other != node);
+            self.asked.insert(node);
+            match reply {
+                Ok(Reply::Found { .. }) => return Some(node),
+                Ok(Reply::Missing | Reply::Referral(_)) => {}
+                Err(why) => self.exclude(node, why),
+            }
+        }
+        None
+    }
+
+    fn request(&self, method: Method, offset: u64) -> Request {
+        Request { method, from: self.peers.me(), digest: self.digest.clone(), offset }
+    }
+
+    fn rank(&self, node: NodeId) -> Digest {
+        let ids = [self.peers.me().0.to_be_bytes(), node.0.to_be_bytes()];
+        Digest::of(&[&self.digest.0.0, ids.as_flattened()].concat())
+    }
+}
+
+async fn ask(
+    peers: &dyn Peers,
+    node: NodeId,
+    request: Request,
+) -> Result<(Reply, PeerStream), String> {
+    let exchange = async {
+        let mut stream = peers.connect(node).await?;
+        request.write(&mut stream).await.map_err(|why| why.to_string())?;
+        let reply = Reply::read(&mut stream).await.map_err(|why| format!("no reply: {why}"))?;
+        Ok((reply, stream))
+    };
+    let timed_out = |_| format!("no reply within {} s", REPLY_TIMEOUT.as_secs());
+    timeout(REPLY_TIMEOUT, exchange).await.map_err(timed_out)?
+}

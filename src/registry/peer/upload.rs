@@ -1,0 +1,169 @@
+//! Answers other members' requests for blobs.
+//!
+//! A node sends a blob to two others at a time, and refers further ones to these two. They pass the blob on while they
+//! still receive it. So the nodes that want a blob form a tree, and none of them sends it more than twice.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    sync::Semaphore,
+    time::{Instant, timeout},
+};
+use tracing::debug;
+
+use super::{
+    download::Downloads,
+    wire::{Method, PeerStream, Reply, Request, send, unless_stalled},
+};
+use crate::{
+    model::NodeId,
+    registry::{
+        digest::Digest,
+        error::{RegistryError, lock},
+        store::{BlobReader, Store},
+    },
+};
+
+/// To how many nodes a blob is sent before further ones are referred to them.
+const FANOUT: usize = 2;
+
+/// How long a node that has received a blob still counts as its receiver.
+const REFERRAL_TTL: Duration = Duration::from_secs(60);
+
+/// The maximum number of remembered receivers, of all blobs together.
+const RECEIVERS_MAX: usize = 4096;
+
+/// The maximum number of requests that are answered at once. Further ones wait.
+const REQUESTS_MAX: usize = 128;
+
+/// How long a referred request waits for this node's own download to pass the offset.
+const REFERRED_WAIT: Duration = Duration::from_secs(5);
+
+pub(in crate::registry) struct Uploads {
+    store: Store,
+    downloads: Arc<Downloads>,
+    /// The receivers of blobs, each with the time at which its transfer has finished.
+    receivers: Mutex<BTreeMap<(Digest, NodeId), Option<Instant>>>,
+    requests: Semaphore,
+    sent_bytes: AtomicU64,
+}
+
+impl Uploads {
+    pub(in crate::registry) fn new(store: Store, downloads: Arc<Downloads>) -> Self {
+        let (receivers, requests) = (Mutex::default(), Semaphore::new(REQUESTS_MAX));
+        Self { store, downloads, receivers, requests, sent_bytes: AtomicU64::new(0) }
+    }
+
+    pub(in crate::registry) fn sent_bytes(&self) -> u64 {
+        self.sent_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(in crate::registry) async fn serve(&self, mut stream: PeerStream) {
+        let served = async {
+            let request = unless_stalled(Request::read(&mut stream)).await?;
+            let permit = unless_stalled(async { Ok(self.requests.acquire().await) }).await?;
+            self.answer(&request, &mut stream).await?;
+            drop(permit);
+            // The other side closes once it has read everything. Until then the stream must stay.
+            unless_stalled(stream.shutdown()).await?;
+            unless_stalled(stream.read(&mut [0])).await
+        };
+        if let Err(why) = served.await {
+            debug!(%why, "a member's request for a blob has failed");
+        }
+    }
+
+    async fn answer(&self, request: &Request, stream: &mut PeerStream) -> io::Result<()> {
+        let Some(mut reader) = self.open(request).await.map_err(io::Error::other)? else {
+            return Reply::Missing.write(stream).await;
+        };
+        let found = Reply::Found { size: reader.size() };
+        if request.method == Method::Probe {
+            return found.write(stream).await;
+        }
+        let mut slot = match self.admit(request) {
+            Ok(slot) => slot,
+            Err(receivers) => return Reply::Referral(receivers).write(stream).await,
+        };
+        found.write(stream).await?;
+        while let Some(chunk) =
+            unless_stalled(async { reader.next().await.map_err(io::Error::other) }).await?
+        {
+            self.sent_bytes.fetch_add(chunk.len() as u64, Ordering::Relaxed);
+            send(stream, &chunk).await?;
+        }
+        slot.is_finished = true;
+        Ok(())
+    }
+
+    /// Opens the blob at the offset, from the store or from a download.
+    ///
+    /// A download is passed on only if it is ahead of the asking node. A node is never ahead of its source, so no nodes
+    /// wait for each other in a circle.
+    async fn open(&self, request: &Request) -> Result<Option<BlobReader>, RegistryError> {
+        let from_offset = |reader: BlobReader| {
+            let size = reader.size();
+            reader.with_range(request.offset.min(size)..size)
+        };
+        // A download that ends is in the store before it is gone, so it is looked up first.
+        if let Some(mut arriving) = self.downloads.arriving(&request.digest) {
+            let wait =
+                if request.method == Method::GetReferred { REFERRED_WAIT } else { Duration::ZERO };
+            let mut reader = None;
+            let ahead = async {
+                let started = arriving.wait_for(Option::is_some).await.ok()?.clone()?;
+                reader = Some(from_offset(started.partial.follow(started.size)));
+                drop(started);
+                reader.as_mut()?.readable().await.ok()
+            };
+            timeout(wait, ahead).await.ok();
+            if let Some(reader) = reader.filter(BlobReader::is_readable) {
+                return Ok(Some(reader));
+            }
+        }
+        Ok(BlobReader::open(&self.store.blobs, &request.digest).await?.map(from_offset))
+    }
+
+    /// Counts the asking node as a receiver, or returns the receivers that it shall ask instead.
+    fn admit(&self, request: &Request) -> Result<Slot<'_>, Vec<NodeId>> {
+        let mut receivers = lock(&self.receivers);
+        let is_full = receivers.len() >= RECEIVERS_MAX;
+        receivers.retain(|_, end| end.is_none_or(|end| !is_full && end.elapsed() < REFERRAL_TTL));
+        let key = |node| (request.digest.clone(), node);
+        let others = receivers.range(key(NodeId(0))..=key(NodeId(u128::MAX)));
+        let others: Vec<NodeId> =
+            others.map(|((_, node), _)| *node).filter(|node| *node != request.from).collect();
+        if others.len() >= FANOUT && request.method != Method::Insist {
+            return Err(others);
+        }
+        receivers.insert(key(request.from), None);
+        Ok(Slot { uploads: self, key: key(request.from), is_finished: false })
+    }
+}
+
+/// A node's place among the receivers of a blob. A transfer that breaks frees it.
+struct Slot<'a> {
+    uploads: &'a Uploads,
+    key: (Digest, NodeId),
+    is_finished: bool,
+}
+
+impl Drop for Slot<'_> {
+    fn drop(&mut self) {
+        let mut receivers = lock(&self.uploads.receivers);
+        if self.is_finished {
+            receivers.insert(self.key.clone(), Some(Instant::now()));
+        } else {
+            receivers.remove(&self.key);
+        }
+    }
+}

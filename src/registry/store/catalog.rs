@@ -1,0 +1,62 @@
+//! The list of a store's images with their names: one JSON file, which every change replaces.
+
+use std::{collections::BTreeMap, fs, path::Path};
+
+use serde::{Deserialize, Serialize};
+use tracing::warn;
+
+use super::blobs::{Blobs, if_found};
+use crate::registry::{digest::Digest, error::RegistryError};
+
+/// The maximum number of images, and of names.
+const ENTRIES_MAX: usize = 10_000;
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Catalog {
+    pub(super) images: BTreeMap<Digest, Entry>,
+}
+
+/// Times are milliseconds since the Unix epoch.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Entry {
+    /// Each name, and when it was given.
+    pub(super) names: BTreeMap<String, u64>,
+    pub(super) used: u64,
+}
+
+impl Catalog {
+    /// Reads the file. A damaged one is set aside and does not stop the node: deployments name images by digest.
+    pub(super) fn read(path: &Path) -> Result<Self, RegistryError> {
+        let bytes = if_found(fs::read(path)).map_err(RegistryError::file("read", path))?;
+        let Some(bytes) = bytes else { return Ok(Self::default()) };
+        serde_json::from_slice(&bytes).or_else(|why| {
+            let aside = path.with_extension("damaged");
+            warn!(%why, file = %aside.display(), "the list of images is damaged, and starts empty");
+            fs::rename(path, &aside).map_err(RegistryError::file("rename", path))?;
+            Ok(Self::default())
+        })
+    }
+
+    /// Makes `changed` durable, and then the current value.
+    pub(super) fn replace(
+        &mut self,
+        changed: Self,
+        blobs: &Blobs,
+        path: &Path,
+    ) -> Result<(), RegistryError> {
+        if changed == *self {
+            return Ok(());
+        }
+        let names: usize = changed.images.values().map(|entry| entry.names.len()).sum();
+        if changed.images.len().max(names) > ENTRIES_MAX {
+            return Err(RegistryError::Full(format!(
+                "this node has {ENTRIES_MAX} images or names; remove unused ones with `fizz image prune`"
+            )));
+        }
+        let bytes = serde_json::to_vec(&changed);
+        let bytes = bytes.map_err(|why| RegistryError::file("write", path)(why.into()))?;
+        blobs.replace_file(path, &bytes)?;
+        *self = changed;
+        Ok(())
+    }
+}
