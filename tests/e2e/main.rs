@@ -17,6 +17,7 @@ mod ingress;
 mod lab;
 mod mesh;
 mod network;
+mod registry;
 mod remote;
 mod runtime;
 mod stacks;

@@ -228,7 +228,8 @@ impl Handler {
             }
             Method::DELETE => {
                 self.sessions.remove(id);
-                return Ok(respond(StatusCode::NO_CONTENT, &[], Body::empty()));
+                let headers = [("docker-upload-uuid", id)];
+                return Ok(respond(StatusCode::NO_CONTENT, &headers, Body::empty()));
             }
             _ => return Err(method_not_allowed()),
         };
