@@ -317,7 +317,7 @@ async fn a_blob_that_is_corrupt_on_disk_is_removed_there_and_fetched_again() {
     cluster.fetch([2], &image).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn concurrent_fetches_share_a_transfer_that_outlives_the_first_of_them() {
     let cluster = Cluster::new(2);
     let image = cluster.add_image(&[0], &[&noise(1, 4 * MIB)]);
@@ -328,12 +328,8 @@ async fn concurrent_fetches_share_a_transfer_that_outlives_the_first_of_them() {
         result = &mut first => panic!("{result:?}"),
         () = cluster.stalled() => {}
     }
-    let all_arrived = async {
-        // The others wait for the transfer after some steps on other threads.
-        for _ in 0..50 {
-            cluster.stores[1].images().await.unwrap();
-        }
-    };
+    // The paused clock advances only once all fetches wait.
+    let all_arrived = tokio::time::sleep(Duration::from_millis(1));
     tokio::select! {
         _ = async { tokio::join!(&mut first, &mut others) } => panic!("the transfer has not stalled"),
         () = all_arrived => {}
@@ -359,4 +355,16 @@ async fn garbage_collection_leaves_a_fetch_in_progress_alone() {
         _ = collect => {}
     }
     assert_eq!(cluster.received(1), cluster.size(&image).await);
+}
+
+#[tokio::test]
+async fn a_complete_image_is_fetched_though_nothing_can_be_written() {
+    let cluster = Cluster::new(1);
+    let image = cluster.add_image(&[0], &[b"layer"]);
+    let used = cluster.stores[0].image(&image).await.unwrap().unwrap().used;
+    std::fs::remove_dir(cluster.stores[0].directory.join("partial")).unwrap();
+    // The list is written only once the time of use would change.
+    while cluster.stores[0].touch(&image).await.is_ok() {}
+    cluster.fetch([0], &image).await;
+    assert_eq!(cluster.stores[0].image(&image).await.unwrap().unwrap().used, used);
 }

@@ -144,3 +144,43 @@ pub(super) async fn unless_stalled<T>(io: impl Future<Output = io::Result<T>>) -
     };
     timeout(STALL_TIMEOUT, io).await.map_err(stalled)?
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::Cursor;
+
+    use super::*;
+
+    fn stream(bytes: &[u8]) -> PeerStream {
+        Box::new(Cursor::new(bytes.to_vec()))
+    }
+
+    async fn written(write: impl AsyncFnOnce(&mut PeerStream) -> io::Result<()>) -> Vec<u8> {
+        let ((near, mut far), mut bytes) = (tokio::io::duplex(1024), Vec::new());
+        write(&mut (Box::new(near) as PeerStream)).await.unwrap();
+        far.read_to_end(&mut bytes).await.unwrap();
+        bytes
+    }
+
+    #[tokio::test]
+    async fn the_messages_keep_their_bytes() {
+        let (from, digest) = (NodeId(7), Digest(BlobDigest([9; 32])));
+        let request = Request { method: Method::GetReferred, from, digest, offset: 258 };
+        let bytes = [&[1, 2][..], &[0; 15], &[7], &[9; 32], &[0, 0, 0, 0, 0, 0, 1, 2]].concat();
+        assert_eq!(written(async |stream| request.write(stream).await).await, bytes);
+        assert_eq!(Request::read(&mut stream(&bytes)).await.unwrap(), request);
+        for invalid in
+            [&[&[2], &bytes[1..]].concat(), &[&[1, 4], &bytes[2..]].concat(), &bytes[..57]]
+        {
+            assert!(Request::read(&mut stream(invalid)).await.is_err());
+        }
+        for (reply, bytes) in [
+            (Reply::Missing, vec![0]),
+            (Reply::Found { size: 258 }, vec![1, 0, 0, 0, 0, 0, 0, 1, 2]),
+            (Reply::Referral(vec![from]), [&[2, 1][..], &[0; 15], &[7]].concat()),
+        ] {
+            assert_eq!(written(async |stream| reply.write(stream).await).await, bytes);
+            assert_eq!(Reply::read(&mut stream(&bytes)).await.unwrap(), reply);
+        }
+    }
+}

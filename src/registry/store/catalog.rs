@@ -1,15 +1,25 @@
 //! The list of a store's images with their names: one JSON file, which every change replaces.
 
-use std::{collections::BTreeMap, fs, path::Path};
+use std::{collections::BTreeMap, fs, io, path::Path};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::IgnoredAny};
 use tracing::warn;
 
 use super::blobs::{Blobs, if_found};
 use crate::registry::{digest::Digest, error::RegistryError};
 
+const VERSION: u32 = 1;
+
 /// The maximum number of images, and of names.
 const ENTRIES_MAX: usize = 10_000;
+
+/// The file: the version of its format, and then the content.
+#[derive(Serialize, Deserialize)]
+struct Versioned<T> {
+    version: u32,
+    #[serde(flatten)]
+    content: T,
+}
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Catalog {
@@ -29,6 +39,12 @@ impl Catalog {
     pub(super) fn read(path: &Path) -> Result<Self, RegistryError> {
         let bytes = if_found(fs::read(path)).map_err(RegistryError::file("read", path))?;
         let Some(bytes) = bytes else { return Ok(Self::default()) };
+        if let Ok(Versioned { version, content: IgnoredAny }) = serde_json::from_slice(&bytes)
+            && version != VERSION
+        {
+            let why = format!("it has version {version}; run the release of Fizz that wrote it");
+            return Err(RegistryError::file("read", path)(io::Error::other(why)));
+        }
         serde_json::from_slice(&bytes).or_else(|why| {
             let aside = path.with_extension("damaged");
             warn!(%why, file = %aside.display(), "the list of images is damaged, and starts empty");
@@ -53,7 +69,7 @@ impl Catalog {
                 "this node has {ENTRIES_MAX} images or names; remove unused ones with `fizz image prune`"
             )));
         }
-        let bytes = serde_json::to_vec(&changed);
+        let bytes = serde_json::to_vec(&Versioned { version: VERSION, content: &changed });
         let bytes = bytes.map_err(|why| RegistryError::file("write", path)(why.into()))?;
         blobs.replace_file(path, &bytes)?;
         *self = changed;

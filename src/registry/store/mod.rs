@@ -20,6 +20,7 @@ use catalog::{Catalog, Entry};
 use contents::Contents;
 pub(super) use pins::{OpenUpload, Pin};
 pub(super) use streams::{BlobReader, Partial};
+use tracing::warn;
 
 use super::{
     digest::Digest,
@@ -189,14 +190,21 @@ impl Store {
 
     /// Lists an image as used now, if all of its blobs are present, and returns their digests. Blocks.
     pub(super) fn add(&self, digest: &Digest) -> Result<Vec<Digest>, RegistryError> {
-        self.change(|catalog| {
-            let contents = Contents::read(&self.blobs, digest)?;
-            if let Some(missing) = contents.missing {
-                return Err(RegistryError::MissingBlob(missing));
+        let mut catalog = lock(&self.catalog);
+        let contents = Contents::read(&self.blobs, digest)?;
+        if let Some(missing) = contents.missing {
+            return Err(RegistryError::MissingBlob(missing));
+        }
+        let mut changed = catalog.clone();
+        changed.images.entry(digest.clone()).or_default().used = now().0;
+        match catalog.replace(changed, &self.blobs, &self.catalog_path) {
+            // Containers must start from a complete image while the disk is full or read-only.
+            Err(why) if catalog.images.contains_key(digest) => {
+                warn!(%digest, %why, "the time of an image's use is not stored");
             }
-            catalog.images.entry(digest.clone()).or_default().used = now().0;
-            Ok(contents.sizes.into_keys().collect())
-        })
+            result => result?,
+        }
+        Ok(contents.sizes.into_keys().collect())
     }
 
     /// Runs work that blocks.
@@ -208,15 +216,14 @@ impl Store {
         blocking(move || work(&store)).await
     }
 
-    fn change<T>(
+    fn change(
         &self,
-        change: impl FnOnce(&mut Catalog) -> Result<T, RegistryError>,
-    ) -> Result<T, RegistryError> {
+        change: impl FnOnce(&mut Catalog) -> Result<(), RegistryError>,
+    ) -> Result<(), RegistryError> {
         let mut catalog = lock(&self.catalog);
         let mut changed = catalog.clone();
-        let result = change(&mut changed)?;
-        catalog.replace(changed, &self.blobs, &self.catalog_path)?;
-        Ok(result)
+        change(&mut changed)?;
+        catalog.replace(changed, &self.blobs, &self.catalog_path)
     }
 
     fn describe(&self, digest: &Digest, entry: &Entry, contents: &Contents) -> StoredImage {

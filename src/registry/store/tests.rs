@@ -103,3 +103,18 @@ async fn a_corrupt_blob_is_removed_before_its_last_chunk_is_read() {
     assert!(!store.image(&image).await.unwrap().unwrap().is_complete);
     assert!(!store.blob_path(&image).exists());
 }
+
+#[tokio::test]
+async fn the_catalog_keeps_its_format_and_a_newer_one_is_refused() {
+    let store = TestStore::new();
+    let (image, path) = (store.add_image("amd64", &[]), store.directory.join("images.json"));
+    store.set_name(&name("app"), &image, WallTime(5)).await.unwrap();
+    let used = store.image(&image).await.unwrap().unwrap().used.0;
+    let entry = format!(r#"{{"names":{{"app:latest":5}},"used":{used}}}"#);
+    let expected = format!(r#"{{"version":1,"images":{{"{image}":{entry}}}}}"#);
+    assert_eq!(fs::read_to_string(&path).unwrap(), expected);
+
+    fs::write(&path, r#"{"version":2,"images":[]}"#).unwrap();
+    let refusal = Store::open(&store.directory).map(drop).unwrap_err();
+    assert!(refusal.to_string().contains("it has version 2"), "{refusal}");
+}
