@@ -46,12 +46,15 @@ pub(in crate::registry) struct Blobs {
 
 impl Blobs {
     pub(super) fn open(directory: &Path) -> Result<Self, RegistryError> {
-        let partial = directory.join(PARTIAL);
-        if_found(fs::remove_dir_all(&partial)).map_err(RegistryError::file("remove", &partial))?;
-        for path in [directory.join(BLOBS), directory.join(DIFF_IDS), partial] {
+        for path in [BLOBS, DIFF_IDS, PARTIAL].map(|folder| directory.join(folder)) {
             let created = DirBuilder::new().recursive(true).mode(0o700).create(&path);
             created.map_err(RegistryError::file("create", &path))?;
         }
+        // The folder stays, as a full disk would have no space for a new one.
+        let partial = directory.join(PARTIAL);
+        fs::read_dir(&partial)
+            .and_then(|mut entries| entries.try_for_each(|entry| fs::remove_file(entry?.path())))
+            .map_err(RegistryError::file("empty", &partial))?;
         fs::set_permissions(directory, Permissions::from_mode(0o700))
             .map_err(RegistryError::file("protect", directory))?;
         synchronise(directory)?;

@@ -1,8 +1,8 @@
 //! Whole images: pushed and pulled by skopeo, and loaded from the archives of Docker, Podman and skopeo.
 
-use std::{fs, process::Command};
+use std::{collections::BTreeSet, fs, io::Cursor, path::Path, process::Command, time::Duration};
 
-use fizz::registry::{Digest, ImageName, StoredImage};
+use fizz::registry::{Digest, ImageName, RegistryError, Store, StoredImage};
 use serde_json::Value;
 
 use super::{CREDENTIALS, Server, run};
@@ -138,4 +138,27 @@ fn the_archives_of_podman_are_loaded_and_an_index_is_pushed_and_pulled_whole() {
     let [image] =
         other.runtime.block_on(other.registry.store().images()).unwrap().try_into().unwrap();
     assert_eq!((image.platforms, image.size_bytes), (index.platforms, index.size_bytes));
+}
+
+#[test]
+fn a_load_leaves_space_on_the_disk_and_a_full_disk_can_be_cleaned() {
+    let (server, engine) = (Server::start(), Engine::shared());
+    let disk = server.path("disk");
+    engine.shell(&format!("mkdir {disk} && mount -t tmpfs -o size=70m tmpfs {disk}"));
+    let init = fs::read_to_string(engine.dir().join("init.pid")).unwrap();
+    let directory = format!("/proc/{init}/root{disk}");
+    let store = Store::open(Path::new(&directory)).unwrap();
+    let load = || server.runtime.block_on(store.load(Cursor::new(busybox_archive())));
+    let [(_, image)] = load().unwrap().try_into().unwrap();
+
+    engine.shell(&format!("head -c 4000000 /dev/zero > {disk}/other"));
+    let refusal = load();
+    assert!(matches!(refusal, Err(RegistryError::Full(_))), "{refusal:?}");
+
+    engine.shell(&format!("! cat /dev/zero >> {disk}/other"));
+    let restarted = Store::open(Path::new(&directory)).unwrap();
+    let collected =
+        server.runtime.block_on(restarted.collect_garbage(&BTreeSet::new(), Duration::ZERO));
+    assert_eq!(collected.unwrap().images, [image]);
+    engine.shell(&format!("umount {disk}"));
 }
