@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::wire::{Method, PeerStream, Peers, Reply, Request};
 use crate::{
@@ -26,6 +26,13 @@ const PROBES_MAX: usize = 4;
 
 /// How long a node may take from the connection to its reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The pauses before a refused connection is tried again. A node refuses streams while too many handshakes are under
+/// way, as when a large cluster asks it for one image.
+const CONNECT_PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(400)];
+
+/// A connection that takes longer to fail was not refused, and is not tried again.
+const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// The nodes that have sent blobs of one image.
 pub(super) type Holders = Mutex<BTreeSet<NodeId>>;
@@ -162,11 +169,22 @@ async fn ask(
     request: Request,
 ) -> Result<(Reply, PeerStream), String> {
     let exchange = async {
-        let mut stream = peers.connect(node).await?;
+        let mut stream = connect(peers, node).await?;
         request.write(&mut stream).await.map_err(|why| why.to_string())?;
         let reply = Reply::read(&mut stream).await.map_err(|why| format!("no reply: {why}"))?;
         Ok((reply, stream))
     };
     let timed_out = |_| format!("no reply within {} s", REPLY_TIMEOUT.as_secs());
     timeout(REPLY_TIMEOUT, exchange).await.map_err(timed_out)?
+}
+
+async fn connect(peers: &dyn Peers, node: NodeId) -> Result<PeerStream, String> {
+    for pause in CONNECT_PAUSES {
+        let start = Instant::now();
+        match peers.connect(node).await {
+            Err(_) if start.elapsed() < REFUSAL_TIME_MAX => sleep(pause).await,
+            result => return result,
+        }
+    }
+    peers.connect(node).await
 }

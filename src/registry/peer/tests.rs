@@ -44,6 +44,8 @@ struct Network {
     /// The bytes that each node has sent on the streams that it serves.
     sent: Mutex<BTreeMap<usize, usize>>,
     faults: Mutex<BTreeMap<usize, (usize, Fault)>>,
+    /// How many of the next connections are refused.
+    refusals: Mutex<usize>,
     /// Whether any stream has stalled.
     has_stalled: watch::Sender<bool>,
     resumed: watch::Sender<bool>,
@@ -111,6 +113,10 @@ impl Peers for Member {
 
     fn connect(&self, node: NodeId) -> BoxFuture<'static, Result<PeerStream, String>> {
         let (network, node) = (self.network.upgrade().unwrap(), node.0 as usize);
+        if let refusals @ 1.. = &mut *lock(&network.refusals) {
+            *refusals -= 1;
+            return Box::pin(async { Err("it is busy".to_owned()) });
+        }
         let ((client, near), (far, server)) = (duplex(64 << 10), duplex(64 << 10));
         let (registry, carrier) = (lock(&network.registries)[node].clone(), network.clone());
         lock(&network.tasks).spawn(async move {
@@ -367,4 +373,15 @@ async fn a_complete_image_is_fetched_though_nothing_can_be_written() {
     while cluster.stores[0].touch(&image).await.is_ok() {}
     cluster.fetch([0], &image).await;
     assert_eq!(cluster.stores[0].image(&image).await.unwrap().unwrap().used, used);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_refuses_a_connection_is_tried_three_times() {
+    let cluster = Cluster::new(2);
+    let image = cluster.add_image(&[0], &[b"layer"]);
+    *lock(&cluster.network.refusals) = 5;
+    let result = cluster.nodes[1].fetch_image(&image).await;
+    let Err(RegistryError::Unavailable { failed, .. }) = result else { panic!("{result:?}") };
+    assert_eq!(failed, [(NodeId(0), "it is busy".to_owned())]);
+    cluster.fetch([1], &image).await;
 }
