@@ -9,17 +9,18 @@ use crate::{
     daemon::{self, args::DaemonArgs},
     network::wireguard,
     proxy, runtime,
+    storage::rsync,
 };
 
 /// Runs the program that the command line selects, and returns its exit status.
 #[must_use]
 pub fn run() -> ExitCode {
-    // containerd starts this binary for its containers, too, with arguments that are not a command for users.
+    // containerd and rsync start this binary, too, with arguments that are not a command for users.
     let arguments: Vec<String> = std::env::args_os()
         .skip(1)
         .map(|argument| argument.to_string_lossy().into_owned())
         .collect();
-    if let Some(code) = runtime::helper(&arguments) {
+    if let Some(code) = runtime::helper(&arguments).or_else(|| rsync::remote_shell(&arguments)) {
         return code;
     }
     match cli::invoke::<DaemonArgs>(std::env::args_os(), daemon::doctor::examine_without_daemon) {

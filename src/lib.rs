@@ -21,6 +21,7 @@ pub mod node;
 
 // Layers with input and output.
 pub mod runtime;
+pub mod storage;
 pub mod network;
 pub mod proxy;
 pub mod certificates;

@@ -20,12 +20,15 @@ PACKAGES=(
     busybox:busybox-static openssl:openssl
     ip:iproute2 nft:nftables iptables:iptables
     dig:bind9-dnsutils dnsmasq:dnsmasq-base age:age pebble:pebble
+    rsync:rsync sqlite3:sqlite3 /usr/lib/postgresql:postgresql
     ssh:openssh-client /usr/sbin/sshd:openssh-server
     ganesha.nfsd:nfs-ganesha rpcbind:rpcbind smbd:samba
 )
 
 # Tests that only --all runs: each takes most of a minute or more, and another one finds the same kind of fault.
 DEEP=(
+    # The simulator has these faults at all moments of a move, and another test moves SQLite.
+    cluster::volume_moves::a_service_continues cluster::volume_moves::postgresql
     # Seeds are as good as others once the simulator has changed, and the short form runs 80 others.
     past_failures_do_not_recur
     # The simulator has more faults, and more of them at once.
@@ -131,6 +134,7 @@ binaries() {
 at_full_depth() {
     export FIZZ_TEST_ALL=1 PROPTEST_CASES=1024
     export FIZZ_SIM_SEEDS="${FIZZ_SIM_SEEDS:-0..1000}" FIZZ_SIM_WORKLOAD_SEEDS="${FIZZ_SIM_WORKLOAD_SEEDS:-0..200}"
+    export FIZZ_SIM_VOLUME_SEEDS="${FIZZ_SIM_VOLUME_SEEDS:-0..200}"
 }
 
 # So many seeds are worth the time that an optimising compiler takes.

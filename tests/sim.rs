@@ -55,6 +55,10 @@ mod counters;
 mod users;
 #[path = "sim/simulation.rs"]
 mod simulation;
+#[path = "sim/volume_disks.rs"]
+mod volume_disks;
+#[path = "sim/volumes.rs"]
+mod volumes;
 
 use std::{
     io::Write as _,
@@ -210,6 +214,24 @@ fn services_converge_after_faults() {
     if must_cover_all_faults(&seeds, WORKLOAD_SEEDS) {
         let missing = counters.missing(WORKLOAD_REQUIRED);
         assert_eq!(missing, Vec::<&str>::new(), "these never happened");
+    }
+}
+
+/// The seeds of a short run of the scenarios with volumes.
+const VOLUME_SEEDS: &[u64] = &[0, 1, 2, 3, 4, 5];
+
+#[test]
+fn volumes_have_one_writer_during_faults() {
+    let seeds = seeds("FIZZ_SIM_VOLUME_SEEDS", VOLUME_SEEDS);
+    let log = std::env::var("FIZZ_SIM_LOG").is_ok();
+    let (failed, counters) = run_seeds(&seeds, log, "volumes", |seed, log| {
+        run_scenario(3 + Random::new(!seed).below(3), seed, log, Simulation::run_volumes)
+    });
+    let report = format!("\n{:>12} seeds\n{}", seeds.len(), counters.report());
+    std::io::stderr().write_all(report.as_bytes()).unwrap();
+    assert!(failed.is_empty(), "{} of {} failed", failed.len(), seeds.len());
+    if must_cover_all_faults(&seeds, VOLUME_SEEDS) {
+        assert_eq!(counters.missing(volumes::REQUIRED), Vec::<&str>::new(), "these never happened");
     }
 }
 

@@ -34,6 +34,7 @@ const LAYERS: &[&str] = &[
     "access",
     LAST_PURE_LAYER,
     "runtime",
+    "storage",
     "network",
     "proxy",
     "certificates",

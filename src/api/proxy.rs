@@ -88,13 +88,14 @@ async fn find_target(view: &View, parts: &mut Parts) -> Option<ProxyTarget> {
         let path = format!("/v1/containers/{}{rest}", record.id);
         return Some(ProxyTarget { name: record.name.to_string(), node: record.node, path });
     }
-    // Only the node itself can write its settings, remove its images and diagnose its machine.
+    // Only the node itself can write its settings, remove its images, move its data and diagnose its machine.
     let is_node_route = matches!(
         route.as_str(),
         "/v1/nodes/{id}/labels"
             | "/v1/nodes/{id}/availability"
             | "/v1/nodes/{id}/images"
             | "/v1/nodes/{id}/doctor"
+            | "/v1/nodes/{id}/volume-moves"
     );
     let (node, record) = is_node_route.then(|| lookup::node(view, id).ok())??;
     Some(ProxyTarget { name: record.name.to_string(), node, path: parts.uri.path().to_owned() })

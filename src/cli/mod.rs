@@ -88,6 +88,7 @@ mod transfer;
 mod up;
 mod upgrade;
 mod version;
+mod volume_move;
 mod volumes;
 mod wait;
 mod pending_reasons;

@@ -96,6 +96,7 @@ impl ProgressTracker {
             | EventKind::IngressState
             | EventKind::HttpListener
             | EventKind::CertificateState
+            | EventKind::VolumeState
             | EventKind::NodeState
             | EventKind::NodeChanged
             | EventKind::NodeQuorum

@@ -13,6 +13,7 @@ use super::{
     invocation::Invocation,
     rows::{Field, Rows},
     table::table,
+    volume_move,
 };
 use crate::api::wire::{Service, Volume};
 
@@ -41,6 +42,8 @@ pub(super) enum VolumeCommand {
     Rm(RmArgs),
     /// Show everything about volumes
     Inspect(InspectArgs),
+    /// Move a volume or bind-mounted data to another node, with the services that use it
+    Mv(volume_move::MoveArgs),
 }
 
 /// `fizz volume ls`.
@@ -126,6 +129,7 @@ pub(super) async fn volume(
             let project = invocation.globals.project_name.as_deref();
             print(invocation, &list_volumes(invocation, project).await?, &args)
         }
+        VolumeCommand::Mv(args) => volume_move::move_volume(invocation, &args).await,
         VolumeCommand::Rm(args) => rm(invocation, &args).await,
         VolumeCommand::Inspect(args) => inspect(invocation, &args).await,
     }

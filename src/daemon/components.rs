@@ -37,6 +37,7 @@ use crate::{
     api::{self, Backend, EventLog, Metrics, PendingRequest, Sealer},
     node::{ClusterConfig, Node, Now},
     state::ClusterState,
+    storage::VolumeStore,
 };
 
 /// The capacity of the node's queues of requests and of events.
@@ -78,7 +79,9 @@ pub(super) async fn assemble(
         Arc::new(ClusterAdmin::new(config, data, view.clone(), requests.clone(), clock, tasks));
     let (http, http_loop) =
         HttpController::new(config, me, Arc::clone(&vault), Arc::clone(&log), clock);
-    let context = MemberContext { admin, events: events.clone(), mesh: mesh.clone(), http };
+    let volumes = Arc::new(VolumeStore::new(me, Arc::clone(&runtime)));
+    let context =
+        MemberContext { admin, events: events.clone(), mesh: mesh.clone(), http, volumes };
     let executor_context = ExecutorContext {
         node: me,
         runtime: Arc::clone(&runtime),
@@ -121,12 +124,11 @@ pub(super) async fn assemble(
         datagrams: datagram_receiver,
         watchdog: systemd::watchdog_interval(),
     };
-    let observer = Observer { node: me, runtime, inspector, events };
     let certificate_manager = CertificateManager::new(certificates);
     Ok(Components {
         event_loop,
         backend,
-        observer,
+        observer: Observer { node: me, runtime, inspector, events },
         context,
         listener,
         http_loop,

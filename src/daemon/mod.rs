@@ -58,6 +58,7 @@ mod external_uses;
 mod file_servers;
 pub mod tasks;
 mod upgrade;
+mod volume_manager;
 mod yaml;
 
 use std::{io::Write as _, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
@@ -88,6 +89,7 @@ use members::MemberContext;
 use socket::ApiSocket;
 use tasks::Tasks;
 use upgrade::{Candidate, CandidateSlot, TrialResult, Upgrader};
+use volume_manager::VolumeManager;
 
 /// The threads that run tasks, and the threads for blocking work: commits and small files.
 const WORKER_THREADS: usize = 2;
@@ -244,6 +246,7 @@ async fn run_incarnation(
     tasks.spawn("observer", observer.run());
     if !upgrade::is_trial() {
         let (binaries, candidate) = (BinaryStore::at(&config.data_dir), slot.clone());
+        tasks.spawn("volumes", VolumeManager::new(context.clone(), view.clone(), clock).run());
         tasks.spawn("upgrade", Upgrader { context, view: view.clone(), binaries, candidate }.run());
         tasks.spawn("certificates", certificate_manager.run());
     }

@@ -49,7 +49,8 @@ pub(super) fn project_of(change: &Change) -> Option<&ProjectName> {
         | Change::IpAllocation(..)
         | Change::Upgrade(_)
         | Change::Grant(..)
-        | Change::Certificate(..) => None,
+        | Change::Certificate(..)
+        | Change::Volume(..) => None,
     }
 }
 
@@ -204,7 +205,8 @@ impl Batch {
             | Change::IpAllocation(..)
             | Change::Upgrade(_)
             | Change::Grant(..)
-            | Change::Certificate(..) => {}
+            | Change::Certificate(..)
+            | Change::Volume(..) => {}
         }
         if self.deployment.is_none() {
             ready.append(&mut self.end());

@@ -111,8 +111,20 @@ impl AdvertisedResources {
         }
     }
 
-    /// Removes a volume that a user has removed from this node through the API.
+    /// Adds a volume or a data path that has moved to this node.
+    pub(super) fn add_moved_data(&mut self, name: &str) {
+        if is_path(name) {
+            return self.add_path_or_image(name.to_owned());
+        }
+        if let Some(resources) = &mut self.resources {
+            self.advertised.insert(name.to_owned());
+            resources.project_volumes.insert(name.to_owned());
+        }
+    }
+
+    /// Removes a volume that a user has removed from this node through the API, or data that was set aside.
     pub(super) fn volume_removed(&mut self, volume: &str, projects: &Projects) {
+        self.paths_and_images.remove(volume);
         if let Some(resources) = &mut self.resources {
             resources.project_volumes.remove(volume);
             resources.external_volumes.remove(volume);

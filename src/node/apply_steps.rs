@@ -26,7 +26,10 @@ impl Node {
                 self.mark_stopping(key, container, now);
                 self.stop_container(container);
             }
-            Step::Remove { container, volumes } => self.remove_container(container, volumes),
+            Step::Remove { container, volumes } => {
+                self.save_job_that_follows_its_data(container, now);
+                self.remove_container(container, volumes);
+            }
             Step::Wait(container, reason) => self.report_wait(container, reason),
         }
     }

@@ -146,7 +146,9 @@ impl Node {
             service_views.insert(service.clone(), service_view);
         }
         let project = Project { me: self.me, services: service_views };
-        reconcile::plan(&project, |service| services.contains(service))
+        let mut plan = reconcile::plan(&project, |service| services.contains(service));
+        self.gate_by_volumes(name, services, &mut plan.steps, now);
+        plan
     }
 
     fn container_view<'a>(&self, record: &'a ContainerRecord, now: Now) -> ContainerView<'a> {

@@ -5,7 +5,10 @@ use std::{
     sync::Arc,
 };
 
-use super::effect::{ApiEvent, EventSubject};
+use super::{
+    effect::{ApiEvent, EventSubject},
+    volume_events::ReportedVolumes,
+};
 use crate::{
     model::{NodeId, ProjectName, ServiceKey, ServiceName},
     reconcile::Plan,
@@ -21,6 +24,7 @@ pub(super) struct ReportedState {
     deployments: BTreeMap<ProjectName, Arc<DeploymentRecord>>,
     nodes: BTreeMap<NodeId, ReportedSettings>,
     certificates: BTreeMap<CertificateId, Arc<CertificateRecord>>,
+    volumes: ReportedVolumes,
     /// The services that were last reported as ready.
     ready: BTreeSet<ServiceKey>,
     /// The services that were last reported as stuck, with the reasons. They will not become ready without a user's
@@ -53,6 +57,7 @@ impl ReportedState {
             deployments: deployments.collect(),
             nodes: nodes.collect(),
             certificates: certificates.map(|(key, record)| (key.clone(), record.clone())).collect(),
+            volumes: ReportedVolumes::from_state(state),
             ready: BTreeSet::new(),
             stuck: BTreeMap::new(),
         }
@@ -83,6 +88,7 @@ impl ReportedState {
                 ChangedRecord::Certificate(key) => {
                     api_events.extend(self.certificate_updated(key, state.certificates().get(key)));
                 }
+                ChangedRecord::Volume(name) => api_events.extend(self.volumes.updated(name, state)),
                 ChangedRecord::Revision(_)
                 | ChangedRecord::Secret(_)
                 | ChangedRecord::Container(_)

@@ -252,6 +252,8 @@ pub enum EventSubject {
     Service(ServiceKey),
     /// A certificate, by its name.
     Certificate(HostName),
+    /// A volume or a data path.
+    Volume(String),
     /// A container.
     Container {
         /// The container's id.

@@ -105,6 +105,7 @@ impl Node {
                 ChangedRecord::Secret(path) => {
                     path.project().into_iter().for_each(|name| self.work_queue.enqueue(name));
                 }
+                ChangedRecord::Volume(name) => self.volume_changed(name),
                 ChangedRecord::Revision(_)
                 | ChangedRecord::Address(_)
                 | ChangedRecord::Upgrade

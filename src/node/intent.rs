@@ -55,6 +55,7 @@ impl Node {
                 self.advertised_resources.volume_removed(&volume, &self.projects);
                 Ok(Response::Done)
             }
+            Request::Volume(request) => self.handle_volume_request(*request, now),
             Request::Leave => self.leave(),
             Request::Upgrade(request) => self.upgrade(*request, now),
             Request::CreateGrant(name, grant) => self.create_grant(name, *grant, now),

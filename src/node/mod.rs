@@ -75,6 +75,13 @@ mod upgrade;
 mod upgrade_request;
 mod upgrade_turns;
 mod view;
+mod volume_events;
+mod volume_gate;
+mod volume_group;
+mod volume_moves;
+mod volume_request;
+mod volume_task_list;
+mod volume_tasks;
 mod local_resources;
 mod writes;
 mod health_checks;
@@ -110,6 +117,7 @@ pub use upgrade::planned_upgrade;
 pub use upgrade_request::{UpgradeRequest, UpgradeStart, UpgradeVerb};
 pub use upgrade_turns::{Turn, UpgradeBlocker, UpgradeReadiness};
 pub use view::{CheckResult, ClusterView, Contact, MemberStatus, Traffic, View};
+pub use volume_request::{VolumeAction, VolumeRequest, VolumeTask, kept_name};
 
 use crate::{
     gossip::Input,
@@ -130,6 +138,7 @@ use projects::Projects;
 use quorum::Quorum;
 use secrets_lock::SecretsLock;
 use teardown::Teardowns;
+use volume_task_list::VolumeTasks;
 use work_queue::WorkQueue;
 
 /// A member of the cluster.
@@ -158,6 +167,7 @@ pub struct Node {
     local_containers: LocalContainers,
     teardowns: Teardowns,
     advertised_resources: AdvertisedResources,
+    volume_tasks: VolumeTasks,
     /// Allocates the addresses of this node's containers, if the node is in the mesh.
     address_allocator: Option<AddressAllocator>,
     // Pending work, and the output of the current step.
@@ -193,6 +203,7 @@ impl Node {
             containers: ClusterContainers::default(),
             local_containers: LocalContainers::default(),
             teardowns: Teardowns::default(),
+            volume_tasks: VolumeTasks::default(),
             quorum: Quorum::default(),
             address_allocator: None,
             is_leaving: false,
@@ -364,8 +375,10 @@ impl Node {
         }
         self.update_members(now);
         self.update_addresses(now);
+        self.reconcile_volumes(now);
         self.reconcile_projects(now);
         self.write_own_record(now);
+        self.update_volume_tasks();
         self.outbox.extend(self.local_containers.start_checks(&self.state, now.moment));
     }
 
@@ -422,6 +435,7 @@ impl Node {
             address_plan: self.address_allocator.as_ref().map(AddressAllocator::plan),
             cluster: self.cluster.view(),
             lock_keys: self.secrets_lock.keys().clone(),
+            volume_tasks: self.volume_tasks.current().to_vec(),
         }
     }
 

@@ -40,7 +40,11 @@ impl Node {
         if self.cluster.is_joined() {
             let record =
                 record.filter(|node| node.is_member() && (is_me || !self.state.has_left(id)));
-            return Some(node_cache::node_info(id, record?, membership_state));
+            return Some(self.with_owned_data(node_cache::node_info(
+                id,
+                record?,
+                membership_state,
+            )));
         }
         let local_node = || match record {
             Some(record) => node_cache::node_info(id, record, membership_state),

@@ -82,7 +82,7 @@ impl Node {
     /// The groups of a project's services that must share a node. Services that mount the same path are colocated if a
     /// node advertises local data at this path; paths on network file systems are never advertised. Services that
     /// already run on different nodes are not colocated, as each has its own data at the path.
-    fn colocation_groups<'a>(
+    pub(super) fn colocation_groups<'a>(
         &self,
         project: &ProjectName,
         parsed: &'a ParsedProject,
@@ -94,7 +94,11 @@ impl Node {
     }
 
     /// The services that must share a node with this one, including this one.
-    fn colocation_group_of(&self, key: &ServiceKey, parsed: &ParsedProject) -> Vec<ServiceName> {
+    pub(super) fn colocation_group_of(
+        &self,
+        key: &ServiceKey,
+        parsed: &ParsedProject,
+    ) -> Vec<ServiceName> {
         let groups = self.colocation_groups(&key.project, parsed);
         groups.iter().find(|group| group.contains(&key.service)).cloned().unwrap_or_default()
     }
@@ -209,10 +213,13 @@ impl Node {
         group: &[ServiceName],
         now: Now,
     ) -> Vec<PlacementInput> {
+        let volumes = self.binding_volumes(project, group);
         let inputs = group.iter().filter_map(|service| {
             let key = ServiceKey { project: project.clone(), service: service.clone() };
             let record = self.state.services().get(&key)?.clone();
             let mut holders = self.slot_holders(&key, &record, now);
+            // A container does not keep its replica on a node that has lost the data.
+            holders.retain(|holder| volumes.iter().all(|volume| volume.owner == holder.node));
             let mut requested_nodes = record.requested_nodes.clone();
             if let Some(frozen) = self.frozen_replicas(&key, &record, now) {
                 // A replica that may not change yet can be recreated only on a node that has its image.

@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use super::{
     certificate_request::CertificateRequest, parsed_model::ParsedModel, preflight::FieldError,
-    upgrade_request::UpgradeRequest,
+    upgrade_request::UpgradeRequest, volume_request::VolumeRequest,
 };
 use crate::{
     compose::diff::{self, Change},
@@ -92,6 +92,8 @@ pub enum Request {
     SetLabels(BTreeMap<String, Option<String>>),
     /// Report that a volume was removed from this node.
     VolumeRemoved(String),
+    /// Move data to another node, or report on a task with local data.
+    Volume(Box<VolumeRequest>),
     /// Start or control an upgrade of the cluster, or report the progress of this node.
     Upgrade(Box<UpgradeRequest>),
     /// Store the grant of a new access token.
@@ -114,6 +116,7 @@ impl Request {
             Self::Migrate(request) => !request.dry_run,
             Self::Rebalance { dry_run } => !dry_run,
             Self::RotateSecret(request) => !request.dry_run,
+            Self::Volume(request) => request.is_mutation(),
             Self::Down(_)
             | Self::Services(..)
             | Self::Rollout(..)
@@ -169,6 +172,7 @@ impl Request {
             | Self::RotateSecret(_)
             | Self::SetLabels(_)
             | Self::VolumeRemoved(_)
+            | Self::Volume(_)
             | Self::Upgrade(_)
             | Self::CreateGrant(..)
             | Self::Certificate(_)
@@ -184,6 +188,7 @@ impl Request {
     pub fn is_user_change(&self) -> bool {
         match self {
             Self::Upgrade(request) => request.is_user_change(),
+            Self::Volume(request) => request.is_user_change(),
             Self::Certificate(request) => request.is_user_change(),
             Self::Deploy(_)
             | Self::Down(_)

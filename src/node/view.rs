@@ -10,6 +10,7 @@ use std::{
 use super::{
     container_runtime::{RUNTIME_UNAVAILABLE, RuntimeStatus},
     effect::Activity,
+    volume_request::VolumeTask,
 };
 use crate::{
     gossip::{Epoch, Keyring, RejectReason},
@@ -49,6 +50,8 @@ pub struct View {
     pub cluster: Option<ClusterView>,
     /// The keys of the locks on the cluster's secrets that this node has.
     pub lock_keys: LockKeys,
+    /// What the daemon is to do with local data now.
+    pub volume_tasks: Vec<VolumeTask>,
 }
 
 impl View {

@@ -60,6 +60,7 @@ impl Node {
                 Change::Secret(path, _) => {
                     path.project().into_iter().for_each(|name| self.work_queue.enqueue(name));
                 }
+                Change::Volume(name, _) => self.volume_changed(name),
                 Change::Container(..)
                 | Change::Revision(..)
                 | Change::IpAllocation(..)

@@ -8,7 +8,7 @@ use super::{
     records::{
         CertificateId, CertificateRecord, ContainerRecord, DeploymentRecord, GrantRecord,
         IpAllocation, NodeRecord, RevisionKey, RevisionRecord, SealedSecret, SecretPath,
-        ServiceRecord, UpgradeRecord,
+        ServiceRecord, UpgradeRecord, VolumeRecord,
     },
     vector::VersionVector,
 };
@@ -37,6 +37,8 @@ pub enum Change {
     Grant(GrantName, Option<Arc<GrantRecord>>),
     /// Sets a certificate's record, or removes it.
     Certificate(CertificateId, Option<Arc<CertificateRecord>>),
+    /// Sets the owner of a volume or a data path, or removes its record.
+    Volume(String, Option<Arc<VolumeRecord>>),
 }
 
 /// A change with its identity, its time and its causal past.
@@ -65,6 +67,7 @@ pub(super) enum RecordKey {
     Upgrade,
     Grant(GrantName),
     Certificate(CertificateId),
+    Volume(String),
 }
 
 /// One of the collections.
@@ -80,10 +83,11 @@ pub(super) enum Collection {
     Upgrades,
     Grants,
     Certificates,
+    Volumes,
 }
 
 impl Collection {
-    pub(super) const ALL: [Self; 10] = [
+    pub(super) const ALL: [Self; 11] = [
         Self::Nodes,
         Self::Services,
         Self::Deployments,
@@ -94,6 +98,7 @@ impl Collection {
         Self::Upgrades,
         Self::Grants,
         Self::Certificates,
+        Self::Volumes,
     ];
 
     /// Whether it is a last-writer-wins map, in which a tombstone can win over a concurrent value.
@@ -106,7 +111,8 @@ impl Collection {
             | Self::Secrets
             | Self::Upgrades
             | Self::Grants
-            | Self::Certificates => true,
+            | Self::Certificates
+            | Self::Volumes => true,
             Self::Containers | Self::IpAllocations => false,
         }
     }
@@ -125,6 +131,7 @@ impl Change {
             Self::Upgrade(_) => RecordKey::Upgrade,
             Self::Grant(key, _) => RecordKey::Grant(key.clone()),
             Self::Certificate(key, _) => RecordKey::Certificate(key.clone()),
+            Self::Volume(key, _) => RecordKey::Volume(key.clone()),
         }
     }
 
@@ -140,6 +147,7 @@ impl Change {
             Self::Upgrade(value) => value.is_none(),
             Self::Grant(_, value) => value.is_none(),
             Self::Certificate(_, value) => value.is_none(),
+            Self::Volume(_, value) => value.is_none(),
         }
     }
 
@@ -164,6 +172,7 @@ impl Change {
             Self::Upgrade(_) => EncodingVersion(2),
             Self::Grant(..) => EncodingVersion(3),
             Self::Certificate(..) => EncodingVersion(5),
+            Self::Volume(..) => EncodingVersion(6),
         }
     }
 }
@@ -181,6 +190,7 @@ impl RecordKey {
             Self::Upgrade => Collection::Upgrades,
             Self::Grant(_) => Collection::Grants,
             Self::Certificate(_) => Collection::Certificates,
+            Self::Volume(_) => Collection::Volumes,
         }
     }
 }

@@ -11,13 +11,13 @@ use super::{
     records::{
         CertificateId, CertificateRecord, ContainerRecord, DeploymentRecord, GrantRecord,
         IpAllocation, NodeRecord, RevisionKey, RevisionRecord, SealedSecret, SecretPath,
-        ServiceRecord, UpgradeRecord,
+        ServiceRecord, UpgradeRecord, VolumeRecord,
     },
     vector::VersionVector,
 };
 use crate::model::{ContainerId, GrantName, NodeId, ProjectName, ServiceKey};
 
-/// The ten collections.
+/// The eleven collections.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Collections {
     pub(super) nodes: LwwMap<NodeId, NodeRecord>,
@@ -30,6 +30,7 @@ pub(super) struct Collections {
     pub(super) upgrades: LwwMap<(), UpgradeRecord>,
     pub(super) grants: LwwMap<GrantName, GrantRecord>,
     pub(super) certificates: LwwMap<CertificateId, CertificateRecord>,
+    pub(super) volumes: LwwMap<String, VolumeRecord>,
 }
 
 impl Collections {
@@ -45,6 +46,7 @@ impl Collections {
             Change::Container(key, _) => self.containers.0.merge_outcome(key, dot, past),
             Change::IpAllocation(key, _) => self.ip_allocations.0.merge_outcome(key, dot, past),
             Change::Upgrade(_) => self.upgrades.0.merge_outcome(&(), dot, past),
+            Change::Volume(key, _) => self.volumes.0.merge_outcome(key, dot, past),
             Change::Grant(key, _) => self.grants.0.merge_outcome(key, dot, past),
             Change::Certificate(key, _) => self.certificates.0.merge_outcome(key, dot, past),
         }
@@ -75,6 +77,9 @@ impl Collections {
                 self.ip_allocations.0.insert(*key, sibling(write, value), superseded);
             }
             Change::Upgrade(value) => self.upgrades.0.insert((), sibling(write, value), superseded),
+            Change::Volume(key, value) => {
+                self.volumes.0.insert(key.clone(), sibling(write, value), superseded)
+            }
             Change::Grant(key, value) => {
                 self.grants.0.insert(key.clone(), sibling(write, value), superseded)
             }
@@ -97,6 +102,7 @@ impl Collections {
             RecordKey::Upgrade => self.upgrades.0.drop_write(&(), dot),
             RecordKey::Grant(key) => self.grants.0.drop_write(key, dot),
             RecordKey::Certificate(key) => self.certificates.0.drop_write(key, dot),
+            RecordKey::Volume(key) => self.volumes.0.drop_write(key, dot),
         }
     }
 
@@ -113,6 +119,7 @@ impl Collections {
             RecordKey::Upgrade => self.upgrades.past_of(&(), writer),
             RecordKey::Grant(key) => self.grants.past_of(key, writer),
             RecordKey::Certificate(key) => self.certificates.past_of(key, writer),
+            RecordKey::Volume(key) => self.volumes.past_of(key, writer),
         }
     }
 
@@ -143,6 +150,9 @@ impl Collections {
                 })
             }
             RecordKey::Upgrade => writes(self.upgrades.0.siblings_of(&()), Change::Upgrade),
+            RecordKey::Volume(key) => {
+                writes(self.volumes.0.siblings_of(key), |value| Change::Volume(key.clone(), value))
+            }
             RecordKey::Grant(key) => {
                 writes(self.grants.0.siblings_of(key), |value| Change::Grant(key.clone(), value))
             }
@@ -164,6 +174,7 @@ impl Collections {
             || self.upgrades.0.has_tombstone_only_keys()
             || self.grants.0.has_tombstone_only_keys()
             || self.certificates.0.has_tombstone_only_keys()
+            || self.volumes.0.has_tombstone_only_keys()
     }
 
     /// The keys with only tombstones, all of which are stable. Each comes with the tombstones and their causal pasts.
@@ -222,6 +233,12 @@ impl Collections {
             |key| RecordKey::Certificate(key.clone()),
             &mut stable_keys,
         );
+        collectable(
+            &self.volumes.0,
+            is_stable,
+            |key| RecordKey::Volume(key.clone()),
+            &mut stable_keys,
+        );
         stable_keys
     }
 
@@ -238,6 +255,7 @@ impl Collections {
             Collection::Upgrades => self.upgrades.0.collected(),
             Collection::Grants => self.grants.0.collected(),
             Collection::Certificates => self.certificates.0.collected(),
+            Collection::Volumes => self.volumes.0.collected(),
         }
     }
 
@@ -254,12 +272,19 @@ impl Collections {
             Collection::Upgrades => self.upgrades.0.note_collected(writes),
             Collection::Grants => self.grants.0.note_collected(writes),
             Collection::Certificates => self.certificates.0.note_collected(writes),
+            Collection::Volumes => self.volumes.0.note_collected(writes),
         }
     }
 
-    /// The live write of a key with the latest stamp.
+    /// The live write of a key with the latest stamp. The terms of volumes count before their stamps.
     pub(super) fn latest_write(&self, record_key: &RecordKey) -> Option<Write> {
-        self.live_writes(record_key).into_iter().max_by_key(|write| (write.stamp, write.dot))
+        let term = |change: &Change| {
+            let Change::Volume(_, Some(record)) = change else { return None };
+            Some((record.term, record.revision))
+        };
+        self.live_writes(record_key)
+            .into_iter()
+            .max_by_key(|write| (term(&write.change), write.stamp, write.dot))
     }
 }
 

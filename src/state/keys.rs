@@ -44,6 +44,7 @@ pub(super) enum RecordKeyEncoding {
     Certificate(CertificateIdEncoding),
     CertificateSecret(CertificateIdEncoding),
     AcmeAccount,
+    Volume(String),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -103,6 +104,7 @@ impl From<&RecordKey> for RecordKeyEncoding {
             RecordKey::Certificate(key) => Self::Certificate(key.into()),
             RecordKey::Secret(SecretPath::Certificate(key)) => Self::CertificateSecret(key.into()),
             RecordKey::Secret(SecretPath::AcmeAccount) => Self::AcmeAccount,
+            RecordKey::Volume(name) => Self::Volume(name.clone()),
         }
     }
 }
@@ -156,6 +158,7 @@ impl RecordKeyEncoding {
                 RecordKey::Secret(SecretPath::Certificate(key.into_key()?))
             }
             Self::AcmeAccount => RecordKey::Secret(SecretPath::AcmeAccount),
+            Self::Volume(name) => RecordKey::Volume(name),
         })
     }
 }
@@ -230,6 +233,7 @@ pub(super) fn collection_number(collection: Collection) -> u8 {
         Collection::Upgrades => 7,
         Collection::Grants => 8,
         Collection::Certificates => 9,
+        Collection::Volumes => 10,
     }
 }
 

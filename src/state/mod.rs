@@ -1,4 +1,4 @@
-//! The replicated state of the cluster: ten collections, without a leader.
+//! The replicated state of the cluster: eleven collections, without a leader.
 //!
 //! The collections are delta-state CRDTs (Almeida, Shoker, Baquero, 2018) with one causal context. Every write has a
 //! [`Dot`], which is its writer's id and a sequence number; a [`Stamp`] of hybrid logical time (Kulkarni et al., 2014);
@@ -33,6 +33,7 @@ mod update;
 #[cfg(test)]
 mod tests;
 mod vector;
+mod volumes;
 mod wire;
 
 pub use change::{Change, Write};
@@ -49,10 +50,11 @@ pub use lww_map::LwwMap;
 pub use or_set::OrSet;
 pub use records::{
     Admission, AppliedStarts, Availability, CertificateId, CertificateInfo, CertificateKind,
-    CertificateRecord, ContainerRecord, DeploymentRecord, GrantRecord, Intent, IpAllocation,
-    MeshRecord, MountedSecret, NodeRecord, NodeSettings, NodeUpgrade, OneOff, OrderAttempt,
-    OrderFailure, OrderProblem, Removal, RevisionKey, RevisionRecord, Rollout, SealedSecret,
-    SecretPath, ServiceRecord, Stage, Template, UpgradeRecord, UpgradeStage,
+    CertificateRecord, ContainerRecord, CopyProgress, DeploymentRecord, GrantRecord, Intent,
+    IpAllocation, MeshRecord, MountedSecret, MovePhase, NodeRecord, NodeSettings, NodeUpgrade,
+    OneOff, OrderAttempt, OrderFailure, OrderProblem, Removal, RevisionKey, RevisionRecord,
+    Rollout, SealedSecret, SecretPath, ServiceRecord, Stage, Template, Term, UpgradeRecord,
+    UpgradeStage, VolumeMove, VolumeRecord,
 };
 pub use unreadable_writes::{UnreadableWrites, decode_writes};
 pub use update::{ApplyOutcome, ChangedRecord, StateUpdate};

@@ -74,6 +74,8 @@ pub enum ChangedRecord<'a> {
     Grant(&'a GrantName),
     /// A certificate's record.
     Certificate(&'a CertificateId),
+    /// The owner of a volume or a data path.
+    Volume(&'a str),
 }
 
 impl<'a> ChangedRecord<'a> {
@@ -89,6 +91,7 @@ impl<'a> ChangedRecord<'a> {
             Change::Upgrade(_) => Self::Upgrade,
             Change::Grant(name, _) => Self::Grant(name),
             Change::Certificate(key, _) => Self::Certificate(key),
+            Change::Volume(name, _) => Self::Volume(name),
         }
     }
 
@@ -104,6 +107,7 @@ impl<'a> ChangedRecord<'a> {
             RecordKey::Upgrade => Self::Upgrade,
             RecordKey::Grant(name) => Self::Grant(name),
             RecordKey::Certificate(key) => Self::Certificate(key),
+            RecordKey::Volume(name) => Self::Volume(name),
         }
     }
 }

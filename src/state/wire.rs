@@ -19,7 +19,7 @@ use super::{
     encoding_version::EncodingVersion,
     encodings::{
         CertificateEncoding, ContainerEncoding, DeploymentEncoding, GrantEncoding, NodeEncoding,
-        RevisionEncoding, SecretEncoding, ServiceEncoding, UpgradeEncoding,
+        RevisionEncoding, SecretEncoding, ServiceEncoding, UpgradeEncoding, VolumeEncoding,
     },
     exchange::Inventory,
     keys::{self, RecordKeyEncoding, VectorEncoding},
@@ -215,6 +215,9 @@ pub(super) fn append_body(write: &Write, bytes: Vec<u8>) -> Result<Vec<u8>, Code
         Change::Certificate(_, value) => {
             append_value(write, value.as_deref().map(CertificateEncoding::from), bytes)
         }
+        Change::Volume(_, value) => {
+            append_value(write, value.as_deref().map(VolumeEncoding::from), bytes)
+        }
         Change::Grant(_, value) => {
             append_value(write, value.as_deref().map(GrantEncoding::from), bytes)
         }
@@ -273,6 +276,9 @@ pub(super) fn decode_body(
                 Change::Certificate(key, value)
             })
         }
+        RecordKey::Volume(key) => decode_value(dot, bytes, VolumeEncoding::into_record, |value| {
+            Change::Volume(key, value)
+        }),
         RecordKey::Grant(key) => {
             decode_value(dot, bytes, GrantEncoding::into_record, |value| Change::Grant(key, value))
         }

@@ -357,6 +357,7 @@ fn wire_event(api_event: ApiEvent) -> wire::Event {
     match api_event.subject {
         EventSubject::Node => {}
         EventSubject::Peer(_, name) => event.name = Some(name.to_string()),
+        EventSubject::Volume(name) => event.name = Some(name),
         EventSubject::Certificate(name) => event.name = Some(name.to_string()),
         EventSubject::Project(project) => event.project = Some(project.to_string()),
         EventSubject::Service(key) => event.project = Some(key.project.to_string()),

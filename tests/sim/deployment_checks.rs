@@ -32,7 +32,8 @@ fn project_of(change: &Change) -> Option<&ProjectName> {
         | Change::IpAllocation(..)
         | Change::Upgrade(_)
         | Change::Grant(..)
-        | Change::Certificate(..) => None,
+        | Change::Certificate(..)
+        | Change::Volume(..) => None,
     }
 }
 

@@ -137,9 +137,14 @@ impl Commits {
         self.groups.push(CommitGroup { rows, writes });
     }
 
+    /// Whether all submitted groups are durable.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.groups.is_empty() && self.in_progress.is_none()
+    }
+
     /// Holds an output back until all submitted groups are durable. Returns it if they are.
     pub(crate) fn defer(&mut self, output: DeferredOutput) -> Option<DeferredOutput> {
-        if self.groups.is_empty() && self.in_progress.is_none() {
+        if self.is_idle() {
             return Some(output);
         }
         self.deferred.push_back((self.submitted, output));

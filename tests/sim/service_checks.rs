@@ -135,7 +135,8 @@ impl Simulation {
             | Change::Revision(..)
             | Change::Upgrade(_)
             | Change::Grant(..)
-            | Change::Certificate(..) => {
+            | Change::Certificate(..)
+            | Change::Volume(..) => {
                 self.workload().other_writes += 1;
                 return;
             }

@@ -18,6 +18,7 @@ use crate::{
     queue::{MILLI, Micros, Queue},
     scenario::ActionPlan,
     users::PendingRequest,
+    volume_disks::Volumes,
     workload::Workload,
     write_history::{self, WriteHistory},
 };
@@ -49,6 +50,8 @@ pub(crate) struct Simulation {
     pub(crate) faults_ended: bool,
     /// The deployments, in a scenario that has any.
     pub(crate) workload: Option<Box<Workload>>,
+    /// The data on the machines' disks, in a scenario that has any.
+    pub(crate) volumes: Option<Box<Volumes>>,
     /// The first check that failed.
     pub(crate) failure: Option<String>,
     /// A hash of everything that happened.
@@ -82,6 +85,7 @@ impl Simulation {
             has_removed_members: false,
             faults_ended: false,
             workload: None,
+            volumes: None,
             failure: None,
             trace: 0,
             log: false,

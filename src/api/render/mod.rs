@@ -8,6 +8,7 @@ mod plan;
 mod resources;
 mod services;
 mod upgrade;
+mod volumes;
 
 pub use certificates::certificates;
 pub(super) use containers::{container, definition, log_line, stats};
@@ -17,6 +18,7 @@ pub(super) use plan::{plan, plan_error};
 pub(super) use resources::{image, volume};
 pub(super) use services::{cron, deployment, service, stage};
 pub(super) use upgrade::{planned_upgrade, upgrade};
+pub(super) use volumes::volume_locations;
 
 use crate::{
     model::{ServiceKey, spec::ServiceSpec},

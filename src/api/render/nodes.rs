@@ -199,6 +199,7 @@ pub(super) mod tests {
             address_plan: None,
             cluster: None,
             lock_keys: Default::default(),
+            volume_tasks: vec![],
         }
     }
 

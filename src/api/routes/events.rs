@@ -52,9 +52,13 @@ pub(super) async fn get(
             state.is_visible(event_project)
                 && project.as_deref().is_none_or(|project| project == event_project)
         }
-        // These name hosts and services, which may be of any project.
-        None if [wire::EventKind::CertificateState, wire::EventKind::HttpListener]
-            .contains(&event.kind) =>
+        // These name hosts, volumes and services, which may be of any project.
+        None if [
+            wire::EventKind::CertificateState,
+            wire::EventKind::HttpListener,
+            wire::EventKind::VolumeState,
+        ]
+        .contains(&event.kind) =>
         {
             state.projects.is_all()
         }

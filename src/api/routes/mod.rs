@@ -26,6 +26,7 @@ mod services;
 mod sessions;
 mod stats;
 mod upgrade;
+mod volume_moves;
 mod volumes;
 
 use super::{
@@ -51,6 +52,7 @@ pub(super) fn table() -> Vec<Route> {
     table.extend(rollouts());
     table.extend(containers());
     table.extend(resources());
+    table.extend(volume_moves::routes());
     table.extend(http());
     table.extend(secrets());
     table.extend(upgrades());

@@ -34,6 +34,7 @@ mod tests;
 mod text_enum;
 mod upgrade;
 mod volumes;
+mod volume_moves;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -94,6 +95,7 @@ pub use upgrade::{
     NodeUpgradeState, Program, StartUpgrade, Upgrade, UpgradeAction, UpgradeNode, UpgradeState,
     UpgradeVerb,
 };
+pub use volume_moves::{MoveState, MoveVolume, MovedService, VolumeLocation, VolumeMove};
 pub use volumes::Volume;
 
 /// The versions of the daemon, its container runtime and its kernel.

@@ -10,6 +10,7 @@ use crate::{
     daemon::{http::HttpController, mesh::MeshController},
     model::{NodeId, NodeState},
     node::{Event, Refusal, Request, Response},
+    storage::VolumeStore,
 };
 
 /// The context of requests to and from other members.
@@ -23,6 +24,8 @@ pub(in crate::daemon) struct MemberContext {
     pub(in crate::daemon) mesh: Option<MeshController>,
     /// The HTTP proxy of this node.
     pub(in crate::daemon) http: HttpController,
+    /// The volumes and data paths of this node.
+    pub(in crate::daemon) volumes: Arc<VolumeStore>,
 }
 
 impl MemberContext {

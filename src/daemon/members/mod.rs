@@ -11,6 +11,7 @@ mod lock_key;
 mod order_confirmation;
 mod binary_transfer;
 mod sync;
+mod volume_transfer;
 
 use std::{
     io,
@@ -28,6 +29,7 @@ use tracing::{debug, error, warn};
 
 pub(super) use cluster_admin::ClusterAdmin;
 pub(super) use context::MemberContext;
+pub(super) use volume_transfer::{OutgoingPass, Source};
 
 use super::{
     config::Config,
@@ -288,7 +290,11 @@ async fn serve(
         Purpose::LockKey if admin.is_member(peer.id) => {
             lock_key::serve(&context, secure_stream).await
         }
+        Purpose::Volume if admin.is_member(peer.id) => {
+            volume_transfer::serve(&context, secure_stream, peer.id).await
+        }
         Purpose::Sync
+        | Purpose::Volume
         | Purpose::Api
         | Purpose::WithdrawEndpoint
         | Purpose::Binary

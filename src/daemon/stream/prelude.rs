@@ -39,6 +39,8 @@ pub enum Purpose {
     LockKey,
     /// To wait until the node's HTTP proxy can answer the challenge of a certificate's order.
     ConfirmOrder,
+    /// To send a copy of a volume.
+    Volume,
 }
 
 /// The secret that the initiator of a stream knows.
@@ -189,6 +191,7 @@ impl Purpose {
             Self::Binary => 4,
             Self::LockKey => 5,
             Self::ConfirmOrder => 6,
+            Self::Volume => 7,
         }
     }
 
@@ -201,6 +204,7 @@ impl Purpose {
             4 => Some(Self::Binary),
             5 => Some(Self::LockKey),
             6 => Some(Self::ConfirmOrder),
+            7 => Some(Self::Volume),
             _ => None,
         }
     }
@@ -216,6 +220,7 @@ impl fmt::Display for Purpose {
             Self::Binary => "binary",
             Self::LockKey => "lock key",
             Self::ConfirmOrder => "confirm order",
+            Self::Volume => "volume",
         })
     }
 }

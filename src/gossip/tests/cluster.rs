@@ -325,6 +325,7 @@ fn changed_node(changed_record: ChangedRecord<'_>) -> Option<NodeId> {
         | ChangedRecord::Address(_)
         | ChangedRecord::Upgrade
         | ChangedRecord::Grant(_)
-        | ChangedRecord::Certificate(_) => None,
+        | ChangedRecord::Certificate(_)
+        | ChangedRecord::Volume(_) => None,
     }
 }

@@ -21,7 +21,8 @@ fn version_of(write: &Write) -> EncodingVersion {
         | Change::IpAllocation(..)
         | Change::Upgrade(_)
         | Change::Grant(..)
-        | Change::Certificate(..) => EncodingVersion::FIRST,
+        | Change::Certificate(..)
+        | Change::Volume(..) => EncodingVersion::FIRST,
     }
 }
 

@@ -7,6 +7,7 @@ mod certificate;
 mod grant;
 mod node;
 mod upgrade;
+mod volume;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -24,6 +25,7 @@ pub(super) use certificate::CertificateEncoding;
 pub(super) use grant::GrantEncoding;
 pub(super) use node::NodeEncoding;
 pub(super) use upgrade::UpgradeEncoding;
+pub(super) use volume::VolumeEncoding;
 
 use crate::model::{
     ContainerId, ContainerState, ImageId, Millis, NodeId, ObservedPort, RuntimeId, ScheduledTime,

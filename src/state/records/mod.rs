@@ -9,6 +9,7 @@ mod node;
 mod secret;
 mod service;
 mod upgrade;
+mod volume;
 
 pub use address::IpAllocation;
 pub use certificate::{
@@ -22,3 +23,4 @@ pub use node::{Admission, Availability, MeshRecord, NodeRecord, NodeSettings};
 pub use secret::{MountedSecret, SealedSecret, SecretPath};
 pub use service::{Intent, Rollout, ServiceRecord, Stage, Template};
 pub use upgrade::{NodeUpgrade, UpgradeRecord, UpgradeStage};
+pub use volume::{CopyProgress, MovePhase, Term, VolumeMove, VolumeRecord};

@@ -161,6 +161,24 @@ fn certificate() -> CertificateRecord {
     CertificateRecord { issued: Some(issued), attempt: Some(attempt), failure: Some(failure) }
 }
 
+fn volume() -> crate::state::VolumeRecord {
+    let last_move = crate::state::VolumeMove {
+        from: NodeId(1),
+        to: NodeId(2),
+        started: WallTime(3),
+        stopped: Some(WallTime(4)),
+        phase: crate::state::MovePhase::Failed("no".into()),
+        progress: crate::state::CopyProgress { pass: 5, sent_bytes: 6, total_bytes: 7 },
+        services: vec![ServiceKey { project: "p".parse().unwrap(), service: "s".parse().unwrap() }],
+    };
+    crate::state::VolumeRecord {
+        group: vec!["v".to_owned()],
+        last_move: Some(last_move),
+        standby: [(NodeId(3), Some(WallTime(8)))].into(),
+        ..crate::state::VolumeRecord::new(NodeId(1), WallTime(9))
+    }
+}
+
 /// Writes of all collections, with all kinds of keys, and removals.
 fn sample_writes() -> Vec<Write> {
     let key = ServiceKey { project: "shop".parse().unwrap(), service: "web".parse().unwrap() };
@@ -185,6 +203,7 @@ fn sample_writes() -> Vec<Write> {
         Change::Certificate(managed.clone(), Some(Arc::new(certificate()))),
         Change::Secret(SecretPath::Certificate(managed), None),
         Change::Secret(SecretPath::AcmeAccount, None),
+        Change::Volume("v".to_owned(), Some(Arc::new(volume()))),
     ]
     .map(write)
     .into()
@@ -222,6 +241,8 @@ fn a_write_has_the_same_bytes_in_every_release() {
          6e6f0208",
         "0506100003612e62820203e8070101090400",
         "050111820203e8070101090400",
+        "0603120176820203e80701010904010100090009000101760100010102030104040\
+         26e6f0506070101700173010301080000",
     ];
     let bytes: Vec<String> =
         sample_writes().iter().map(|write| hex(&encode_write(write).unwrap())).collect();

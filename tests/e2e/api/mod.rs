@@ -233,6 +233,7 @@ fn view(node: fizz::model::NodeId, cluster: &ClusterState) -> View {
         address_plan: None,
         cluster: None,
         lock_keys: LockKeys::default(),
+        volume_tasks: vec![],
     }
 }
 

@@ -16,6 +16,7 @@ pub(crate) mod nodes;
 mod replicas;
 mod scrapes;
 mod stateful_services;
+mod volume_moves;
 
 use std::{
     fs,

@@ -1,0 +1,89 @@
+//! The locations of local data, and its moves.
+
+use super::super::wire;
+use crate::{
+    model::{NodeId, NodeState, ServiceKey},
+    node::{View, kept_name},
+    scheduler::{ExternalUse, is_image},
+    state::{MovePhase, VolumeMove, VolumeRecord},
+};
+
+/// Where the volumes and data paths are, or only one of them, sorted by name. Data without a recorded owner is listed
+/// for each node that has it.
+pub(in crate::api) fn volume_locations(
+    view: &View,
+    only: Option<&str>,
+) -> Vec<wire::VolumeLocation> {
+    let is_selected = |name: &str| only.is_none_or(|only| only == name);
+    let owned = view.state.volumes().filter(|(name, _)| is_selected(name));
+    let mut locations: Vec<_> =
+        owned.map(|(name, record)| owned_location(view, name, record)).collect();
+    for (id, node) in view.state.nodes().iter().filter(|(id, _)| !view.state.has_left(**id)) {
+        let data = node.local_resources.iter().filter(|name| {
+            let is_data = || !is_image(name) && ExternalUse::parse(name).is_none();
+            is_selected(name) && is_data() && view.state.volume(name).is_none()
+        });
+        locations.extend(data.map(|name| location(view, name, *id)));
+    }
+    locations.sort_by(|a, b| (&a.volume, &a.node_name).cmp(&(&b.volume, &b.node_name)));
+    locations
+}
+
+fn location(view: &View, name: &str, node: NodeId) -> wire::VolumeLocation {
+    wire::VolumeLocation {
+        volume: name.to_owned(),
+        node: node.to_string(),
+        node_name: view.name_of(node),
+        node_dead: view.unreachable_state(node) == Some(NodeState::Dead),
+        last_move: None,
+    }
+}
+
+fn owned_location(view: &View, name: &str, record: &VolumeRecord) -> wire::VolumeLocation {
+    wire::VolumeLocation {
+        last_move: record.last_move.as_ref().map(|last_move| volume_move(view, record, last_move)),
+        ..location(view, name, record.owner)
+    }
+}
+
+fn volume_move(view: &View, record: &VolumeRecord, moving: &VolumeMove) -> wire::VolumeMove {
+    let (state, reason) = match &moving.phase {
+        MovePhase::Precopy => (wire::MoveState::Copying, None),
+        MovePhase::LastPass => (wire::MoveState::Finishing, None),
+        MovePhase::Installing => (wire::MoveState::Installing, None),
+        MovePhase::Done => (wire::MoveState::Done, None),
+        MovePhase::Failed(reason) => (wire::MoveState::Failed, Some(reason.to_string())),
+    };
+    let is_current = moving.phase == MovePhase::Done && record.previous_owner == Some(moving.from);
+    let source = view.state.nodes().get(&moving.from);
+    let is_set_aside = |name| source.is_none_or(|node| !node.local_resources.contains(name));
+    let has_files = |name: &&String| view.state.volume(name).is_some_and(|record| record.has_files);
+    let kept = record.group.iter().filter(has_files).filter(|_| is_current);
+    let services = moving.services.iter().filter(|key| view.state.services().get(key).is_some());
+    let service = |key: &ServiceKey| {
+        let containers = view.state.containers().filter(|container| container.service == *key);
+        let running =
+            containers.filter(|container| container.node == moving.to && container.state.is_up());
+        wire::MovedService {
+            service: key.to_string(),
+            ready_since_ms: running.map(|container| container.state_since.0).max(),
+            ready: view.ready.contains(key),
+            stuck: view.stuck.get(key).map(ToString::to_string),
+        }
+    };
+    wire::VolumeMove {
+        from_name: view.name_of(moving.from),
+        to_name: view.name_of(moving.to),
+        state,
+        reason,
+        started_ms: moving.started.0,
+        stopped_ms: moving.stopped.map(|time| time.0),
+        pass: moving.progress.pass,
+        sent_bytes: moving.progress.sent_bytes,
+        total_bytes: moving.progress.total_bytes,
+        volumes: record.group.clone(),
+        services: services.map(service).collect(),
+        kept_as: kept.map(|name| kept_name(name, record.since)).collect(),
+        set_aside: is_current && record.group.iter().all(is_set_aside),
+    }
+}

@@ -1,0 +1,91 @@
+//! The locations of local data, and its moves between nodes.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::text_enum::text_enum;
+
+/// The node that has a local volume, or the data at a path of bind mounts.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct VolumeLocation {
+    /// The volume's name, or the path.
+    pub volume: String,
+    /// The node's id.
+    pub node: String,
+    /// The node's name.
+    pub node_name: String,
+    /// Whether the node is dead.
+    pub node_dead: bool,
+    /// The last requested move, if there was one.
+    pub last_move: Option<VolumeMove>,
+}
+
+/// A request to move data to another node.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct MoveVolume {
+    /// The volume's name, or the absolute path of the data.
+    pub volume: String,
+    /// The id or name of the node that gets it. The node that has it cancels a move.
+    pub to: String,
+}
+
+text_enum! {
+    /// How far a move is.
+    pub enum MoveState {
+        /// The data is copied while the services run.
+        Copying = "copying",
+        /// The services stop, and the rest is copied.
+        Finishing = "finishing",
+        /// The new node puts the copy into its place.
+        Installing = "installing",
+        /// The new node has the data.
+        Done = "done",
+        /// The data stays where it was.
+        Failed = "failed",
+    }
+}
+
+/// A move of data to another node.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct VolumeMove {
+    /// The name of the node that had the data.
+    pub from_name: String,
+    /// The name of the node that gets it.
+    pub to_name: String,
+    /// How far it is.
+    pub state: MoveState,
+    /// Why it has failed.
+    pub reason: Option<String>,
+    /// When it was requested. This identifies it.
+    pub started_ms: u64,
+    /// When the services began to stop.
+    pub stopped_ms: Option<u64>,
+    /// The number of the current pass while the services run, from 1.
+    pub pass: u32,
+    /// The bytes that this pass has sent.
+    pub sent_bytes: u64,
+    /// The size of all files.
+    pub total_bytes: u64,
+    /// The volumes and paths that move together.
+    pub volumes: Vec<String>,
+    /// The services that move with them.
+    pub services: Vec<MovedService>,
+    /// The names and paths under which the old node keeps its copies, once the move is done.
+    pub kept_as: Vec<String>,
+    /// Whether the old node has renamed its copies.
+    pub set_aside: bool,
+}
+
+/// A service that moves with its data.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct MovedService {
+    /// Its project and name: `shop/db`.
+    pub service: String,
+    /// Whether it is ready.
+    pub ready: bool,
+    /// When the last of its containers on the new node began to run or became healthy.
+    pub ready_since_ms: Option<u64>,
+    /// Why it will not become ready without help.
+    pub stuck: Option<String>,
+}

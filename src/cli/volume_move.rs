@@ -1,0 +1,238 @@
+//! `fizz volume mv`: moves data and its services to another node, and follows the move.
+
+use std::time::Duration;
+
+use clap::Args;
+use tokio::time::{Instant, sleep};
+
+use super::{client::Route, error::CliError, format::decimal_bytes, invocation::Invocation};
+use crate::{
+    api::wire::{MoveState, MoveVolume, VolumeLocation, VolumeMove},
+    model::Millis,
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long the asked node may lag behind: until it knows of the move, and while it reports services as stuck.
+const LAG_MAX: Duration = Duration::from_secs(15);
+
+/// `fizz volume mv`.
+#[derive(Args, Debug)]
+pub(super) struct MoveArgs {
+    /// The name of a volume, or the absolute path of bind-mounted data
+    volume: String,
+    /// The node that gets it; the node that has it cancels a move
+    #[arg(value_name = "NODE")]
+    node: String,
+    /// Start the move, and do not wait for it
+    #[arg(short, long)]
+    detach: bool,
+}
+
+/// `fizz volume mv`.
+pub(super) async fn move_volume(invocation: &Invocation, args: &MoveArgs) -> Result<(), CliError> {
+    let output = &invocation.output;
+    let before = source(&args.volume, &args.node, locations(invocation, &args.volume).await?)?;
+    let request = MoveVolume { volume: args.volume.clone(), to: args.node.clone() };
+    let route = Route::new(&["nodes", &before.node, "volume-moves"]);
+    let after: VolumeLocation = invocation.client.post(&route, &request).await?;
+    let Some(started) = after.last_move.as_ref().filter(|last_move| is_in_progress(last_move))
+    else {
+        let was_moving = before.last_move.as_ref().is_some_and(is_in_progress);
+        let (volume, node) = (&after.volume, &after.node_name);
+        output.note(&match was_moving {
+            true => format!("The move is cancelled: {volume} stays on {node}."),
+            false => format!("{volume} is on {node} already."),
+        });
+        return Ok(());
+    };
+    output.note(&announcement(started));
+    if args.detach {
+        return Ok(());
+    }
+    let follower = Follower { invocation, volume: &after.volume, started_ms: started.started_ms };
+    tokio::select! {
+        result = follower.follow() => result,
+        _ = tokio::signal::ctrl_c() => {
+            let (volume, from) = (&after.volume, &started.from_name);
+            output.note(&format!("The move continues. `fizz volume mv {volume} {from}` cancels it."));
+            Err(CliError::Interrupted)
+        }
+    }
+}
+
+async fn locations(invocation: &Invocation, volume: &str) -> Result<Vec<VolumeLocation>, CliError> {
+    invocation.client.get(&Route::new(&["volume-locations"]).with_param("volume", volume)).await
+}
+
+/// The location to move the data from. If several nodes have such data, the first one's refusal says so.
+fn source(
+    volume: &str,
+    to: &str,
+    mut locations: Vec<VolumeLocation>,
+) -> Result<VolumeLocation, CliError> {
+    locations.sort_by_key(|location| location.node_name == to);
+    locations.into_iter().next().ok_or_else(|| {
+        CliError::Failed(format!(
+            "no node has local data `{volume}`\n  hint: name a volume as `fizz volume ls` does, or a writable bind \
+             mount by its absolute path"
+        ))
+    })
+}
+
+fn is_in_progress(last_move: &VolumeMove) -> bool {
+    !matches!(last_move.state, MoveState::Done | MoveState::Failed)
+}
+
+fn announcement(started: &VolumeMove) -> String {
+    let services: Vec<&str> = started.services.iter().map(|moved| moved.service.as_str()).collect();
+    let with =
+        if services.is_empty() { String::new() } else { format!(", with {}", services.join(", ")) };
+    format!(
+        "Moving {} from {} to {}{with}",
+        started.volumes.join(", "),
+        started.from_name,
+        started.to_name
+    )
+}
+
+/// The line about a move's progress, if there is anything to say.
+fn progress_text(moving: &VolumeMove) -> Option<String> {
+    let (sent, total) = (decimal_bytes(moving.sent_bytes), decimal_bytes(moving.total_bytes));
+    match moving.state {
+        MoveState::Copying if moving.pass == 0 => None,
+        MoveState::Copying if moving.pass == 1 => Some(format!("Copying: {sent} of {total}")),
+        MoveState::Copying => Some(format!("Copying changes, pass {}: {sent}", moving.pass)),
+        MoveState::Finishing if !moving.services.is_empty() => {
+            Some("Stopping the services, and copying the rest".to_owned())
+        }
+        MoveState::Done if !moving.services.is_empty() => {
+            Some(format!("Starting the services on {}", moving.to_name))
+        }
+        MoveState::Finishing
+        | MoveState::Installing
+        | MoveState::Done
+        | MoveState::Failed
+        | MoveState::Other(_) => None,
+    }
+}
+
+/// The result of a move whose services are ready again.
+fn summary(done: &VolumeMove) -> String {
+    let mut text = format!("Moved {} to {}.", decimal_bytes(done.total_bytes), done.to_name);
+    let resumed = done.services.iter().filter_map(|service| service.ready_since_ms).max();
+    if let Some((resumed, stopped)) = resumed.zip(done.stopped_ms) {
+        text.push_str(&format!(
+            " The services were away for {}.",
+            Millis(resumed.saturating_sub(stopped))
+        ));
+    }
+    if !done.kept_as.is_empty() {
+        let verb = if done.set_aside { "keeps" } else { "has yet to rename and keep" };
+        let (from, kept) = (&done.from_name, done.kept_as.join(", "));
+        text.push_str(&format!(
+            "\n{from} {verb} the old data as {kept}. Remove it when you no longer need it."
+        ));
+    }
+    text
+}
+
+/// Follows one move.
+struct Follower<'a> {
+    invocation: &'a Invocation,
+    volume: &'a str,
+    started_ms: u64,
+}
+
+impl Follower<'_> {
+    async fn follow(&self) -> Result<(), CliError> {
+        let (output, mut last_text) = (&self.invocation.output, None);
+        // When the move was last seen to go on.
+        let mut last_progress = Instant::now();
+        loop {
+            sleep(POLL_INTERVAL).await;
+            let has_lagged = LAG_MAX <= last_progress.elapsed();
+            let Some(moving) = self.poll().await? else {
+                if has_lagged {
+                    return Err(CliError::Failed(format!(
+                        "the move of `{}` is no longer known",
+                        self.volume
+                    )));
+                }
+                continue;
+            };
+            if let Some(text) =
+                progress_text(&moving).filter(|text| last_text.as_ref() != Some(text))
+            {
+                output.note(last_text.insert(text));
+            }
+            let stuck = moving
+                .services
+                .iter()
+                .find_map(|moved| Some((&moved.service, moved.stuck.as_ref()?)));
+            let is_ready = moving.services.iter().all(|service| service.ready);
+            match stuck {
+                _ if moving.state != MoveState::Done => last_progress = Instant::now(),
+                _ if is_ready && (moving.set_aside || has_lagged) => {
+                    output.note(&summary(&moving));
+                    return Ok(());
+                }
+                Some((service, reason)) if has_lagged => {
+                    output.note(&summary(&VolumeMove { stopped_ms: None, ..moving.clone() }));
+                    return Err(CliError::Failed(format!(
+                        "{service} does not become ready: {reason}"
+                    )));
+                }
+                None if !is_ready => last_progress = Instant::now(),
+                Some(_) | None => {}
+            }
+        }
+    }
+
+    /// The state of the move, if the asked node knows it. An error if the move has failed or cannot go on.
+    async fn poll(&self) -> Result<Option<VolumeMove>, CliError> {
+        let Some(location) = locations(self.invocation, self.volume).await?.pop() else {
+            return Ok(None);
+        };
+        let moving = location.last_move.filter(|last_move| last_move.started_ms == self.started_ms);
+        let (volume, owner) = (self.volume, location.node_name);
+        match moving {
+            Some(VolumeMove { state: MoveState::Failed, reason, .. }) => {
+                Err(CliError::Failed(format!(
+                    "the move has failed, and {volume} stays on {owner}: {}",
+                    reason.unwrap_or_default()
+                )))
+            }
+            Some(_) if location.node_dead => Err(CliError::Failed(format!(
+                "{owner}, which has {volume}, is dead: the services continue there when it returns"
+            ))),
+            moving => Ok(moving),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::wire::MovedService;
+
+    #[test]
+    fn a_summary_has_the_downtime_of_the_slowest_service_and_the_kept_copy() {
+        let service = |ready_since_ms| MovedService { ready_since_ms, ..MovedService::default() };
+        let done = VolumeMove {
+            from_name: "a".into(),
+            to_name: "b".into(),
+            total_bytes: 2_000_000,
+            stopped_ms: Some(1_000),
+            services: vec![service(Some(1_400)), service(Some(2_250)), service(None)],
+            kept_as: vec!["data.before-1".into()],
+            set_aside: true,
+            ..VolumeMove::default()
+        };
+        assert_eq!(
+            summary(&done),
+            "Moved 2MB to b. The services were away for 1s250ms.\n\
+             a keeps the old data as data.before-1. Remove it when you no longer need it."
+        );
+    }
+}

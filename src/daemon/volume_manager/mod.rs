@@ -1,0 +1,162 @@
+//! Carries out the node's tasks with local data ([`View::volume_tasks`]), and reports their results to it.
+
+mod outgoing;
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
+use tokio::{
+    sync::{Semaphore, watch},
+    time::sleep,
+};
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use super::{clock::Clock, members::MemberContext};
+use crate::{
+    model::WallTime,
+    node::{Request, View, VolumeAction, VolumeRequest, VolumeTask, kept_name},
+    storage::LockedVolume,
+};
+
+/// How many copies are sent at a time while services run, and how many cleanups. Nothing limits the tasks that stopped
+/// services wait for.
+const COPIES_MAX: usize = 2;
+const CLEANUPS_MAX: usize = 1;
+
+/// The time after which a task that is still listed runs again.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// Runs the tasks that the node lists.
+pub(super) struct VolumeManager {
+    members: MemberContext,
+    views: watch::Receiver<Arc<View>>,
+    clock: Clock,
+    copy_permits: Semaphore,
+    cleanup_permits: Semaphore,
+}
+
+impl VolumeManager {
+    pub(super) fn new(
+        members: MemberContext,
+        views: watch::Receiver<Arc<View>>,
+        clock: Clock,
+    ) -> Self {
+        let (copy_permits, cleanup_permits) =
+            (Semaphore::new(COPIES_MAX), Semaphore::new(CLEANUPS_MAX));
+        Self { members, views, clock, copy_permits, cleanup_permits }
+    }
+
+    /// Runs until the daemon stops.
+    pub(super) async fn run(self) {
+        let mut views = self.views.clone();
+        // The listed tasks that run or have succeeded.
+        let mut known: BTreeMap<VolumeTask, CancellationToken> = BTreeMap::new();
+        let mut jobs = FuturesUnordered::new();
+        loop {
+            let listed = views.borrow_and_update().volume_tasks.clone();
+            known.retain(|task, unlisted| {
+                if !listed.contains(task) {
+                    unlisted.cancel();
+                }
+                !unlisted.is_cancelled()
+            });
+            for task in listed {
+                if !known.contains_key(&task) {
+                    let unlisted = known.entry(task.clone()).or_default().clone();
+                    jobs.push(self.run_task(task, unlisted).boxed());
+                }
+            }
+            tokio::select! {
+                changed = views.changed() => if changed.is_err() {
+                    return;
+                },
+                Some(()) = jobs.next() => {}
+            }
+        }
+    }
+
+    /// Runs a task until it is no longer listed. Only a cleanup is still listed after its success.
+    async fn run_task(&self, task: VolumeTask, unlisted: CancellationToken) {
+        while !unlisted.is_cancelled() {
+            let result = match self.attempt(&task, &unlisted).await {
+                Some(Ok(_)) if matches!(task.action, VolumeAction::DiscardCopies { .. }) => return,
+                Some(Ok(time)) => {
+                    self.report(VolumeRequest::Finished(task.clone(), Ok(time))).await
+                }
+                Some(Err(why)) => Err(why),
+                None => Ok(()),
+            };
+            if let Err(why) = result {
+                warn!(volumes = ?task.group, action = ?task.action, why, "a task with local data has failed");
+                drop(self.report(VolumeRequest::Finished(task.clone(), Err(why))).await);
+            }
+            unlisted.run_until_cancelled(sleep(RETRY_DELAY)).await;
+        }
+    }
+
+    /// One attempt of a task. `None` if the task is no longer listed. Only copies end early for that.
+    async fn attempt(
+        &self,
+        task: &VolumeTask,
+        unlisted: &CancellationToken,
+    ) -> Option<Result<WallTime, String>> {
+        match task.action {
+            VolumeAction::Precopy { to, .. } => {
+                let _permit = unlisted.run_until_cancelled(self.copy_permits.acquire()).await?;
+                let copied = unlisted.run_until_cancelled(self.precopy(task, to)).await?;
+                Some(copied.map(|_| self.clock.now().wall))
+            }
+            VolumeAction::LastPass { to, .. } => {
+                unlisted.run_until_cancelled(self.last_pass(task, to)).await
+            }
+            VolumeAction::Install { copy } => {
+                self.for_each_volume(task, |volume| async move { volume.install(copy).await }).await
+            }
+            VolumeAction::SetAside { since } => {
+                self.for_each_volume(task, |volume| async move {
+                    let kept = kept_name(volume.name(), since);
+                    info!(
+                        volume = volume.name(),
+                        kept, "another node owns this data now: it is set aside"
+                    );
+                    volume.set_aside(&kept).await
+                })
+                .await
+            }
+            VolumeAction::DiscardCopies { .. } => {
+                let _permit = self.cleanup_permits.acquire().await;
+                self.for_each_volume(task, |volume| async move { volume.discard_copies().await })
+                    .await
+            }
+        }
+    }
+
+    /// Changes the files of each volume of a task, if the task is still listed once the volume is locked.
+    async fn for_each_volume<'a, Change: Future<Output = Result<(), String>>>(
+        &'a self,
+        task: &VolumeTask,
+        change: impl Fn(LockedVolume<'a>) -> Change,
+    ) -> Option<Result<WallTime, String>> {
+        for name in &task.with_files {
+            let volume = self.members.volumes.lock(name).await;
+            let view = self.view();
+            if !view.volume_tasks.contains(task) {
+                return None;
+            }
+            if let Err(why) = change(volume).await {
+                return Some(Err(self.members.on_node(view.me)(why)));
+            }
+        }
+        Some(Ok(self.clock.now().wall))
+    }
+
+    fn view(&self) -> Arc<View> {
+        Arc::clone(&self.views.borrow())
+    }
+
+    async fn report(&self, request: VolumeRequest) -> Result<(), String> {
+        let response = self.members.execute(Request::Volume(Box::new(request))).await;
+        response.map(drop).map_err(|refusal| refusal.to_string())
+    }
+}

@@ -1,0 +1,123 @@
+//! Sends the volumes of a group to another node, in passes.
+
+use std::{
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
+
+use tokio::time::sleep;
+
+use super::VolumeManager;
+use crate::{
+    daemon::members::{OutgoingPass, Source},
+    model::{Millis, NodeId, WallTime},
+    node::{VolumeAction, VolumeRequest, VolumeTask},
+    state::CopyProgress,
+    storage::rsync::{self, Outcome},
+};
+
+/// The maximum number of passes while the services run.
+const PRECOPY_PASSES_MAX: u32 = 5;
+
+/// A pass of at most this length leaves too little for another one to be worth its time.
+const SHORT_PASS: Millis = Millis::from_secs(1);
+
+/// The time between two reports of a move's progress. Each is a write to the replicated state.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+impl VolumeManager {
+    /// Copies the files while they are written to, until another pass would hardly be shorter than the last.
+    pub(super) async fn precopy(
+        &self,
+        task: &VolumeTask,
+        to: NodeId,
+    ) -> Result<Vec<Source>, String> {
+        let here = self.members.on_node(self.view().me);
+        rsync::check_installed().await.map_err(&here)?;
+        let sources = self.open_sources(task).await?;
+        let mut progress = CopyProgress::default();
+        for source in &sources {
+            self.members.check_receiver(to, &source.volume).await?;
+            let volume = self.members.volumes.lock(&source.volume).await;
+            progress.total_bytes += volume.measure(&source.path).await.map_err(&here)?;
+        }
+        let mut previous = Millis(u64::MAX);
+        loop {
+            progress.pass += 1;
+            let (start, sent_bytes) = (self.clock.now(), AtomicU64::new(0));
+            let pass =
+                OutgoingPass { to, began: start.wall, is_last: false, sent_bytes: &sent_bytes };
+            let outcome = self.send_with_progress(task, &sources, &pass, progress).await?;
+            let duration = self.clock.now().moment - start.moment;
+            let has_converged = duration <= SHORT_PASS || previous.0 / 3 * 2 < duration.0;
+            let is_last = progress.pass == PRECOPY_PASSES_MAX;
+            match outcome {
+                Outcome::Partial(why) if is_last => return Err(why),
+                Outcome::Complete | Outcome::Vanished if is_last || has_converged => {
+                    return Ok(sources);
+                }
+                Outcome::Complete | Outcome::Vanished | Outcome::Partial(_) => previous = duration,
+            }
+        }
+    }
+
+    /// Completes the copy while nothing writes to the files. Returns its time.
+    pub(super) async fn last_pass(
+        &self,
+        task: &VolumeTask,
+        to: NodeId,
+    ) -> Result<WallTime, String> {
+        self.complete_copy(&self.open_sources(task).await?, to).await
+    }
+
+    async fn complete_copy(&self, sources: &[Source], to: NodeId) -> Result<WallTime, String> {
+        let (began, sent_bytes) = (self.clock.now().wall, AtomicU64::new(0));
+        let pass = OutgoingPass { to, began, is_last: true, sent_bytes: &sent_bytes };
+        match self.send(sources, &pass).await? {
+            Outcome::Complete => Ok(began),
+            Outcome::Vanished => Err("another program changes the files".to_owned()),
+            Outcome::Partial(why) => Err(why),
+        }
+    }
+
+    async fn open_sources(&self, task: &VolumeTask) -> Result<Vec<Source>, String> {
+        let mut sources = vec![];
+        for volume in &task.with_files {
+            let opened = self.members.volumes.lock(volume).await.open_source().await;
+            let (path, facts) = opened.map_err(self.members.on_node(self.view().me))?;
+            sources.push(Source { volume: volume.clone(), path, facts });
+        }
+        Ok(sources)
+    }
+
+    /// Sends a pass over all volumes, and returns the worst outcome.
+    async fn send(&self, sources: &[Source], pass: &OutgoingPass<'_>) -> Result<Outcome, String> {
+        let mut worst = Outcome::Complete;
+        for source in sources {
+            worst = worst.max(self.members.send_pass(source, pass).await?);
+        }
+        Ok(worst)
+    }
+
+    async fn send_with_progress(
+        &self,
+        task: &VolumeTask,
+        sources: &[Source],
+        pass: &OutgoingPass<'_>,
+        progress: CopyProgress,
+    ) -> Result<Outcome, String> {
+        let report_progress = async {
+            loop {
+                let sent_bytes = pass.sent_bytes.load(Ordering::Relaxed);
+                let progress = CopyProgress { sent_bytes, ..progress };
+                // The report of the task's end tells if the node refuses reports.
+                drop(self.report(VolumeRequest::Progress(task.clone(), progress)).await);
+                sleep(PROGRESS_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            outcome = self.send(sources, pass) => outcome,
+            never = report_progress, if matches!(task.action, VolumeAction::Precopy { .. }) => never,
+        }
+    }
+}

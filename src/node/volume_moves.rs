@@ -1,0 +1,186 @@
+//! Moves of volumes between nodes, by pre-copy as in the live migration of virtual machines (Clark et al., 2005).
+//!
+//! Only the owner writes a volume's record, so each step is one atomic commit on one node. The old owner copies, stops
+//! the services, copies the rest and names the new owner. That one installs the copy, or hands the data back.
+//! `docs/decisions/031-data-has-one-owner.md` has the reasons.
+
+use std::sync::Arc;
+
+use super::{Node, Now, Refusal, Response};
+use crate::{
+    model::{NodeId, WallTime},
+    state::{CopyProgress, EncodingVersion, Feature, MovePhase, VolumeMove, VolumeRecord},
+};
+
+/// The encoding version that introduced the owners of volumes.
+const MOVES: Feature = Feature {
+    name: "moves of volumes",
+    encoding_version: EncodingVersion(6),
+    first_release: "0.3",
+};
+
+impl Node {
+    /// Starts to move a volume of this node with its group. Repeating the request changes nothing, and a move to this
+    /// node cancels the one in progress.
+    pub(super) fn start_move(
+        &mut self,
+        volume: &str,
+        to: NodeId,
+        now: Now,
+    ) -> Result<Response, Refusal> {
+        self.state.supports(MOVES).map_err(|error| Refusal::Conflict(error.to_string()))?;
+        self.refresh_node_cache();
+        if !self.node_cache.nodes_with_resource(volume).any(|node| node == self.me) {
+            return Err(Refusal::NotFound { what: "volume", name: volume.to_owned() });
+        }
+        let current = self.state.volume(volume).cloned();
+        match current.as_ref().and_then(|record| Some((record, record.outgoing_move()?))) {
+            Some((_, moving)) if moving.to == to => {}
+            Some((record, _)) if to == self.me => {
+                self.fail_move(&record.group, "it was cancelled", now)
+            }
+            None if to == self.me => {}
+            Some(_) | None => self.begin_move(volume, to, now).map_err(Refusal::Conflict)?,
+        }
+        Ok(Response::Done)
+    }
+
+    fn begin_move(&mut self, volume: &str, to: NodeId, now: Now) -> Result<(), String> {
+        if !self.runtime.is_up() {
+            return Err(format!(
+                "the container runtime of {} does not answer",
+                self.node_name(self.me)
+            ));
+        }
+        let group = self.volume_group(volume, self.me);
+        let mut records = self.records_for(&group, now)?;
+        if let Some((name, _)) = records.iter().find(|(_, record)| !record.is_settled()) {
+            let me = self.node_name(self.me);
+            return Err(format!(
+                "`{name}` is being moved already: wait for that, or cancel it with `fizz volume mv {name} {me}`"
+            ));
+        }
+        self.check_destination(&group, (self.me, to), now)?;
+        let new_move = VolumeMove {
+            from: self.me,
+            to,
+            started: now.wall,
+            stopped: None,
+            phase: MovePhase::Precopy,
+            progress: CopyProgress::default(),
+            services: group.services().collect(),
+        };
+        records.iter_mut().for_each(|(_, record)| record.last_move = Some(new_move.clone()));
+        self.volume_tasks.note_move_started(&group.volumes);
+        self.write_volumes(records, now);
+        Ok(())
+    }
+
+    /// Ends the moves of this node that cannot succeed any more.
+    pub(super) fn fail_hopeless_moves(&mut self, now: Now) {
+        let own = self.state.volumes().filter(|(_, record)| record.owner == self.me);
+        let failures = own.filter_map(|(name, record)| {
+            let (to, me) = (record.outgoing_move()?.to, self.node_name(self.me));
+            let reason = if !self.volume_tasks.was_move_started(name) {
+                format!("the daemon on {me} has restarted")
+            } else if !self.cluster.is_alive(to) {
+                format!("{} does not answer", self.node_name(to))
+            } else if !self.runtime.is_up() {
+                format!("the container runtime of {me} does not answer")
+            } else {
+                return None;
+            };
+            Some((name.clone(), reason))
+        });
+        for (name, reason) in failures.collect::<Vec<_>>() {
+            self.fail_move(&[name], &reason, now);
+        }
+    }
+
+    /// Ends the move of these volumes. They stay here, and their services start again.
+    pub(super) fn fail_move(&mut self, volumes: &[String], reason: &str, now: Now) {
+        let phase = MovePhase::Failed(reason.into());
+        self.update_moves(volumes, now, |moving| moving.phase = phase.clone());
+    }
+
+    /// Changes the last move of these volumes.
+    pub(super) fn update_moves(
+        &mut self,
+        volumes: &[String],
+        now: Now,
+        change: impl Fn(&mut VolumeMove),
+    ) {
+        self.update_volumes(volumes, now, |record| record.last_move.iter_mut().for_each(&change));
+    }
+
+    /// Stops the services for the last pass, after the copies that were made while they ran.
+    pub(super) fn precopy_finished(&mut self, volumes: &[String], to: NodeId, now: Now) {
+        match self.check_move(volumes, to, now) {
+            Ok(()) => self.update_moves(volumes, now, |moving| {
+                (moving.phase, moving.stopped) = (MovePhase::LastPass, Some(now.wall));
+            }),
+            Err(reason) => self.fail_move(volumes, &reason, now),
+        }
+    }
+
+    /// Gives the volumes to the node that has their complete copy of this time.
+    pub(super) fn last_pass_finished(
+        &mut self,
+        volumes: &[String],
+        to: NodeId,
+        copy: WallTime,
+        now: Now,
+    ) {
+        if let Err(reason) = self.check_move(volumes, to, now) {
+            return self.fail_move(volumes, &reason, now);
+        }
+        self.update_volumes(volumes, now, |record| {
+            record.hand_over(to, Some(copy), now.wall);
+            set_phase(record, MovePhase::Installing);
+        });
+    }
+
+    /// Checks again what a move needs, as deployments and nodes may have changed since its start.
+    fn check_move(&mut self, volumes: &[String], to: NodeId, now: Now) -> Result<(), String> {
+        self.refresh_node_cache();
+        let Some(first) = volumes.first() else { return Ok(()) };
+        let group = self.volume_group(first, self.me);
+        if group.volumes != volumes {
+            return Err("the services' volumes have changed meanwhile".to_owned());
+        }
+        self.check_destination(&group, (self.me, to), now)
+    }
+
+    /// Lets the services start with the installed copy. If it could not be installed, the previous owner gets the
+    /// volumes back: it sets its data aside only after the installation.
+    pub(super) fn install_finished(
+        &mut self,
+        volumes: &[String],
+        result: Result<(), Arc<str>>,
+        now: Now,
+    ) {
+        if result.is_ok() {
+            volumes.iter().for_each(|volume| self.advertised_resources.add_moved_data(volume));
+        }
+        self.update_volumes(volumes, now, |record| {
+            let is_move = record.restored_from.is_none();
+            record.pending_copy = None;
+            if let Err(reason) = &result {
+                record.hand_over(record.previous_owner.unwrap_or(record.owner), None, now.wall);
+                record.standby_failure = (!is_move).then(|| reason.clone());
+            }
+            if is_move {
+                set_phase(
+                    record,
+                    result.clone().map_or_else(MovePhase::Failed, |()| MovePhase::Done),
+                );
+            }
+        });
+    }
+}
+
+fn set_phase(record: &mut VolumeRecord, phase: MovePhase) {
+    if let Some(last_move) = &mut record.last_move {
+        last_move.phase = phase;
+    }
+}

@@ -1,0 +1,288 @@
+//! The directory in which a node keeps the copies of a volume that it receives. All functions block.
+//!
+//! ```text
+//! partial/data          the copy that rsync writes to
+//! partial/pass.json     only after a complete pass that is on the disk
+//! complete-TIME/        the same two, once the sender has said that nothing was written meanwhile
+//! ```
+//!
+//! Each change of state is one rename(2), so a crash leaves either the old or the new state.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::{self, File, Metadata},
+    io::{self, ErrorKind},
+    os::unix::fs::{DirBuilderExt, MetadataExt},
+    path::{Path, PathBuf},
+};
+
+use nix::{
+    fcntl::AT_FDCWD,
+    sys::{
+        stat::{UtimensatFlags, utimensat},
+        time::TimeSpec,
+    },
+};
+use serde::{Deserialize, Serialize};
+
+use crate::model::WallTime;
+
+/// The name of the files in a copy's directory.
+pub(super) const DATA: &str = "data";
+const PASS_FILE: &str = "pass.json";
+const PARTIAL: &str = "partial";
+
+/// A file that was modified this shortly before a pass may change again without a new modification time: the kernel
+/// sets it only for the first write to a clean page of a mapping, and cleans pages after 30 to 35 s.
+const UNTRUSTED_AGE_SECONDS: u64 = 45;
+
+/// What is known of the last pass into a copy.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Pass {
+    /// When it began, by the sender's clock.
+    pub(super) began_ms: u64,
+    /// The labels of the sender's volume.
+    pub(super) labels: BTreeMap<String, String>,
+}
+
+/// The copies of one volume.
+#[derive(Debug)]
+pub(super) struct Copies(pub(super) PathBuf);
+
+impl Copies {
+    fn complete(&self, time: WallTime) -> PathBuf {
+        self.0.join(format!("complete-{}", time.0))
+    }
+
+    /// Prepares the partial copy for a pass, and returns its directory. Complete copies other than `keep` are used up:
+    /// one becomes the partial copy, so that only changes are sent.
+    pub(super) fn begin_pass(
+        &self,
+        is_directory: bool,
+        keep: Option<WallTime>,
+    ) -> io::Result<PathBuf> {
+        let partial = self.0.join(PARTIAL);
+        self.0.parent().map_or(Ok(()), create_public_directories)?;
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.0)?;
+        for entry in fs::read_dir(&self.0)?.collect::<io::Result<Vec<_>>>()? {
+            let path = entry.path();
+            if path == partial || Some(&path) == keep.map(|time| self.complete(time)).as_ref() {
+                continue;
+            }
+            if partial.exists() { remove(&path)? } else { fs::rename(path, &partial)? }
+        }
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&partial)?;
+        let last_pass = read_pass(&partial).ok();
+        remove(&partial.join(PASS_FILE))?;
+        File::open(&partial)?.sync_all()?;
+        let data = partial.join(DATA);
+        if metadata(&data)?.is_some_and(|metadata| metadata.is_dir() != is_directory) {
+            remove(&data)?;
+        }
+        let trusted_until =
+            last_pass.map(|pass| (pass.began_ms / 1000).saturating_sub(UNTRUSTED_AGE_SECONDS));
+        prepare_files(&data, trusted_until)?;
+        Ok(partial)
+    }
+
+    /// Makes a pass durable. With `time`, the copy becomes the complete one of that time.
+    pub(super) fn end_pass(&self, pass: &Pass, time: Option<WallTime>) -> io::Result<()> {
+        let partial = self.0.join(PARTIAL);
+        fs::symlink_metadata(partial.join(DATA))?;
+        rustix::fs::syncfs(File::open(&partial)?)?;
+        let mut file = File::create(partial.join(PASS_FILE))?;
+        io::Write::write_all(&mut file, &serde_json::to_vec(pass)?)?;
+        let Some(time) = time else { return Ok(()) };
+        file.sync_all()?;
+        File::open(&partial)?.sync_all()?;
+        rename_durably(&partial, &self.complete(time))
+    }
+
+    /// The last pass of a complete copy, and the copy's files unless they were installed already.
+    pub(super) fn open(&self, time: WallTime) -> io::Result<(Pass, Option<PathBuf>)> {
+        let (directory, data) = (self.complete(time), self.complete(time).join(DATA));
+        Ok((read_pass(&directory)?, metadata(&data)?.map(|_| data)))
+    }
+}
+
+fn read_pass(directory: &Path) -> io::Result<Pass> {
+    Ok(serde_json::from_slice(&fs::read(directory.join(PASS_FILE))?)?)
+}
+
+/// Makes sure that rsync, which skips files by size and time and writes the others in place, gives an exact copy:
+///
+/// - Files that were not older than `trusted_until` (in seconds) lose their time, so that their content is compared.
+/// - Of the names of a file only one stays. Otherwise a write to one would change another that the sender has unlinked
+///   from it since. rsync links them again.
+fn prepare_files(data: &Path, trusted_until: Option<u64>) -> io::Result<()> {
+    let mut linked = BTreeSet::new();
+    for_each_file(data, |path, metadata| {
+        if linked.contains(&metadata.ino()) {
+            return fs::remove_file(path);
+        }
+        linked.extend((1 < metadata.nlink()).then(|| metadata.ino()));
+        let modified = u64::try_from(metadata.mtime()).unwrap_or_default();
+        if !metadata.is_file() || trusted_until.is_some_and(|until| modified < until) {
+            return Ok(());
+        }
+        let other_time = TimeSpec::new(i64::from(modified != 1), 1);
+        let flags = UtimensatFlags::NoFollowSymlink;
+        Ok(utimensat(AT_FDCWD, path, &TimeSpec::UTIME_OMIT, &other_time, flags)?)
+    })
+}
+
+/// Visits everything but directories at and below a path. Links are not followed, and what vanishes is left out.
+pub(super) fn for_each_file(
+    root: &Path,
+    mut visit: impl FnMut(&Path, &Metadata) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut pending = vec![root.to_owned()];
+    while let Some(path) = pending.pop() {
+        match metadata(&path)? {
+            Some(metadata) if metadata.is_dir() => {
+                for entry in unless_missing(fs::read_dir(&path))?.into_iter().flatten() {
+                    pending.push(entry?.path());
+                }
+            }
+            Some(metadata) => visit(&path, &metadata)?,
+            None => {}
+        }
+    }
+    Ok(())
+}
+
+/// Whether a path has nothing that a rename onto it would destroy: it is missing, or an empty directory.
+pub(super) fn is_vacant(path: &Path) -> io::Result<bool> {
+    match metadata(path)? {
+        Some(metadata) => Ok(metadata.is_dir() && fs::read_dir(path)?.next().is_none()),
+        None => Ok(true),
+    }
+}
+
+/// Whether a path is on another file system than its parent, so that it cannot be renamed.
+pub(super) fn is_mount_point(path: &Path) -> io::Result<bool> {
+    let (Some(own), Some(parent)) = (metadata(path)?, path.parent()) else { return Ok(false) };
+    Ok(own.dev() != fs::metadata(parent)?.dev())
+}
+
+/// Renames a file or a directory to a path that [is vacant](is_vacant). It never replaces data.
+pub(super) fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
+    if !is_vacant(to)? {
+        return Err(io::Error::new(ErrorKind::AlreadyExists, format!("{} has data", to.display())));
+    }
+    if !fs::symlink_metadata(from)?.is_dir() {
+        unless_missing(fs::remove_dir(to))?;
+    }
+    fs::rename(from, to)?;
+    [from, to]
+        .iter()
+        .filter_map(|path| path.parent())
+        .try_for_each(|path| File::open(path)?.sync_all())
+}
+
+/// Creates the missing directories of a path as a container runtime does for a bind mount, whatever the umask is.
+fn create_public_directories(path: &Path) -> io::Result<()> {
+    let missing: Vec<&Path> = path.ancestors().take_while(|path| !path.exists()).collect();
+    missing.into_iter().rev().try_for_each(|path| {
+        fs::create_dir_all(path)?;
+        fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o755))
+    })
+}
+
+/// Removes a file, or a directory with its content, if it exists.
+pub(super) fn remove(path: &Path) -> io::Result<()> {
+    match metadata(path)? {
+        Some(metadata) if metadata.is_dir() => fs::remove_dir_all(path),
+        Some(_) => fs::remove_file(path),
+        None => Ok(()),
+    }
+}
+
+fn metadata(path: &Path) -> io::Result<Option<Metadata>> {
+    unless_missing(fs::symlink_metadata(path))
+}
+
+fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, UNIX_EPOCH};
+
+    use super::*;
+
+    /// Copies in a temporary directory, which is removed with them.
+    struct Scratch(Copies);
+
+    impl Scratch {
+        fn new(name: &str) -> Self {
+            let name = format!("fizz-copies-{}-{name}", std::process::id());
+            Self(Copies(std::env::temp_dir().join(name)))
+        }
+
+        /// A pass that began at 1,000 s and writes a file. Returns the directory of the files.
+        fn pass(&self, keep: Option<u64>, content: &str, complete: Option<u64>) -> PathBuf {
+            let data = self.0.begin_pass(true, keep.map(WallTime)).unwrap().join(DATA);
+            fs::create_dir_all(&data).unwrap();
+            fs::write(data.join("file"), content).unwrap();
+            let pass = Pass { began_ms: 1_000_000, labels: BTreeMap::new() };
+            self.0.end_pass(&pass, complete.map(WallTime)).unwrap();
+            data
+        }
+
+        fn content(&self, time: u64) -> Option<String> {
+            fs::read_to_string(self.0.open(WallTime(time)).ok()?.1?.join("file")).ok()
+        }
+    }
+
+    impl Drop for Scratch {
+        fn drop(&mut self) {
+            remove(&self.0.0).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_new_pass_never_touches_the_copy_that_counts_and_reuses_an_older_one() {
+        let scratch = Scratch::new("generations");
+        scratch.pass(None, "one", Some(1));
+        scratch.pass(Some(1), "interrupted", None);
+        assert_eq!((scratch.content(1).as_deref(), scratch.content(2)), (Some("one"), None));
+        scratch.pass(Some(1), "two", Some(2));
+        let partial = scratch.0.begin_pass(true, Some(WallTime(2))).unwrap();
+        assert_eq!(fs::read_to_string(partial.join("data/file")).unwrap(), "one");
+        assert_eq!((scratch.content(1), scratch.content(2).as_deref()), (None, Some("two")));
+    }
+
+    #[test]
+    fn recent_files_are_compared_again_and_after_an_interrupted_pass_all_are() {
+        let scratch = Scratch::new("times");
+        let data = scratch.pass(None, "", None);
+        for (name, seconds) in [("old", 900), ("recent", 990)] {
+            let file = File::create(data.join(name)).unwrap();
+            file.set_modified(UNIX_EPOCH + Duration::from_secs(seconds)).unwrap();
+        }
+        fs::hard_link(data.join("file"), data.join("link")).unwrap();
+        let times = || ["old", "recent"].map(|name| fs::metadata(data.join(name)).unwrap().mtime());
+        scratch.0.begin_pass(true, None).unwrap();
+        assert_eq!(times(), [900, 1]);
+        assert_ne!(data.join("file").exists(), data.join("link").exists());
+        scratch.0.begin_pass(true, None).unwrap();
+        assert_ne!(times()[0], 900);
+    }
+
+    #[test]
+    fn a_rename_replaces_only_an_empty_directory() {
+        let scratch = Scratch::new("rename");
+        let data = scratch.pass(None, "new", None);
+        let (file, taken, empty) = (data.join("file"), data.join("taken"), data.join("empty"));
+        fs::write(&taken, "old").unwrap();
+        assert_eq!(rename_durably(&file, &taken).unwrap_err().kind(), ErrorKind::AlreadyExists);
+        fs::create_dir(&empty).unwrap();
+        rename_durably(&file, &empty).unwrap();
+        assert_eq!([taken, empty].map(|path| fs::read_to_string(path).unwrap()), ["old", "new"]);
+    }
+}

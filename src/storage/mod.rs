@@ -1,0 +1,7 @@
+//! The data of volumes and bind mounts: copies between nodes by rsync. `node` decides what happens to the data.
+
+mod copies;
+pub mod rsync;
+mod volumes;
+
+pub use volumes::{LockedVolume, VolumeFacts, VolumeStore};

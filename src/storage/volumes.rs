@@ -1,0 +1,289 @@
+//! The data of this node by its name: a volume of the runtime, or an absolute path.
+//!
+//! Received copies and data that was set aside are next to the data, so that a rename suffices to exchange them: in the
+//! volumes or at the paths `NAME.fizz-copy` and `NAME.before-TIME`.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, PoisonError, Weak},
+};
+
+use serde::{Deserialize, Serialize};
+use tokio::sync::OwnedMutexGuard;
+
+use super::copies::{self, Copies, Pass};
+use crate::{
+    model::{NodeId, WallTime, spec::VolumeSpec},
+    runtime::{Runtime, VolumeInfo, labels},
+    scheduler::is_path,
+};
+
+/// The suffix of the volume or path with the received copies.
+const COPIES_SUFFIX: &str = ".fizz-copy";
+
+/// The number of names that are tried for data that is set aside.
+const KEPT_NAMES_MAX: u32 = 16;
+
+/// What the receiver of a copy must know of the data, besides its files.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct VolumeFacts {
+    /// Whether it is a directory. A bind mount may be a single file.
+    pub is_directory: bool,
+    /// The labels of a volume.
+    pub labels: BTreeMap<String, String>,
+}
+
+/// The volumes and data paths of this node.
+pub struct VolumeStore {
+    node: NodeId,
+    runtime: Arc<dyn Runtime>,
+    locks: Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>,
+}
+
+/// A volume or data path that only its holder works on. Errors are text for users, without the node's name.
+pub struct LockedVolume<'a> {
+    store: &'a VolumeStore,
+    name: String,
+    /// Shared with blocking work, which continues when its future is dropped.
+    guard: Arc<OwnedMutexGuard<()>>,
+}
+
+impl VolumeStore {
+    /// The store of a node with this runtime.
+    #[must_use]
+    pub fn new(node: NodeId, runtime: Arc<dyn Runtime>) -> Self {
+        Self { node, runtime, locks: Mutex::default() }
+    }
+
+    /// Waits until nobody else works on a volume or path.
+    pub async fn lock(&self, name: &str) -> LockedVolume<'_> {
+        let lock = {
+            let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+            locks.retain(|_, lock| lock.strong_count() != 0);
+            let lock = locks.get(name).and_then(Weak::upgrade).unwrap_or_default();
+            locks.insert(name.to_owned(), Arc::downgrade(&lock));
+            lock
+        };
+        LockedVolume {
+            store: self,
+            name: name.to_owned(),
+            guard: Arc::new(lock.lock_owned().await),
+        }
+    }
+
+    async fn volume(&self, name: &str) -> Result<Option<VolumeInfo>, String> {
+        let volumes = self.runtime.volumes(None).await.map_err(|error| error.to_string())?;
+        Ok(volumes.into_iter().find(|volume| volume.name == name))
+    }
+
+    /// The path of a volume's files, if the volume exists. A path is its own.
+    async fn path_of(&self, name: &str) -> Result<Option<PathBuf>, String> {
+        if is_path(name) {
+            return Ok(Some(name.into()));
+        }
+        Ok(self.volume(name).await?.map(|volume| volume.mountpoint.into()))
+    }
+
+    /// Like [`Self::path_of`], but creates a missing volume with these labels.
+    async fn ensure(
+        &self,
+        name: &str,
+        mut labels: BTreeMap<String, String>,
+    ) -> Result<PathBuf, String> {
+        if let Some(path) = self.path_of(name).await? {
+            return Ok(path);
+        }
+        labels.entry(labels::NODE.to_owned()).and_modify(|node| *node = self.node.to_string());
+        let spec = VolumeSpec { name: name.to_owned(), ..VolumeSpec::default() };
+        self.runtime.ensure_volume(&spec, &labels).await.map_err(|error| error.to_string())?;
+        self.path_of(name).await?.ok_or_else(|| format!("volume `{name}` was removed meanwhile"))
+    }
+
+    async fn remove_volume(&self, name: &str) -> Result<(), String> {
+        self.runtime.remove_volume(name).await.map_err(|error| error.to_string())
+    }
+}
+
+/// The labels for a volume that accompanies one with these. It is listed and removed with the project.
+fn project_label(volume_labels: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let project = volume_labels.get_key_value(labels::PROJECT);
+    project.into_iter().map(|(name, value)| (name.clone(), value.clone())).collect()
+}
+
+impl LockedVolume<'_> {
+    /// The volume's name or path.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn copies_name(&self) -> String {
+        format!("{}{COPIES_SUFFIX}", self.name)
+    }
+
+    /// Runs blocking work. `verb` is for its error: `read`.
+    async fn blocking<T: Send + 'static>(
+        &self,
+        verb: &str,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> Result<T, String> {
+        let guard = Arc::clone(&self.guard);
+        let result = tokio::task::spawn_blocking(move || (work(), guard).0).await;
+        let result = result.map_err(io::Error::other).flatten();
+        result.map_err(|error| format!("can't {verb} `{}`: {error}", self.name))
+    }
+
+    async fn refuse_mount_point(&self, path: PathBuf) -> Result<(), String> {
+        match self.blocking("read", move || copies::is_mount_point(&path)).await? {
+            true => Err(format!(
+                "`{}` is a mount point, which can't be renamed: keep the data in a directory below it",
+                self.name
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// The path of the files to send, and what their receiver must know.
+    pub async fn open_source(&self) -> Result<(PathBuf, VolumeFacts), String> {
+        let (path, labels) = match is_path(&self.name) {
+            true => (PathBuf::from(&self.name), BTreeMap::new()),
+            false => match self.store.volume(&self.name).await? {
+                Some(volume) if volume.options.is_empty() => {
+                    (volume.mountpoint.into(), volume.labels)
+                }
+                Some(_) => {
+                    return Err(format!("`{}` has `driver_opts`, and can't be copied", self.name));
+                }
+                None => return Err(format!("volume `{}` is not there", self.name)),
+            },
+        };
+        self.refuse_mount_point(path.clone()).await?;
+        self.blocking("read", move || {
+            let path = path.canonicalize()?;
+            let is_directory = path.is_dir();
+            Ok((path, VolumeFacts { is_directory, labels }))
+        })
+        .await
+    }
+
+    /// The size of all files at a path, in bytes.
+    pub async fn measure(&self, path: &Path) -> Result<u64, String> {
+        let (path, mut bytes) = (path.to_owned(), 0_u64);
+        self.blocking("read", move || {
+            copies::for_each_file(&path, |_, metadata| {
+                bytes = bytes.saturating_add(metadata.len());
+                Ok(())
+            })?;
+            Ok(bytes)
+        })
+        .await
+    }
+
+    /// Checks that a copy could be installed: this node has no data of the name.
+    pub async fn check_vacant(&self) -> Result<(), String> {
+        let Some(path) = self.store.path_of(&self.name).await? else { return Ok(()) };
+        self.refuse_mount_point(path.clone()).await?;
+        match self.blocking("read", move || copies::is_vacant(&path)).await? {
+            true => Ok(()),
+            false => Err(format!(
+                "`{}` has data there already, which Fizz neither merges nor overwrites: remove or rename it",
+                self.name
+            )),
+        }
+    }
+
+    /// Prepares a pass, and returns the directory for [`super::rsync::receive`]. The complete copy `keep` stays as it is.
+    pub async fn begin_pass(
+        &self,
+        facts: &VolumeFacts,
+        keep: Option<WallTime>,
+    ) -> Result<PathBuf, String> {
+        let copies =
+            Copies(self.store.ensure(&self.copies_name(), project_label(&facts.labels)).await?);
+        let is_directory = facts.is_directory;
+        self.blocking("prepare the copy of", move || copies.begin_pass(is_directory, keep)).await
+    }
+
+    /// Makes a successful pass durable. `began` is its start by the sender's clock, and the time of the copy if it
+    /// `is_complete`.
+    pub async fn end_pass(
+        &self,
+        facts: VolumeFacts,
+        began: WallTime,
+        is_complete: bool,
+    ) -> Result<(), String> {
+        let (copies, pass) =
+            (self.copies().await?, Pass { began_ms: began.0, labels: facts.labels });
+        self.blocking("store the copy of", move || {
+            copies.end_pass(&pass, is_complete.then_some(began))
+        })
+        .await
+    }
+
+    async fn copies(&self) -> Result<Copies, String> {
+        let path = self.store.path_of(&self.copies_name()).await?;
+        path.map(Copies).ok_or_else(|| format!("the copy of `{}` was removed", self.name))
+    }
+
+    /// Puts the complete copy of this time into the place of the data, unless that was done already.
+    pub async fn install(&self, time: WallTime) -> Result<(), String> {
+        let copies = self.copies().await?;
+        let (pass, data) = self.blocking("find the copy of", move || copies.open(time)).await?;
+        let Some(data) = data else { return Ok(()) };
+        let path = self.store.ensure(&self.name, pass.labels).await?;
+        self.blocking("install the copy of", move || copies::rename_durably(&data, &path)).await
+    }
+
+    /// Renames the data to `kept_name`, or to that with a number if it is taken. Nothing is kept of a volume without
+    /// files.
+    pub async fn set_aside(&self, kept_name: &str) -> Result<(), String> {
+        if is_path(&self.name) {
+            return self.rename_files(self.name.clone().into(), kept_name, BTreeMap::new()).await;
+        }
+        let Some(volume) = self.store.volume(&self.name).await? else { return Ok(()) };
+        if volume.options.is_empty() {
+            let path = PathBuf::from(volume.mountpoint);
+            self.rename_files(path.clone(), kept_name, project_label(&volume.labels)).await?;
+            // Runtimes expect the directory of a volume that they remove.
+            self.blocking("set aside", move || std::fs::create_dir_all(path)).await?;
+        }
+        self.store.remove_volume(&self.name).await
+    }
+
+    async fn rename_files(
+        &self,
+        path: PathBuf,
+        kept_name: &str,
+        labels: BTreeMap<String, String>,
+    ) -> Result<(), String> {
+        let source = path.clone();
+        if self.blocking("read", move || copies::is_vacant(&source)).await? {
+            return Ok(());
+        }
+        let numbered = (2..=KEPT_NAMES_MAX).map(|number| format!("{kept_name}-{number}"));
+        for name in [kept_name.to_owned()].into_iter().chain(numbered) {
+            let (source, kept) = (path.clone(), self.store.ensure(&name, labels.clone()).await?);
+            let rename = move || match copies::rename_durably(&source, &kept) {
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
+                result => result.map(|()| true),
+            };
+            if self.blocking("set aside", rename).await? {
+                return Ok(());
+            }
+        }
+        Err(format!("can't set aside `{}`: `{kept_name}` is taken", self.name))
+    }
+
+    /// Removes all received copies.
+    pub async fn discard_copies(&self) -> Result<(), String> {
+        let name = self.copies_name();
+        match is_path(&name) {
+            true => {
+                self.blocking("remove the copy of", move || copies::remove(Path::new(&name))).await
+            }
+            false => self.store.remove_volume(&name).await,
+        }
+    }
+}
