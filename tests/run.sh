@@ -20,7 +20,7 @@ PACKAGES=(
     busybox:busybox-static openssl:openssl
     ip:iproute2 nft:nftables iptables:iptables
     dig:bind9-dnsutils dnsmasq:dnsmasq-base age:age pebble:pebble
-    rsync:rsync sqlite3:sqlite3 /usr/lib/postgresql:postgresql
+    rsync:rsync restic:restic rclone:rclone sqlite3:sqlite3 /usr/lib/postgresql:postgresql
     ssh:openssh-client /usr/sbin/sshd:openssh-server
     ganesha.nfsd:nfs-ganesha rpcbind:rpcbind smbd:samba
 )
@@ -31,6 +31,8 @@ DEEP=(
     cluster::volume_moves::a_service_continues cluster::volume_moves::postgresql
     # Seeds are as good as others once the simulator has changed, and the short form runs 80 others.
     past_failures_do_not_recur
+    # The other tests of cluster::volume_backups:: and those of storage::restic:: make and restore backups, too.
+    cluster::volume_backups::a_schedule cluster::volume_backups::servers cluster::volume_backups::a_dead_nodes
     # The simulator has more faults, and more of them at once.
     cluster::faults::
     # ingress::faults:: has the same crashes and hangs on one node, cluster::meshed::ingress:: the way between nodes.

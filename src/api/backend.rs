@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::{events::EventLog, metrics::Metrics, wire};
+use super::{events::EventLog, metrics::Metrics, volume_backups::BackupJob, wire};
 pub use super::{
     host_status::{DiskSpace, HostStatus, MeshPeer},
     token_status::TokenStatus,
@@ -235,6 +235,8 @@ pub trait Host: Send + Sync {
 pub struct Backend {
     /// Sends requests to the node.
     pub requests: mpsc::Sender<PendingRequest>,
+    /// Sends requests about backups of volumes to the daemon.
+    pub backup_jobs: mpsc::Sender<BackupJob>,
     /// The node's view.
     pub view: watch::Receiver<Arc<View>>,
     /// The event log.

@@ -31,6 +31,7 @@ mod routes;
 mod server;
 mod table;
 mod token_status;
+mod volume_backups;
 pub mod wire;
 
 pub use app::Limits;
@@ -46,6 +47,7 @@ pub use member::{get_from_member, request_member};
 pub use metrics::Metrics;
 pub use render::certificates;
 pub use server::serve;
+pub use volume_backups::{BackupAction, BackupJob, BackupReply};
 
 /// The OpenAPI document of all routes, as `/v1/openapi.json` serves it.
 #[must_use]

@@ -75,6 +75,9 @@ pub(super) enum ApiError {
     /// The request is not possible in the object's current state.
     #[error("{0}")]
     Conflict(String),
+    /// A backup or restore of a volume failed.
+    #[error("{0}")]
+    BackupFailed(String),
     /// The request needs another node, and there is none.
     #[error("this node is in no cluster: what runs here can run nowhere else")]
     NoOtherNode,
@@ -233,6 +236,7 @@ impl ApiError {
                 (S::BAD_GATEWAY, K::NodeUnreachable, "its node does not answer", SEE_NODES.into())
             }
             Self::Conflict(_) => (S::CONFLICT, K::Conflict, "not in its state", CHECK_STATE.into()),
+            Self::BackupFailed(_) => (S::CONFLICT, K::Conflict, "not done", SEE_BACKUPS.into()),
             Self::NoOtherNode => (S::CONFLICT, K::Conflict, "no other node", CREATE_CLUSTER.into()),
             Self::NoMesh => (S::CONFLICT, K::Conflict, "no mesh", ENABLE_MESH.into()),
             Self::Certificate(refusal) => problem_with_hint(refusal, SEE_CERTIFICATES),
@@ -291,6 +295,7 @@ const SEE_DOCUMENT: &str = "see /v1/openapi.json for what can be asked";
 const LONGER_ID: &str = "write more of the id, or the whole name";
 const ADD_NODE: &str = "say which node's, with `--node` or `?node=`";
 const ADD_SCOPE: &str = "say whose, with `--project` or `--service`, or with `?scope=`";
+const SEE_BACKUPS: &str = "mend that, and run the command again";
 const SEE_NODES: &str = "see how the nodes are with `fizz nodes`, and ask again";
 const SEE_CERTIFICATES: &str = "look at the certificates with `fizz cert ls`";
 const CREATE_ACCOUNT: &str = "create one with `fizz cert account --email ADDRESS`";

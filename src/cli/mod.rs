@@ -89,6 +89,7 @@ mod up;
 mod upgrade;
 mod version;
 mod volume_move;
+mod volume_backups;
 mod volumes;
 mod wait;
 mod pending_reasons;

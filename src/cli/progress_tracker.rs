@@ -103,6 +103,8 @@ impl ProgressTracker {
             | EventKind::NodeSetBack
             | EventKind::ClusterKey
             | EventKind::RuntimeState
+            | EventKind::VolumeBackup
+            | EventKind::VolumeRestore
             | EventKind::Gap
             | EventKind::Other(_) => None,
         }

@@ -14,6 +14,7 @@ use super::{
     rows::{Field, Rows},
     table::table,
     volume_move,
+    volume_backups,
 };
 use crate::api::wire::{Service, Volume};
 
@@ -44,6 +45,12 @@ pub(super) enum VolumeCommand {
     Inspect(InspectArgs),
     /// Move a volume or bind-mounted data to another node, with the services that use it
     Mv(volume_move::MoveArgs),
+    /// Back up a volume or a bind-mounted path with restic
+    Backup(volume_backups::BackupArgs),
+    /// List the backups of a volume or path
+    Backups(volume_backups::BackupArgs),
+    /// Restore a volume or path from a backup; its present data is kept aside
+    Restore(volume_backups::RestoreArgs),
 }
 
 /// `fizz volume ls`.
@@ -132,6 +139,9 @@ pub(super) async fn volume(
         VolumeCommand::Mv(args) => volume_move::move_volume(invocation, &args).await,
         VolumeCommand::Rm(args) => rm(invocation, &args).await,
         VolumeCommand::Inspect(args) => inspect(invocation, &args).await,
+        VolumeCommand::Backup(args) => volume_backups::backup(invocation, &args).await,
+        VolumeCommand::Backups(args) => volume_backups::list(invocation, &args).await,
+        VolumeCommand::Restore(args) => volume_backups::restore(invocation, args).await,
     }
 }
 

@@ -30,7 +30,7 @@ use super::{
     shared_vault::SharedVault,
     systemd,
     tasks::Tasks,
-    upgrade,
+    upgrade, volume_backups,
 };
 use crate::{
     access::Authority,
@@ -105,7 +105,7 @@ pub(super) async fn assemble(
         runtime: Arc::clone(&runtime),
         clock,
     });
-    let backend = api_backend(config, data, &executor_context, requests, &certificates);
+    let backend = api_backend(config, data, &executor_context, requests, &certificates, tasks);
     let (members, listener) =
         open_members(config, data, context.clone(), datagrams, tasks).await?.unzip();
     let event_loop = EventLoop {
@@ -143,12 +143,15 @@ fn api_backend(
     shared: &ExecutorContext,
     requests: mpsc::Sender<PendingRequest>,
     certificates: &Arc<CertificateContext>,
+    tasks: &Tasks,
 ) -> Backend {
     let ExecutorContext { runtime, mesh, member_context, view, .. } = shared;
     let clock = shared.clock;
     let daemon = DaemonContext::new(shared.node, member_context.clone(), clock);
+    let metrics = Arc::new(Metrics::new());
     Backend {
         requests,
+        backup_jobs: volume_backups::start(config, shared, &metrics, tasks),
         view: view.clone(),
         events: Arc::clone(&shared.log),
         runtime: Arc::clone(runtime),
@@ -157,7 +160,7 @@ fn api_backend(
         cluster: Arc::clone(&member_context.admin) as _,
         authority: Arc::new(Authority::new(&data.authority_key)),
         clock: Arc::new(move || clock.now()),
-        metrics: Arc::new(Metrics::new()),
+        metrics,
         doctor: Arc::new(Doctor::for_daemon(config.clone(), Arc::clone(runtime), daemon)),
         ingress: Arc::new(IngressStats::new(view.clone(), mesh.clone())),
         http: Arc::new(member_context.http.clone()),

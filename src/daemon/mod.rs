@@ -59,6 +59,7 @@ mod file_servers;
 pub mod tasks;
 mod upgrade;
 mod volume_manager;
+mod volume_backups;
 mod yaml;
 
 use std::{io::Write as _, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};

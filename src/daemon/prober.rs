@@ -20,7 +20,7 @@ use tracing::debug;
 use super::{commands, tasks::Tasks};
 use crate::{
     model::{
-        ContainerId, Millis, RuntimeId,
+        ContainerId, Millis, RuntimeId, RuntimeState,
         spec::{HealthTest, HttpCheck},
     },
     node::{Event, ProbeResult},
@@ -104,9 +104,17 @@ impl Prober {
         };
         let (passed, output) = match check_result {
             CheckResult::Passed(output) => (true, output),
+            // The node may not know of the pause yet.
+            CheckResult::Failed(_) if self.is_paused(&target.runtime_id).await => return None,
             CheckResult::Failed(output) => (false, output),
         };
         Some(ProbeResult { passed, output: commands::truncate_output(output).into() })
+    }
+
+    async fn is_paused(&self, id: &RuntimeId) -> bool {
+        let observed = timeout(ANSWER_TIMEOUT, self.runtime.observe(id)).await;
+        let container = observed.ok().and_then(Result::ok).flatten();
+        container.is_some_and(|c| matches!(c.state, RuntimeState::Running { paused: true, .. }))
     }
 
     async fn runtime_answers(&self) -> bool {

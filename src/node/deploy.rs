@@ -13,6 +13,8 @@ use super::{
     parsed_model::{Definition, ParsedModel},
     parsed_project::ParsedProject,
     preflight::{self, FieldError},
+    secrets::has_named_secret,
+    volume_backups::backup_errors,
 };
 use crate::{
     model::{
@@ -152,6 +154,9 @@ impl Node {
         let mut errors = self.conflicts(project, selected, &request.scale, overlay);
         errors.extend(self.secret_errors(project, selected));
         errors.extend(self.route_errors(project, selected));
+        let deployed = self.projects.iter().map(|(_, parsed)| &*parsed.spec);
+        let has_secret = |name: &str| has_named_secret(&self.state, &project.name, name);
+        errors.extend(backup_errors(&self.state, project, deployed, has_secret));
         errors
     }
 

@@ -82,6 +82,7 @@ mod volume_moves;
 mod volume_request;
 mod volume_task_list;
 mod volume_tasks;
+mod volume_backups;
 mod local_resources;
 mod writes;
 mod health_checks;
@@ -118,6 +119,7 @@ pub use upgrade_request::{UpgradeRequest, UpgradeStart, UpgradeVerb};
 pub use upgrade_turns::{Turn, UpgradeBlocker, UpgradeReadiness};
 pub use view::{CheckResult, ClusterView, Contact, MemberStatus, Traffic, View};
 pub use volume_request::{VolumeAction, VolumeRequest, VolumeTask, kept_name};
+pub use volume_backups::{BackupSource, ConfiguredBackup};
 
 use crate::{
     gossip::Input,

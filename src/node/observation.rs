@@ -301,6 +301,11 @@ impl Node {
             return self.outbox.extend(record.runtime_id.clone().map(inspect));
         }
         (container.paused, container.contradicting_report) = (paused, None);
+        if let Some(monitor) = container.monitor.as_mut().filter(|_| paused && container.is_probing)
+        {
+            // The check in progress may time out because of the pause, even after its end.
+            monitor.skip_check(now.moment);
+        }
         if container.alive && container.started_at == started_at {
             let running_for = now.moment - container.alive_since;
             return self.update_health_monitor(id, running_for, now);

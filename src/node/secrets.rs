@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::{
     DeployRequest, DeploymentPlan, FieldError, Node, Now, ParsedModel, Refusal, Response,
-    RotateSecretRequest, definition, preflight,
+    RotateSecretRequest, definition, preflight, volume_backups::backup_using_secret,
 };
 use crate::{
     compose::{decode::SECRET_VERSION, suggest},
@@ -82,6 +82,11 @@ fn named_secret<'a>(
             secret_name.as_str() == name && scope.is_available_in(project)
         })
         .max()
+}
+
+/// Whether there is a named secret that a project can refer to by `name`.
+pub(super) fn has_named_secret(state: &ClusterState, project: &ProjectName, name: &str) -> bool {
+    named_secret(state, project, name).is_some()
 }
 
 /// All named secrets.
@@ -230,6 +235,17 @@ impl Node {
                 return Err(Refusal::Conflict(format!(
                     "the secret `{name}` is used by {} of `{project}`: take it out of them first",
                     services.join(", ")
+                )));
+            }
+            let projects = self.projects.iter().filter(|(project, _)| {
+                sealed.is_none()
+                    && named_secret(&self.state, project, name.as_str()) == Some((scope, name))
+            });
+            let mut backups =
+                projects.filter_map(|(_, parsed)| backup_using_secret(&parsed.spec, name.as_str()));
+            if let Some(source) = backups.next() {
+                return Err(Refusal::Conflict(format!(
+                    "the secret `{name}` is used by the backup of `{source}`: take it out of that first"
                 )));
             }
         }

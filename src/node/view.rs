@@ -82,11 +82,17 @@ impl View {
         nodes.filter(|node| self.unreachable_state(*node).is_some())
     }
 
+    /// Whether a node is dead.
+    #[must_use]
+    pub fn is_dead(&self, node: NodeId) -> bool {
+        self.unreachable_state(node) == Some(NodeState::Dead)
+    }
+
     /// Whether a container accepts new connections, as far as this node knows. Containers of dead nodes are still in
     /// the replicated state.
     #[must_use]
     pub fn is_serving(&self, container: &ContainerRecord) -> bool {
-        container.is_serving() && self.unreachable_state(container.node) != Some(NodeState::Dead)
+        container.is_serving() && !self.is_dead(container.node)
     }
 
     /// Whether a node's container runtime does not answer, so that the state of its containers may be outdated.

@@ -1,6 +1,8 @@
-//! The data of volumes and bind mounts: copies between nodes by rsync. `node` decides what happens to the data.
+//! The data of volumes and bind mounts: copies between nodes by rsync, and backups by restic. `node` decides what
+//! happens to the data.
 
 mod copies;
+pub mod restic;
 pub mod rsync;
 mod volumes;
 

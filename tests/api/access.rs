@@ -295,6 +295,27 @@ async fn an_untrusted_token_deploys_an_ordinary_project_and_works_in_it() {
 }
 
 #[tokio::test]
+async fn a_backup_of_a_volume_needs_a_trusted_token_its_secret_and_nodes_that_make_it() {
+    let mut model = shop_model(json!({"image": "web"}));
+    let backup = json!({"to": "/srv/backups", "secrets": {"password": "word"}});
+    model["volumes"] = json!({"data": {"name": "shop_data", "x-fizz": {"backup": backup}}});
+    model["secrets"] = json!({"word": {"name": "word", "external": true}});
+    let (harness, body) = (Harness::new(), json!({"model": model}));
+    let token = create_token(&harness, "deploy", &["shop"]).await;
+    let response = send_with_token(&harness, &token, "post", "/v1/deployments", body.clone()).await;
+    let problem = format!("{:?}", response.expect_problem(403, "denied"));
+    assert!(problem.contains("volumes.data.x-fizz.backup: leaves the project"), "{problem}");
+    for (harness, reason) in [
+        (harness, "its backup needs the secret `word`"),
+        (Harness::with_version("0.2.0+form.5", Limits::default()), "need all nodes on 0.3"),
+    ] {
+        let response = harness.post("/v1/deployments", body.clone()).await;
+        let problem = response.expect_problem(409, "conflict");
+        assert!(problem.detail.contains(reason), "{problem:?}");
+    }
+}
+
+#[tokio::test]
 async fn only_trusted_tokens_can_reach_beyond_a_project() {
     let deploy = |web: Value| json!({"model": shop_model(web)});
     let deploy_with = |key: &str, value: Value| {

@@ -90,6 +90,7 @@ impl Harness {
         let metrics = Arc::new(Metrics::new());
         let backend = Backend {
             requests,
+            backup_jobs: mpsc::channel(1).0,
             view,
             events: Arc::clone(&log),
             // There is no container runtime: `tests/e2e` tests what needs one.

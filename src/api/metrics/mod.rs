@@ -3,6 +3,7 @@
 //! Metrics of the node's loop and of the API are counted as events happen. Metrics of containers, services, deployments
 //! and the cluster are read from the node's view when a client requests them.
 
+mod backups;
 mod cluster;
 #[cfg(test)]
 mod guide;
@@ -33,6 +34,8 @@ use crate::{
     model::ContainerState,
     node::{Now, RuntimeStatus, View},
 };
+use backups::BackupMetrics;
+pub use backups::BackupSample;
 use cluster::ClusterMetrics;
 use host::HostMetrics;
 use http::HttpMetrics;
@@ -104,6 +107,7 @@ pub struct Metrics {
     cluster: ClusterMetrics,
     ingress: IngressMetrics,
     http: HttpMetrics,
+    backups: BackupMetrics,
     /// Held while a text is encoded, as samples are removed and created anew for each text.
     encoding: Mutex<()>,
 }
@@ -161,6 +165,7 @@ impl Metrics {
             cluster: ClusterMetrics::default(),
             ingress: IngressMetrics::default(),
             http: HttpMetrics::default(),
+            backups: BackupMetrics::default(),
             encoding: Mutex::default(),
         };
         metrics.register();
@@ -202,6 +207,7 @@ impl Metrics {
         self.cluster.register(registry);
         self.ingress.register(registry);
         self.http.register(registry);
+        self.backups.register(registry);
     }
 
     /// Counts an iteration of the node's loop, and the events that it handled.
@@ -214,6 +220,12 @@ impl Metrics {
     pub fn record_commit(&self, duration: Duration) {
         self.commits.inc();
         self.commit_seconds.observe(duration.as_secs_f64());
+    }
+
+    /// Replaces the samples of the backups of volumes.
+    pub fn set_backups<'a>(&self, samples: impl Iterator<Item = BackupSample<'a>>) {
+        let _encoding = self.encoding.lock().unwrap_or_else(PoisonError::into_inner);
+        self.backups.replace(samples);
     }
 
     /// Counts a request to the API, and how long it took until the response began.

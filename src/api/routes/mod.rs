@@ -27,6 +27,7 @@ mod sessions;
 mod stats;
 mod upgrade;
 mod volume_moves;
+mod volume_backups;
 mod volumes;
 
 use super::{
@@ -53,6 +54,7 @@ pub(super) fn table() -> Vec<Route> {
     table.extend(containers());
     table.extend(resources());
     table.extend(volume_moves::routes());
+    table.extend(volume_backups::table());
     table.extend(http());
     table.extend(secrets());
     table.extend(upgrades());

@@ -72,6 +72,12 @@ text_enum! {
         /// A network, volume or image could not be removed.
         /// State: `network`, `volume`, `image`.
         ResourceFailed = "resource.failed",
+        /// A backup of a volume or path ends.
+        /// State: `succeeded`, `failed`.
+        VolumeBackup = "volume.backup",
+        /// A restore of a volume or path ends.
+        /// State: `succeeded`, `failed`.
+        VolumeRestore = "volume.restore",
         /// Requested events are no longer kept: read the whole state again, and continue after this event's id.
         Gap = "gap",
     }

@@ -33,6 +33,7 @@ mod services;
 mod tests;
 mod text_enum;
 mod upgrade;
+mod volume_backups;
 mod volumes;
 mod volume_moves;
 
@@ -96,6 +97,7 @@ pub use upgrade::{
     UpgradeVerb,
 };
 pub use volume_moves::{MoveState, MoveVolume, MovedService, VolumeLocation, VolumeMove};
+pub use volume_backups::{VolumeBackedUp, VolumeBackupRequest, VolumeRestored, VolumeSnapshot};
 pub use volumes::Volume;
 
 /// The versions of the daemon, its container runtime and its kernel.

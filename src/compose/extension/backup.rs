@@ -11,7 +11,7 @@ use crate::{
     },
     model::{
         TimeZone,
-        spec::{BackupCredential, BackupHook, BackupSpec},
+        spec::{BackupCredential, BackupHook, BackupRepository, BackupRepositoryKind, BackupSpec},
     },
 };
 
@@ -27,6 +27,15 @@ pub(super) fn decode(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> Option<B
         to.error("is missing; name a restic repository, such as `/srv/backups`");
     }
     let repository = to.text().and_then(|text| text.parse().map_err(|why| to.error(why)).ok());
+    let secrets = secrets(&cursor.key("secrets"), names);
+    let s3_keys = [BackupCredential::S3AccessKey, BackupCredential::S3SecretKey];
+    if repository.as_ref().map(BackupRepository::kind) == Some(&BackupRepositoryKind::S3)
+        && !s3_keys.iter().all(|key| secrets.contains_key(key))
+    {
+        cursor
+            .key("secrets")
+            .error("needs `s3_access_key` and `s3_secret_key` for this repository");
+    }
     let time_zone = cursor
         .key("time_zone")
         .parse("an IANA time zone such as `Europe/Berlin`", |text| text.parse().ok());
@@ -38,7 +47,7 @@ pub(super) fn decode(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> Option<B
             .text()
             .and_then(|text| text.parse().map_err(|why| schedule.error(why)).ok()),
         time_zone: time_zone.unwrap_or_else(TimeZone::utc),
-        secrets: secrets(&cursor.key("secrets"), names),
+        secrets,
         keep: keep(&cursor.key("keep")),
         before: hook(&cursor.key("before"), names),
         pause_timeout: pause_timeout.unwrap_or(BackupSpec::PAUSE_TIMEOUT),
@@ -120,4 +129,55 @@ fn hook(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> Option<BackupHook> {
     }
     let service = names.service(service.text()?, &service)?;
     Some(BackupHook { service, command: words, user: cursor.key("user").string() })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use crate::compose::{decode, diff::template_hash, json::to_tree, problem::Problems};
+
+    fn problems_of(changes: &Value) -> String {
+        let mut backup = json!({"to": "/r", "secrets": {"password": "word"}});
+        backup.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+        let model = json!({
+            "name": "shop",
+            "services": {"db": {"image": "db"}},
+            "volumes": {"data": {"x-fizz": {"backup": backup}}},
+            "secrets": {"word": {}},
+        });
+        let mut problems = Problems::default();
+        decode::project(&to_tree(&model), &mut problems);
+        problems.to_string()
+    }
+
+    #[test]
+    fn invalid_settings_are_errors_at_their_keys() {
+        let valid = json!({"keep": {"daily": 7}, "before": {"service": "db", "command": "dump"}});
+        assert_eq!(problems_of(&valid), "");
+        for (changes, expected) in [
+            (json!({"to": null}), "to: is missing"),
+            (json!({"to": "backups"}), "to: is no repository"),
+            (json!({"to": "s3:host/bucket"}), "secrets: needs `s3_access_key`"),
+            (json!({"secrets": null}), "secrets: has no `password`"),
+            (json!({"secrets": {"password": "w"}}), "secrets.password: `w` is not declared"),
+            (json!({"keep": 0}), "keep: `0` is not an integer from 1"),
+            (json!({"keep": {"dayly": 1}}), "keep.dayly: there is no such key"),
+            (json!({"schedule": "0 25 * * *"}), "schedule: `25`"),
+            (json!({"before": {"service": "db"}}), "before.command: is missing"),
+            (json!({"before": {"service": "x", "command": "a"}}), "before.service: there is no"),
+        ] {
+            let problems = problems_of(&changes);
+            let expected = format!("volumes.data.x-fizz.backup.{expected}");
+            assert!(problems.starts_with(&expected), "{problems}");
+        }
+    }
+
+    #[test]
+    fn the_backup_of_a_mount_replaces_no_container() {
+        let mut service = json!({"volumes": [{"type": "bind", "source": "/a", "target": "/b"}]});
+        let before = template_hash(&service, std::iter::empty());
+        service["volumes"][0]["x-fizz"] = json!({"backup": {"to": "/r"}});
+        assert_eq!(template_hash(&service, std::iter::empty()), before);
+    }
 }

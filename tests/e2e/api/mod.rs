@@ -81,6 +81,7 @@ impl TestApi {
         ));
         let backend = Backend {
             requests,
+            backup_jobs: mpsc::channel(1).0,
             view,
             events,
             runtime,

@@ -17,6 +17,7 @@ mod replicas;
 mod scrapes;
 mod stateful_services;
 mod volume_moves;
+mod volume_backups;
 
 use std::{
     fs,

@@ -1,0 +1,75 @@
+//! Backups of volumes and of bind-mounted paths.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::SecretValue;
+
+/// A request to back up a volume, to list its backups, or to restore one.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct VolumeBackupRequest {
+    /// The volume's name, or an absolute path of a node.
+    pub volume: String,
+    /// The id or name of the node that does the work. The default is the node that has the data.
+    pub node: Option<String>,
+    /// The restic repository. The default is `to` of the volume's `x-fizz.backup`.
+    pub repository: Option<String>,
+    /// With `repository`: the values that open it, by the keys of `x-fizz.backup.secrets`. They are not stored.
+    #[serde(default)]
+    #[schema(value_type = BTreeMap<String, String>)]
+    pub secrets: BTreeMap<String, SecretValue>,
+    /// For a restore: the snapshot's id, or its first digits. The default is the newest.
+    pub snapshot: Option<String>,
+    /// For a restore: the volume or path that the snapshot was made of. The default is `volume`.
+    pub from: Option<String>,
+}
+
+/// A backup in a repository.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct VolumeSnapshot {
+    /// restic's id of the snapshot.
+    pub id: String,
+    /// When it was made.
+    pub created_ms: u64,
+    /// The name of the node that made it.
+    pub node_name: String,
+    /// The path of the data in the snapshot.
+    pub path: String,
+}
+
+/// A backup that was just made.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct VolumeBackedUp {
+    /// restic's id of the snapshot, or its first digits.
+    pub snapshot: String,
+    /// The name of the node that made it.
+    pub node_name: String,
+    /// The repository that has it.
+    pub repository: String,
+    /// Whether the repository was created for it.
+    pub is_new_repository: bool,
+    /// The size of all files.
+    pub bytes: u64,
+    /// The bytes that all passes added to the repository, before compression.
+    pub added_bytes: u64,
+    /// How long containers were paused. Absent if none was.
+    pub paused_ms: Option<u64>,
+    /// Problems that did not prevent the backup.
+    pub warnings: Vec<String>,
+}
+
+/// A backup that was restored.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct VolumeRestored {
+    /// The backup.
+    pub snapshot: VolumeSnapshot,
+    /// The name of the node that has the data now.
+    pub node_name: String,
+    /// The volume or path that has the previous data. Absent if there was none.
+    pub previous: Option<String>,
+    /// Problems that did not prevent the restore.
+    pub warnings: Vec<String>,
+}

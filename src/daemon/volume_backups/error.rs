@@ -1,0 +1,31 @@
+//! Why a backup or a restore failed.
+
+use std::{io, path::Path};
+
+use crate::{daemon::disk::DiskError, runtime::RuntimeError, storage::restic::ResticError};
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum BackupError {
+    #[error(transparent)]
+    Restic(#[from] ResticError),
+    #[error(transparent)]
+    Runtime(#[from] RuntimeError),
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    #[error(transparent)]
+    Task(#[from] tokio::task::JoinError),
+    /// This container could write to the data while it was read.
+    #[error("container {0} started or was unpaused while the data was read")]
+    NotPaused(String),
+    /// Any other reason, in words for people.
+    #[error("{0}")]
+    Other(String),
+}
+
+impl BackupError {
+    /// Converts the error of an operation on a file.
+    pub(super) fn io(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+        let path = path.display().to_string();
+        move |error| Self::Other(format!("can't {operation} {path}: {error}"))
+    }
+}
