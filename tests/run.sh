@@ -33,6 +33,7 @@ DEEP=(
     past_failures_do_not_recur
     # The other tests of cluster::volume_backups:: and those of storage::restic:: make and restore backups, too.
     cluster::volume_backups::a_schedule cluster::volume_backups::servers cluster::volume_backups::a_dead_nodes
+    cluster::volume_backups::containers_are
     # The simulator has more faults, and more of them at once.
     cluster::faults::
     # ingress::faults:: has the same crashes and hangs on one node, cluster::meshed::ingress:: the way between nodes.

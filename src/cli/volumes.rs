@@ -13,8 +13,7 @@ use super::{
     invocation::Invocation,
     rows::{Field, Rows},
     table::table,
-    volume_move,
-    volume_backups,
+    volume_backups, volume_move,
 };
 use crate::api::wire::{Service, Volume};
 

@@ -20,8 +20,6 @@ pub struct LocalResources {
     pub external_volumes: BTreeSet<String>,
     /// The images that services run or have run by their id, in the form in which nodes advertise them.
     pub images: BTreeSet<String>,
-    /// Paths that have just got their data from a backup.
-    pub restored_paths: BTreeSet<String>,
     /// The advertised paths and images that this machine no longer has.
     pub missing: BTreeSet<String>,
     /// The mount points of network file systems. Other nodes may have the same files there.
@@ -63,7 +61,6 @@ impl AdvertisedResources {
         projects: &Projects,
     ) {
         self.paths_and_images.extend(paths_in_use);
-        self.paths_and_images.extend(resources.restored_paths.iter().cloned());
         self.paths_and_images.extend(resources.images.iter().cloned());
         self.paths_and_images.retain(|resource| match is_path(resource) {
             // A missing path that a service needs may be on a disk that is not mounted now.

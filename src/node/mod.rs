@@ -80,6 +80,7 @@ mod volume_gate;
 mod volume_group;
 mod volume_moves;
 mod volume_request;
+mod volume_restore;
 mod volume_task_list;
 mod volume_tasks;
 mod volume_backups;
@@ -118,8 +119,8 @@ pub use upgrade::planned_upgrade;
 pub use upgrade_request::{UpgradeRequest, UpgradeStart, UpgradeVerb};
 pub use upgrade_turns::{Turn, UpgradeBlocker, UpgradeReadiness};
 pub use view::{CheckResult, ClusterView, Contact, MemberStatus, Traffic, View};
-pub use volume_request::{VolumeAction, VolumeRequest, VolumeTask, kept_name};
 pub use volume_backups::{BackupSource, ConfiguredBackup};
+pub use volume_request::{VolumeAction, VolumeRequest, VolumeTask, kept_name};
 
 use crate::{
     gossip::Input,

@@ -56,10 +56,20 @@ impl BackupSource {
         })
     }
 
-    /// The members that have the data, including dead ones: those with containers that mount it, or else those that
-    /// advertise it. So a node with an outdated copy does not count while the services run elsewhere.
+    /// Whether the data is on its way to another owner.
+    #[must_use]
+    pub fn is_moving(&self, view: &View) -> bool {
+        view.state.volume(self.as_str()).is_some_and(|record| !record.is_settled())
+    }
+
+    /// The members that have the data, including dead ones: its owner, or those with containers that mount it, or else
+    /// those that advertise it. So a node with an outdated copy does not count while the services run elsewhere.
     #[must_use]
     pub fn holders(&self, view: &View) -> BTreeSet<NodeId> {
+        let owner = view.state.volume(self.as_str()).map(|record| record.owner);
+        if let Some(owner) = owner.filter(|owner| !view.state.has_left(*owner)) {
+            return [owner].into();
+        }
         let services: BTreeSet<ServiceKey> =
             view.projects.values().flat_map(|project| self.services(project)).collect();
         let containers = view.state.containers().filter(|container| {

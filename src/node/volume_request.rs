@@ -18,6 +18,8 @@ pub enum VolumeRequest {
         /// The node that gets it.
         to: NodeId,
     },
+    /// Report that this node has restored a volume from a backup. It takes the volume over if the owner is dead.
+    Restored(String),
     /// Report the progress of a task.
     Progress(VolumeTask, CopyProgress),
     /// Report that a task has ended: with the time of the copy that it made or of its end, or with the reason why it

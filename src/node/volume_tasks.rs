@@ -19,6 +19,7 @@ impl Node {
     ) -> Result<Response, Refusal> {
         match request {
             VolumeRequest::Move { volume, to } => return self.start_move(&volume, to, now),
+            VolumeRequest::Restored(volume) => return self.volume_restored(&volume, now),
             VolumeRequest::Progress(task, progress) if self.is_wanted(&task) => {
                 self.update_moves(&task.group, now, |moving| moving.progress = progress);
             }

@@ -57,8 +57,8 @@ pub(super) async fn get(
             wire::EventKind::CertificateState,
             wire::EventKind::HttpListener,
             wire::EventKind::VolumeState,
- wire::EventKind::VolumeBackup,
- wire::EventKind::VolumeRestore,
+            wire::EventKind::VolumeBackup,
+            wire::EventKind::VolumeRestore,
         ]
         .contains(&event.kind) =>
         {

@@ -112,6 +112,9 @@ impl<'a> Holders<'a> {
         };
         let (living, dead) = (names(&self.living), names(&self.dead));
         let why = match (self.requested, &self.living[..]) {
+            (_, [_, ..]) if self.source.is_moving(self.view) => {
+                "is being moved; wait for the end of the move".to_owned()
+            }
             (Some(node), nodes) if is_restore && !nodes.is_empty() && !nodes.contains(&node) => {
                 format!("is on {living}, where its services would stay; restore it there")
             }

@@ -96,8 +96,8 @@ pub use upgrade::{
     NodeUpgradeState, Program, StartUpgrade, Upgrade, UpgradeAction, UpgradeNode, UpgradeState,
     UpgradeVerb,
 };
-pub use volume_moves::{MoveState, MoveVolume, MovedService, VolumeLocation, VolumeMove};
 pub use volume_backups::{VolumeBackedUp, VolumeBackupRequest, VolumeRestored, VolumeSnapshot};
+pub use volume_moves::{MoveState, MoveVolume, MovedService, VolumeLocation, VolumeMove};
 pub use volumes::Volume;
 
 /// The versions of the daemon, its container runtime and its kernel.

@@ -2,17 +2,17 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 
 use super::{error::BackupError, pauses::Pauses};
 use crate::{
     api::wire,
-    daemon::{clock::Clock, container_inspector::ContainerInspector, shared_vault::SharedVault},
+    daemon::{clock::Clock, members::MemberContext, shared_vault::SharedVault},
     model::{
         NodeId,
         spec::{BackupRepository, SecretSpec},
     },
-    node::{BackupSource, ConfiguredBackup, Event, View, secret_of_container},
+    node::{BackupSource, ConfiguredBackup, View, secret_of_container},
     runtime::Runtime,
     storage::restic::{Credentials, Restic, Snapshot},
 };
@@ -21,8 +21,7 @@ pub(super) struct Context {
     pub(super) node: NodeId,
     pub(super) node_name: String,
     pub(super) runtime: Arc<dyn Runtime>,
-    pub(super) inspector: Arc<ContainerInspector>,
-    pub(super) events: mpsc::Sender<Event>,
+    pub(super) members: MemberContext,
     pub(super) views: watch::Receiver<Arc<View>>,
     pub(super) vault: Arc<SharedVault>,
     pub(super) clock: Clock,

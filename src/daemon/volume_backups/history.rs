@@ -52,7 +52,9 @@ impl History {
                 (entry.schedule, entry.handled_until_ms) = (schedule, now.0);
             }
             entry.project = backup.project.name.to_string();
-            if backup.is_due(WallTime(entry.handled_until_ms), now) {
+            if backup.is_due(WallTime(entry.handled_until_ms), now)
+                && !backup.source.is_moving(view)
+            {
                 due.push((entry.handled_until_ms, backup.source.clone()));
             }
             entries.insert(backup.source.to_string(), entry);

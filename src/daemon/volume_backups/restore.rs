@@ -21,7 +21,7 @@ use crate::{
     api::wire::VolumeRestored,
     daemon::tasks,
     model::spec::VolumeSpec,
-    node::{BackupSource, Event},
+    node::{BackupSource, Request, VolumeRequest, kept_name},
     runtime::labels,
     storage::restic::{Restic, Snapshot, written_files},
 };
@@ -46,9 +46,9 @@ pub(super) async fn restore(
 ) -> Result<VolumeRestored, BackupError> {
     let snapshots = restic.snapshots(from.as_str()).await?;
     let snapshot = select(&snapshots, from, id)?;
-    let seconds = i64::try_from(context.clock.now().wall.0 / 1000).unwrap_or_default();
-    let time = jiff::Timestamp::from_second(seconds).unwrap_or_default();
-    let suffix = format!(".before-{}", time.strftime("%Y%m%dT%H%M%SZ"));
+    // No copy for another node is made of the data meanwhile.
+    let _lock = context.members.volumes.lock(target.as_str()).await;
+    let suffix = kept_name("", context.clock.now().wall);
     let restore = Restore { context, restic, snapshot, target, suffix };
     restore.refuse_users().await?;
     let existing = Data::find(&*context.runtime, target).await?;
@@ -62,7 +62,7 @@ pub(super) async fn restore(
         Ok(names) => names.map(|names| {
             format!("{names} started during the restore, and may use the previous data; restart it")
         }),
-        Err(error) => Some(format!("other nodes may not know of the data yet: {error}")),
+        Err(error) => Some(format!("its services may not use the restored data: {error}")),
     };
     Ok(VolumeRestored {
         snapshot: render(snapshot),
@@ -94,13 +94,9 @@ impl Restore<'_> {
     /// Lets the node advertise the data, so that its services run here. Returns the containers that ran before that.
     async fn advertise(&self) -> Result<Option<String>, BackupError> {
         let users = self.running_users().await?;
-        let mut resources = self.context.inspector.local_resources().await?;
-        if let BackupSource::Path(path) = self.target {
-            resources.missing.remove(path);
-            resources.restored_paths.insert(path.clone());
-        }
-        // This fails only while the daemon stops.
-        let _ = self.context.events.send(Event::LocalResources(resources)).await;
+        let request = Request::Volume(Box::new(VolumeRequest::Restored(self.target.to_string())));
+        let response = self.context.members.execute(request).await;
+        response.map_err(|refusal| BackupError::Other(refusal.to_string()))?;
         Ok(users)
     }
 

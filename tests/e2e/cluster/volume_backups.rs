@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    io::Write,
     path::PathBuf,
     process::{Child, Command, Stdio},
 };
@@ -193,6 +194,7 @@ fn another_machine_restores_a_volume_before_its_project_is_deployed() {
     let backup = nodes.run_json("a", &args("backup"));
     assert!(backup["paused_ms"].is_u64(), "{backup}");
     let added = repository_bytes() - before;
+    writeln!(std::io::stderr(), "4000000 new bytes added {added} to the repository").unwrap();
     assert!((4_000_000..=4_800_000).contains(&added), "{added}");
 
     assert!(nodes.run_json("b", &args("restore"))["previous"].is_null());
@@ -204,6 +206,29 @@ fn another_machine_restores_a_volume_before_its_project_is_deployed() {
 
 #[test]
 fn a_dead_nodes_volume_and_path_are_restored_on_another_node() {
+    let shop = backed_up_on_a();
+    shop.nodes.lab("kill", &["a"]);
+    restore_on_c(&shop, "a");
+}
+
+#[test]
+fn a_dead_nodes_moved_data_is_restored_elsewhere_and_set_aside_when_it_returns() {
+    let shop = backed_up_on_a();
+    let nodes = &shop.nodes;
+    nodes.run("a", &["volume", "mv", "shop_data", "b"]);
+    let error = nodes.expect_error("a", &["volume", "restore", "shop_data", "--node", "c"]);
+    assert!(error.contains("is on b, where its services would stay"), "{error}");
+    nodes.lab("kill", &["b"]);
+    restore_on_c(&shop, "b");
+    nodes.lab("start", &["b"]);
+    nodes.wait_until("b has set its data aside", || {
+        let volumes = stdout_of(&mut nodes.docker("b", &["volume", "ls", "-q"]));
+        volumes.starts_with("shop_data.before-") && volumes.lines().count() == 1
+    });
+}
+
+/// A cluster of three nodes, with backups of a volume and a path of node `a`.
+fn backed_up_on_a() -> Shop {
     let shop = Shop::new(Nodes::cluster(3, "docker"), &["a", "b", "c"]);
     let (nodes, extension) = (&shop.nodes, shop.extension(""));
     // Each node of a lab has its own `/run`.
@@ -217,16 +242,19 @@ fn a_dead_nodes_volume_and_path_are_restored_on_another_node() {
     for volume in ["shop_data", "/run/files"] {
         assert_eq!(nodes.run_json("b", &["volume", "backup", volume])["node_name"], "a");
     }
-    let error = nodes.expect_error("b", &["volume", "restore", "shop_data", "--node", "c"]);
-    assert!(error.contains("is on a, where its services would stay"), "{error}");
+    shop
+}
 
-    nodes.lab("kill", &["a"]);
-    nodes.wait_for_members("b", &[("a", "dead"), ("b", "alive"), ("c", "alive")]);
-    let error = nodes.expect_error("b", &["volume", "restore", "shop_data"]);
-    assert!(error.contains("is on a, which is dead; choose another node"), "{error}");
-    assert_eq!(shop.snapshots("b", "shop_data").len(), 1);
+/// Restores the data of a dead node on `c`, and waits until the service runs there.
+fn restore_on_c(shop: &Shop, dead: &str) {
+    let (nodes, other) = (&shop.nodes, if dead == "a" { "b" } else { "a" });
+    let states = ["a", "b", "c"].map(|node| (node, if node == dead { "dead" } else { "alive" }));
+    [other, "c"].iter().for_each(|node| nodes.wait_for_members(node, &states));
+    let error = nodes.expect_error(other, &["volume", "restore", "shop_data"]);
+    assert!(error.contains(&format!("is on {dead}, which is dead; choose another")), "{error}");
+    assert_eq!(shop.snapshots(other, "shop_data").len(), 1);
     for volume in ["shop_data", "/run/files"] {
-        nodes.run("b", &["volume", "restore", volume, "--node", "c"]);
+        nodes.run(other, &["volume", "restore", volume, "--node", "c"]);
     }
     nodes.wait_until("the service runs on c with its data", || {
         let read = ["exec", "shop-db-1", "cat", "/data/table", "/files/index"];
