@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, net::SocketAddr};
 use super::view::{Contact, Traffic};
 use crate::{
     gossip::{Epoch, Keyring, KnownSender, Packet, PacketOpener, PacketSealer, RejectReason},
-    model::{Moment, NodeId, mix},
+    model::{Moment, NodeId},
     state::NodeRecord,
 };
 
@@ -26,6 +26,8 @@ pub(super) struct Channel {
     /// When each member's last packet arrived, and which addresses have replayed its datagrams.
     pub(super) contacts: BTreeMap<NodeId, Contact>,
     pub(super) traffic: Traffic,
+    /// The number of packets to each member for which its key was not known.
+    key_guesses: BTreeMap<NodeId, usize>,
 }
 
 impl Channel {
@@ -38,6 +40,7 @@ impl Channel {
             endpoints: BTreeMap::new(),
             contacts: BTreeMap::new(),
             traffic: Traffic::default(),
+            key_guesses: BTreeMap::new(),
         }
     }
 
@@ -52,6 +55,7 @@ impl Channel {
                 self.peers.remove(index);
                 self.endpoints.remove(&id);
                 self.contacts.remove(&id);
+                self.key_guesses.remove(&id);
                 self.opener.forget(id);
             }
             (Err(_), None) => {}
@@ -71,8 +75,8 @@ impl Channel {
     /// Before its first packet, a member may have a newer key than its record says, and none of the older keys any
     /// more. It may also lack this node's newest key: its data directory was restored from a backup without the keys,
     /// or both sides of a partition have rotated the key. So until then, each key that the member may have is tried in
-    /// turn.
-    fn epoch_for(&self, receiver: NodeId) -> Epoch {
+    /// turn, the newest first. A starting node waits only briefly for answers, so no key may be left to chance.
+    fn epoch_for(&mut self, receiver: NodeId) -> Epoch {
         let shared = self.shared_epoch(receiver);
         if let Some(shared) = shared.filter(|_| self.opener.epoch_of(receiver).is_some()) {
             return shared;
@@ -80,9 +84,10 @@ impl Channel {
         let candidates =
             self.keys.iter().map(|(epoch, _)| epoch).filter(|epoch| shared <= Some(*epoch));
         let candidates: Vec<Epoch> = candidates.collect();
-        let index = mix(self.traffic.sent).checked_rem(candidates.len() as u64).unwrap_or_default();
-        let epoch = usize::try_from(index).ok().and_then(|index| candidates.get(index)).copied();
-        epoch.unwrap_or_else(|| self.keys.newest())
+        let guesses = self.key_guesses.entry(receiver).or_default();
+        let index = guesses.checked_rem(candidates.len()).unwrap_or_default();
+        *guesses = guesses.wrapping_add(1);
+        candidates.into_iter().nth_back(index).unwrap_or_else(|| self.keys.newest())
     }
 
     /// Seals a packet as a datagram for a member. Under an old key it carries no writes.
@@ -149,5 +154,21 @@ impl Channel {
 impl Traffic {
     fn count_rejected(&mut self, reason: RejectReason) {
         *self.rejected.entry(reason).or_default() += 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::gossip::Key;
+
+    #[test]
+    fn each_key_is_tried_once_for_each_member_before_any_is_tried_again() {
+        let mut keys = Keyring::new(Epoch(0), Key::new([0; 32]));
+        (1..4).for_each(|epoch| keys.add(Epoch(epoch), Key::new([1; 32])));
+        let mut channel = Channel::new(NodeId(1), 1, keys);
+        for expected in [3, 2, 1, 0, 3] {
+            assert_eq!([2, 3].map(|id| channel.epoch_for(NodeId(id))), [Epoch(expected); 2]);
+        }
     }
 }
