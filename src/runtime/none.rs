@@ -124,6 +124,14 @@ impl Runtime for NoRuntime {
         refused()
     }
 
+    fn image_names(&self) -> Reply<'_, Vec<String>> {
+        success(Vec::new())
+    }
+
+    fn tag_image(&self, _: &str, _: &str) -> Reply<'_, ()> {
+        refused()
+    }
+
     fn remove_image(&self, _: &str) -> Reply<'_, ()> {
         refused()
     }

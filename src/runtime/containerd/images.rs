@@ -90,6 +90,31 @@ pub(super) async fn resolve(
     Ok(None)
 }
 
+/// Gives an image another name.
+pub(super) async fn tag(
+    connection: &Connection,
+    text: &str,
+    name: &str,
+) -> Result<(), RuntimeError> {
+    let not_found = || RuntimeError::NotFound { kind: "image", name: text.to_owned() };
+    let found = resolve(connection, text, None).await?.ok_or_else(not_found)?;
+    let named = set_name(connection, &Reference::parse(name)?.full(), found.target).await;
+    named.map_err(|error| connection.error(error, &error_context("tag", "image", text)))
+}
+
+/// The names with tags of all images.
+pub(super) async fn tagged_names(connection: &Connection) -> Result<Vec<String>, RuntimeError> {
+    let images = list(connection, Vec::new()).await;
+    let images = images.map_err(|error| {
+        connection.error(error, &error_context("list", "images of", "the node"))
+    })?;
+    let references = images.iter().filter_map(|image| Reference::parse(&image.name).ok());
+    Ok(references
+        .filter(|reference| reference.digest.is_none())
+        .map(|reference| reference.familiar())
+        .collect())
+}
+
 /// Makes a name refer to an image, also if it refers to another one now.
 pub(super) async fn set_name(
     connection: &Connection,

@@ -171,7 +171,7 @@ impl Runtime for Containerd {
             let name = request.tags.first().map_or("", String::as_str);
             Err(unsupported(
                 format!("builder, so that {name} cannot be built here"),
-                "build it on a node with Docker or Podman, push it to a registry and name it by `image`",
+                "build it on a node with Docker or Podman: `fizz build --on NODE`",
             ))
         })
     }
@@ -179,6 +179,15 @@ impl Runtime for Containerd {
     fn image(&self, reference: &str) -> Reply<'_, Option<ImageInfo>> {
         let reference = reference.to_owned();
         Box::pin(async move { images::image(&self.connection, &reference).await })
+    }
+
+    fn image_names(&self) -> Reply<'_, Vec<String>> {
+        Box::pin(async { images::tagged_names(&self.connection).await })
+    }
+
+    fn tag_image(&self, reference: &str, name: &str) -> Reply<'_, ()> {
+        let (reference, name) = (reference.to_owned(), name.to_owned());
+        Box::pin(async move { images::tag(&self.connection, &reference, &name).await })
     }
 
     fn remove_image(&self, reference: &str) -> Reply<'_, ()> {

@@ -9,6 +9,7 @@ mod image;
 pub mod labels;
 mod sandbox;
 mod session;
+pub mod transfer;
 
 pub(super) use container::container_from_labels;
 pub use container::{
@@ -122,6 +123,12 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// An image by any of its names, if the node has it.
     fn image(&self, reference: &str) -> Reply<'_, Option<ImageInfo>>;
+
+    /// The names with tags of all images of the node.
+    fn image_names(&self) -> Reply<'_, Vec<String>>;
+
+    /// Gives an image another name, which it takes from any other image.
+    fn tag_image(&self, reference: &str, name: &str) -> Reply<'_, ()>;
 
     /// Removes an image. A conflict if a container uses it.
     fn remove_image(&self, reference: &str) -> Reply<'_, ()>;

@@ -36,6 +36,9 @@ const API_NEWEST: ApiVersion = ApiVersion(1, 53);
 /// The oldest supported API version: that of Docker 20.10, in Debian 11 and 12.
 const API_OLDEST: ApiVersion = ApiVersion(1, 41);
 
+/// The longest time without progress in a pull or a push. After that, it fails.
+pub(super) const PULL_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
+
 /// The path of Podman's own API, in a version that every supported Podman has.
 pub(super) const LIBPOD: &str = "/v4.0.0/libpod";
 

@@ -6,16 +6,18 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE};
 use bollard::{
     auth::DockerCredentials,
     models::{CreateImageInfo, HealthConfig, ImageInspect},
-    query_parameters::{CreateImageOptions, RemoveImageOptions},
+    query_parameters::{
+        CreateImageOptions, ListImagesOptions, RemoveImageOptions, TagImageOptions,
+    },
 };
 use futures_util::{Stream, StreamExt, stream};
 use tokio::sync::mpsc;
 
 use super::{
-    connect::{Engine, QUERY_TIMEOUT},
+    connect::{CHANGE_TIMEOUT, Engine, PULL_IDLE_TIMEOUT, QUERY_TIMEOUT},
     errors::{CallError, ErrorContext, error_context},
     flavour::Flavour,
-    http_client, podman,
+    http_client, podman, podman_transfer,
     reference::split,
     timestamps::parse_wall_time,
 };
@@ -24,11 +26,8 @@ use crate::{
         ImageId, Millis,
         spec::{HealthSpec, HealthTest},
     },
-    runtime::{Credentials, ImageInfo, Progress, RuntimeError, progress::Reporter},
+    runtime::{Credentials, ImageInfo, Progress, RuntimeError, progress::Reporter, transfer},
 };
-
-/// The longest time without progress in a pull or a push. After that, it fails.
-const PULL_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The timeout for the removal of an image, which may delete gigabytes.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -53,6 +52,12 @@ pub(super) fn server_address(registry: &str) -> &str {
     }
 }
 
+/// The value of the header `X-Registry-Auth`. The engine needs it even without credentials.
+fn auth_header(credentials: Option<Credentials>) -> Result<String, CallError> {
+    let json = serde_json::to_vec(&credentials.map(docker_credentials).unwrap_or_default());
+    Ok(URL_SAFE.encode(json.map_err(|error| CallError::failed(error.to_string()))?))
+}
+
 pub(super) async fn pull(
     engine: &Engine,
     image: &str,
@@ -60,6 +65,13 @@ pub(super) async fn pull(
     credentials: Option<Credentials>,
     progress: mpsc::Sender<Progress>,
 ) -> Result<ImageId, RuntimeError> {
+    if needs_libpod(engine, image) {
+        let pulled = async {
+            podman_transfer::pull(engine, image, platform, &auth_header(credentials)?, progress)
+                .await
+        };
+        return transferred_image(engine, "pull", image, pulled.await).await;
+    }
     let (name, tag) = split(image);
     let options = CreateImageOptions {
         from_image: Some(name.to_owned()),
@@ -72,12 +84,7 @@ pub(super) async fn pull(
     let mut reporter = Reporter::new(progress);
     let pulled = report_progress(steps, &mut reporter).await;
     reporter.finish().await;
-    let error_context = || error_context("pull", "image", image);
-    pulled.map_err(|error| {
-        engine.note_unavailable(&error);
-        error.into_image_error(&engine.identity(), image, error_context())
-    })?;
-    image_id(engine, image, error_context()).await
+    transferred_image(engine, "pull", image, pulled).await
 }
 
 /// Sends an image to its registry. bollard does not report the progress of layers here.
@@ -87,23 +94,40 @@ pub(super) async fn push(
     credentials: Option<Credentials>,
     progress: mpsc::Sender<Progress>,
 ) -> Result<ImageId, RuntimeError> {
+    if needs_libpod(engine, image) {
+        let pushed = async {
+            podman_transfer::push(engine, image, &auth_header(credentials)?, progress).await
+        };
+        return transferred_image(engine, "push", image, pushed.await).await;
+    }
     let (name, tag) = split(image);
-    let error_context = || error_context("push", "image", image);
-    let header = serde_json::to_vec(&credentials.map(docker_credentials).unwrap_or_default());
-    let header = header
-        .map_err(|error| engine.error(CallError::failed(error.to_string()), error_context()))?;
-    // The engine needs the header even without credentials.
-    let headers = [("X-Registry-Auth", URL_SAFE.encode(header))];
-    let headers = headers.each_ref().map(|(name, value)| (*name, value.as_str()));
     let path = format!("/v{}/images/{name}/push?tag={tag}", engine.api);
     let mut reporter = Reporter::new(progress);
-    let pushed =
-        match http_client::post(&engine.socket, &path, &headers, stream::empty().boxed()).await {
-            Ok(steps) => report_progress(steps, &mut reporter).await,
-            Err(error) => Err(error),
-        };
+    let pushed = async {
+        let auth = auth_header(credentials)?;
+        let headers = [("X-Registry-Auth", auth.as_str())];
+        let steps = http_client::post(&engine.socket, &path, &headers, stream::empty().boxed());
+        report_progress(steps.await?, &mut reporter).await
+    };
+    let pushed = pushed.await;
     reporter.finish().await;
-    pushed.map_err(|error| {
+    transferred_image(engine, "push", image, pushed).await
+}
+
+/// Whether a transfer needs Podman's own API.
+fn needs_libpod(engine: &Engine, image: &str) -> bool {
+    engine.flavour == Flavour::Podman && transfer::is_reference(image)
+}
+
+/// The id of an image after a pull or a push, or why that failed.
+async fn transferred_image(
+    engine: &Engine,
+    verb: &'static str,
+    image: &str,
+    result: Result<(), CallError>,
+) -> Result<ImageId, RuntimeError> {
+    let error_context = || error_context(verb, "image", image);
+    result.map_err(|error| {
         engine.note_unavailable(&error);
         error.into_image_error(&engine.identity(), image, error_context())
     })?;
@@ -197,6 +221,25 @@ pub(super) async fn image(
         Err(error) if error.is_missing() => Ok(None),
         Err(error) => Err(engine.error(error, error_context("inspect", "image", reference))),
     }
+}
+
+/// The names with tags of all images.
+pub(super) async fn tagged_names(engine: &Engine) -> Result<Vec<String>, RuntimeError> {
+    let call = engine.client.list_images(None::<ListImagesOptions>);
+    let images = engine.with_timeout(CHANGE_TIMEOUT, call).await;
+    let images = images
+        .map_err(|error| engine.error(error, error_context("list", "images of", "the node")))?;
+    let names = images.into_iter().flat_map(|image| image.repo_tags);
+    Ok(names.filter(|name| name != "<none>:<none>").collect())
+}
+
+/// Gives an image another name.
+pub(super) async fn tag(engine: &Engine, reference: &str, name: &str) -> Result<(), RuntimeError> {
+    let (repository, tag) = split(name);
+    let options = TagImageOptions { repo: Some(repository.to_owned()), tag: Some(tag.to_owned()) };
+    let call = engine.client.tag_image(reference, Some(options));
+    let tagged = engine.with_timeout(CHANGE_TIMEOUT, call).await;
+    tagged.map_err(|error| engine.error(error, error_context("tag", "image", reference)))
 }
 
 pub(super) async fn remove(engine: &Engine, reference: &str) -> Result<(), RuntimeError> {

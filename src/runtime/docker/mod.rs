@@ -25,6 +25,7 @@ mod networks;
 mod observed;
 mod podman;
 mod podman_limits;
+mod podman_transfer;
 mod reference;
 mod sandbox;
 mod sessions;
@@ -165,6 +166,17 @@ impl Runtime for Docker {
     fn image(&self, reference: &str) -> Reply<'_, Option<ImageInfo>> {
         let reference = reference.to_owned();
         Box::pin(async move { images::image(&*self.connection.engine().await?, &reference).await })
+    }
+
+    fn image_names(&self) -> Reply<'_, Vec<String>> {
+        Box::pin(async { images::tagged_names(&*self.connection.engine().await?).await })
+    }
+
+    fn tag_image(&self, reference: &str, name: &str) -> Reply<'_, ()> {
+        let (reference, name) = (reference.to_owned(), name.to_owned());
+        Box::pin(
+            async move { images::tag(&*self.connection.engine().await?, &reference, &name).await },
+        )
     }
 
     fn remove_image(&self, reference: &str) -> Reply<'_, ()> {
