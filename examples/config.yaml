@@ -113,6 +113,15 @@ api:
   # The private key of that certificate, as PEM. Default: none. --api-key, FIZZ_API_KEY
   #key: /etc/fizz/api.key
 
+# Images: those that the cluster stores itself (`fizz up --build`, `fizz image push`), and those from registries.
+images:
+  # How many nodes keep a copy of each deployed image of the cluster, besides those that built or run it. Use the same
+  # number on all nodes.
+  copies: 2
+  # How long an image that Fizz pulled from a registry may be unused before it is removed from the engine. The last ten
+  # versions of a deployment count as use. Default: none; then such images stay.
+  #keep: 7d
+
 # The HTTP proxy, which runs while a service has routes (`x-fizz.http`, or labels for Traefik, nginx-proxy or Caddy).
 http:
   # Whether this node serves routes. Turn it off where a proxy of your own is to have ports 80 and 443.

@@ -46,8 +46,8 @@ demonstrate() {
     say "no node is special; each answers for the whole cluster"
     on b fizz nodes
 
-    say "a Compose file, built and deployed from node a, and waited for until healthy"
-    build_images
+    say "a Compose file, built on node a and deployed to all without a registry, and waited for until healthy"
+    push_base_image
     cd examples/shop
     on a fizz up --wait
     local db_node other_node
@@ -133,15 +133,10 @@ has_certificate() {
     fizz lab exec "$1" -- fizz cert ls </dev/null | grep -q ' valid '
 }
 
-# Builds the examples' images on one node and copies them to the others, as there is no registry.
-build_images() {
-    local node
+# Makes the examples' base image on node a, and gives it to the cluster.
+push_base_image() {
     fizz lab exec a -- examples/images/build.sh
-    fizz lab exec a -- fizz build --quiet -f examples/shop/compose.yaml
-    fizz lab exec a -- docker save fizz-examples/base:1 shop/web:1 shop/app:1 shop/db:1 >"$work/images.tar"
-    for node in "${NODES[@]:1}"; do
-        fizz lab exec "$node" -- docker load <"$work/images.tar" >/dev/null
-    done
+    on a fizz image push fizz-examples/base:1
 }
 
 # on NODE COMMAND...: prints a command, and runs it on a node.

@@ -22,6 +22,7 @@ use crate::{
     gossip::Epoch,
     model::{BlobDigest, ClusterId, Millis, NodeId, TokenId, WallTime, spec::ProjectSpec},
     node::{Now, Refusal, Request, Response, View},
+    registry::NodeImages,
     runtime::{Runtime, RuntimeError},
     scheduler::ExternalUse,
     secrets::VaultError,
@@ -265,6 +266,8 @@ pub struct Backend {
     pub acme: Arc<dyn Acme>,
     /// Measures this machine.
     pub host: Arc<dyn Host>,
+    /// The images of the cluster on this node.
+    pub images: NodeImages,
     /// Records when images were pulled.
     pub pull_times: Arc<dyn PullTimes>,
     /// The order of a service's addresses in DNS answers.

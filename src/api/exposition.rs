@@ -105,6 +105,7 @@ async fn collect(backend: &Backend) -> ApiResult<String> {
     let (ingress, http, host) =
         tokio::join!(backend.ingress.status(), backend.http.status(), backend.host.measure());
     let (view, now) = (backend.view(), (backend.clock)());
+    backend.metrics.record_image_transfers(&backend.images.registry().transferred());
     let text = backend.metrics.encode(&view, &ingress, &http, &host, now, backend.events.last());
     text.map_err(ApiError::Internal)
 }

@@ -21,6 +21,9 @@ pub(super) const JSON: &str = "application/json";
 /// The content type of tar streams.
 pub(super) const TAR: &str = "application/x-tar";
 
+/// The content type of streams of JSON documents, one a line.
+pub(super) const NDJSON: &str = "application/x-ndjson";
+
 /// The content type of arbitrary bytes.
 pub(super) const OCTETS: &str = "application/octet-stream";
 

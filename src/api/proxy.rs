@@ -88,12 +88,14 @@ async fn find_target(view: &View, parts: &mut Parts) -> Option<ProxyTarget> {
         let path = format!("/v1/containers/{}{rest}", record.id);
         return Some(ProxyTarget { name: record.name.to_string(), node: record.node, path });
     }
-    // Only the node itself can write its settings, remove its images, move its data and diagnose its machine.
+    // Only the node itself can write its settings, use its engine, move its data and diagnose its machine.
     let is_node_route = matches!(
         route.as_str(),
         "/v1/nodes/{id}/labels"
             | "/v1/nodes/{id}/availability"
             | "/v1/nodes/{id}/images"
+            | "/v1/nodes/{id}/images/build"
+            | "/v1/nodes/{id}/images/share"
             | "/v1/nodes/{id}/doctor"
             | "/v1/nodes/{id}/volume-moves"
     );

@@ -13,8 +13,8 @@ use super::{
     access, actions, build, certificates, cluster, completion, context, cp, deployments, dns,
     doctor, down, drain, events, exec, explain,
     globals::{Globals, later_globals},
-    history, http, images, ingress, inspect, lab, logs, manual, network, nodes, port, ps, pull,
-    push, rebalance, rollout, run, secrets, stats, tokens, top, up, version, volumes, wait,
+    history, http, image, images, ingress, inspect, lab, logs, manual, network, nodes, port, ps,
+    pull, push, rebalance, rollout, run, secrets, stats, tokens, top, up, version, volumes, wait,
 };
 
 /// Run Compose projects on your machines.
@@ -68,6 +68,9 @@ pub(super) enum Command<D: Args> {
     Build(build::BuildArgs),
     /// List images used by the created containers
     Images(images::ImagesArgs),
+    /// Manage the images that the cluster stores itself, without a registry
+    #[command(subcommand)]
+    Image(image::ImageCommand),
     /// Print the public port for a port binding
     Port(port::PortArgs),
     /// Display a live stream of container resource usage statistics

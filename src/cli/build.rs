@@ -1,7 +1,7 @@
 //! Builds the images of services, for `build` and `up`.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     path::Path,
 };
 
@@ -11,15 +11,18 @@ use serde_json::Value;
 use super::{
     build_context::{ADDED_DOCKERFILE_PATH, BuildContext},
     build_request::{BuildFlags, BuildPlan, plan_build},
+    buildx::{self, Builder},
     client::{Lines, Route},
     credentials,
     error::{CliError, problem_text},
+    image_catalog::{self, ImageCatalog},
     invocation::Invocation,
     output::ProgressMode,
     progress_row::{Row, Severity},
     project::Project,
     push::{self, PushFlags},
     screen::Screen,
+    transfer::Transfers,
 };
 use crate::{api::wire::Progress, model::spec::ServiceSpec};
 
@@ -51,7 +54,7 @@ pub(super) async fn build_all(
     Ok(ids)
 }
 
-/// Builds the image of a service, and returns its id.
+/// Builds the image of a service. Returns its id, or its reference if it went to the cluster and not to an engine.
 async fn build_service(
     invocation: &Invocation,
     project: &Project,
@@ -62,7 +65,52 @@ async fn build_service(
     let Some(definition) = project.build_of(service.name.as_str()) else {
         return Err(CliError::Failed(format!("service {} has no `build:`", service.name)));
     };
-    let BuildPlan { mut request, context, dockerfile } = plan_build(service, definition, flags)?;
+    let plan = plan_build(service, definition, flags)?;
+    let Some(builder) = select_buildx(invocation, service, definition, flags).await? else {
+        return build_on_node(invocation, service, plan, flags, screen).await;
+    };
+    // buildx prints its own progress.
+    screen.finish();
+    let reference = builder.build(invocation, project, definition, &plan, flags.quiet).await?;
+    let (name, status) = (service.container.image.clone(), "Built".to_owned());
+    screen.show(&Row { kind: "Image", name, status, severity: Severity::Done });
+    Ok(reference)
+}
+
+/// The builder of `docker buildx`, if a build needs it.
+async fn select_buildx(
+    invocation: &Invocation,
+    service: &ServiceSpec,
+    definition: &Value,
+    flags: &BuildFlags,
+) -> Result<Option<Builder>, CliError> {
+    let has_platform = service.container.platform.is_some();
+    let Some(key) = buildx::key_that_needs_it(definition, has_platform) else { return Ok(None) };
+    let why = match flags.node {
+        Some(_) => "which builds on this machine; leave `--on` out",
+        None => match Builder::find().await {
+            Some(builder) => return Ok(Some(builder)),
+            None => {
+                "and `docker buildx inspect` fails on this machine; install Docker with its buildx plugin"
+            }
+        },
+    };
+    let message = format!("services.{}.build.{key} needs buildx, {why}", service.name);
+    if key != buildx::CACHE_KEY {
+        return Err(CliError::Failed(message));
+    }
+    invocation.output.warn(&format!("{message}; no cache is exported now"));
+    Ok(None)
+}
+
+/// Has a node's engine build an image, and returns its id.
+async fn build_on_node(
+    invocation: &Invocation,
+    service: &ServiceSpec,
+    BuildPlan { mut request, context, dockerfile, .. }: BuildPlan,
+    flags: &BuildFlags,
+    screen: &Screen,
+) -> Result<String, CliError> {
     let context = BuildContext::open(Path::new(&context), &dockerfile)?;
     request.dockerfile = Some(match &context.added_dockerfile {
         Some(_) => ADDED_DOCKERFILE_PATH.to_owned(),
@@ -71,7 +119,11 @@ async fn build_service(
     request.buildkit = context.needs_buildkit;
     let json =
         serde_json::to_string(&request).map_err(|error| CliError::Failed(error.to_string()))?;
-    let route = Route::new(&["images", "build"]).with_param("request", json);
+    let route = match &flags.node {
+        Some(node) => Route::new(&["nodes", node, "images", "build"]),
+        None => Route::new(&["images", "build"]),
+    };
+    let route = route.with_param("request", json);
     let row = |status: String, severity| Row {
         kind: "Image",
         name: service.container.image.clone(),
@@ -136,6 +188,9 @@ pub(super) struct BuildArgs {
     /// Do not use cache when building the image
     #[arg(long)]
     pub(super) no_cache: bool,
+    /// Build on this node, as for its architecture
+    #[arg(long, value_name = "NODE", conflicts_with = "push")]
+    pub(super) on: Option<String>,
     /// Always attempt to pull a newer version of the image
     #[arg(long)]
     pub(super) pull: bool,
@@ -166,9 +221,23 @@ pub(super) async fn build(invocation: &Invocation, args: BuildArgs) -> Result<()
         pull: args.pull,
         args: args.build_arg,
         quiet: args.quiet,
+        node: args.on,
     };
     let screen = Screen::new(invocation.output);
-    build_all(invocation, &project, &buildable, &flags, &screen).await?;
+    let catalog = ImageCatalog::read(invocation, &buildable).await?;
+    let ids = build_all(invocation, &project, &buildable, &flags, &screen).await?;
+    if let Some(node) = catalog.sharing_node() {
+        let transfers = Transfers { invocation, screen: &screen, quiet: args.quiet };
+        let images = buildable.iter().filter_map(|service| {
+            Some((&service.container.image, ids.get(service.name.as_str())?))
+        });
+        for (name, id) in
+            images.filter(|(_, id)| !image_catalog::is_shared(id)).collect::<BTreeSet<_>>()
+        {
+            let node = flags.node.as_deref().unwrap_or(node);
+            image_catalog::share(&transfers, node, name, Some(id)).await?;
+        }
+    }
     screen.finish();
     if args.push {
         let flags = PushFlags { quiet: args.quiet, ..PushFlags::default() };

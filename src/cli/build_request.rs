@@ -7,10 +7,6 @@ use serde_json::Value;
 use super::{build_context::Dockerfile, error::CliError};
 use crate::{api::wire::Build, model::spec::ServiceSpec};
 
-/// Keys of `build:` that would change the image, but that the engine does not support.
-const UNSUPPORTED_KEYS: [&str; 6] =
-    ["additional_contexts", "entitlements", "isolation", "secrets", "ssh", "cache_to"];
-
 /// The options for builds on the command line.
 #[derive(Clone, Debug, Default)]
 pub(super) struct BuildFlags {
@@ -22,6 +18,8 @@ pub(super) struct BuildFlags {
     pub(super) args: Vec<String>,
     /// Print no output of the build.
     pub(super) quiet: bool,
+    /// The node that builds; by default the one that answers.
+    pub(super) node: Option<String>,
 }
 
 /// The request for a build, and the files that it needs.
@@ -33,6 +31,8 @@ pub(super) struct BuildPlan {
     pub(super) context: String,
     /// The Dockerfile.
     pub(super) dockerfile: Dockerfile,
+    /// The platforms to build for. `request` has only the first.
+    pub(super) platforms: Vec<String>,
 }
 
 /// Plans the build of a service from its `build:`, which must be in the long form.
@@ -43,11 +43,6 @@ pub(super) fn plan_build(
 ) -> Result<BuildPlan, CliError> {
     let build_error =
         |reason: String| CliError::Failed(format!("services.{}.build.{reason}", service.name));
-    if let Some(key) = UNSUPPORTED_KEYS.iter().find(|key| is_set(build.get(**key))) {
-        return Err(build_error(format!(
-            "{key}: this can't be built; build the image with another tool and name it in `image:`"
-        )));
-    }
     let context = string(build, "context").unwrap_or_else(|| ".".into());
     if is_remote(&context) {
         return Err(build_error(format!(
@@ -65,12 +60,10 @@ pub(super) fn plan_build(
             .or_else(|| size.as_str()?.parse().ok())
             .ok_or_else(|| build_error(format!("shm_size: {size} is not a number of bytes")))
     });
-    let platforms = string_list(build, "platforms");
-    if platforms.len() > 1 && service.container.platform.is_none() {
-        return Err(build_error(
-            "platforms: one image is built for one platform; set the service's `platform`".into(),
-        ));
-    }
+    let platforms = match &service.container.platform {
+        Some(platform) => vec![platform.clone()],
+        None => string_list(build, "platforms"),
+    };
     let mut args = string_map(build, "args");
     for arg in &flags.args {
         let (name, value) = match arg.split_once('=') {
@@ -91,7 +84,7 @@ pub(super) fn plan_build(
         cache_from: string_list(build, "cache_from"),
         no_cache: flags.no_cache || is_true(build, "no_cache"),
         pull: flags.pull || is_true(build, "pull"),
-        platform: service.container.platform.clone().or_else(|| platforms.first().cloned()),
+        platform: platforms.first().cloned(),
         network: string(build, "network"),
         shm_bytes: shm_bytes.transpose()?,
         extra_hosts: extra_hosts(build).map_err(build_error)?,
@@ -99,7 +92,7 @@ pub(super) fn plan_build(
         privileged: is_true(build, "privileged"),
         buildkit: false,
     };
-    Ok(BuildPlan { request, context, dockerfile })
+    Ok(BuildPlan { request, context, dockerfile, platforms })
 }
 
 /// All tags for the image of a service. The first is its `image:`.
@@ -109,7 +102,8 @@ pub(super) fn tags(service: &ServiceSpec, build: &Value) -> Vec<String> {
     std::iter::once(image.clone()).chain(further_tags).collect()
 }
 
-fn is_set(value: Option<&Value>) -> bool {
+/// Whether a key has a value that changes something.
+pub(super) fn is_set(value: Option<&Value>) -> bool {
     match value {
         None | Some(Value::Null | Value::Bool(false)) => false,
         Some(Value::String(text)) => !text.is_empty() && text != "default",
@@ -133,7 +127,8 @@ fn is_true(build: &Value, key: &str) -> bool {
     build.get(key).and_then(Value::as_bool).unwrap_or_default()
 }
 
-fn string_list(build: &Value, key: &str) -> Vec<String> {
+/// The texts in a list of `build:`.
+pub(super) fn string_list(build: &Value, key: &str) -> Vec<String> {
     let list = build.get(key).and_then(Value::as_array).into_iter().flatten();
     list.filter_map(Value::as_str).map(str::to_owned).collect()
 }
@@ -196,7 +191,7 @@ mod tests {
             "privileged": true,
         });
         let flags = BuildFlags { args: vec!["A=2".into()], pull: true, ..BuildFlags::default() };
-        let BuildPlan { request, context, dockerfile } =
+        let BuildPlan { request, context, dockerfile, .. } =
             plan_build(&service(), &build, &flags).unwrap();
         assert_eq!((context.as_str(), dockerfile), ("/src", Dockerfile::Path("docker/Web".into())));
         let expected = json!({
@@ -213,8 +208,6 @@ mod tests {
         for (build, key) in [
             (json!({"context": "https://github.com/a/b.git"}), "build.context"),
             (json!({"context": "git@example.com:a/b"}), "build.context"),
-            (json!({"context": ".", "secrets": ["x"]}), "build.secrets"),
-            (json!({"context": ".", "ssh": ["default"]}), "build.ssh"),
             (json!({"context": ".", "shm_size": "many"}), "build.shm_size"),
             (json!({"context": ".", "extra_hosts": ["x"]}), "build.extra_hosts"),
         ] {
@@ -222,9 +215,5 @@ mod tests {
                 plan_build(&service(), &build, &BuildFlags::default()).unwrap_err().to_string();
             assert!(error.contains(key), "{error}");
         }
-        assert!(
-            plan_build(&service(), &json!({"context": ".", "secrets": []}), &BuildFlags::default())
-                .is_ok()
-        );
     }
 }

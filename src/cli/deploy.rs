@@ -10,11 +10,12 @@ use super::{
     credentials, deployments,
     error::{CliError, problem_lines},
     history,
+    image_catalog::ImageCatalog,
     invocation::Invocation,
     output::ProgressMode,
     pins, plan,
     project::Project,
-    pull::{self, ImageFlags, PullWhen},
+    pull::{self, ImageFlags, ImageSources, PullWhen},
     watch::ProjectWatcher,
 };
 use crate::{
@@ -136,6 +137,8 @@ pub(super) async fn deploy(
     credentials::warn_of_expiry(invocation, &request.credentials).await?;
     let local_images = pull::find_images(invocation, &affected).await?;
     request.images = pins::pin_images(&affected, &local_images);
+    let catalog = ImageCatalog::read(invocation, &affected).await?;
+    catalog.pin_for_plan(&affected, &local_images, &mut request.images);
     request.inactive = deployed_inactive(invocation, project).await?;
     let mut plan_result = plan_with_files(invocation, project, &mut request).await;
     // A daemon of an earlier version rejects `inactive`. Without it, the daemon takes these services for orphans.
@@ -167,10 +170,9 @@ pub(super) async fn deploy(
         no_build: flags.no_build,
         quiet_pull: flags.quiet_pull,
     };
-    let credentials = &request.credentials;
+    let sources = ImageSources { credentials: &request.credentials, catalog: &catalog };
     request.images =
-        pull::prepare(invocation, project, &affected, &image_flags, credentials, &watch.screen)
-            .await?;
+        pull::prepare(invocation, project, &affected, &image_flags, sources, &watch.screen).await?;
     request.if_version = Some(plan.version);
     let deployed = invocation.client.post(&Route::new(&["deployments"]), &request).await;
     let deployed: Deployed = explain_conflict(invocation, &project.name, &plan, deployed).await?;

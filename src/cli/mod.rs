@@ -11,6 +11,7 @@ mod progress_tracker;
 mod build;
 mod build_context;
 mod build_request;
+mod buildx;
 mod certificates;
 mod client;
 mod cluster;
@@ -40,6 +41,9 @@ mod format;
 mod globals;
 mod history;
 mod http;
+mod image;
+mod image_archive;
+mod image_catalog;
 mod images;
 mod ingress;
 mod inspect;
@@ -231,6 +235,7 @@ async fn dispatch<D: clap::Args>(
         Command::Pull(args) => Box::pin(pull::pull(invocation, args)),
         Command::Push(args) => Box::pin(push::push(invocation, args)),
         Command::Build(args) => Box::pin(build::build(invocation, args)),
+        Command::Image(command) => Box::pin(image::image(invocation, command)),
         Command::Images(args) => Box::pin(images::images(invocation, args)),
         Command::Port(args) => Box::pin(port::port(invocation, args)),
         Command::Stats(args) => Box::pin(stats::stats(invocation, args)),

@@ -12,6 +12,7 @@ use super::{
     credentials,
     error::CliError,
     format::now,
+    image_catalog::ImageCatalog,
     invocation::Invocation,
     pins::pin_images,
     project::Project,
@@ -196,68 +197,81 @@ pub(super) async fn credentials_for(
     Ok(credentials)
 }
 
+/// Where images come from, besides the node's engine and builds.
+#[derive(Clone, Copy)]
+pub(super) struct ImageSources<'a> {
+    /// The credentials for registries.
+    pub(super) credentials: &'a [RegistryCredentials],
+    /// The images of the cluster.
+    pub(super) catalog: &'a ImageCatalog,
+}
+
 /// Pulls and builds the images of services, as far as necessary. Returns the pinned images by the services' names.
 pub(super) async fn prepare(
     invocation: &Invocation,
     project: &Project,
     services: &[&ServiceSpec],
     flags: &ImageFlags,
-    credentials: &[RegistryCredentials],
+    sources: ImageSources<'_>,
     screen: &Screen,
 ) -> Result<BTreeMap<String, String>, CliError> {
+    let ImageSources { credentials, catalog } = sources;
+    let (local, now) = (find_images(invocation, services).await?, now());
+    let present =
+        |service: &ServiceSpec| catalog.present(service, local.get(&service.container.image));
+    let action_for = |service: &ServiceSpec| {
+        let source = Source::of_service(project, service);
+        select_action(service.pull, source, flags, present(service).as_ref(), now)
+    };
+    let may_build = |service: &ServiceSpec| service.has_build && !flags.no_build;
+    let with_action =
+        |action| services.iter().copied().filter(move |service| action_for(service) == action);
+    let (mut to_pull, mut to_build): (Vec<_>, Vec<_>) =
+        (with_action(ImageAction::Pull).collect(), with_action(ImageAction::Build).collect());
     if has_no_runtime(invocation, services).await {
-        if let Some(service) = services.iter().find(|service| service.has_build && !flags.no_build)
-        {
+        let missing =
+            to_pull.iter().filter(|service| may_build(service) && present(service).is_none());
+        if let Some(service) = to_build.iter().chain(missing).next() {
             return Err(CliError::Failed(format!(
-                "service {} is to be built, and this node has no container runtime to build it with\n  hint: run this on \
-                 a node that has one, or add --no-build to deploy the image that is there",
+                "service {} is to be built, and this node has no container runtime to build it with\n  hint: build it \
+                 with `fizz build --on NODE`, or add --no-build to deploy the image that is there",
                 service.name
             )));
         }
         // The nodes that run containers fetch what they need themselves.
-        return Ok(BTreeMap::new());
+        to_pull.clear();
     }
-    let present = find_images(invocation, services).await?;
-    let now = now();
-    let action_for = |service: &ServiceSpec| {
-        let image = present.get(&service.container.image);
-        select_action(service.pull, Source::of_service(project, service), flags, image, now)
-    };
-    let (services_to_pull, not_pulled_services): (Vec<&ServiceSpec>, Vec<&ServiceSpec>) =
-        services.iter().partition(|service| action_for(service) == ImageAction::Pull);
-    let buildable = services.iter().filter(|service| service.has_build && !flags.no_build);
-    let buildable: BTreeSet<&str> =
-        buildable.map(|service| service.container.image.as_str()).collect();
+    let optional = services
+        .iter()
+        .filter(|service| may_build(service) || catalog.has(&service.container.image));
+    let optional = optional.map(|service| service.container.image.as_str()).collect();
     let transfers = Transfers { invocation, screen, quiet: flags.quiet_pull };
-    let pulls = Pulls { transfers, credentials, buildable };
-    let mut to_build = BTreeSet::new();
-    for (image, result) in pulls.run(&services_to_pull).await {
+    let pulls = Pulls { transfers, credentials, optional };
+    for (image, result) in pulls.run(&to_pull).await {
         match result {
-            // If the pull failed, the node's old copy is used, if there is one.
-            Err(_) if pulls.buildable.contains(image.as_str()) => {
-                to_build.extend((!present.contains_key(&image)).then_some(image));
+            // If the pull failed, the image that is there is used, if there is one.
+            Err(_) if pulls.optional.contains(image.as_str()) => {
+                let failed = to_pull.iter().filter(|service| service.container.image == image);
+                to_build.extend(
+                    failed.filter(|service| may_build(service) && present(service).is_none()),
+                );
             }
             result => drop(result?),
         }
     }
-    let not_pulled_services =
-        not_pulled_services.into_iter().filter(|service| action_for(service) == ImageAction::Build);
-    let failed_pulls = services_to_pull.into_iter();
-    let failed_pulls = failed_pulls
-        .filter(|service| service.has_build && to_build.contains(&service.container.image));
-    let builds: Vec<&ServiceSpec> = not_pulled_services.chain(failed_pulls).collect();
     let built =
-        build::build_all(invocation, project, &builds, &BuildFlags::default(), screen).await?;
-    screen.finish();
-    let present = find_images(invocation, services).await?;
-    let mut images = pin_images(services, &present);
+        build::build_all(invocation, project, &to_build, &BuildFlags::default(), screen).await?;
+    let local = find_images(invocation, services).await?;
+    let mut images = pin_images(services, &local);
     // Two services may build images of the same name. Then each runs its own image, which only its id identifies.
     let has_name = |(service, id): &(String, String)| {
         let service = services.iter().find(|spec| spec.name.as_str() == service);
-        let image_of_name = service.and_then(|service| present.get(&service.container.image));
+        let image_of_name = service.and_then(|service| local.get(&service.container.image));
         image_of_name.is_some_and(|image| image.id == *id)
     };
-    images.extend(built.into_iter().filter(|built| !has_name(built)));
+    images.extend(built.clone().into_iter().filter(|built| !has_name(built)));
+    catalog.pin(&pulls.transfers, services, &local, &built, &mut images).await;
+    screen.finish();
     Ok(images)
 }
 
@@ -265,8 +279,9 @@ pub(super) async fn prepare(
 struct Pulls<'a> {
     transfers: Transfers<'a>,
     credentials: &'a [RegistryCredentials],
-    /// The references of images that can also be built. A failed pull of these is only a warning.
-    buildable: BTreeSet<&'a str>,
+    /// The references of images that can also be built, or that the cluster has. A failed pull of these is only a
+    /// warning.
+    optional: BTreeSet<&'a str>,
 }
 
 impl Pulls<'_> {
@@ -277,7 +292,7 @@ impl Pulls<'_> {
             .map(|service| (service.container.image.clone(), service.container.platform.clone()))
             .collect();
         let pulls = images.into_iter().map(|(image, platform)| async move {
-            let has_fallback = self.buildable.contains(image.as_str());
+            let has_fallback = self.optional.contains(image.as_str());
             let credentials = self.credentials.to_vec();
             let request = Pull { image: image.clone(), platform, credentials };
             let result = self.transfers.run(Direction::Pull, &image, &request, has_fallback).await;
@@ -321,14 +336,19 @@ pub(super) async fn pull(invocation: &Invocation, args: PullArgs) -> Result<(), 
     }
     let buildable: Vec<_> = services_to_pull.iter().filter(|service| service.has_build).collect();
     let credentials = credentials_for(invocation, &services_to_pull).await?;
+    let catalog = ImageCatalog::read(invocation, &services_to_pull).await?;
+    let optional = services_to_pull
+        .iter()
+        .filter(|service| service.has_build || catalog.has(&service.container.image));
     let screen = Screen::new(invocation.output);
     let pulls = Pulls {
         transfers: Transfers { invocation, screen: &screen, quiet: args.quiet },
         credentials: &credentials,
-        buildable: buildable.iter().map(|service| service.container.image.as_str()).collect(),
+        optional: optional.map(|service| service.container.image.as_str()).collect(),
     };
-    let results = pulls.run(&services_to_pull).await;
+    let mut results = pulls.run(&services_to_pull).await;
     screen.finish();
+    results.retain(|(image, _)| !catalog.has(image));
     let has_failed = |image: &str| {
         results.iter().any(|(reference, result)| reference == image && result.is_err())
     };
@@ -339,11 +359,20 @@ pub(super) async fn pull(invocation: &Invocation, args: PullArgs) -> Result<(), 
         let names = not_pulled.join(" ");
         invocation.output.note(&format!("What no registry has can be built: fizz build {names}"));
     }
+    report_failures(invocation, results, args.ignore_pull_failures)
+}
+
+/// Prints the failures of pulls, and returns the last one unless they are ignored.
+fn report_failures(
+    invocation: &Invocation,
+    results: Vec<(String, Result<String, CliError>)>,
+    are_ignored: bool,
+) -> Result<(), CliError> {
     let mut failure = None;
     for (_, result) in results {
         match result {
             Ok(_) => {}
-            Err(error) if args.ignore_pull_failures => invocation.output.warn(&error.to_string()),
+            Err(error) if are_ignored => invocation.output.warn(&error.to_string()),
             Err(error) => {
                 if let Some(previous_error) = failure.replace(error) {
                     invocation.output.error(&previous_error);

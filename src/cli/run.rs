@@ -12,6 +12,7 @@ use super::{
     deployments,
     error::{CliError, exit_with},
     exec::resolve_variables,
+    image_catalog::ImageCatalog,
     invocation::Invocation,
     pending_reasons,
     project::{self, Project},
@@ -271,8 +272,10 @@ async fn deploy_missing(
         no_build: false,
         quiet_pull: args.quiet_pull,
     };
+    let catalog = ImageCatalog::read(invocation, &needed).await?;
+    let sources = pull::ImageSources { credentials: &credentials, catalog: &catalog };
     let images =
-        pull::prepare(invocation, project, &needed, &flags, &credentials, &watch.screen).await?;
+        pull::prepare(invocation, project, &needed, &flags, sources, &watch.screen).await?;
     // Services that are deployed already keep their definitions and numbers of replicas.
     let names = needed.iter().map(|service| service.name.to_string());
     let services: Vec<String> = names.filter(|name| !is_deployed(name)).collect();

@@ -14,11 +14,16 @@ use crate::api::wire::Progress;
 
 /// The direction of a transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Direction {
+pub(super) enum Direction<'a> {
     /// From a registry.
     Pull,
     /// To a registry.
     Push,
+    /// From the engine of a node to the cluster.
+    Share {
+        /// The node's id or name.
+        node: &'a str,
+    },
 }
 
 /// Runs transfers, and shows their progress.
@@ -29,22 +34,31 @@ pub(super) struct Transfers<'a> {
     pub(super) quiet: bool,
 }
 
-impl Direction {
+impl Direction<'_> {
     /// The verb, its present participle and its past participle.
     fn verb_forms(self) -> [&'static str; 3] {
         match self {
             Self::Pull => ["pull", "Pulling", "Pulled"],
             Self::Push => ["push", "Pushing", "Pushed"],
+            Self::Share { .. } => ["share", "Sharing", "Shared"],
+        }
+    }
+
+    fn route(self) -> Route {
+        match self {
+            Self::Pull => Route::new(&["images", "pull"]),
+            Self::Push => Route::new(&["images", "push"]),
+            Self::Share { node } => Route::new(&["nodes", node, "images", "share"]),
         }
     }
 }
 
 impl Transfers<'_> {
-    /// Has the daemon transfer an image, and returns the image's id. With `has_fallback`, the caller can still build
-    /// the image, so a failure is shown as a warning.
+    /// Has the daemon transfer an image, and returns the image's id. With `has_fallback`, the caller has another way
+    /// to get the image, so a failure is shown as a warning.
     pub(super) async fn run(
         &self,
-        direction: Direction,
+        direction: Direction<'_>,
         image: &str,
         request: &impl Serialize,
         has_fallback: bool,
@@ -59,7 +73,7 @@ impl Transfers<'_> {
         if !self.quiet {
             self.screen.show(&row(in_progress.into(), Severity::Working));
         }
-        let route = Route::new(&["images", verb]);
+        let route = direction.route();
         let mut lines = self.invocation.client.post_lines::<Progress>(&route, request).await?;
         let mut tracker = TransferTracker::new(in_progress);
         while let Some(progress) = lines.next().await? {

@@ -20,6 +20,7 @@ use super::{
     host_info,
     host_stats::HostStats,
     http::{HttpController, HttpLoop},
+    images::{self, ImageCollector},
     ingress_stats::IngressStats,
     members::{self, ClusterAdmin, MemberClient, MemberContext, MemberListener},
     mesh::{self, MeshController},
@@ -36,6 +37,7 @@ use crate::{
     access::Authority,
     api::{self, Backend, EventLog, Metrics, PendingRequest, Sealer},
     node::{ClusterConfig, Node, Now},
+    registry::NodeImages,
     state::ClusterState,
     storage::VolumeStore,
 };
@@ -80,16 +82,17 @@ pub(super) async fn assemble(
     let (http, http_loop) =
         HttpController::new(config, me, Arc::clone(&vault), Arc::clone(&log), clock);
     let volumes = Arc::new(VolumeStore::new(me, Arc::clone(&runtime)));
+    let images = NodeImages::new(images::open_registry(config, &admin)?, Arc::clone(&runtime));
     let context =
-        MemberContext { admin, events: events.clone(), mesh: mesh.clone(), http, volumes };
+        MemberContext { admin, events: events.clone(), mesh: mesh.clone(), http, volumes, images };
     let executor_context = ExecutorContext {
         node: me,
         runtime: Arc::clone(&runtime),
         mesh,
         member_context: context.clone(),
         inspector: Arc::clone(&inspector),
-        vault: Arc::clone(&vault),
-        view: view.clone(),
+        vault,
+        view,
         credential_helpers: config.runtime.credential_helpers.clone(),
         pull_times: Arc::new(PullTimes::new(Arc::clone(&data.store), clock)),
         log: Arc::clone(&log),
@@ -98,14 +101,9 @@ pub(super) async fn assemble(
         data_dir: config.data_dir.clone(),
         run_dir: config.run_dir.clone(),
     };
-    let certificates = Arc::new(CertificateContext {
-        members: context.clone(),
-        views: view,
-        vault,
-        runtime: Arc::clone(&runtime),
-        clock,
-    });
+    let certificates = certificate_context(&executor_context);
     let backend = api_backend(config, data, &executor_context, requests, &certificates, tasks);
+    start_image_tasks(config, &executor_context, tasks);
     let (members, listener) =
         open_members(config, data, context.clone(), datagrams, tasks).await?.unzip();
     let event_loop = EventLoop {
@@ -134,6 +132,32 @@ pub(super) async fn assemble(
         http_loop,
         certificate_manager,
     })
+}
+
+fn certificate_context(shared: &ExecutorContext) -> Arc<CertificateContext> {
+    Arc::new(CertificateContext {
+        members: shared.member_context.clone(),
+        views: shared.view.clone(),
+        vault: Arc::clone(&shared.vault),
+        runtime: Arc::clone(&shared.runtime),
+        clock: shared.clock,
+    })
+}
+
+/// Starts to keep copies of images and to remove unused ones. A trial of a new binary does neither.
+fn start_image_tasks(config: &Config, shared: &ExecutorContext, tasks: &Tasks) {
+    if upgrade::is_trial() {
+        return;
+    }
+    let (images, views) = (shared.member_context.images.clone(), shared.view.clone());
+    let copies = usize::from(config.images.copies);
+    tasks.spawn(
+        "image copies",
+        images::keep_copies(images.registry().clone(), views.clone(), copies),
+    );
+    let (runtime, pull_times) = (Arc::clone(&shared.runtime), Arc::clone(&shared.pull_times));
+    let collector = ImageCollector { images, runtime, pull_times, views, keep: config.images.keep };
+    tasks.spawn("image gc", collector.run());
 }
 
 /// The API's backend, which shares most of its parts with the executor.
@@ -166,6 +190,7 @@ fn api_backend(
         http: Arc::new(member_context.http.clone()),
         acme: Arc::clone(certificates) as _,
         host: Arc::new(HostStats::new(config, view.clone(), mesh.clone())),
+        images: member_context.images.clone(),
         pull_times: Arc::clone(&shared.pull_times) as _,
         address_order: config.network.dns_order.into(),
     }

@@ -69,7 +69,9 @@ impl MembershipFile {
 }
 
 /// Parses a duration in the format of Compose files: `1m30s`, `250ms`.
-fn parse_duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Millis>, D::Error> {
+pub(super) fn parse_duration<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<Millis>, D::Error> {
     yaml::parse_optional(deserializer, |text| {
         let nanoseconds = units::parse_duration(text).and_then(|number| u64::try_from(number).ok());
         nanoseconds

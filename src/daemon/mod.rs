@@ -28,6 +28,7 @@ pub mod host_info;
 mod host_stats;
 mod http;
 pub mod identity;
+mod images;
 mod link_names;
 mod logging;
 mod members;
@@ -97,7 +98,7 @@ const WORKER_THREADS: usize = 2;
 const BLOCKING_THREADS_MAX: usize = 8;
 
 /// Tasks that last as long as the daemon.
-const LASTING_TASKS_MAX: usize = 16;
+const LASTING_TASKS_MAX: usize = 32;
 
 /// The capacity of the API's queue of streams from other members.
 const STREAMS_QUEUED_MAX: usize = 16;

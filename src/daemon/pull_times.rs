@@ -26,6 +26,17 @@ impl PullTimes {
         Self { store, clock }
     }
 
+    /// The names by which images were pulled.
+    pub(super) async fn images(&self) -> Vec<String> {
+        self.with_store(Store::pulled_images).await.unwrap_or_default()
+    }
+
+    /// Forgets an image that was removed.
+    pub(super) async fn forget(&self, image: &str) {
+        let image = image.to_owned();
+        self.with_store(move |store| store.forget_pull(&image)).await;
+    }
+
     /// Runs an operation of the store on a thread for blocking work. Returns `None` if it fails: an image without a
     /// known time is pulled again.
     async fn with_store<T: Send + 'static>(

@@ -4,6 +4,7 @@ mod access;
 mod access_token;
 mod blob;
 mod causes;
+mod cluster_image;
 pub(crate) mod credential_text;
 mod host;
 mod id;
@@ -21,6 +22,7 @@ pub use access::{AccessRole, ProjectPattern, ProjectSelector};
 pub use access_token::{AccessToken, AuthorityId};
 pub use blob::{BlobDigest, InvalidDigest};
 pub use causes::with_causes;
+pub use cluster_image::ClusterImage;
 pub use credential_text::{CredentialKind, CredentialTextError};
 pub use host::HostName;
 pub use id::{

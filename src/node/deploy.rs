@@ -157,6 +157,7 @@ impl Node {
         let deployed = self.projects.iter().map(|(_, parsed)| &*parsed.spec);
         let has_secret = |name: &str| has_named_secret(&self.state, &project.name, name);
         errors.extend(backup_errors(&self.state, project, deployed, has_secret));
+        errors.extend(self.cluster_image_errors(request));
         errors
     }
 

@@ -29,6 +29,7 @@ mod deploy;
 mod effect;
 mod event;
 mod cluster_containers;
+mod cluster_images;
 mod data_location;
 mod grants;
 mod init;
@@ -96,6 +97,7 @@ pub use certificate_needs::{CertificateNeed, CertificateSource, Issuer, ORDER_TI
 pub use certificate_request::{CertificateRequest, OrderError};
 pub use certificates::CERTIFICATES;
 pub use cluster::{ClusterConfig, MeshConfig};
+pub use cluster_images::{CLUSTER_IMAGES, assigned_copies, retained_images, retained_templates};
 pub use container_runtime::{NO_RUNTIME, RuntimeStatus};
 pub use effect::{Activity, ApiEvent, Effect, EventSubject, Fetch, Launch, OpenVault};
 pub use event::{Event, Failure, IngressHealth, Observation, ProbeResult, Underlay};

@@ -9,7 +9,9 @@ use serde_json::Value;
 use super::{definition, parsed_project::ParsedProject, refusal::Refusal};
 use crate::{
     compose::{diff::DefinitionHash, init},
-    model::{ImageId, ServiceKey, ServiceName, Slot, TemplateHash, spec::ProjectSpec},
+    model::{
+        ClusterImage, ImageId, ServiceKey, ServiceName, Slot, TemplateHash, spec::ProjectSpec,
+    },
 };
 
 /// A model that was parsed before its deployment.
@@ -63,7 +65,8 @@ impl ParsedModel {
         images: &BTreeMap<&ServiceName, &ImageId>,
         overlay: bool,
     ) -> ParsedProject {
-        match &self.parsed_projects {
+        let has_cluster_images = images.values().any(|image| ClusterImage::is_claimed_by(image));
+        match self.parsed_projects.as_ref().filter(|_| !has_cluster_images) {
             Some(projects) => projects[usize::from(overlay)].clone(),
             None => ParsedProject::from_spec(Arc::clone(&self.project), images, overlay),
         }

@@ -9,7 +9,7 @@ use std::{
 use super::{definition, definition_cache::DefinitionCache};
 use crate::{
     model::{
-        ImageId, ProjectName, ServiceKey, ServiceName, TemplateHash,
+        ClusterImage, ImageId, ProjectName, ServiceKey, ServiceName, TemplateHash,
         spec::{NetworkMode, ProjectSpec, ServiceSpec},
     },
     reconcile,
@@ -102,7 +102,10 @@ impl ParsedProject {
         });
         let relations = ServiceRelations::from_project(&spec);
         let rules_of = |(name, template): (&ServiceName, &Template)| {
-            let image = template.image.as_ref().filter(|_| local_image_services.contains(name));
+            let image = template
+                .image
+                .as_ref()
+                .filter(|image| limits_placement(image, local_image_services.contains(name)));
             let rules = match other_templates.get(&(name.clone(), template.hash)) {
                 Some(OtherTemplate { project, .. }) => rules(
                     project,
@@ -130,7 +133,10 @@ impl ParsedProject {
             local_image_services(&spec, |service| images.get(service).copied());
         let relations = ServiceRelations::from_project(&spec);
         let rules_of = |name: &ServiceName| {
-            let image = images.get(name).copied().filter(|_| local_image_services.contains(name));
+            let image = images
+                .get(name)
+                .copied()
+                .filter(|image| limits_placement(image, local_image_services.contains(name)));
             Some((name.clone(), rules(&spec, &relations, name, image, overlay)?))
         };
         let rules = spec.services.keys().filter_map(rules_of).collect();
@@ -369,12 +375,20 @@ fn rules(
 ) -> Option<PlacementRules> {
     let spec = project.services.get(service)?;
     let rules = PlacementRules::from_spec_and_relations(spec, project, relations)
-        .with_image(image.and_then(scheduler::local_image));
+        .with_image(image.and_then(scheduler::local_image))
+        .with_architectures(
+            &image.and_then(ClusterImage::of_pin).unwrap_or_default().architectures,
+        );
     Some(if overlay { rules.with_overlay(spec) } else { rules })
 }
 
-/// The services whose image the project builds or never pulls, except those whose image is in a registry.
-/// `pinned_image` is the image that a service is pinned to.
+/// Whether only some nodes can run an image: those that have it, or those of its architecture.
+fn limits_placement(image: &ImageId, is_local: bool) -> bool {
+    is_local || ClusterImage::is_claimed_by(image)
+}
+
+/// The services whose image the project builds or never pulls, except those whose image is in a registry or in
+/// the cluster. `pinned_image` is the image that a service is pinned to.
 fn local_image_services<'a>(
     project: &ProjectSpec,
     pinned_image: impl Fn(&ServiceName) -> Option<&'a ImageId>,

@@ -33,6 +33,18 @@ impl Digest {
     }
 }
 
+impl From<BlobDigest> for Digest {
+    fn from(digest: BlobDigest) -> Self {
+        Self(digest)
+    }
+}
+
+impl From<&Digest> for BlobDigest {
+    fn from(digest: &Digest) -> Self {
+        digest.0
+    }
+}
+
 impl FromStr for Digest {
     type Err = InvalidName;
 

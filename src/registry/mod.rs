@@ -2,7 +2,8 @@
 //! which other members ask for the blobs that they lack (`docs/protocol/images.md`).
 //!
 //! [`Store`] keeps blobs by their digests, and `load` fills it from archives. [`Registry`] adds the two protocols:
-//! `engine`, the OCI distribution protocol, and `peer`, the transfers between members.
+//! `engine`, the OCI distribution protocol, and `peer`, the transfers between members. [`NodeImages`]
+//! has the engine push and pull.
 
 mod digest;
 mod engine;
@@ -10,6 +11,7 @@ mod error;
 mod load;
 mod manifest;
 mod name;
+mod node_images;
 mod peer;
 mod service;
 mod store;
@@ -19,6 +21,7 @@ mod testing;
 pub use digest::Digest;
 pub use error::RegistryError;
 pub use name::ImageName;
+pub use node_images::{ENGINE_PREFIX, NodeImages, engine_name};
 pub use peer::{PeerStream, Peers, Stream, Transferred};
 pub use service::Registry;
 pub use store::{Collected, Store, StoredImage};

@@ -54,8 +54,8 @@ pub struct PlacementRules {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Platform {
     os: Option<String>,
-    /// The architecture as Docker names it.
-    architecture: Option<String>,
+    /// The architectures as Docker names them, of which a node must run one. Empty allows all.
+    architectures: Vec<String>,
     /// The platform as the Compose file spells it.
     text: String,
 }
@@ -156,6 +156,17 @@ impl PlacementRules {
     #[must_use]
     pub fn with_image(self, image: Option<String>) -> Self {
         Self { image, ..self }
+    }
+
+    /// The rules with an image for these architectures. A `platform` of the service has precedence.
+    #[must_use]
+    pub fn with_architectures(self, architectures: &[String]) -> Self {
+        if architectures.is_empty() || !self.platform.architectures.is_empty() {
+            return self;
+        }
+        let text = format!("linux/{} of its image", architectures.join(" or linux/"));
+        let architectures = architectures.iter().map(|text| architecture(text)).collect();
+        Self { platform: Platform { os: self.platform.os, architectures, text }, ..self }
     }
 
     /// The resources that one container uses.
@@ -314,17 +325,23 @@ impl Platform {
             [] => (None, None),
         };
         let os = os.map(str::to_owned);
-        Self { os, architecture: arch.map(architecture), text: text.to_owned() }
+        Self {
+            os,
+            architectures: arch.map(architecture).into_iter().collect(),
+            text: text.to_owned(),
+        }
     }
 
     /// Whether a node can run the platform natively. 64-bit machines also run the programs of their 32-bit
     /// predecessors, as in containerd's `platforms.Only`.
     fn runs_on(&self, node: &NodeEntry) -> bool {
-        let Some(required) = &self.architecture else { return self.is_linux() };
         let actual = node.architecture.as_str();
-        let is_32_bit_variant =
-            matches!((actual, required.as_str()), ("arm64", "arm") | ("amd64", "386"));
-        self.is_linux() && (actual.is_empty() || actual == required || is_32_bit_variant)
+        let runs = |required: &String| {
+            actual == required
+                || matches!((actual, required.as_str()), ("arm64", "arm") | ("amd64", "386"))
+        };
+        let is_unknown = self.architectures.is_empty() || actual.is_empty();
+        self.is_linux() && (is_unknown || self.architectures.iter().any(runs))
     }
 
     fn is_linux(&self) -> bool {

@@ -40,7 +40,7 @@ use tokio::{
 
 use crate::{
     client::{Client, HttpResponse, TIMEOUT, exchange},
-    no_cluster::{NoCluster, doctor, pull_times},
+    no_cluster::{NoCluster, doctor, images, pull_times},
 };
 
 const NODE_ID: NodeId = NodeId(7);
@@ -113,6 +113,7 @@ impl Harness {
             http: Arc::new(NoCluster),
             acme: Arc::new(NoCluster),
             host: Arc::new(NoCluster),
+            images: images(&directory, Arc::new(Docker::new(directory.join("no-docker")))),
             pull_times: Arc::new(pull_times(&directory)),
             address_order: fizz::topology::zone::AddressOrder::default(),
         };

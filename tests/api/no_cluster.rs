@@ -17,6 +17,8 @@ use fizz::{
     gossip::Epoch,
     model::{BlobDigest, ClusterId, Millis, NodeId, TokenId},
     node::Refusal,
+    registry::{self, NodeImages, PeerStream, Peers, Registry},
+    runtime::Runtime,
 };
 use futures_util::{FutureExt, future::BoxFuture, stream::BoxStream};
 use zeroize::Zeroizing;
@@ -40,6 +42,12 @@ pub(crate) fn doctor(directory: &Path) -> Doctor {
 pub(crate) fn pull_times(directory: &Path) -> PullTimes {
     let (store, _) = Store::open(directory, None).unwrap();
     PullTimes::new(Arc::new(store), Clock::start())
+}
+
+/// The images of a node with this runtime, stored in this directory.
+pub(crate) fn images(directory: &Path, runtime: Arc<dyn Runtime>) -> NodeImages {
+    let store = registry::Store::open(&directory.join("images")).unwrap();
+    NodeImages::new(Registry::new(store, Arc::new(NoCluster)), runtime)
 }
 
 type Reply<'a, T> = BoxFuture<'a, Result<T, Refusal>>;
@@ -167,5 +175,19 @@ impl Cluster for NoCluster {
 
     fn dial(&self, node: NodeId) -> BoxFuture<'_, Result<MemberStream, String>> {
         async move { Err(format!("{node} is no member of this cluster")) }.boxed()
+    }
+}
+
+impl Peers for NoCluster {
+    fn me(&self) -> NodeId {
+        NodeId(0)
+    }
+
+    fn reachable(&self) -> Vec<NodeId> {
+        vec![]
+    }
+
+    fn connect(&self, _: NodeId) -> BoxFuture<'static, Result<PeerStream, String>> {
+        std::future::ready(Err("this node is in no cluster".to_owned())).boxed()
     }
 }

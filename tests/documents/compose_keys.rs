@@ -80,7 +80,6 @@ fn values(value_filter: ValueFilter) -> String {
         ValueFilter::Set => String::new(),
         ValueFilter::OneOf(values) => format!("only {}: ", quoted(values).join(" and ")),
         ValueFilter::NoneOf(values) => format!("all but {}: ", quoted(values).join(" and ")),
-        ValueFilter::Multiple => "more than one: ".to_owned(),
     }
 }
 

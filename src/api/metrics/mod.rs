@@ -15,7 +15,10 @@ mod prometheus_text;
 mod services;
 
 use std::{
-    sync::{Mutex, PoisonError, atomic::AtomicU64},
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -33,6 +36,7 @@ use crate::{
     },
     model::ContainerState,
     node::{Now, RuntimeStatus, View},
+    registry::Transferred,
 };
 use backups::BackupMetrics;
 pub use backups::BackupSample;
@@ -102,6 +106,8 @@ pub struct Metrics {
     request_seconds: Histograms<RouteLabel>,
     streams: Gauge,
     events_last: Gauge<u64, AtomicU64>,
+    image_received: Counter,
+    image_sent: Counter,
     per_service: ServiceMetrics,
     host: HostMetrics,
     cluster: ClusterMetrics,
@@ -160,6 +166,8 @@ impl Metrics {
             request_seconds: Family::new_with_constructor(|| Histogram::new(REQUEST_BUCKETS)),
             streams: Gauge::default(),
             events_last: Gauge::default(),
+            image_received: Counter::default(),
+            image_sent: Counter::default(),
             per_service: ServiceMetrics::default(),
             host: HostMetrics::default(),
             cluster: ClusterMetrics::default(),
@@ -202,6 +210,15 @@ impl Metrics {
         registry.register("api_streams", help, self.streams.clone());
         let help = "The number of the last event in the event log";
         registry.register("event_last_id", help, self.events_last.clone());
+        let help = "Bytes of images that came from other members";
+        registry.register_with_unit(
+            "image_received",
+            help,
+            Unit::Bytes,
+            self.image_received.clone(),
+        );
+        let help = "Bytes of images that were sent to other members";
+        registry.register_with_unit("image_sent", help, Unit::Bytes, self.image_sent.clone());
         self.per_service.register(registry);
         self.host.register(registry);
         self.cluster.register(registry);
@@ -240,6 +257,12 @@ impl Metrics {
         let label = RouteLabel { route: route.clone(), method: method.clone() };
         self.request_seconds.get_or_create(&label).observe(duration.as_secs_f64());
         self.requests.get_or_create(&RequestLabel { route, method, status }).inc();
+    }
+
+    /// Sets the bytes of images that were exchanged with other members so far.
+    pub(super) fn record_image_transfers(&self, transferred: &Transferred) {
+        self.image_received.inner().store(transferred.received_bytes, Ordering::Relaxed);
+        self.image_sent.inner().store(transferred.sent_bytes, Ordering::Relaxed);
     }
 
     /// Counts a stream as open until the returned value is dropped.

@@ -1,6 +1,7 @@
 //! Converts the node's records to wire types. Pure functions.
 
 mod certificates;
+mod cluster_images;
 mod containers;
 mod http;
 mod nodes;
@@ -11,6 +12,7 @@ mod upgrade;
 mod volumes;
 
 pub use certificates::certificates;
+pub(super) use cluster_images::{cluster_images, stored_image};
 pub(super) use containers::{container, definition, log_line, stats};
 pub(super) use http::http_routes;
 pub(super) use nodes::{member_status, node, nodes, token};

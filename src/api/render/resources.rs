@@ -3,14 +3,18 @@
 use super::super::wire;
 use crate::{
     node::View,
+    registry::ENGINE_PREFIX,
     runtime::{self, ImageInfo, VolumeInfo, labels},
 };
 
 /// An image, and the names of the containers that run it.
 pub(in crate::api) fn image(info: ImageInfo, containers: Vec<String>) -> wire::Image {
+    let mut references = info.references;
+    // The user's own names come first.
+    references.sort_by_key(|name| name.starts_with(ENGINE_PREFIX));
     wire::Image {
         id: info.id.to_string(),
-        references: info.references,
+        references,
         digests: info.digests,
         repositories: info.repositories,
         pulled_ms: info.tagged.map(|time| time.0),

@@ -34,7 +34,7 @@ use crate::{
 };
 
 /// How many steps are queued for a slow client before the runtime has to wait.
-const QUEUED_STEPS_MAX: usize = 256;
+pub(super) const QUEUED_STEPS_MAX: usize = 256;
 
 /// The images that the client wants.
 #[derive(Deserialize, IntoParams)]
@@ -144,6 +144,7 @@ pub(super) async fn remove(
     QueryParams(query): QueryParams<ImageQuery>,
 ) -> ApiResult<StatusCode> {
     app.backend.runtime.remove_image(&query.reference).await?;
+    app.backend.images.remove_name(&query.reference).await;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -228,6 +229,19 @@ pub(super) async fn build(
     Ok(app.stream_lines(permit, progress_stream(Box::pin(task), steps)))
 }
 
+pub(super) async fn build_on_node(
+    State(app): State<App>,
+    trust: Trust,
+    PathParams(id): PathParams<String>,
+    headers: HeaderMap,
+    query: QueryParams<BuildQuery>,
+    context: Tar,
+) -> ApiResult<Response> {
+    let view = app.backend.view();
+    require_this_node(&view, lookup::node(&view, &id)?.0)?;
+    build(State(app), trust, headers, query, context).await
+}
+
 fn header_credentials(headers: &HeaderMap) -> ApiResult<Vec<wire::RegistryCredentials>> {
     let Some(value) = headers.get(wire::header::CREDENTIALS) else { return Ok(Vec::new()) };
     // The error's text is left out, as it could contain a part of the credentials.
@@ -264,7 +278,7 @@ fn build_request(build: wire::Build) -> BuildRequest {
 type ImageTask = BoxFuture<'static, Result<ImageId, RuntimeError>>;
 
 /// Runs a task and returns the stream of its steps. The last one has the result.
-fn progress_stream(
+pub(super) fn progress_stream(
     task: ImageTask,
     steps: mpsc::Receiver<Progress>,
 ) -> impl Stream<Item = Result<wire::Progress, RuntimeError>> {

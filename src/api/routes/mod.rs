@@ -3,6 +3,7 @@
 mod archive;
 mod certificates;
 mod cluster;
+mod cluster_images;
 mod containers;
 mod deployments;
 mod doctor;
@@ -31,7 +32,7 @@ mod volume_backups;
 mod volumes;
 
 use super::{
-    extract::{JSON, TAR},
+    extract::{JSON, NDJSON, TAR},
     rights::{
         ADMIN,
         RouteScope::{Cluster, Command, Common, Container, Filtered, Model, Processes, Project},
@@ -40,9 +41,6 @@ use super::{
     table::Route,
     wire,
 };
-
-/// The content type of streams of JSON documents, one a line.
-const NDJSON: &str = "application/x-ndjson";
 
 /// The table of all routes.
 pub(super) fn table() -> Vec<Route> {
@@ -55,6 +53,7 @@ pub(super) fn table() -> Vec<Route> {
     table.extend(resources());
     table.extend(volume_moves::routes());
     table.extend(volume_backups::table());
+    table.extend(cluster_images::routes());
     table.extend(http());
     table.extend(secrets());
     table.extend(upgrades());

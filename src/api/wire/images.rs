@@ -37,7 +37,7 @@ impl LayerState {
 }
 
 /// An image.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Image {
     /// Its id.
     pub id: String,
@@ -156,7 +156,7 @@ pub struct Progress {
     /// The total number of bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub total_bytes: Option<u64>,
-    /// In the last step: the image's id.
+    /// In the last step: the image's id, or its `reference` if it was given to the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
     /// In the last step: why the operation failed.

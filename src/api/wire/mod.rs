@@ -9,6 +9,7 @@
 mod backup;
 mod certificates;
 mod cluster;
+mod cluster_images;
 mod containers;
 mod credentials;
 mod deployments;
@@ -52,6 +53,7 @@ pub use cluster::{
     Cluster, CreateToken, Founded, Join, Joined, Labels, Leave, NewToken, RemoveNode, Rotated,
     Token, TokenState,
 };
+pub use cluster_images::{ClusterImage, ClusterImageName, PrunedImages, ShareImage};
 pub use containers::{
     Container, ContainerState, Created, Ended, Exec, HealthResult, Port, Protocol, RunOneOff,
     Stats, Top,

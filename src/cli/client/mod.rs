@@ -138,6 +138,17 @@ impl Client {
         self.read_json(response).await
     }
 
+    /// Sends a POST request without a body, which several nodes carry out. Also returns a warning for each node that
+    /// did not.
+    pub(in crate::cli) async fn post_with_warnings<T: DeserializeOwned>(
+        &self,
+        route: &Route,
+    ) -> Result<(T, Vec<String>), CliError> {
+        let response = self.send(Method::POST, route, "", full_body("")).await?;
+        let warnings = response.headers(wire::header::WARNING);
+        Ok((self.read_json(response).await?, warnings))
+    }
+
     /// Sends a POST request whose response is a stream of bytes.
     pub(in crate::cli) async fn post_for_bytes(
         &self,

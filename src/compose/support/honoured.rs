@@ -68,6 +68,8 @@ pub(super) const HONOURED: &[(&str, Confinement)] = &[
     ("services.*.build.network", BUILD),
     ("services.*.build.no_cache", BUILD),
     ("services.*.build.pull", BUILD),
+    ("services.*.build.secrets[].source", BUILD),
+    ("services.*.build.secrets[].target", BUILD),
     ("services.*.build.shm_size", BUILD),
     ("services.*.build.tags", BUILD),
     ("services.*.build.target", BUILD),

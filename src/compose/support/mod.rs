@@ -243,7 +243,6 @@ mod tests {
                 ValueFilter::Set => (json!(true), json!(false)),
                 ValueFilter::OneOf(texts) => (json!(texts[0]), json!("other")),
                 ValueFilter::NoneOf(texts) => (json!("other"), json!(texts[0])),
-                ValueFilter::Multiple => (json!(["a", "b"]), json!(["a"])),
             };
             let problems = check_model(&model_with(key.path, affected));
             assert_eq!(problems.has_errors(), refused, "{}", key.path);
@@ -267,7 +266,7 @@ mod tests {
 
     #[test]
     fn keys_below_a_refused_key_are_not_reported() {
-        let root = json!({"services": {"web": {"build": {"secrets": [{"source": "s"}]}}}});
+        let root = json!({"services": {"web": {"provider": {"type": "t"}}}});
         assert_eq!(check_model(&root).sorted().len(), 1);
     }
 

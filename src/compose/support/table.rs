@@ -31,6 +31,9 @@ pub(super) fn keys() -> impl Iterator<Item = Key> {
     honoured.chain(differs).chain(warned).chain(refused)
 }
 
+const BUILDX: &str = "needs `docker buildx` where `fizz` runs";
+const BUILD_SECRET_OWNER: &str = "has no effect, as in Compose: set it in `RUN --mount`";
+
 /// Keys that work with a difference: the key, the rule for its confinement, and the difference.
 const DIFFERS: &[(&str, Confinement, &str)] = &[
     (
@@ -66,8 +69,26 @@ const DIFFERS: &[(&str, Confinement, &str)] = &[
     (
         "services.*.build.cache_from",
         BUILD,
-        "takes images, and none of BuildKit's other kinds of cache",
+        "takes images; BuildKit's other kinds of cache only in a build by `docker buildx`",
     ),
+    (
+        "services.*.build.additional_contexts",
+        BUILD,
+        "needs `docker buildx` where `fizz` runs; `service:` is an error",
+    ),
+    (
+        "services.*.build.cache_to",
+        BUILD,
+        "needs `docker buildx` where `fizz` runs; without it the build warns",
+    ),
+    ("services.*.build.entitlements", BUILD, BUILDX),
+    ("services.*.build.platforms", BUILD, "more than one need `docker buildx` where `fizz` runs"),
+    ("services.*.build.privileged", BUILD, BUILDX),
+    ("services.*.build.secrets", BUILD, BUILDX),
+    ("services.*.build.secrets[].gid", BUILD, BUILD_SECRET_OWNER),
+    ("services.*.build.secrets[].mode", BUILD, BUILD_SECRET_OWNER),
+    ("services.*.build.secrets[].uid", BUILD, BUILD_SECRET_OWNER),
+    ("services.*.build.ssh", BUILD, BUILDX),
     (
         "services.*.deploy.endpoint_mode",
         CONFINED,
@@ -140,13 +161,6 @@ const NO_INGRESS: &str = "one node has no ingress to steer; ports are published 
 /// Ignored keys, or keys with ignored values: the key, the rule for its confinement, the ignored values, and the reason
 /// with an alternative.
 const WARNED: &[(&str, Confinement, ValueFilter, &str)] = &[
-    (
-        "services.*.build.cache_to",
-        BUILD,
-        ValueFilter::Set,
-        "Fizz exports no build cache; the image is the \
-         same without it; remove it",
-    ),
     (
         "services.*.build.no_cache_filter",
         BUILD,
@@ -247,53 +261,10 @@ const REFUSED: &[(&str, Confinement, ValueFilter, &str)] = &[
         "containers would get the template instead of its result; write the value out",
     ),
     (
-        "services.*.build.additional_contexts",
-        BUILD,
-        ValueFilter::Set,
-        "Fizz sends one context only, and a `FROM` \
-         could find a stranger's image of that name instead; copy what is needed into the \
-         context",
-    ),
-    (
-        "services.*.build.entitlements",
-        BUILD,
-        ValueFilter::Set,
-        "Fizz grants builds none, and steps that need them \
-         would fail; build the image elsewhere and name it in `image`",
-    ),
-    (
         "services.*.build.isolation",
         BUILD,
         ValueFilter::NoneOf(&["default"]),
         "Linux has one kind of isolation, `default`; remove it",
-    ),
-    (
-        "services.*.build.platforms",
-        BUILD,
-        ValueFilter::Multiple,
-        "Fizz builds for one platform; keep one, \
-         or build the image elsewhere and name it in `image`",
-    ),
-    (
-        "services.*.build.privileged",
-        BUILD,
-        ValueFilter::Set,
-        "Fizz builds without privileges; build the image \
-         elsewhere and name it in `image`",
-    ),
-    (
-        "services.*.build.secrets",
-        BUILD,
-        ValueFilter::Set,
-        "Fizz hands no secrets to builds; build it \
-         elsewhere and name it in `image`",
-    ),
-    (
-        "services.*.build.ssh",
-        BUILD,
-        ValueFilter::Set,
-        "Fizz forwards no keys to builds; fetch the sources before \
-         the build, or build the image elsewhere",
     ),
     (
         "services.*.credential_spec",

@@ -11,8 +11,6 @@ pub enum ValueFilter {
     OneOf(&'static [&'static str]),
     /// All values except these.
     NoneOf(&'static [&'static str]),
-    /// A list with more than one item.
-    Multiple,
 }
 
 impl ValueFilter {
@@ -32,7 +30,6 @@ impl ValueFilter {
             Self::NoneOf(texts) => {
                 text.is_some_and(|text| !text.is_empty() && !texts.contains(&text))
             }
-            Self::Multiple => node.as_list().is_some_and(|items| items.len() > 1),
         }
     }
 }

@@ -18,10 +18,10 @@ use super::{
 };
 use crate::{
     daemon::{
-        membership::MembershipFile,
+        membership::{MembershipFile, parse_duration},
         yaml::{self, YamlError, optional_section},
     },
-    model::NodeName,
+    model::{Millis, NodeName},
 };
 
 /// The largest size of the file, in bytes.
@@ -39,6 +39,8 @@ pub(super) struct ConfigFile {
     pub(super) network: NetworkFile,
     #[serde(deserialize_with = "optional_section")]
     pub(super) runtime: RuntimeFile,
+    #[serde(deserialize_with = "optional_section")]
+    pub(super) images: ImagesFile,
     #[serde(deserialize_with = "optional_section")]
     pub(super) api: ApiFile,
     #[serde(deserialize_with = "optional_section")]
@@ -95,6 +97,14 @@ pub(super) struct RuntimeFile {
     #[serde(deserialize_with = "absolute_path")]
     pub(super) socket: Option<PathBuf>,
     pub(super) credential_helpers: Option<BTreeMap<String, String>>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct ImagesFile {
+    pub(super) copies: Option<u8>,
+    #[serde(deserialize_with = "parse_duration")]
+    pub(super) keep: Option<Millis>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]

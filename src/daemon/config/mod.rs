@@ -6,6 +6,7 @@
 mod error;
 mod file;
 mod http;
+mod images;
 pub(super) mod values;
 
 use std::{
@@ -27,6 +28,7 @@ use crate::{
 pub use error::ConfigError;
 use file::{ApiFile, ConfigFile, read_file};
 pub use http::HttpSettings;
+pub use images::ImageSettings;
 pub use values::{DnsOrder, IngressDriver, LogFormat, LogLevel, NetworkDriver, RuntimeKind};
 
 /// The path of the configuration file, if no other is given. It need not exist.
@@ -54,6 +56,8 @@ pub struct Config {
     pub network: NetworkSettings,
     /// The container runtime.
     pub runtime: RuntimeSettings,
+    /// Images.
+    pub images: ImageSettings,
     /// The API.
     pub api: ApiSettings,
     /// The HTTP proxy.
@@ -236,6 +240,7 @@ impl Config {
                     .transpose()?,
                 credential_helpers: file.runtime.credential_helpers.unwrap_or_default(),
             },
+            images: ImageSettings::new(&file.images)?,
             api,
             http,
             metrics: MetricsSettings {
@@ -245,9 +250,7 @@ impl Config {
                     &used_addresses,
                 )?,
             },
-            upgrades: UpgradeSettings {
-                trusted_keys: parse_trusted_keys(&file.upgrades.trusted_keys.unwrap_or_default())?,
-            },
+            upgrades: UpgradeSettings::new(file.upgrades)?,
             data_dir: path(args.data_dir, file.data_dir, "/var/lib/fizz")?,
             run_dir: path(args.run_dir, file.run_dir, "/run/fizz")?,
             logging: LoggingSettings {
@@ -277,6 +280,12 @@ impl ApiSettings {
             listen: check_served_address("api.listen", listen, &[cluster_address])?,
             tls: tls_files(certificate, key)?,
         })
+    }
+}
+
+impl UpgradeSettings {
+    fn new(file: file::UpgradesFile) -> Result<Self, ConfigError> {
+        Ok(Self { trusted_keys: parse_trusted_keys(&file.trusted_keys.unwrap_or_default())? })
     }
 }
 
@@ -415,6 +424,7 @@ mod tests {
             cluster,
             network,
             runtime,
+            images,
             api,
             http,
             metrics,
@@ -470,6 +480,7 @@ mod tests {
         else {
             panic!("{http:?}")
         };
+        assert!(images.copies.is_some() && images.keep.is_some());
         let MetricsFile { listen: Some(_) } = metrics else { panic!("{metrics:?}") };
         let LoggingFile { level: Some(_), format: Some(_) } = logging else {
             panic!("{logging:?}")

@@ -67,7 +67,7 @@ pub fn examine_without_daemon(
 
 impl DaemonContext {
     pub(super) fn new(me: NodeId, context: MemberContext, clock: Clock) -> Self {
-        let MemberContext { admin, events, mesh, volumes: _, http } = context;
+        let MemberContext { admin, events, mesh, http, .. } = context;
         let run_id = format!("{:016x}", OsRng.next_u64());
         Self { me, admin, mesh, http, events, clock, run_id }
     }

@@ -40,6 +40,9 @@ impl Inner {
         }
         for image in images {
             let result = runtime.remove_image(image).await;
+            if result.is_ok() {
+                self.context.member_context.images.remove_name(image).await;
+            }
             self.report_removal(project, ResourceKind::Image, image, result)?;
         }
         Ok(())

@@ -18,3 +18,19 @@ pub(super) fn secret_failure(secret: &str, error: &VaultError) -> Failure {
     let is_transient = matches!(error, VaultError::UnknownKey(_) | VaultError::Locked);
     Failure { reason: format!("{secret}: {error}").into(), is_transient }
 }
+
+/// The failure for a pull. An error of the registry is transient. A refusal or a missing image is permanent.
+pub(super) fn pull_failure(error: &RuntimeError, hint: Option<String>) -> Failure {
+    let is_transient = match error {
+        RuntimeError::Unreachable { .. }
+        | RuntimeError::Absent(_)
+        | RuntimeError::Failed { .. } => true,
+        RuntimeError::NotFound { .. }
+        | RuntimeError::Conflict(_)
+        | RuntimeError::NoAddresses { .. }
+        | RuntimeError::Unauthorized { .. }
+        | RuntimeError::Unsupported(_) => false,
+    };
+    let reason = hint.map_or_else(|| error.to_string(), |hint| format!("{error}; {hint}"));
+    Failure { reason: reason.into(), is_transient }
+}

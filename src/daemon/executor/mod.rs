@@ -4,6 +4,7 @@
 //! operation on a container ends in exactly one [`Event::OperationFinished`], unless the daemon stops.
 
 mod cleanup;
+mod cluster_image;
 mod draining;
 mod failure;
 mod files;

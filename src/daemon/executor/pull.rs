@@ -9,17 +9,18 @@ use tracing::{info, warn};
 
 use super::{
     Inner,
-    failure::{permanent_failure, runtime_failure},
+    failure::{permanent_failure, pull_failure, runtime_failure},
     login::Login,
 };
 use crate::{
     api::{PullTimes as _, wire},
     model::{
-        ImageId,
+        BlobDigest, ClusterImage, ImageId,
         spec::{MountKind, PullPolicy},
     },
     node::{Activity, Failure, Launch},
-    runtime::{Progress, RuntimeError},
+    registry::engine_name,
+    runtime::Progress,
 };
 
 /// The number of queued progress updates of the runtime.
@@ -27,6 +28,15 @@ const PROGRESS_QUEUE_MAX: usize = 64;
 
 /// The shortest interval between progress events of a layer. A change of its status is reported at once.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Where an image is pulled from.
+#[derive(Clone, Copy)]
+enum Source {
+    /// The registry in its name.
+    Registry,
+    /// The nodes of the cluster, by this digest.
+    Cluster(BlobDigest),
+}
 
 impl Inner {
     /// Makes sure that a launch's images are present. Returns another reference for the container's image if the
@@ -43,6 +53,13 @@ impl Inner {
             }
         }
         let reference = &launch.spec.image;
+        if let Some(image) = launch.image.as_ref().and_then(ClusterImage::of_pin) {
+            let name = engine_name(reference, image.digest, launch.spec.platform.as_deref());
+            if self.find_image(&name).await?.is_none() {
+                self.pull_from(launch, &name, Source::Cluster(image.digest)).await?;
+            }
+            return Ok(Some(name));
+        }
         if let Some(deployed) = &launch.image {
             let current = self.find_image(reference).await?;
             if let Some((name, id)) = self.find_deployed_image(&deployed.0).await? {
@@ -134,31 +151,39 @@ impl Inner {
         }
     }
 
-    /// Pulls an image, or waits for a pull of it that is in progress.
     async fn pull(self: &Arc<Self>, launch: &Launch, image: &str) -> Result<ImageId, Failure> {
+        self.pull_from(launch, image, Source::Registry).await
+    }
+
+    /// Pulls an image, or waits for a pull of it that is in progress.
+    async fn pull_from(
+        self: &Arc<Self>,
+        launch: &Launch,
+        image: &str,
+        source: Source,
+    ) -> Result<ImageId, Failure> {
         self.report_activity(launch, Activity::Pulling).await;
         let (image, platform) = (image.to_owned(), launch.spec.platform.clone());
         let (key, inner) = ((image.clone(), platform.clone()), Arc::clone(self));
-        self.pulls.join(key, move || inner.run_pull(image, platform).boxed()).await
+        self.pulls.join(key, move || inner.run_pull(image, platform, source).boxed()).await
     }
 
     async fn run_pull(
         self: Arc<Self>,
         image: String,
         platform: Option<String>,
+        source: Source,
     ) -> Result<ImageId, Failure> {
         info!(image, "pulling");
-        let login = self.login(&image).await?;
-        let credentials = login.as_ref().map(Login::credentials);
-        let (progress_sender, progress) = mpsc::channel(PROGRESS_QUEUE_MAX);
-        let pull =
-            self.context.runtime.pull(&image, platform.as_deref(), credentials, progress_sender);
+        let (sender, progress) = mpsc::channel(PROGRESS_QUEUE_MAX);
+        let platform = platform.as_deref();
+        let pull = match source {
+            Source::Registry => self.pull_from_registry(&image, platform, sender).boxed(),
+            Source::Cluster(digest) => {
+                self.import_cluster_image(digest, &image, platform, sender).boxed()
+            }
+        };
         let (result, ()) = futures_util::join!(pull, self.forward_progress(&image, progress));
-        let result = result.map_err(|error| {
-            let now = self.context.clock.now().wall;
-            let hint = login.as_ref().and_then(|login| login.expiry_hint(&error, now));
-            pull_failure(&error, hint)
-        });
         let last_progress = match &result {
             Ok(id) => wire::Progress {
                 status: "pulled".to_owned(),
@@ -172,8 +197,24 @@ impl Inner {
         };
         let reason = result.as_ref().err().map(|failure| failure.reason.to_string());
         self.report_progress(&image, last_progress, reason);
-        let id = result?;
-        self.context.pull_times.record_pull(&image).await;
+        result
+    }
+
+    async fn pull_from_registry(
+        &self,
+        image: &str,
+        platform: Option<&str>,
+        progress: mpsc::Sender<Progress>,
+    ) -> Result<ImageId, Failure> {
+        let login = self.login(image).await?;
+        let credentials = login.as_ref().map(Login::credentials);
+        let pulled = self.context.runtime.pull(image, platform, credentials, progress).await;
+        let id = pulled.map_err(|error| {
+            let now = self.context.clock.now().wall;
+            let hint = login.as_ref().and_then(|login| login.expiry_hint(&error, now));
+            pull_failure(&error, hint)
+        })?;
+        self.context.pull_times.record_pull(image).await;
         Ok(id)
     }
 
@@ -204,20 +245,4 @@ impl Inner {
             ..wire::Event::default()
         });
     }
-}
-
-/// The failure for a pull. An error of the registry is transient. A refusal or a missing image is permanent.
-fn pull_failure(error: &RuntimeError, hint: Option<String>) -> Failure {
-    let is_transient = match error {
-        RuntimeError::Unreachable { .. }
-        | RuntimeError::Absent(_)
-        | RuntimeError::Failed { .. } => true,
-        RuntimeError::NotFound { .. }
-        | RuntimeError::Conflict(_)
-        | RuntimeError::NoAddresses { .. }
-        | RuntimeError::Unauthorized { .. }
-        | RuntimeError::Unsupported(_) => false,
-    };
-    let reason = hint.map_or_else(|| error.to_string(), |hint| format!("{error}; {hint}"));
-    Failure { reason: reason.into(), is_transient }
 }

@@ -10,6 +10,7 @@ use crate::{
     daemon::{http::HttpController, mesh::MeshController},
     model::{NodeId, NodeState},
     node::{Event, Refusal, Request, Response},
+    registry::NodeImages,
     storage::VolumeStore,
 };
 
@@ -26,6 +27,8 @@ pub(in crate::daemon) struct MemberContext {
     pub(in crate::daemon) http: HttpController,
     /// The volumes and data paths of this node.
     pub(in crate::daemon) volumes: Arc<VolumeStore>,
+    /// The images of the cluster on this node.
+    pub(in crate::daemon) images: NodeImages,
 }
 
 impl MemberContext {

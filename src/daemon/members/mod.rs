@@ -287,6 +287,10 @@ async fn serve(
         Purpose::ConfirmOrder if admin.is_member(peer.id) => {
             order_confirmation::serve(&context, secure_stream).await
         }
+        Purpose::Images if admin.is_member(peer.id) => {
+            context.images.registry().serve_peer(Box::new(secure_stream)).await;
+            Ok(())
+        }
         Purpose::LockKey if admin.is_member(peer.id) => {
             lock_key::serve(&context, secure_stream).await
         }
@@ -298,6 +302,7 @@ async fn serve(
         | Purpose::Api
         | Purpose::WithdrawEndpoint
         | Purpose::Binary
+        | Purpose::Images
         | Purpose::LockKey
         | Purpose::ConfirmOrder => Err("it is no member".to_owned()),
     };

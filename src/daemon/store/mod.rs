@@ -266,6 +266,24 @@ impl Store {
         self.database.read(read).map_err(self.database_error("read"))
     }
 
+    /// The names by which images were pulled on this node.
+    pub fn pulled_images(&self) -> Result<Vec<String>, StoreError> {
+        let read = |database: &Database| -> Result<Vec<String>, redb::Error> {
+            let table = database.begin_read()?.open_table(PULLS)?;
+            table.iter()?.map(|entry| Ok(entry?.0.value().to_owned())).collect()
+        };
+        self.database.read(read).map_err(self.database_error("read"))
+    }
+
+    /// Forgets that an image was pulled.
+    pub fn forget_pull(&self, image: &str) -> Result<(), StoreError> {
+        let write = |transaction: &WriteTransaction| -> Result<(), redb::Error> {
+            transaction.open_table(PULLS)?.remove(image)?;
+            Ok(())
+        };
+        self.database.write(write).map_err(self.database_error("write"))
+    }
+
     /// An error of an operation on the database's file.
     pub(super) fn io_error(
         &self,

@@ -41,6 +41,8 @@ pub enum Purpose {
     ConfirmOrder,
     /// To send a copy of a volume.
     Volume,
+    /// To fetch the blobs of images.
+    Images,
 }
 
 /// The secret that the initiator of a stream knows.
@@ -192,6 +194,7 @@ impl Purpose {
             Self::LockKey => 5,
             Self::ConfirmOrder => 6,
             Self::Volume => 7,
+            Self::Images => 8,
         }
     }
 
@@ -205,6 +208,7 @@ impl Purpose {
             5 => Some(Self::LockKey),
             6 => Some(Self::ConfirmOrder),
             7 => Some(Self::Volume),
+            8 => Some(Self::Images),
             _ => None,
         }
     }
@@ -221,6 +225,7 @@ impl fmt::Display for Purpose {
             Self::LockKey => "lock key",
             Self::ConfirmOrder => "confirm order",
             Self::Volume => "volume",
+            Self::Images => "images",
         })
     }
 }

@@ -127,6 +127,20 @@ impl Store {
         .await
     }
 
+    /// Takes a name from the image that has it, if there is one.
+    pub async fn remove_name(&self, name: &ImageName) -> Result<(), RegistryError> {
+        let name = name.to_string();
+        self.run(move |store| {
+            store.change(|catalog| {
+                for entry in catalog.images.values_mut() {
+                    entry.names.remove(&name);
+                }
+                Ok(())
+            })
+        })
+        .await
+    }
+
     /// Notes that an image is used now. Does nothing if the image is not here.
     pub async fn touch(&self, digest: &Digest) -> Result<(), RegistryError> {
         let digest = digest.clone();

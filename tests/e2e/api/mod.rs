@@ -84,6 +84,7 @@ impl TestApi {
             backup_jobs: mpsc::channel(1).0,
             view,
             events,
+            images: no_cluster::images(&directory, Arc::clone(&runtime)),
             runtime,
             external_uses: Arc::new(|_| Box::pin(async { Ok(BTreeSet::new()) })),
             seal: Arc::new(|_, _| Ok(SealedSecret { ciphertext: vec![], fingerprint: [0; 16] })),

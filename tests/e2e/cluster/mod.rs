@@ -9,6 +9,7 @@ mod faults;
 mod forwarded_commands;
 mod health;
 mod http;
+mod images;
 mod locked_secrets;
 mod meshed;
 mod network_volumes;

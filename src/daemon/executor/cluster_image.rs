@@ -1,0 +1,58 @@
+//! Brings an image of the cluster into the engine: from other nodes into the store, and from there into the engine.
+
+use std::sync::Arc;
+
+use tokio::sync::mpsc;
+
+use super::{Inner, failure::pull_failure};
+use crate::{
+    model::{BlobDigest, ImageId},
+    node::{Failure, View},
+    registry::RegistryError,
+    runtime::Progress,
+};
+
+impl Inner {
+    /// Fetches an image of the cluster, and gives it this name in the engine.
+    pub(super) async fn import_cluster_image(
+        &self,
+        digest: BlobDigest,
+        name: &str,
+        platform: Option<&str>,
+        progress: mpsc::Sender<Progress>,
+    ) -> Result<ImageId, Failure> {
+        let images = &self.context.member_context.images;
+        if let Err(error) = images.registry().fetch_image(&digest.into()).await {
+            let view = Arc::clone(&self.context.view.borrow());
+            return Err(fetch_failure(&view, digest, &error));
+        }
+        let imported = images.import(digest, name, platform, progress).await;
+        imported.map_err(|error| pull_failure(&error, None))
+    }
+}
+
+/// The failure for an image that could not be fetched. It is permanent only if all nodes said that they lack it.
+fn fetch_failure(view: &View, digest: BlobDigest, error: &RegistryError) -> Failure {
+    let image = digest.short();
+    let RegistryError::Unavailable { failed, .. } = error else {
+        return Failure {
+            reason: format!("can't fetch image {image}: {error}").into(),
+            is_transient: true,
+        };
+    };
+    let away = view.unreachable().chain(failed.iter().map(|(node, _)| *node));
+    let mut away: Vec<String> = away.map(|node| view.name_of(node)).collect();
+    away.sort();
+    away.dedup();
+    let remedy =
+        "`fizz up --build`, or `fizz image push` and `fizz up`, gives it to the cluster again";
+    let reason = if away.is_empty() {
+        format!("no node has image {image}; {remedy}")
+    } else {
+        format!(
+            "waits for image {image}, which only nodes that are away or failing can have: {}; {remedy}",
+            away.join(", ")
+        )
+    };
+    Failure { reason: reason.into(), is_transient: !away.is_empty() }
+}

@@ -1,0 +1,52 @@
+//! The daemon's part of the cluster's images: the registry's connection to other members, copies, and garbage
+//! collection.
+
+mod copies;
+mod gc;
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+
+use super::{config::Config, error::DaemonError, members::ClusterAdmin, stream::Purpose};
+use crate::{
+    model::{NodeId, NodeState},
+    registry::{PeerStream, Peers, Registry, Store},
+};
+pub(super) use copies::keep_copies;
+pub(super) use gc::ImageCollector;
+
+/// The store's directory in the data directory.
+const DIRECTORY: &str = "images";
+
+/// Opens this node's registry.
+pub(super) fn open_registry(
+    config: &Config,
+    admin: &Arc<ClusterAdmin>,
+) -> Result<Registry, DaemonError> {
+    let store = Store::open(&config.data_dir.join(DIRECTORY)).map_err(std::io::Error::other)?;
+    Ok(Registry::new(store, Arc::new(Members(Arc::clone(admin)))))
+}
+
+/// The other members, as sources of blobs.
+struct Members(Arc<ClusterAdmin>);
+
+impl Peers for Members {
+    fn me(&self) -> NodeId {
+        self.0.view().me
+    }
+
+    fn reachable(&self) -> Vec<NodeId> {
+        let view = self.0.view();
+        let members = view.cluster.iter().flat_map(|cluster| &cluster.members);
+        let alive = members.filter(|(_, member)| member.state == NodeState::Alive);
+        alive.map(|(id, _)| *id).filter(|id| *id != view.me).collect()
+    }
+
+    fn connect(&self, node: NodeId) -> BoxFuture<'static, Result<PeerStream, String>> {
+        let admin = Arc::clone(&self.0);
+        Box::pin(async move {
+            Ok(Box::new(admin.open_stream(node, Purpose::Images).await?) as PeerStream)
+        })
+    }
+}

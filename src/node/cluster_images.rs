@@ -1,0 +1,91 @@
+//! The rules for images of the cluster: which of them are needed, and which nodes keep copies.
+
+use std::collections::BTreeSet;
+
+use super::{DeployRequest, FieldError, Node, View};
+use crate::{
+    model::{BlobDigest, ClusterImage, NodeId, NodeState},
+    scheduler,
+    state::{ClusterState, EncodingVersion, Feature, Template},
+};
+
+/// Releases that do not read the sixth encoding version would run any image of the service's name.
+pub const CLUSTER_IMAGES: Feature = Feature {
+    name: "images of the cluster",
+    encoding_version: EncodingVersion(6),
+    first_release: "0.2",
+};
+
+/// The templates from which containers may be created now.
+fn deployed_templates(state: &ClusterState) -> impl Iterator<Item = &Template> {
+    let services = state.services().iter().map(|(_, service)| service);
+    services.flat_map(|service| [&service.template].into_iter().chain(service.previous.as_deref()))
+}
+
+/// The deployed templates, and those that a rollback can restore. Their images must stay.
+pub fn retained_templates(state: &ClusterState) -> impl Iterator<Item = &Template> {
+    let past = state.revisions().iter().flat_map(|(_, revision)| revision.services.values());
+    deployed_templates(state).chain(past)
+}
+
+/// The images of the cluster that garbage collection must keep.
+#[must_use]
+pub fn retained_images(state: &ClusterState) -> BTreeSet<BlobDigest> {
+    digests(retained_templates(state))
+}
+
+/// The deployed images of which this node must keep a copy. Each has `copies` such nodes among those that are alive.
+#[must_use]
+pub fn assigned_copies(view: &View, copies: usize) -> BTreeSet<BlobDigest> {
+    let members = view.cluster.iter().flat_map(|cluster| &cluster.members);
+    let others = members.filter(|(id, member)| **id != view.me && member.state == NodeState::Alive);
+    let others: Vec<NodeId> = others.map(|(id, _)| *id).collect();
+    let mut images = digests(deployed_templates(&view.state));
+    images.retain(|image| rank(*image, view.me, &others) < copies);
+    images
+}
+
+/// How many of the other nodes come before a node in an image's order, by rendezvous hashing.
+fn rank(image: BlobDigest, node: NodeId, others: &[NodeId]) -> usize {
+    let key = image.to_string();
+    let score = |node: NodeId| (scheduler::score(&key, node), node);
+    let own_score = score(node);
+    others.iter().filter(|other| own_score < score(**other)).count()
+}
+
+fn digests<'a>(templates: impl Iterator<Item = &'a Template>) -> BTreeSet<BlobDigest> {
+    let images = templates.filter_map(|template| ClusterImage::of_pin(template.image.as_ref()?));
+    images.map(|image| image.digest).collect()
+}
+
+impl Node {
+    /// Errors for requested images of the cluster that are malformed, or that members would misread.
+    pub(super) fn cluster_image_errors(&self, request: &DeployRequest) -> Vec<FieldError> {
+        let claimed = request.images.iter().filter(|(_, pin)| ClusterImage::is_claimed_by(pin));
+        let errors = claimed.filter_map(|(service, pin)| {
+            let message = match ClusterImage::of_pin(pin) {
+                Some(_) => self.state.supports(CLUSTER_IMAGES).err()?.to_string(),
+                None => format!("`{pin}` is malformed; use a `reference` of /v1/cluster/images"),
+            };
+            Some(FieldError::new(&["services", service.as_str(), "image"], message))
+        });
+        errors.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_place_in_an_images_order_has_one_node() {
+        let nodes: Vec<NodeId> = (1..=5).map(NodeId).collect();
+        let mut first_nodes = BTreeSet::new();
+        for byte in 0..40 {
+            let rank = |node: &NodeId| rank(BlobDigest([byte; 32]), *node, &nodes);
+            assert_eq!(nodes.iter().map(rank).collect::<BTreeSet<_>>(), (0..5).collect());
+            first_nodes.extend(nodes.iter().filter(|node| rank(node) == 0));
+        }
+        assert_eq!(first_nodes, nodes.iter().copied().collect::<BTreeSet<NodeId>>());
+    }
+}
