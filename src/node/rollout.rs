@@ -313,6 +313,12 @@ fn content_hash(record: &RevisionRecord) -> ContentHash {
     ContentHash(diff::template_hash(&Value::Null, texts.iter().map(|text| text.as_bytes())).0)
 }
 
+/// Whether two templates differ in their definitions, or are pinned to different images.
+fn is_other_version(first: &Template, second: &Template) -> bool {
+    let images = first.image.as_ref().zip(second.image.as_ref());
+    first.hash != second.hash || images.is_some_and(|(first, second)| first != second)
+}
+
 /// The version to roll back to: the requested one, or else the last one that differs from the current version.
 pub fn rollback_target(
     state: &ClusterState,
@@ -343,9 +349,11 @@ pub fn rollback_target(
         };
         let differs = |revision: &RevisionRecord| {
             let has_other_template = keys.iter().any(|key| {
-                let current = services.get(key).map(|service| service.template.hash);
-                let target = revision.services.get(&key.service).map(|template| template.hash);
-                current != target && (target.is_some() || request.service.is_none())
+                match (services.get(key), revision.services.get(&key.service)) {
+                    (Some(current), Some(target)) => is_other_version(&current.template, target),
+                    (Some(_), None) => request.service.is_none(),
+                    (None, target) => target.is_some(),
+                }
             });
             let is_removed =
                 |service: &ServiceName| !keys.iter().any(|key| key.service == *service);
