@@ -29,6 +29,8 @@ PACKAGES=(
 DEEP=(
     # The simulator has these faults at all moments of a move, and another test moves SQLite.
     cluster::volume_moves::a_service_continues cluster::volume_moves::postgresql
+    # The simulator has failovers, and cluster::volume_moves:: copies and installs in the same way.
+    cluster::standby::
     # Seeds are as good as others once the simulator has changed, and the short form runs 80 others.
     past_failures_do_not_recur
     # The other tests of cluster::volume_backups:: and those of storage::restic:: make and restore backups, too.

@@ -112,6 +112,17 @@ pub(super) async fn ps(invocation: &Invocation, args: PsArgs) -> Result<(), CliE
     if args.quiet {
         return containers.iter().try_for_each(|container| output.line(engine_id(container)));
     }
+    for container in &containers {
+        let Some(age) =
+            container.standby_age_ms.map(|ms| crate::model::Millis::from_secs(ms / 1000))
+        else {
+            continue;
+        };
+        output.warn(&format!(
+            "{} was started with a standby copy of its data that was {age} old",
+            container.name
+        ));
+    }
     let show_node = match args.rows.format {
         RowFormat::Table => {
             invocation.client.get::<Vec<Node>>(&Route::new(&["nodes"])).await?.len() > 1

@@ -10,12 +10,13 @@ use super::{
     container_row::labels_text,
     deployments,
     error::CliError,
+    format::{ago, now, rfc3339},
     invocation::Invocation,
     rows::{Field, Rows},
     table::table,
     volume_backups, volume_move,
 };
-use crate::api::wire::{Service, Volume};
+use crate::api::wire::{Service, Standby, Volume};
 
 /// The fields of a volume that templates can use.
 const FIELDS: [Field<Volume>; 10] = [
@@ -170,6 +171,8 @@ fn volumes_table(volumes: &[Volume]) -> String {
     if show_node {
         headings.push("NODE".into());
     }
+    let show_standby = volumes.iter().any(|volume| volume.standby.is_some());
+    headings.extend(show_standby.then(|| "STANDBY".into()));
     let rows = volumes.iter().map(|volume| {
         let project = volume.project.clone().unwrap_or_else(|| "-".into());
         let mut row =
@@ -177,9 +180,27 @@ fn volumes_table(volumes: &[Volume]) -> String {
         if show_node {
             row.push(volume.node_name.clone());
         }
+        row.extend(
+            show_standby.then(|| volume.standby.as_ref().map_or_else(|| "-".into(), standby_text)),
+        );
         row
     });
     table(headings, rows)
+}
+
+/// The copies of a volume with their ages, and what went wrong.
+fn standby_text(standby: &Standby) -> String {
+    let copies =
+        standby.copies_ms.iter().map(|(node, time)| format!("{node} ({})", ago(now(), *time)));
+    let mut parts: Vec<String> = copies.collect();
+    parts.extend(parts.is_empty().then(|| "no copy".to_owned()));
+    parts.extend(
+        standby
+            .restored_from_ms
+            .map(|time| format!("restored from the copy of {}", rfc3339(time / 1000, ""))),
+    );
+    parts.extend(standby.failure.clone());
+    parts.join("; ")
 }
 
 /// Removes all volumes that can be removed, and fails if one cannot.

@@ -37,6 +37,7 @@ mod metrics_listener;
 mod event_log;
 mod observer;
 mod own_address;
+mod pauses;
 mod port_holders;
 mod data_paths;
 mod data_directory;
@@ -248,7 +249,7 @@ async fn run_incarnation(
     tasks.spawn("observer", observer.run());
     if !upgrade::is_trial() {
         let (binaries, candidate) = (BinaryStore::at(&config.data_dir), slot.clone());
-        tasks.spawn("volumes", VolumeManager::new(context.clone(), view.clone(), clock).run());
+        VolumeManager::new(context.clone(), &backend, &config.data_dir, clock).start(&tasks);
         tasks.spawn("upgrade", Upgrader { context, view: view.clone(), binaries, candidate }.run());
         tasks.spawn("certificates", certificate_manager.run());
     }

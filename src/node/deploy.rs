@@ -158,6 +158,7 @@ impl Node {
         let has_secret = |name: &str| has_named_secret(&self.state, &project.name, name);
         errors.extend(backup_errors(&self.state, project, deployed, has_secret));
         errors.extend(self.cluster_image_errors(request));
+        errors.extend(self.standby_errors(project));
         errors
     }
 

@@ -67,6 +67,7 @@ mod rollout;
 mod reconciliation;
 mod observation;
 mod singleton;
+mod standby;
 mod node_cache;
 #[cfg(test)]
 mod tests;
@@ -380,6 +381,7 @@ impl Node {
         }
         self.update_members(now);
         self.update_addresses(now);
+        self.reconcile_standby(now);
         self.reconcile_volumes(now);
         self.reconcile_projects(now);
         self.write_own_record(now);

@@ -34,6 +34,8 @@ pub(super) struct ParsedProject {
     services_by_path: Arc<BTreeMap<String, Vec<ServiceName>>>,
     /// The services whose image is built or never pulled, and in no registry as far as the node knows.
     local_image_services: Arc<BTreeSet<ServiceName>>,
+    /// The services that use a volume with standby copies, or share a node with one that does.
+    standby_services: Arc<BTreeSet<ServiceName>>,
     /// For each service, the services that depend on it.
     dependents: Arc<BTreeMap<ServiceName, Vec<ServiceName>>>,
     /// The inputs from which everything but `other_templates` is computed.
@@ -150,7 +152,8 @@ impl ParsedProject {
         local_image_services: BTreeSet<ServiceName>,
         overlay: bool,
     ) -> Self {
-        Self {
+        let parsed = Self {
+            standby_services: Arc::default(),
             other_templates: BTreeMap::new(),
             colocation_groups: Arc::new(colocation_groups(&spec, &rules, overlay)),
             services_by_path: Arc::new(services_by_path(&rules)),
@@ -159,7 +162,29 @@ impl ParsedProject {
             inputs: ParseInputs::default(),
             rules: Arc::new(rules),
             spec,
+        };
+        Self { standby_services: Arc::new(parsed.find_standby_services()), ..parsed }
+    }
+
+    fn find_standby_services(&self) -> BTreeSet<ServiceName> {
+        let volumes =
+            self.spec.volumes.values().filter(|volume| volume.extension.standby.is_some());
+        let volumes: BTreeSet<&String> = volumes.map(|volume| &volume.name).collect();
+        if volumes.is_empty() {
+            return BTreeSet::new();
         }
+        let has_standby =
+            |rules: &PlacementRules| rules.data_affinities().any(|name| volumes.contains(name));
+        let groups = self.colocation_groups(|_, _| true);
+        let groups = groups.iter().filter(|group| {
+            group.iter().filter_map(|service| self.rules.get(service)).any(has_standby)
+        });
+        groups.flatten().cloned().collect()
+    }
+
+    /// Whether a service uses a volume with standby copies, or shares a node with one that does.
+    pub(super) fn has_standby(&self, service: &ServiceName) -> bool {
+        self.standby_services.contains(service)
     }
 
     /// Turns a planned project into the deployed one. `None` unless the deployment has exactly the planned services,

@@ -53,7 +53,9 @@ impl Node {
             .iter()
             .flat_map(|project| self.singleton_containers(project))
             .collect();
-        if singleton_containers.is_empty() || !self.cluster.is_joined() {
+        if (singleton_containers.is_empty() && !self.has_standby_role())
+            || !self.cluster.is_joined()
+        {
             return self.quorum.stop_tracking();
         }
         let others: Vec<NodeId> = self.other_members().collect();
@@ -141,6 +143,13 @@ impl Node {
             (gate.blocks_new, gate.wake) = (Some(reason), wake);
         }
         Some(gate)
+    }
+
+    /// Whether this node is part of a quorum, and every node outside it has had the time to stop its singletons.
+    pub(super) fn has_exclusive_quorum(&self, now: Now) -> bool {
+        self.cluster.started_at().is_some_and(|started_at| started_at + LEASE <= now.moment)
+            && self.quorum.start_delay(now.moment) == Some(Millis(0))
+            && self.other_members().all(|node| self.replacement_blocker(node, now).is_none())
     }
 
     /// Why another node may still run a singleton, if so, and the longest time for which it may.

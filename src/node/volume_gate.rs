@@ -47,7 +47,9 @@ impl Node {
                 parsed.spec.services.get(service).filter(|spec| !spec.deploy.mode.is_global());
             let Some(rules) = spec.and(parsed.rules.get(service)) else { continue };
             let binds = |record: &&Arc<VolumeRecord>| {
-                rules.partition() != Some(PartitionMode::Available) || self.is_owner_alive(record)
+                rules.partition() != Some(PartitionMode::Available)
+                    || parsed.has_standby(service)
+                    || self.is_owner_alive(record)
             };
             let volumes = rules.data_affinities().filter_map(|name| self.state.volume(name));
             records.extend(volumes.filter(binds));

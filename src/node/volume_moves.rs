@@ -162,18 +162,24 @@ impl Node {
         if result.is_ok() {
             volumes.iter().for_each(|volume| self.advertised_resources.add_moved_data(volume));
         }
+        let previous_owner =
+            volumes.first().and_then(|name| self.state.volume(name)?.previous_owner);
+        let living = previous_owner.filter(|node| self.cluster.is_alive(*node));
         self.update_volumes(volumes, now, |record| {
             let is_move = record.restored_from.is_none();
-            record.pending_copy = None;
-            if let Err(reason) = &result {
-                record.hand_over(record.previous_owner.unwrap_or(record.owner), None, now.wall);
-                record.standby_failure = (!is_move).then(|| reason.clone());
-            }
             if is_move {
                 set_phase(
                     record,
                     result.clone().map_or_else(MovePhase::Failed, |()| MovePhase::Done),
                 );
+            } else {
+                record.standby_failure = result.clone().err();
+            }
+            // A standby copy is tried again while its previous owner is dead.
+            match (&result, if is_move { previous_owner } else { living }) {
+                (Ok(()), _) => record.pending_copy = None,
+                (Err(_), Some(node)) => record.hand_over(node, None, now.wall),
+                (Err(_), None) => {}
             }
         });
     }

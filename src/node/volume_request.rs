@@ -4,7 +4,7 @@
 use jiff::Timestamp;
 
 use crate::{
-    model::{NodeId, WallTime},
+    model::{Millis, NodeId, ServiceKey, WallTime},
     state::CopyProgress,
 };
 
@@ -69,6 +69,17 @@ pub enum VolumeAction {
         started: WallTime,
         /// When a container of the services last started. If another one starts during the pass, the task is another.
         last_start: WallTime,
+    },
+    /// Make a new standby copy when it is due. The services are paused for its last pass.
+    Refresh {
+        /// The node that keeps the copy.
+        to: NodeId,
+        /// The time of the complete copy that it has.
+        previous: Option<WallTime>,
+        /// The time from one copy to the next.
+        every: Millis,
+        /// The services that may write to the files.
+        services: Vec<ServiceKey>,
     },
     /// Put a complete copy into the place of the data.
     Install {

@@ -3,6 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::volume_request::VolumeTask;
+use crate::model::{Millis, Moment};
+
+/// The shortest time between two checks of the nodes with standby copies, each of which runs the scheduler.
+const STANDBY_CHECK_INTERVAL: Millis = Millis::from_secs(1);
 
 /// The tasks that the daemon is to carry out with local data.
 #[derive(Debug, Default)]
@@ -10,6 +14,7 @@ pub(super) struct VolumeTasks {
     current: Vec<VolumeTask>,
     /// The volumes whose move was requested since the daemon started. Other moves were interrupted.
     moves_started: BTreeSet<String>,
+    next_standby_check: Moment,
 }
 
 impl VolumeTasks {
@@ -21,6 +26,15 @@ impl VolumeTasks {
     /// Replaces the tasks.
     pub(super) fn set(&mut self, tasks: Vec<VolumeTask>) {
         self.current = tasks;
+    }
+
+    /// Whether a check of the nodes with standby copies is due. If so, the caller makes it.
+    pub(super) fn take_due_standby_check(&mut self, now: Moment) -> bool {
+        let is_due = self.next_standby_check <= now;
+        if is_due {
+            self.next_standby_check = now + STANDBY_CHECK_INTERVAL;
+        }
+        is_due
     }
 
     /// Notes that this run of the daemon moves these volumes.

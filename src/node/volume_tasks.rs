@@ -52,6 +52,9 @@ impl Node {
             (VolumeAction::Precopy { .. } | VolumeAction::LastPass { .. }, Err(reason)) => {
                 self.fail_move(volumes, &reason, now);
             }
+            (VolumeAction::Refresh { to, .. }, result) => {
+                self.refresh_finished(volumes, to, &result, now)
+            }
             (VolumeAction::Install { .. }, result) => {
                 self.install_finished(volumes, result.map(drop).map_err(Into::into), now);
             }
@@ -79,8 +82,12 @@ impl Node {
 
     /// Whether this node is to remove a record: its data is gone, or no longer belongs to one node.
     fn is_obsolete(&self, name: &str, record: &VolumeRecord) -> bool {
-        if self.state.has_left(record.owner) || self.state.nodes().get(&record.owner).is_none() {
-            return self.cluster.is_first_in_ring();
+        let is_gone =
+            |node: NodeId| self.state.has_left(node) || self.state.nodes().get(&node).is_none();
+        if is_gone(record.owner) {
+            let has_copy =
+                |(node, copy): (&NodeId, &Option<WallTime>)| copy.is_some() && !is_gone(*node);
+            return self.cluster.is_first_in_ring() && !record.standby.iter().any(has_copy);
         }
         let is_known =
             self.advertised_resources.is_complete() && self.projects.dirty().next().is_none();
@@ -102,14 +109,19 @@ impl Node {
         let mut tasks = vec![];
         for (name, record) in self.state.volumes().filter(|_| self.runtime.is_up()) {
             tasks.extend(self.group_task(name, record));
+            tasks.extend(self.refresh_tasks(name, record));
             tasks.extend(self.cleanup_task(name, record));
         }
         self.volume_tasks.set(tasks);
     }
 
-    /// The owner's task for a group, if this is the group's first volume. The records of a group may arrive one by one,
-    /// so there is no task until all agree.
-    fn group_task(&self, name: &String, record: &VolumeRecord) -> Option<VolumeTask> {
+    /// The volumes of a group that have files, if this node owns the group and this is its first volume. The records of a
+    /// group may arrive one by one, so the result is `None` until all agree.
+    pub(super) fn volumes_with_files(
+        &self,
+        name: &String,
+        record: &VolumeRecord,
+    ) -> Option<Vec<String>> {
         if record.owner != self.me || record.group.first() != Some(name) {
             return None;
         }
@@ -121,6 +133,12 @@ impl Node {
             }
             with_files.extend(other.has_files.then(|| volume.clone()));
         }
+        Some(with_files)
+    }
+
+    /// The task that moves or installs a group of this node.
+    fn group_task(&self, name: &String, record: &VolumeRecord) -> Option<VolumeTask> {
+        let with_files = self.volumes_with_files(name, record)?;
         let action = match (record.pending_copy, record.outgoing_move()) {
             (Some(copy), _) => VolumeAction::Install { copy },
             (None, Some(moving)) if moving.phase == MovePhase::Precopy => {

@@ -42,6 +42,10 @@ pub(crate) struct Volumes {
     pub(crate) latest: Content,
     /// Whether tasks fail at random.
     pub(crate) is_flaky: bool,
+    /// Whether the volume has standby copies.
+    pub(crate) has_standby: bool,
+    /// The standby copies that were installed, each with the time of that.
+    restored: Vec<(Content, Micros)>,
 }
 
 /// Whether a container runs on a machine, and so writes to its data.
@@ -68,6 +72,14 @@ impl Simulation {
         };
         let live = &mut volumes.disks[index].live;
         let [volume, path] = [VOLUME, PATH].map(|name| live.get(name).cloned().unwrap_or_default());
+        // A failover loses the writes since its copy, but none that were made after it.
+        let last_write = volumes.latest.last().copied().unwrap_or_default();
+        let is_restored =
+            |(content, at): &(Content, Micros)| *content == volume && last_write <= *at;
+        if volume != volumes.latest && volumes.restored.iter().any(is_restored) {
+            self.counters.count("failovers");
+            volumes.latest.clone_from(&volume);
+        }
         if volume != path || volume != volumes.latest {
             let (found, expected) = ((volume.last(), path.last()), volumes.latest.last());
             let message =
@@ -105,6 +117,11 @@ impl Simulation {
             return;
         }
         for task in listed {
+            if let VolumeAction::Refresh { previous: Some(previous), every, .. } = task.action
+                && self.machines[index].now(now).wall < previous + every
+            {
+                continue;
+            }
             let duration_max = [200 * MILLI, 4 * SECOND][self.random.below(2)];
             let end = self.random_time_within(duration_max);
             let (start, end) =
@@ -146,6 +163,7 @@ impl Simulation {
                     }
                     self.send_copy(index, to, volume, time)?;
                 }
+                VolumeAction::Refresh { to, .. } => self.send_copy(index, to, volume, time)?,
                 VolumeAction::Install { copy } => self.install(index, volume, copy)?,
                 VolumeAction::SetAside { .. } => {
                     if !self.machines[index].containers.is_empty() {
@@ -209,7 +227,13 @@ impl Simulation {
         if content.is_some() && disk.live.get(volume).is_some_and(|live| !live.is_empty()) {
             return Err("it has data".to_owned());
         }
-        disk.live.extend(content.take().map(|content| (volume.to_owned(), content)));
+        let Some(content) = content.take() else { return Ok(()) };
+        disk.live.insert(volume.to_owned(), content.clone());
+        let record = self.machines[index].run.as_ref().and_then(|run| run.view.volume(volume));
+        if record.is_some_and(|record| record.restored_from.is_some()) {
+            let now = self.queue.now;
+            self.volumes().restored.push((content, now));
+        }
         self.counters.count("copies installed");
         Ok(())
     }

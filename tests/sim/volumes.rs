@@ -1,5 +1,5 @@
 //! The scenario of a project whose data moves between the nodes during faults. The data never has two writers, and no
-//! write is lost.
+//! write is lost, except those since the standby copy with which another node takes over.
 
 use fizz::{
     node::{DeployRequest, Request, VolumeRequest},
@@ -17,12 +17,17 @@ use crate::{
 };
 
 /// What a short run must cover.
-pub(crate) const REQUIRED: &[&str] = &["moves done", "moves failed", "volumes set aside"];
+pub(crate) const REQUIRED: &[&str] =
+    &["moves done", "moves failed", "volumes set aside", "failovers"];
 
 /// How often containers write, and daemons look at their tasks.
 const STEP: Micros = 100 * MILLI;
 
-fn deployment() -> Request {
+/// The time of a failover without other faults, with the slowest installation and start.
+const FAILOVER_TIME_MAX: Micros = 50 * SECOND;
+
+fn deployment(has_standby: bool) -> Request {
+    let extension = if has_standby { json!({"standby": {"every": "10s"}}) } else { json!({}) };
     let volume = json!({"type": "volume", "source": "data", "target": "/data"});
     let path = json!({"type": "bind", "source": PATH, "target": "/logs"});
     let model = json!({
@@ -32,7 +37,7 @@ fn deployment() -> Request {
             "logs": {"image": "logs", "restart": "always", "volumes": [path]},
         },
         "networks": {"default": {"name": "shop_default"}},
-        "volumes": {"data": {"name": VOLUME}},
+        "volumes": {"data": {"name": VOLUME, "x-fizz": extension}},
     });
     Request::Deploy(Box::new(DeployRequest { model, ..DeployRequest::default() }))
 }
@@ -49,8 +54,13 @@ impl Simulation {
             self.join(newcomer, 0);
         }
         self.advance_with_volumes(3 * SECOND);
-        self.send_request(0, deployment(), Purpose::Other);
+        let has_standby = self.random.below(2) == 0;
+        self.volumes().has_standby = has_standby;
+        self.send_request(0, deployment(has_standby), Purpose::Other);
         self.await_settled_data("the deployment");
+        if has_standby {
+            self.check_failover_time();
+        }
         self.volumes().is_flaky = true;
         for _ in 0..12 {
             if self.random.below(3) != 0 {
@@ -59,7 +69,7 @@ impl Simulation {
             let pause = self.random_time_within(6 * SECOND) - self.queue.now;
             self.advance_with_volumes(pause);
             self.inject_volume_fault();
-            let pause = self.random_time_within(15 * SECOND) - self.queue.now;
+            let pause = self.random_time_within(self.fault_time_max()) - self.queue.now;
             self.advance_with_volumes(pause);
             self.count_last_move();
         }
@@ -67,6 +77,17 @@ impl Simulation {
         self.end_faults();
         self.advance_with_volumes(2 * SECOND);
         self.await_settled_data("the faults");
+    }
+
+    /// Turns the owner off, and expects its services on another node as soon as any singleton.
+    fn check_failover_time(&mut self) {
+        let Some(owner) = self.machines.iter().position(is_writing) else { return };
+        self.cut_machine_power(owner);
+        self.advance_with_volumes(FAILOVER_TIME_MAX);
+        if !self.machines.iter().any(is_writing) {
+            self.fail("no service runs from the standby copy in time".to_owned());
+        }
+        self.boot(owner);
     }
 
     fn advance_with_volumes(&mut self, micros: Micros) {
@@ -97,8 +118,10 @@ impl Simulation {
         let owner =
             self.machines.iter().position(|machine| record.is_some_and(|r| r.owner == machine.id));
         let index = owner.filter(|_| self.random.below(2) == 0).unwrap_or(random);
-        let end = self.random_time_within(20 * SECOND);
-        match self.random.below(8) {
+        let end = self.random_time_within(self.fault_time_max() * 3 / 2);
+        // A singleton is not protected while its daemon does not run.
+        let kinds = if self.volumes().has_standby { 3 } else { 8 };
+        match self.random.below(kinds) {
             0 => {
                 self.cut_machine_power(index);
                 self.queue.schedule(end, SimEvent::Boot(index));
@@ -121,6 +144,15 @@ impl Simulation {
             4 => self.machines[index].paused_until = self.random_time_within(8 * SECOND),
             5 => self.machines[index].commit_max = [4 * MILLI, SECOND][self.random.below(2)],
             _ => {}
+        }
+    }
+
+    /// About the longest time of a fault. A failover begins only after 35 s.
+    fn fault_time_max(&self) -> Micros {
+        if self.volumes.as_ref().is_some_and(|volumes| volumes.has_standby) {
+            60 * SECOND
+        } else {
+            15 * SECOND
         }
     }
 
@@ -166,8 +198,14 @@ impl Simulation {
                     && (disk.live.contains_key(VOLUME) || !machine.containers.is_empty())
                 {
                     "still has the volume or containers"
-                } else if !disk.copies.is_empty() {
-                    "still has copies"
+                } else if disk.copies.is_empty()
+                    == record.is_some_and(|record| record.standby.contains_key(&machine.id))
+                {
+                    "lacks its copy or has one too many"
+                } else if self.volumes.as_ref()?.has_standby
+                    && record.is_none_or(|record| record.standby.values().flatten().count() != 1)
+                {
+                    "knows of no standby copy"
                 } else {
                     return None;
                 };

@@ -32,6 +32,7 @@ pub(in crate::api) fn container(view: &View, record: &ContainerRecord) -> wire::
         node_name: node.map(|node| node.name.to_string()).unwrap_or_default(),
         node_state: view.unreachable_state(record.node).map(wire::NodeState::from),
         runtime_away: view.is_runtime_down(record.node),
+        standby_age_ms: super::volumes::standby_age_ms(view, record),
         project: record.service.project.to_string(),
         service: record.service.service.to_string(),
         slot: record.slot.0,

@@ -32,6 +32,7 @@ pub(in crate::api) fn volume(view: &View, info: VolumeInfo) -> wire::Volume {
         resource: info.labels.get(labels::RESOURCE).cloned(),
         node: view.me.to_string(),
         node_name: view.name_of(view.me),
+        standby: super::volumes::standby(view, &info.name, view.me),
         name: info.name,
         driver: info.driver,
         mountpoint: info.mountpoint,

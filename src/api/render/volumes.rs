@@ -2,10 +2,10 @@
 
 use super::super::wire;
 use crate::{
-    model::{NodeId, NodeState, ServiceKey},
+    model::{Millis, NodeId, NodeState, ServiceKey, spec::MountKind},
     node::{View, kept_name},
     scheduler::{ExternalUse, is_image},
-    state::{MovePhase, VolumeMove, VolumeRecord},
+    state::{ContainerRecord, MovePhase, VolumeMove, VolumeRecord},
 };
 
 /// Where the volumes and data paths are, or only one of them, sorted by name. Data without a recorded owner is listed
@@ -36,7 +36,40 @@ fn location(view: &View, name: &str, node: NodeId) -> wire::VolumeLocation {
         node_name: view.name_of(node),
         node_dead: view.unreachable_state(node) == Some(NodeState::Dead),
         last_move: None,
+        standby: standby(view, name, node),
     }
+}
+
+/// The standby copies of a node's volume, if it is to have any.
+pub(super) fn standby(view: &View, name: &str, node: NodeId) -> Option<wire::Standby> {
+    let mut specs = view.projects.values().flat_map(|project| project.volumes.values());
+    let is_wanted = specs.any(|volume| volume.name == name && volume.extension.standby.is_some());
+    let Some(record) = view.state.volume(name) else {
+        return is_wanted.then(wire::Standby::default);
+    };
+    let copies =
+        record.standby.iter().filter_map(|(node, copy)| Some((view.name_of(*node), (*copy)?.0)));
+    (record.owner == node && (is_wanted || !record.standby.is_empty())).then(|| wire::Standby {
+        copies_ms: copies.collect(),
+        failure: record.standby_failure.as_ref().map(ToString::to_string),
+        restored_from_ms: record.restored_from.map(|time| time.0),
+    })
+}
+
+/// How long after a failover a new container counts as started by it.
+const FAILOVER_TIME_MAX: Millis = Millis::from_secs(10 * 60);
+
+/// The age of the standby copy from which a container was started, in milliseconds.
+pub(super) fn standby_age_ms(view: &View, container: &ContainerRecord) -> Option<u64> {
+    view.state.volumes().next()?;
+    let project = view.projects.get(&container.service.project)?;
+    project.services.get(&container.service.service)?.container.mounts.iter().find_map(|mount| {
+        let MountKind::Volume { name: Some(key), .. } = &mount.kind else { return None };
+        let record = view.state.volume(&project.volumes.get(key)?.name)?;
+        let is_first =
+            record.owner == container.node && container.created <= record.since + FAILOVER_TIME_MAX;
+        record.restored_from.filter(|_| is_first).map(|copy| record.since.0.saturating_sub(copy.0))
+    })
 }
 
 fn owned_location(view: &View, name: &str, record: &VolumeRecord) -> wire::VolumeLocation {

@@ -94,6 +94,9 @@ pub struct Container {
     /// Whether its node's container runtime does not answer. The other fields are then the last known values.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub runtime_away: bool,
+    /// If it was started with a standby copy of its data: how old that copy was, in milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby_age_ms: Option<u64>,
     /// Its project.
     pub project: String,
     /// Its service.

@@ -99,7 +99,7 @@ pub use upgrade::{
     UpgradeVerb,
 };
 pub use volume_backups::{VolumeBackedUp, VolumeBackupRequest, VolumeRestored, VolumeSnapshot};
-pub use volume_moves::{MoveState, MoveVolume, MovedService, VolumeLocation, VolumeMove};
+pub use volume_moves::{MoveState, MoveVolume, MovedService, Standby, VolumeLocation, VolumeMove};
 pub use volumes::Volume;
 
 /// The versions of the daemon, its container runtime and its kernel.

@@ -1,5 +1,7 @@
 //! The locations of local data, and its moves between nodes.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -18,6 +20,19 @@ pub struct VolumeLocation {
     pub node_dead: bool,
     /// The last requested move, if there was one.
     pub last_move: Option<VolumeMove>,
+    /// Its standby copies, if it is to have any.
+    pub standby: Option<Standby>,
+}
+
+/// The standby copies of a volume.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct Standby {
+    /// The time of the complete copy that each node keeps, by the node's name.
+    pub copies_ms: BTreeMap<String, u64>,
+    /// Why the last attempt to make or install a copy has failed.
+    pub failure: Option<String>,
+    /// If the volume's node has it from a standby copy: the time of that copy. Later writes of the dead node are missing.
+    pub restored_from_ms: Option<u64>,
 }
 
 /// A request to move data to another node.

@@ -29,4 +29,7 @@ pub struct Volume {
     pub options: BTreeMap<String, String>,
     /// When it was created.
     pub created_ms: Option<u64>,
+    /// Its standby copies, if it is to have any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<super::Standby>,
 }

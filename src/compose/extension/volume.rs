@@ -2,12 +2,22 @@
 
 use super::{backup, keys::mapping_with_keys};
 use crate::{
-    compose::decode::{cursor::Cursor, declared_names::DeclaredNames},
-    model::spec::VolumeExtension,
+    compose::decode::{cursor::Cursor, declared_names::DeclaredNames, text},
+    model::{
+        Millis,
+        spec::{StandbySpec, VolumeExtension},
+    },
 };
 
 /// The keys of a volume's `x-fizz`.
-const KEYS: [&str; 1] = ["backup"];
+const KEYS: [&str; 2] = ["backup", "standby"];
+
+/// The most standby copies. Each pauses the services.
+const COPIES_MAX: i64 = 4;
+
+/// The default and the shortest time between two standby copies.
+const EVERY_DEFAULT: Millis = Millis::from_secs(5 * 60);
+const EVERY_MIN: Millis = Millis::from_secs(5);
 
 /// Decodes `x-fizz` of a volume. No container depends on it, so a change replaces none.
 pub(in crate::compose) fn decode(
@@ -15,5 +25,18 @@ pub(in crate::compose) fn decode(
     names: &DeclaredNames<'_>,
 ) -> VolumeExtension {
     let cursor = mapping_with_keys(&volume.key("x-fizz"), &KEYS);
-    VolumeExtension { backup: backup::decode(&cursor.key("backup"), names) }
+    VolumeExtension {
+        backup: backup::decode(&cursor.key("backup"), names),
+        standby: standby(&cursor.key("standby")),
+    }
+}
+
+fn standby(cursor: &Cursor<'_>) -> Option<StandbySpec> {
+    let cursor = mapping_with_keys(cursor, &["copies", "every"]);
+    cursor.node()?.as_map()?;
+    let every = cursor.key("every").parse("a duration of at least `5s`, such as `5m`", |text| {
+        text::duration(text).filter(|duration| EVERY_MIN <= *duration)
+    });
+    let copies = cursor.key("copies").integer(1, COPIES_MAX);
+    Some(StandbySpec { copies: copies.unwrap_or(1), every: every.unwrap_or(EVERY_DEFAULT) })
 }

@@ -288,5 +288,6 @@ pub(super) const HONOURED: &[(&str, Confinement)] = &[
     ("volumes.*.name", RESOURCE_NAME),
     ("volumes.*.x-fizz", CONFINED),
     ("volumes.*.x-fizz.backup", BACKUP),
+    ("volumes.*.x-fizz.standby", CONFINED),
     ("x-fizz", CONFINED),
 ];

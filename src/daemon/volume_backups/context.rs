@@ -4,10 +4,10 @@ use std::{path::PathBuf, sync::Arc};
 
 use tokio::sync::watch;
 
-use super::{error::BackupError, pauses::Pauses};
+use super::error::BackupError;
 use crate::{
     api::wire,
-    daemon::{clock::Clock, members::MemberContext, shared_vault::SharedVault},
+    daemon::{clock::Clock, members::MemberContext, pauses::Pauses, shared_vault::SharedVault},
     model::{
         NodeId,
         spec::{BackupRepository, SecretSpec},

@@ -2,7 +2,11 @@
 
 use std::{io, path::Path};
 
-use crate::{daemon::disk::DiskError, runtime::RuntimeError, storage::restic::ResticError};
+use crate::{
+    daemon::{disk::DiskError, pauses::PauseError},
+    runtime::RuntimeError,
+    storage::restic::ResticError,
+};
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum BackupError {
@@ -12,6 +16,8 @@ pub(super) enum BackupError {
     Runtime(#[from] RuntimeError),
     #[error(transparent)]
     Disk(#[from] DiskError),
+    #[error(transparent)]
+    Pause(#[from] PauseError),
     #[error(transparent)]
     Task(#[from] tokio::task::JoinError),
     /// This container could write to the data while it was read.

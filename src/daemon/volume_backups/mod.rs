@@ -8,7 +8,6 @@ mod create;
 mod data;
 mod error;
 mod history;
-mod pauses;
 mod restore;
 
 use std::{sync::Arc, time::Duration};
@@ -19,7 +18,7 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
-use super::{config::Config, executor::ExecutorContext, tasks::Tasks, upgrade};
+use super::{config::Config, executor::ExecutorContext, pauses::Pauses, tasks::Tasks, upgrade};
 use crate::{
     api::{
         BackupAction, BackupJob, EventLog, Metrics,
@@ -32,7 +31,6 @@ use crate::{
 use context::{Context, find_configured, render};
 use error::BackupError;
 use history::History;
-use pauses::Pauses;
 
 /// How often schedules are checked, and containers that are left paused are unpaused.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);

@@ -1,21 +1,24 @@
 //! Carries out the node's tasks with local data ([`View::volume_tasks`]), and reports their results to it.
 
 mod outgoing;
+mod standby;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::{
-    sync::{Semaphore, watch},
+    sync::{Mutex, Semaphore, watch},
     time::sleep,
 };
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::{clock::Clock, members::MemberContext};
+use super::{clock::Clock, members::MemberContext, pauses::Pauses, tasks::Tasks};
 use crate::{
+    api::Backend,
     model::WallTime,
     node::{Request, View, VolumeAction, VolumeRequest, VolumeTask, kept_name},
+    runtime::Runtime,
     storage::LockedVolume,
 };
 
@@ -27,6 +30,9 @@ const CLEANUPS_MAX: usize = 1;
 /// The time after which a task that is still listed runs again.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
+/// The longest such time for a standby copy. Each attempt may pause containers, so it waits for its interval.
+const REFRESH_RETRY_DELAY_MAX: Duration = Duration::from_secs(10 * 60);
+
 /// Runs the tasks that the node lists.
 pub(super) struct VolumeManager {
     members: MemberContext,
@@ -34,21 +40,50 @@ pub(super) struct VolumeManager {
     clock: Clock,
     copy_permits: Semaphore,
     cleanup_permits: Semaphore,
+    runtime: Arc<dyn Runtime>,
+    pauses: Pauses,
+    /// Held while containers are paused.
+    pause_lock: Mutex<()>,
 }
 
 impl VolumeManager {
     pub(super) fn new(
         members: MemberContext,
-        views: watch::Receiver<Arc<View>>,
+        backend: &Backend,
+        data_dir: &Path,
         clock: Clock,
     ) -> Self {
-        let (copy_permits, cleanup_permits) =
-            (Semaphore::new(COPIES_MAX), Semaphore::new(CLEANUPS_MAX));
-        Self { members, views, clock, copy_permits, cleanup_permits }
+        let runtime = Arc::clone(&backend.runtime);
+        Self {
+            members,
+            views: backend.view.clone(),
+            clock,
+            copy_permits: Semaphore::new(COPIES_MAX),
+            cleanup_permits: Semaphore::new(CLEANUPS_MAX),
+            pauses: Pauses {
+                runtime: Arc::clone(&runtime),
+                file: data_dir.join("paused-for-standby"),
+            },
+            runtime,
+            pause_lock: Mutex::default(),
+        }
     }
 
-    /// Runs until the daemon stops.
-    pub(super) async fn run(self) {
+    /// Runs until the daemon stops, and leaves no container paused.
+    pub(super) fn start(self, tasks: &Tasks) {
+        tasks.spawn_graceful("volumes", self.run(tasks.stopping()));
+    }
+
+    async fn run(self, stopping: CancellationToken) {
+        stopping.run_until_cancelled(self.run_tasks()).await;
+        // The next daemon unpauses them again, as a pause may still be under way.
+        if let Err(error) = self.pauses.unpause().await {
+            warn!(%error, "containers are still paused for a standby copy");
+        }
+    }
+
+    async fn run_tasks(&self) {
+        self.unpause().await;
         let mut views = self.views.clone();
         // The listed tasks that run or have succeeded.
         let mut known: BTreeMap<VolumeTask, CancellationToken> = BTreeMap::new();
@@ -78,6 +113,16 @@ impl VolumeManager {
 
     /// Runs a task until it is no longer listed. Only a cleanup is still listed after its success.
     async fn run_task(&self, task: VolumeTask, unlisted: CancellationToken) {
+        let delay = match &task.action {
+            VolumeAction::Refresh { every, .. } => {
+                Duration::from_millis(every.0).min(REFRESH_RETRY_DELAY_MAX)
+            }
+            VolumeAction::Precopy { .. }
+            | VolumeAction::LastPass { .. }
+            | VolumeAction::Install { .. }
+            | VolumeAction::SetAside { .. }
+            | VolumeAction::DiscardCopies { .. } => RETRY_DELAY,
+        };
         while !unlisted.is_cancelled() {
             let result = match self.attempt(&task, &unlisted).await {
                 Some(Ok(_)) if matches!(task.action, VolumeAction::DiscardCopies { .. }) => return,
@@ -91,7 +136,7 @@ impl VolumeManager {
                 warn!(volumes = ?task.group, action = ?task.action, why, "a task with local data has failed");
                 drop(self.report(VolumeRequest::Finished(task.clone(), Err(why))).await);
             }
-            unlisted.run_until_cancelled(sleep(RETRY_DELAY)).await;
+            unlisted.run_until_cancelled(sleep(delay)).await;
         }
     }
 
@@ -109,6 +154,10 @@ impl VolumeManager {
             }
             VolumeAction::LastPass { to, .. } => {
                 unlisted.run_until_cancelled(self.last_pass(task, to)).await
+            }
+            VolumeAction::Refresh { to, previous, every, ref services } => {
+                let due = previous.map_or(WallTime::default(), |time| time + every);
+                self.refresh(task, (to, due, services), unlisted).await
             }
             VolumeAction::Install { copy } => {
                 self.for_each_volume(task, |volume| async move { volume.install(copy).await }).await

@@ -26,12 +26,12 @@ const SHORT_PASS: Millis = Millis::from_secs(1);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 impl VolumeManager {
-    /// Copies the files while they are written to, until another pass would hardly be shorter than the last.
+    /// Copies the files while they are written to, until another pass would hardly be shorter than the last. Returns the files, and the length of that pass.
     pub(super) async fn precopy(
         &self,
         task: &VolumeTask,
         to: NodeId,
-    ) -> Result<Vec<Source>, String> {
+    ) -> Result<(Vec<Source>, Millis), String> {
         let here = self.members.on_node(self.view().me);
         rsync::check_installed().await.map_err(&here)?;
         let sources = self.open_sources(task).await?;
@@ -54,7 +54,7 @@ impl VolumeManager {
             match outcome {
                 Outcome::Partial(why) if is_last => return Err(why),
                 Outcome::Complete | Outcome::Vanished if is_last || has_converged => {
-                    return Ok(sources);
+                    return Ok((sources, duration));
                 }
                 Outcome::Complete | Outcome::Vanished | Outcome::Partial(_) => previous = duration,
             }
@@ -70,7 +70,11 @@ impl VolumeManager {
         self.complete_copy(&self.open_sources(task).await?, to).await
     }
 
-    async fn complete_copy(&self, sources: &[Source], to: NodeId) -> Result<WallTime, String> {
+    pub(super) async fn complete_copy(
+        &self,
+        sources: &[Source],
+        to: NodeId,
+    ) -> Result<WallTime, String> {
         let (began, sent_bytes) = (self.clock.now().wall, AtomicU64::new(0));
         let pass = OutgoingPass { to, began, is_last: true, sent_bytes: &sent_bytes };
         match self.send(sources, &pass).await? {

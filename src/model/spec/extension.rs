@@ -53,6 +53,17 @@ pub struct ServiceExtension {
 pub struct VolumeExtension {
     /// Its backups.
     pub backup: Option<BackupSpec>,
+    /// Its standby copies.
+    pub standby: Option<StandbySpec>,
+}
+
+/// `x-fizz.standby` of a volume: copies on other nodes, with which its services continue if its node dies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StandbySpec {
+    /// The number of other nodes that keep a copy.
+    pub copies: u8,
+    /// The time from one copy to the next.
+    pub every: Millis,
 }
 
 /// An affinity or anti-affinity to another service.

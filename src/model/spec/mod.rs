@@ -27,7 +27,7 @@ pub use deploy::{
 };
 pub use extension::{
     Affinity, ConcurrencyPolicy, CronSpec, HttpCheck, IngressSpec, JobSpec, MissedRunPolicy,
-    PartitionMode, ProjectExtension, ServiceExtension, TcpCheck, VolumeExtension,
+    PartitionMode, ProjectExtension, ServiceExtension, StandbySpec, TcpCheck, VolumeExtension,
 };
 pub use file_server::{FileProtocol, FileServer};
 pub use health::{HealthSpec, HealthTest};

@@ -16,6 +16,7 @@ mod network_volumes;
 pub(crate) mod nodes;
 mod replicas;
 mod scrapes;
+mod standby;
 mod stateful_services;
 mod volume_moves;
 mod volume_backups;

@@ -1,17 +1,32 @@
 //! Pauses containers so that they are always unpaused: their ids are on the disk first, for the next daemon.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{io, path::PathBuf, sync::Arc};
 
 use futures_util::future::join_all;
 
-use super::error::BackupError;
+use super::{
+    disk::{self, DiskError},
+    tasks,
+};
 use crate::{
-    daemon::{disk, tasks},
     model::RuntimeId,
-    runtime::Runtime,
+    runtime::{Runtime, RuntimeError},
 };
 
-/// The containers that backups have paused.
+/// Why containers were not paused or unpaused.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PauseError {
+    #[error(transparent)]
+    Runtime(#[from] RuntimeError),
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    #[error(transparent)]
+    Task(#[from] tokio::task::JoinError),
+    #[error("can't remove the list of paused containers: {0}")]
+    Remove(io::Error),
+}
+
+/// The containers that one component of the daemon has paused.
 pub(super) struct Pauses {
     pub(super) runtime: Arc<dyn Runtime>,
     /// Their ids in the runtime, one a line.
@@ -20,7 +35,7 @@ pub(super) struct Pauses {
 
 impl Pauses {
     /// Pauses containers. [`Self::release`] must follow, also after an error.
-    pub(super) async fn pause(&self, ids: &[RuntimeId]) -> Result<(), BackupError> {
+    pub(super) async fn pause(&self, ids: &[RuntimeId]) -> Result<(), PauseError> {
         if ids.is_empty() {
             return Ok(());
         }
@@ -33,19 +48,19 @@ impl Pauses {
     }
 
     /// Unpauses the containers, and keeps their record.
-    pub(super) async fn unpause(&self) -> Result<(), BackupError> {
+    pub(super) async fn unpause(&self) -> Result<(), PauseError> {
         let ids = self.recorded().await?;
         let results = join_all(ids.iter().map(|id| self.runtime.unpause(id))).await;
         Ok(results.into_iter().collect::<Result<(), _>>()?)
     }
 
     /// Unpauses the containers. After an error they stay recorded for the next call.
-    pub(super) async fn release(&self) -> Result<(), BackupError> {
+    pub(super) async fn release(&self) -> Result<(), PauseError> {
         self.unpause().await?;
-        disk::remove(&self.file).map_err(BackupError::io("remove", &self.file))
+        disk::remove(&self.file).map_err(PauseError::Remove)
     }
 
-    async fn recorded(&self) -> Result<Vec<RuntimeId>, BackupError> {
+    async fn recorded(&self) -> Result<Vec<RuntimeId>, PauseError> {
         let file = self.file.clone();
         let bytes = tasks::blocking(move || disk::read_optional(&file)).await??.unwrap_or_default();
         Ok(String::from_utf8_lossy(&bytes).lines().map(|id| RuntimeId(id.into())).collect())
