@@ -9,6 +9,7 @@ pub mod credential_helper;
 mod digest;
 mod docker;
 mod find;
+mod freezer;
 mod kill;
 mod lines;
 mod machine;

@@ -6,9 +6,17 @@ use super::{
     messages::{PauseTask, ResumeTask, Status},
     metadata,
 };
-use crate::runtime::RuntimeError;
+use crate::runtime::{RuntimeError, freezer::with_retries};
 
 pub(super) async fn set_paused(
+    connection: &Connection,
+    id: &str,
+    is_paused: bool,
+) -> Result<(), RuntimeError> {
+    with_retries(|| try_set_paused(connection, id, is_paused)).await
+}
+
+async fn try_set_paused(
     connection: &Connection,
     id: &str,
     is_paused: bool,

@@ -5,13 +5,17 @@ use super::{
     containers::observe,
     errors::error_context,
 };
-use crate::runtime::{RuntimeError, RuntimeState};
+use crate::runtime::{RuntimeError, RuntimeState, freezer::with_retries};
 
 pub(super) async fn set_paused(
     engine: &Engine,
     id: &str,
     is_paused: bool,
 ) -> Result<(), RuntimeError> {
+    with_retries(|| try_set_paused(engine, id, is_paused)).await
+}
+
+async fn try_set_paused(engine: &Engine, id: &str, is_paused: bool) -> Result<(), RuntimeError> {
     let (verb, result) = if is_paused {
         ("pause", engine.with_timeout(CHANGE_TIMEOUT, engine.client.pause_container(id)).await)
     } else {
