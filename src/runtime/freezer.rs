@@ -1,6 +1,74 @@
-//! Repeats attempts to pause a container.
+//! Pauses containers safely.
+//!
+//! A command that is being started while its container is paused freezes inside runc. The runtime then waits for it,
+//! and never unpauses the container. So a pause waits for the commands that are being started, and new ones wait for
+//! the pause.
 
-use super::contract::RuntimeError;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError, Weak},
+    time::Duration,
+};
+
+use tokio::{
+    sync::RwLock,
+    time::{Instant, timeout_at},
+};
+
+use super::contract::{ExecSession, RuntimeError};
+
+/// After this time a command that has not ended counts as started. Docker does not report the start.
+const EXEC_START_MAX: Duration = Duration::from_secs(10);
+
+/// The gates of the containers that have commands or are being paused, by their ids.
+static GATES: Mutex<BTreeMap<String, Weak<Gate>>> = Mutex::new(BTreeMap::new());
+
+#[derive(Default)]
+struct Gate {
+    /// When the last command was requested. Locked while the container is being paused.
+    last_exec: tokio::sync::Mutex<Option<Instant>>,
+    /// Each command has a read lock until it ends.
+    commands: Arc<RwLock<()>>,
+}
+
+fn gate(id: &str) -> Arc<Gate> {
+    let mut gates = GATES.lock().unwrap_or_else(PoisonError::into_inner);
+    gates.retain(|_, gate| gate.strong_count() != 0);
+    let gate = gates.get(id).and_then(Weak::upgrade).unwrap_or_default();
+    gates.insert(id.to_owned(), Arc::downgrade(&gate));
+    gate
+}
+
+/// Starts a command, but not while its container is being paused.
+pub(super) async fn exec(
+    id: String,
+    start: impl Future<Output = Result<ExecSession, RuntimeError>>,
+) -> Result<ExecSession, RuntimeError> {
+    let gate = gate(&id);
+    let mut last_exec = gate.last_exec.lock().await;
+    let running = Arc::clone(&gate.commands).read_owned().await;
+    *last_exec = Some(Instant::now());
+    drop(last_exec);
+    let ExecSession { session, exit_code, kill } = start.await?;
+    let exit_code = Box::pin(async move {
+        let _held = (gate, running);
+        exit_code.await
+    });
+    Ok(ExecSession { session, exit_code, kill })
+}
+
+/// Pauses a container once no command is being started in it.
+pub(super) async fn pause(
+    id: String,
+    pause: impl Future<Output = Result<(), RuntimeError>>,
+) -> Result<(), RuntimeError> {
+    let gate = gate(&id);
+    let last_exec = gate.last_exec.lock().await;
+    if let Some(requested) = *last_exec {
+        drop(timeout_at(requested + EXEC_START_MAX, gate.commands.write()).await);
+    }
+    pause.await
+}
 
 /// With the freezer of cgroup v1, runc gives up on a busy container after a short time, and thaws it again.
 const ATTEMPTS_MAX: u32 = 5;

@@ -258,7 +258,9 @@ impl Runtime for Containerd {
 
     fn pause(&self, id: &RuntimeId) -> Reply<'_, ()> {
         let id = id.clone();
-        Box::pin(async move { freezer::set_paused(&self.connection, &id.0, true).await })
+        Box::pin(super::freezer::pause(id.to_string(), async move {
+            freezer::set_paused(&self.connection, &id.0, true).await
+        }))
     }
 
     fn unpause(&self, id: &RuntimeId) -> Reply<'_, ()> {
@@ -291,7 +293,9 @@ impl Runtime for Containerd {
 
     fn exec(&self, id: &RuntimeId, request: ExecRequest) -> Reply<'_, ExecSession> {
         let id = id.clone();
-        Box::pin(async move { sessions::exec(self.connection.clone(), &id, request).await })
+        Box::pin(super::freezer::exec(id.to_string(), async move {
+            sessions::exec(self.connection.clone(), &id, request).await
+        }))
     }
 
     fn attach(&self, id: &RuntimeId, request: AttachRequest) -> Reply<'_, Session> {

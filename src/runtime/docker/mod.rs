@@ -263,9 +263,9 @@ impl Runtime for Docker {
 
     fn pause(&self, id: &RuntimeId) -> Reply<'_, ()> {
         let id = id.clone();
-        Box::pin(async move {
+        Box::pin(super::freezer::pause(id.to_string(), async move {
             freezer::set_paused(&*self.connection.engine().await?, &id.0, true).await
-        })
+        }))
     }
 
     fn unpause(&self, id: &RuntimeId) -> Reply<'_, ()> {
@@ -306,7 +306,9 @@ impl Runtime for Docker {
 
     fn exec(&self, id: &RuntimeId, request: ExecRequest) -> Reply<'_, ExecSession> {
         let id = id.clone();
-        Box::pin(async move { sessions::exec(self.connection.engine().await?, &id, request).await })
+        Box::pin(super::freezer::exec(id.to_string(), async move {
+            sessions::exec(self.connection.engine().await?, &id, request).await
+        }))
     }
 
     fn attach(&self, id: &RuntimeId, request: AttachRequest) -> Reply<'_, Session> {

@@ -39,7 +39,7 @@ const DATABASES: &str = r#"
     volumes: [data:/data, /usr/bin/sqlite3:/sqlite3:ro, /usr/lib:/usr/lib:ro, /usr/lib:/lib:ro, /lib64:/lib64:ro]
 "#;
 
-const IDLE: &str = "    command: [sleep, '10000']\n";
+const IDLE: &str = "    command: [sleep, '10000']\n    network_mode: none\n";
 
 /// A project `shop` with a service `db`, in a directory that all nodes see. The repository is there, too.
 struct Shop {
@@ -179,7 +179,7 @@ fn another_machine_restores_a_volume_before_its_project_is_deployed() {
     let (nodes, service) = (&shop.nodes, format!("{IDLE}    volumes: [data:/data]"));
     shop.up("a", &service, "");
     let write = |name| format!("head -c 4000000 /dev/urandom > /data/{name}");
-    shop.sh("a", &format!("{}; chown 70:71 /data; chmod 750 /data", write("first")));
+    shop.sh("a", &format!("{}; chown 70:71 /data/*; chmod 750 /data", write("first")));
     let (repo, password) = (shop.path("repo"), shop.path("password"));
     let args = |verb| ["volume", verb, "shop_data", "--repo", &repo, "--password-file", &password];
     let error = nodes.expect_error("a", &["volume", "backup", "shop_data"]);
@@ -200,7 +200,8 @@ fn another_machine_restores_a_volume_before_its_project_is_deployed() {
     assert!(nodes.run_json("b", &args("restore"))["previous"].is_null());
     assert_eq!(nodes.run("b", &["-p", "shop", "volume", "ls", "-q"]), "shop_data");
     shop.up("b", &service, "");
-    let contents = "stat -c '%u:%g %a' /data; md5sum /data/*";
+    // Podman gives a new volume's directory to the user of its first container.
+    let contents = "stat -c %a /data; stat -c %u:%g /data/*; md5sum /data/*";
     assert_eq!(shop.sh("b", contents), shop.sh("a", contents));
 }
 
