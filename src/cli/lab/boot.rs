@@ -229,32 +229,39 @@ pub(super) fn power_off(paths: &LabPaths, nodes: &[LabNode]) -> Result<(), CliEr
         nodes.iter().try_for_each(|node| switch::disconnect_node(*switch, *node))?;
     }
     let inits = nodes.iter().filter_map(|node| holders.get(&Role::Node(*node)).copied());
-    kill_all(inits.collect())?;
+    kill_all(inits.collect(), || {
+        nodes.iter().for_each(|node| cgroups::thaw(&paths.name, Some(*node)))
+    })?;
     nodes.iter().try_for_each(|node| cgroups::remove_node(&paths.name, *node))
 }
 
 /// Removes what an interrupted creation of the lab has left. The lab's lock stays valid.
 pub(super) fn clean_up(paths: &LabPaths) -> Result<(), CliError> {
-    kill_all(namespace_holders(paths)?.0.into_values().collect())?;
+    kill_all(namespace_holders(paths)?.0.into_values().collect(), || {
+        cgroups::thaw(&paths.name, None)
+    })?;
     cgroups::remove_lab(&paths.name)?;
     paths.remove_files()
 }
 
 /// Kills all processes of a lab, and removes its control groups and files.
 pub(super) fn remove_lab(paths: &LabPaths) -> Result<(), CliError> {
-    kill_all(namespace_holders(paths)?.0.into_values().collect())?;
+    kill_all(namespace_holders(paths)?.0.into_values().collect(), || {
+        cgroups::thaw(&paths.name, None)
+    })?;
     cgroups::remove_lab(&paths.name)?;
     paths.remove()
 }
 
-/// Kills processes, and waits until they have ended.
-fn kill_all(processes: Vec<Process>) -> Result<(), CliError> {
+/// Kills processes, and waits until they have ended. `thaw` lets those end that are frozen.
+fn kill_all(processes: Vec<Process>, thaw: impl Fn()) -> Result<(), CliError> {
     for process in &processes {
         let killed = process.signal(Signal::SIGKILL);
         killed.map_err(CliError::io(format!("can't end process {}", process.pid)))?;
     }
     let mut checks = 0;
     while let Some(process) = processes.iter().find(|process| process.is_alive()) {
+        thaw();
         checks += 1;
         if checks == KILL_CHECKS_MAX {
             return Err(CliError::Failed(format!(

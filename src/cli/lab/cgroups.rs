@@ -126,6 +126,27 @@ pub(super) fn join(lab: &LabName, node: LabNode) -> Result<(), CliError> {
     Ok(())
 }
 
+/// Thaws the paused containers of a lab, or of one of its nodes. Under cgroup version 1, a frozen process does not end
+/// even by SIGKILL.
+pub(super) fn thaw(lab: &LabName, node: Option<LabNode>) {
+    let mut group = lab_group(lab);
+    group.extend(node.map(|node| node.to_string()));
+    for hierarchy in hierarchies().unwrap_or_default() {
+        thaw_tree(&hierarchy.mount_point.join(&group));
+    }
+}
+
+fn thaw_tree(path: &Path) {
+    let state = path.join("freezer.state");
+    if !state.exists() {
+        return;
+    }
+    // The group may have been removed meanwhile.
+    drop(fs::write(state, "THAWED"));
+    let entries = fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
+    entries.filter(|path| path.is_dir()).for_each(|path| thaw_tree(&path));
+}
+
 /// Removes a node's groups. All its processes must have been killed.
 pub(super) fn remove_node(lab: &LabName, node: LabNode) -> Result<(), CliError> {
     remove(&lab_group(lab).join(node.to_string()))
