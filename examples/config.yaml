@@ -95,6 +95,15 @@ runtime:
   # registries, those of whoever ran `fizz up` are used. Default: none.
   #credential_helpers: {123456789012.dkr.ecr.eu-central-1.amazonaws.com: ecr-login}
 
+# GPUs and other devices, which services reserve.
+devices:
+  # The directories with specs of the Container Device Interface (CDI), with commas between them. A later one wins.
+  cdi_dirs: /etc/cdi, /var/run/cdi
+  # Where NVIDIA's driver lists its GPUs. Docker can use them without a CDI spec.
+  nvidia_dir: /proc/driver/nvidia/gpus
+  # How many of each kind services can reserve here with `generic_resources`. Default: none.
+  #generic_resources: {gpu: 2, licence: 5}
+
 # The HTTP API, which `fizz up` and all other commands use. Who can open its Unix socket can do everything root can, as with
 # Docker's.
 api:

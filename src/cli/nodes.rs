@@ -164,6 +164,7 @@ async fn rm(invocation: &Invocation, args: &RmArgs) -> Result<(), CliError> {
 pub(super) fn nodes_table(nodes: &[Node], now: WallTime) -> String {
     let with_labels = nodes.iter().any(|node| !node.labels.is_empty());
     let with_mesh = nodes.iter().any(|node| node.mesh.is_some());
+    let with_devices = nodes.iter().any(|node| !devices(node).is_empty());
     let rows = nodes.iter().map(|node| {
         let runtime = match (&node.runtime, &node.runtime_problem) {
             (_, Some(problem)) => format!("unreachable: {problem}"),
@@ -185,6 +186,9 @@ pub(super) fn nodes_table(nodes: &[Node], now: WallTime) -> String {
         ];
         if with_mesh {
             row.push(mesh(node));
+        }
+        if with_devices {
+            row.push(devices(node));
         }
         if with_labels {
             row.push(truncate(&labels_text(&node.labels), LABELS_CHARS));
@@ -209,10 +213,21 @@ pub(super) fn nodes_table(nodes: &[Node], now: WallTime) -> String {
     if with_mesh {
         headings.push("MESH".into());
     }
+    if with_devices {
+        headings.push("DEVICES".into());
+    }
     if with_labels {
         headings.push("LABELS".into());
     }
     table(headings, rows)
+}
+
+/// The node's devices and generic resources, like `2 nvidia.com/gpu, 5 licence`.
+fn devices(node: &Node) -> String {
+    let kinds: Vec<_> = node.devices.iter().filter_map(|name| name.split('=').next()).collect();
+    let devices = kinds.chunk_by(|a, b| a == b).map(|same| format!("{} {}", same.len(), same[0]));
+    let generic = node.generic_resources.iter().map(|(kind, number)| format!("{number} {kind}"));
+    devices.chain(generic).collect::<Vec<_>>().join(", ")
 }
 
 /// The node's state, like `alive`, or `alive (draining)`.

@@ -125,6 +125,7 @@ pub(super) async fn ps(invocation: &Invocation, args: PsArgs) -> Result<(), CliE
     }
     let show_node = match args.rows.format {
         RowFormat::Table => {
+            warn_of_missing_replicas(invocation, &project, &args.services, &containers).await?;
             invocation.client.get::<Vec<Node>>(&Route::new(&["nodes"])).await?.len() > 1
         }
         RowFormat::Json | RowFormat::Template(_) => false,
@@ -135,6 +136,26 @@ pub(super) async fn ps(invocation: &Invocation, args: PsArgs) -> Result<(), CliE
     args.rows
         .format
         .print(output, &container_row::FIELDS, &rows, |rows| containers_table(rows, show_node))
+}
+
+/// Says why replicas have no row and will not get one without help, such as that no node can run them.
+async fn warn_of_missing_replicas(
+    invocation: &Invocation,
+    project: &str,
+    selected: &[String],
+    listed: &[Container],
+) -> Result<(), CliError> {
+    let route = Route::new(&["deployments", project]);
+    let deployment = deployments::get_optional(&invocation.client, &route).await?;
+    for service in deployment.into_iter().flat_map(|deployment| deployment.services) {
+        let Some(reason) = &service.stuck else { continue };
+        let rows = listed.iter().filter(|container| container.service == service.name).count();
+        let is_selected = selected.is_empty() || selected.contains(&service.name);
+        if is_selected && rows < service.replicas as usize {
+            invocation.output.warn(&format!("service {}: {reason}", service.name));
+        }
+    }
+    Ok(())
 }
 
 /// Finds the ids of lost containers: their node is dead, they are still wanted, and no other node runs a replacement.

@@ -76,7 +76,7 @@ pub(super) async fn assemble(
     let (events, event_receiver) = mpsc::channel(EVENTS_QUEUED_MAX);
     let (datagrams, datagram_receiver) = mpsc::channel(DATAGRAMS_QUEUED_MAX);
     let (log, vault) = (Arc::new(EventLog::starting_at(now.wall)), Arc::clone(&data.vault));
-    let inspector = Arc::new(ContainerInspector::new(Arc::clone(&runtime), view.clone()));
+    let inspector = Arc::new(ContainerInspector::new(config, runtime.clone(), view.clone()));
     let admin =
         Arc::new(ClusterAdmin::new(config, data, view.clone(), requests.clone(), clock, tasks));
     let (http, http_loop) =

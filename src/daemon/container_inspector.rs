@@ -13,7 +13,9 @@ use tokio::{
 };
 
 use super::{
+    config::Config,
     data_paths::{self, PathStatus},
+    devices::DeviceDiscovery,
     external_uses, sandbox,
 };
 use crate::{
@@ -23,7 +25,7 @@ use crate::{
     },
     node::{LocalResources, Observation, View},
     runtime::{Runtime, RuntimeError, VolumeInfo, labels},
-    scheduler::{ExternalUse, is_path, local_image},
+    scheduler::{ExternalUse, NodeDevices, is_path, local_image},
     state::Template,
 };
 
@@ -41,6 +43,7 @@ const IMAGE_QUERY_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) struct ContainerInspector {
     runtime: Arc<dyn Runtime>,
     view: watch::Receiver<Arc<View>>,
+    devices: DeviceDiscovery,
     /// The last status of the advertised paths. It is kept because the node no longer advertises those on network file
     /// systems.
     path_status: Mutex<PathStatus>,
@@ -51,10 +54,15 @@ pub(super) struct ContainerInspector {
 }
 
 impl ContainerInspector {
-    pub(super) fn new(runtime: Arc<dyn Runtime>, view: watch::Receiver<Arc<View>>) -> Self {
+    pub(super) fn new(
+        config: &Config,
+        runtime: Arc<dyn Runtime>,
+        view: watch::Receiver<Arc<View>>,
+    ) -> Self {
         let (path_status, image_presence, image_health) =
             (Mutex::default(), Mutex::default(), Mutex::default());
-        Self { runtime, view, path_status, image_presence, image_health }
+        let devices = DeviceDiscovery::new(config.devices.clone());
+        Self { runtime, view, devices, path_status, image_presence, image_health }
     }
 
     /// Inspects one container.
@@ -198,7 +206,12 @@ impl ContainerInspector {
         external_uses::inspect(self.runtime.as_ref(), &view, planned).await
     }
 
-    /// The volumes whose data is only on this machine, and the names and ports that other programs use.
+    /// The devices and the generic resources of this machine.
+    pub(super) async fn devices(&self) -> Result<NodeDevices, RuntimeError> {
+        self.devices.discover(&*self.runtime).await
+    }
+
+    /// The volumes whose data is only on this machine, its devices, and the names and ports that other programs use.
     pub(super) async fn runtime_resources(&self) -> Result<LocalResources, RuntimeError> {
         let volumes = self.runtime.volumes(None).await?;
         let local = volumes
@@ -214,6 +227,7 @@ impl ContainerInspector {
             project_volumes: names(project_volumes),
             external_volumes: names(external_volumes),
             external_uses,
+            devices: self.devices().await?,
             ..LocalResources::default()
         })
     }

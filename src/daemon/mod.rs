@@ -20,6 +20,7 @@ pub mod config;
 mod error;
 mod event_loop;
 mod database;
+mod devices;
 mod disk;
 pub mod doctor;
 mod executor;

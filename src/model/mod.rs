@@ -6,6 +6,7 @@ mod blob;
 mod causes;
 mod cluster_image;
 pub(crate) mod credential_text;
+mod device;
 mod host;
 mod id;
 mod label;
@@ -24,6 +25,7 @@ pub use blob::{BlobDigest, InvalidDigest};
 pub use causes::with_causes;
 pub use cluster_image::ClusterImage;
 pub use credential_text::{CredentialKind, CredentialTextError};
+pub use device::{ALL_DEVICES, Device, NVIDIA_GPU};
 pub use host::HostName;
 pub use id::{
     ClusterId, ContainerId, ContainerName, ContentHash, GrantName, ImageId, InvalidName, LockId,

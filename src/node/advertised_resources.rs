@@ -7,7 +7,7 @@ use super::projects::Projects;
 use crate::{
     compose::lexical,
     model::NodeId,
-    scheduler::{ExternalUse, PlacementRules, ResourceClaim, is_image, is_path},
+    scheduler::{ExternalUse, NodeDevices, PlacementRules, ResourceClaim, is_image, is_path},
     state::{ClusterState, NodeRecord},
 };
 
@@ -26,6 +26,8 @@ pub struct LocalResources {
     pub network_mounts: BTreeSet<String>,
     /// The container names and host ports that other programs use. Only those that a service needs are advertised.
     pub external_uses: BTreeSet<ExternalUse>,
+    /// The devices and the generic resources.
+    pub devices: NodeDevices,
 }
 
 impl LocalResources {
@@ -145,6 +147,7 @@ impl AdvertisedResources {
             advertised.extend(used.map(|volume| volume.name.clone()));
         }
         advertised.extend(self.paths_and_images.iter().cloned());
+        advertised.extend(resources.devices.to_resources());
         advertised.extend(self.conflicting_uses(projects.rules()));
         self.advertised = advertised;
     }

@@ -3,7 +3,15 @@
 use std::sync::Arc;
 
 use super::{EventSubject, Node, Now};
-use crate::state::{Change, NodeRecord};
+use crate::{
+    scheduler::NodeDevices,
+    state::{Change, EncodingVersion, Feature, NodeRecord},
+};
+
+/// Earlier releases place replicas without regard to devices. So that all members decide alike, no node publishes its
+/// devices beside such a member.
+const DEVICES: Feature =
+    Feature { name: "devices", encoding_version: EncodingVersion(6), first_release: "0.3" };
 
 impl Node {
     /// This node's record with only what it measures itself: without settings, mesh and key epoch.
@@ -32,6 +40,9 @@ impl Node {
             runtime: self.runtime.advertised(),
             ..self.initial_record.clone()
         };
+        if self.state.supports(DEVICES).is_err() {
+            record.local_resources.retain(|resource| !NodeDevices::is_resource(resource));
+        }
         if let Some(current) = current {
             record.admission.clone_from(&current.admission);
             record.settings.clone_from(&current.settings);

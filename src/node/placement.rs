@@ -382,8 +382,8 @@ impl Node {
         coordinator.is_none_or(|node| node == self.me)
     }
 
-    /// The node for a one-off container (`fizz run`): the node of the services that it must be colocated with, or else
-    /// this node if it has a runtime.
+    /// The node for a one-off container (`fizz run`): the node of the services that it must be colocated with, or of a
+    /// replica if it needs devices, or else this node if it has a runtime.
     pub(super) fn place_one_off(&self, key: &ServiceKey, now: Now) -> Option<NodeId> {
         let parsed = self.projects.get(&key.project)?;
         let group = self.colocation_group_of(key, parsed);
@@ -407,8 +407,10 @@ impl Node {
         if data_node.is_some() {
             return assignments().next().map(|assignment| assignment.node).or(data_node);
         }
+        let rules = parsed.rules.get(&key.service);
+        let needs_devices = rules.is_some_and(|rules| !rules.resource_claim().devices.is_empty());
         if assignments().any(|assignment| assignment.node == self.me)
-            || (group.len() < 2 && self.node_cache.has_runtime(self.me))
+            || (group.len() < 2 && !needs_devices && self.node_cache.has_runtime(self.me))
         {
             return Some(self.me);
         }

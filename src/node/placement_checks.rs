@@ -150,6 +150,7 @@ fn is_of_project(rejection: &Rejection, project: &ProjectName) -> bool {
         | Rejection::PerNodeMax { .. }
         | Rejection::Cpus { .. }
         | Rejection::Memory { .. }
+        | Rejection::Devices(_)
         | Rejection::External(_) => false,
     }
 }
@@ -171,6 +172,7 @@ fn conflicting_key(rejection: &Rejection) -> Option<&'static str> {
         | Rejection::PerNodeMax { .. }
         | Rejection::Cpus { .. }
         | Rejection::Memory { .. }
+        | Rejection::Devices(_)
         | Rejection::Affinity(_)
         | Rejection::AntiAffinity(_)
         | Rejection::Colocated(..) => None,

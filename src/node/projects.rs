@@ -16,7 +16,7 @@ use crate::{
         spec::{ContainerSpec, PartitionMode, ProjectSpec, ServiceSpec},
     },
     reconcile,
-    scheduler::{self, ExternalUse, PlacementRules, ResourceClaim},
+    scheduler::{self, ExternalUse, NodeDevices, PlacementRules, ResourceClaim},
     state::{ClusterState, ContainerRecord},
 };
 
@@ -202,11 +202,13 @@ impl Projects {
     ) -> impl Iterator<Item = &ProjectName> {
         let external_uses: Vec<ExternalUse> =
             resources.iter().filter_map(|resource| ExternalUse::parse(resource)).collect();
+        let has_devices = resources.iter().any(|resource| NodeDevices::is_resource(resource));
         let is_affected = move |rules: &PlacementRules| {
             rules
                 .data_affinities()
                 .chain(rules.image())
                 .any(|affinity| resources.contains(affinity))
+                || (has_devices && !rules.resource_claim().devices.is_empty())
                 || external_uses
                     .iter()
                     .any(|external_use| external_use.conflicts_with(rules.resource_claim()))

@@ -10,7 +10,7 @@ use std::{
 
 use tracing::info;
 
-use super::{Containerd, Docker, Flavour, Runtime, containerd::SOCKET, is_installed};
+use super::{Containerd, Docker, Flavour, Runtime, cdi::CdiDirs, containerd::SOCKET, is_installed};
 
 /// The kind of runtime that is selected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,13 +24,18 @@ enum Selection {
 /// The runtime behind this socket, or one that is installed on this node. `root` and `program` are as for
 /// [`Containerd::new`].
 #[must_use]
-pub fn find(socket: Option<PathBuf>, root: PathBuf, program: PathBuf) -> Arc<dyn Runtime> {
+pub fn find(
+    socket: Option<PathBuf>,
+    root: PathBuf,
+    program: PathBuf,
+    cdi_dirs: CdiDirs,
+) -> Arc<dyn Runtime> {
     match select(socket.as_deref(), &|socket| socket.exists(), &is_installed) {
-        Selection::DockerOrPodman => Arc::new(Docker::find(None, socket)),
+        Selection::DockerOrPodman => Arc::new(Docker::find(None, socket).with_cdi_dirs(cdi_dirs)),
         Selection::Containerd => {
             let why = "neither Docker nor Podman is on this node";
             info!(runtime = "containerd", why, "found the container runtime");
-            Arc::new(Containerd::new(socket, root, program))
+            Arc::new(Containerd::new(socket, root, program).with_cdi_dirs(cdi_dirs))
         }
     }
 }

@@ -3,6 +3,7 @@
 //! A runtime makes no decisions: it creates containers on request and reports their state. The node decides about
 //! restarts, health checks, start order and names. The runtime's own restart policies and health checks are turned off.
 
+pub mod cdi;
 mod containerd;
 mod contract;
 pub mod credential_helper;

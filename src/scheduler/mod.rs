@@ -13,11 +13,13 @@ mod node_info;
 mod node_capacity;
 mod replicated;
 mod external_uses;
+mod devices;
 mod local_resources;
 mod colocation;
 mod request;
 mod usage;
 
+pub use devices::{DeviceClaim, DeviceHolder, NodeDevices, Relation, Shortage, select_devices};
 pub use external_uses::ExternalUse;
 pub use local_resources::{is_image, is_path, local_image, paths as data_paths};
 pub use node_info::{NodeInfo, NodeTable, RuntimeAvailability, Schedulability};

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::{
+    devices::DeviceClaim,
     node_info::{NodeEntry, NodeInfo, NodeTable, Schedulability},
     rejection::Rejection,
     request::{Count, PlacementRequest, SlotHolder},
+    rules::RuleViolation,
     usage::{HostPort, Owner, ServiceUsage, Usage},
 };
 use crate::model::{NodeId, ServiceKey, Slot};
@@ -23,6 +25,15 @@ pub(super) struct PlacementContext<'a> {
     has_reservations: bool,
     /// What the group's own containers use already, by node.
     group_usage: Vec<&'a BTreeMap<NodeId, ServiceUsage>>,
+    /// The devices and generic resources that count, for each service that has such.
+    counted_devices: BTreeMap<&'a ServiceKey, DeviceClaim>,
+}
+
+/// Whether a new container may get devices that others use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Sharing {
+    Avoided,
+    Allowed,
 }
 
 /// A node's remaining capacity while a group is being placed.
@@ -35,6 +46,8 @@ pub(super) struct NodeCapacity<'a> {
     reserved_memory_bytes: u64,
     /// The host ports that the group uses so far, each with its service and slot.
     ports: Vec<(HostPort, &'a ServiceKey, Slot)>,
+    /// The claims of the group's containers to devices and generic resources so far.
+    device_claims: Vec<&'a DeviceClaim>,
     /// The number of containers of the current service on the node so far.
     pub(super) count: u32,
 }
@@ -55,7 +68,43 @@ impl<'a> PlacementContext<'a> {
                 .collect(),
             false => Vec::new(),
         };
-        Self { requests, colocated, node_table, usage, has_reservations, group_usage }
+        let counted_devices = BTreeMap::new();
+        let context = Self {
+            requests,
+            colocated,
+            node_table,
+            usage,
+            has_reservations,
+            group_usage,
+            counted_devices,
+        };
+        Self { counted_devices: context.count_devices(), ..context }
+    }
+
+    /// The part of each service's claim to devices that counts. Nodes that are away are considered, too, so that a
+    /// service waits for the node with its devices.
+    fn count_devices(&self) -> BTreeMap<&'a ServiceKey, DeviceClaim> {
+        let claims = self
+            .requests
+            .iter()
+            .map(|request| (request.service, &request.rules.resource_claim().devices));
+        let mut claims = claims.filter(|(_, claim)| !claim.is_empty()).peekable();
+        if claims.peek().is_none() {
+            return BTreeMap::new();
+        }
+        let nodes = self.node_table.entries();
+        let is_allowed = |index: &usize| {
+            self.requests.iter().all(|request| {
+                let mut violations = request.rules.violations(&nodes[*index]);
+                violations.all(|violation| matches!(violation, RuleViolation::Runtime(_)))
+                    && self.missing_data(request, *index).is_none()
+            })
+        };
+        let allowed: Vec<_> =
+            (0..nodes.len()).filter(is_allowed).map(|index| &nodes[index].devices).collect();
+        let counted =
+            claims.map(|(service, claim)| (service, claim.counted(&allowed, nodes.len() == 1)));
+        counted.filter(|(_, claim)| !claim.is_empty()).collect()
     }
 
     /// A node's capacity without the group's own containers, because these are being placed.
@@ -78,6 +127,7 @@ impl<'a> PlacementContext<'a> {
             reserved_cpus_milli,
             reserved_memory_bytes,
             ports: Vec::new(),
+            device_claims: Vec::new(),
             count: 0,
         }
     }
@@ -193,6 +243,7 @@ impl<'a> PlacementContext<'a> {
         holder: Option<&SlotHolder>,
     ) -> Option<Rejection> {
         self.insufficient_resources(request, capacity, holder)
+            .or_else(|| self.device_shortage(request, capacity, holder))
             .or_else(|| external_conflicts(request, capacity, holder).next())
             .or_else(|| self.port_conflict(request, capacity, holder))
             .or_else(|| self.name_conflict(request, capacity, holder))
@@ -210,6 +261,7 @@ impl<'a> PlacementContext<'a> {
         let port_conflict = self.port_conflict(request, capacity, None).into_iter();
         let name_conflict = self.name_conflict(request, capacity, None);
         missing_resources
+            .chain(self.device_shortage(request, capacity, None))
             .chain(external)
             .chain(port_conflict)
             .chain(name_conflict)
@@ -252,6 +304,56 @@ impl<'a> PlacementContext<'a> {
                 total_bytes: node_info.memory_bytes,
             },
         })
+    }
+
+    /// A rejection if the node has too few devices or generic resources. A container that is up to date stays with those
+    /// that it has, unless the node lacks them and it does not run.
+    fn device_shortage(
+        &self,
+        request: &PlacementRequest<'a>,
+        capacity: &NodeCapacity<'a>,
+        holder: Option<&SlotHolder>,
+    ) -> Option<Rejection> {
+        let claim = self.counted_devices.get(request.service)?;
+        let shortage =
+            claim.shortage(&capacity.node.devices, capacity.count, self.device_claims(capacity))?;
+        let may_stay = holder.is_some_and(|holder| {
+            holder.is_up_to_date() && (holder.is_up() || !shortage.is_missing())
+        });
+        (!may_stay).then_some(Rejection::Devices(shortage))
+    }
+
+    /// The claims to devices on a node: those of other services, and those of the group so far.
+    fn device_claims<'s>(
+        &'s self,
+        capacity: &'s NodeCapacity<'a>,
+    ) -> impl Iterator<Item = &'s DeviceClaim> + Clone {
+        let claims = self.usage.device_claims(capacity.node.node_info.id).iter();
+        let others = claims.filter(|(service, _)| !self.is_in_group(service));
+        others.map(|(_, claim)| claim).chain(capacity.device_claims.iter().copied())
+    }
+
+    /// The passes in which a service's slots are placed: first on nodes with unused devices, if it asks for any.
+    pub(super) fn passes(&self, request: &PlacementRequest<'a>) -> &'static [Sharing] {
+        match self.counted_devices.contains_key(request.service) {
+            true => &[Sharing::Avoided, Sharing::Allowed],
+            false => &[Sharing::Allowed],
+        }
+    }
+
+    /// Whether a new container of a service fits on a node in a pass.
+    pub(super) fn fits_in_pass(
+        &self,
+        request: &PlacementRequest<'a>,
+        capacity: &NodeCapacity<'a>,
+        sharing: Sharing,
+    ) -> bool {
+        let has_unused = |claim: &DeviceClaim| {
+            claim.has_unused_devices(&capacity.node.devices, self.device_claims(capacity))
+        };
+        self.fits(request, capacity, None)
+            && (sharing == Sharing::Allowed
+                || self.counted_devices.get(request.service).is_none_or(has_unused))
     }
 
     /// Whether a running container's resources are already reserved on this node. A node that turns out to be smaller
@@ -423,6 +525,7 @@ impl<'a> NodeCapacity<'a> {
         self.reserved_memory_bytes =
             self.reserved_memory_bytes.saturating_add(resource_claim.memory_bytes);
         self.ports.extend(resource_claim.ports.iter().map(|port| (*port, request.service, slot)));
+        self.device_claims.extend(Some(&resource_claim.devices).filter(|claim| !claim.is_empty()));
         self.count += 1;
     }
 }

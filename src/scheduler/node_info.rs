@@ -6,6 +6,7 @@ use std::{
 };
 
 use super::{
+    devices::NodeDevices,
     external_uses::ExternalUse,
     hash::{WEIGHT_MAX, node_seed},
     usage::ResourceClaim,
@@ -34,7 +35,7 @@ pub struct NodeInfo {
     /// Whether its containers stay and new ones are accepted.
     pub schedulability: Schedulability,
     /// The node's local resources: volumes, paths with data, and images; also the host ports and container names that
-    /// programs other than Fizz use there ([`ExternalUse`]).
+    /// programs other than Fizz use there ([`ExternalUse`]), and its devices ([`NodeDevices`]).
     pub local_resources: BTreeSet<String>,
 }
 
@@ -129,6 +130,7 @@ pub(super) struct NodeEntry {
     /// The architecture as Docker names it: `amd64`.
     pub(super) architecture: String,
     external_uses: Vec<ExternalUse>,
+    pub(super) devices: NodeDevices,
 }
 
 impl NodeTable {
@@ -218,6 +220,7 @@ impl NodeEntry {
                 .iter()
                 .filter_map(|resource| ExternalUse::parse(resource))
                 .collect(),
+            devices: NodeDevices::from_resources(&node_info.local_resources),
             node_info,
         }
     }

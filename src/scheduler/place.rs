@@ -309,6 +309,7 @@ fn place_global<'a>(
         match context.rejection(request, &capacity, None) {
             _ if !is_open => GlobalStatus::Excluded,
             None => GlobalStatus::Placed(PlacementReason::Chosen),
+            Some(Rejection::Devices(shortage)) if shortage.is_missing() => GlobalStatus::Excluded,
             Some(rejection) => GlobalStatus::Unplaced(rejection),
         }
     };

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::{
+    devices::Shortage,
     external_uses::ExternalUse,
     local_resources,
     node_info::{RuntimeAvailability, Schedulability},
@@ -74,6 +75,8 @@ pub enum Rejection {
         /// The node's total, in bytes.
         total_bytes: u64,
     },
+    /// Too few devices or generic resources are free.
+    Devices(Shortage),
     /// Another container uses the service's host port.
     Port {
         /// The host port.
@@ -118,6 +121,7 @@ impl Rejection {
             | Self::PerNodeMax { .. }
             | Self::Cpus { .. }
             | Self::Memory { .. }
+            | Self::Devices(_)
             | Self::Port { .. }
             | Self::ContainerName { .. }
             | Self::External(_)
@@ -144,6 +148,7 @@ impl Rejection {
             | Self::PerNodeMax { .. }
             | Self::Cpus { .. }
             | Self::Memory { .. }
+            | Self::Devices(_)
             | Self::Port { .. }
             | Self::ContainerName { .. }
             | Self::External(_)
@@ -195,6 +200,7 @@ impl fmt::Display for Rejection {
                     [requested_bytes, free_bytes, total_bytes].map(|amount| bytes(*amount));
                 write!(f, "{requested} of memory asked, {free} free of {total}")
             }
+            Self::Devices(shortage) => write!(f, "{shortage}"),
             Self::Port { port, owner, slot } => {
                 write!(f, "host port {port} is taken by {}-{}-{slot}", owner.project, owner.service)
             }

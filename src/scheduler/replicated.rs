@@ -5,7 +5,7 @@
 
 use super::{
     hash::{service_seed, slot_seed},
-    node_capacity::{NodeCapacity, PlacementContext},
+    node_capacity::{NodeCapacity, PlacementContext, Sharing},
     node_info::Schedulability,
     node_loads::NodeLoads,
     rejection::Rejection,
@@ -75,6 +75,12 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
         let (context, request) = (self.context, self.request);
         let capacity = self.capacities[index].get_or_insert_with(|| context.capacity(index));
         context.fits(request, capacity, holder)
+    }
+
+    fn fits_in_pass(&mut self, index: usize, sharing: Sharing) -> bool {
+        let (context, request) = (self.context, self.request);
+        let capacity = self.capacities[index].get_or_insert_with(|| context.capacity(index));
+        context.fits_in_pass(request, capacity, sharing)
     }
 
     /// Keeps a slot on the node of the first holder that may stay.
@@ -149,17 +155,23 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
         }
         let quotas = self.quotas();
         let mut loads = self.node_loads();
-        loads.available.retain(|position| self.fits(loads.nodes[*position].index, None));
         let service_seed = service_seed(self.request.service);
-        for slot in remaining {
-            let seed = slot_seed(service_seed, slot);
-            let best = loads.best_node_below_quota(seed, &quotas).or_else(|| loads.best_node(seed));
-            let Some(best) = best else { return };
-            let index = loads.nodes[best].index;
-            self.assign(slot, index, PlacementReason::Chosen);
-            loads.add_container(best);
-            if !self.fits(index, None) {
-                loads.available.retain(|position| *position != best);
+        let mut remaining = remaining.into_iter().peekable();
+        for sharing in self.context.passes(self.request) {
+            let fits = |position: &usize| self.fits_in_pass(loads.nodes[*position].index, *sharing);
+            loads.available = (0..loads.nodes.len()).filter(fits).collect();
+            while let Some(slot) = remaining.peek().copied() {
+                let seed = slot_seed(service_seed, slot);
+                let best =
+                    loads.best_node_below_quota(seed, &quotas).or_else(|| loads.best_node(seed));
+                let Some(best) = best else { break };
+                let index = loads.nodes[best].index;
+                self.assign(slot, index, PlacementReason::Chosen);
+                loads.add_container(best);
+                remaining.next();
+                if !self.fits_in_pass(index, *sharing) {
+                    loads.available.retain(|position| *position != best);
+                }
             }
         }
     }
@@ -208,16 +220,23 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
         let mut loads = NodeLoads::new(self.context, self.request, &eligible, fixed_count);
         let mut capacities: Vec<NodeCapacity<'_>> =
             loads.nodes.iter().map(|node| self.context.capacity(node.index)).collect();
-        loads
-            .available
-            .retain(|position| self.context.fits(self.request, &capacities[*position], None));
         let service_seed = service_seed(self.request.service);
-        for slot in fixed_total..self.assignments.len() as u64 {
-            let Some(best) = loads.best_node(service_seed) else { break };
-            loads.add_container(best);
-            capacities[best].allocate(self.request, Slot(u32::try_from(slot).unwrap_or(u32::MAX)));
-            if !self.context.fits(self.request, &capacities[best], None) {
-                loads.available.retain(|position| *position != best);
+        let mut slot = fixed_total;
+        for sharing in self.context.passes(self.request) {
+            let fits = |capacity: &NodeCapacity<'a>| {
+                self.context.fits_in_pass(self.request, capacity, *sharing)
+            };
+            loads.available =
+                (0..capacities.len()).filter(|position| fits(&capacities[*position])).collect();
+            while slot < self.assignments.len() as u64 {
+                let Some(best) = loads.best_node(service_seed) else { break };
+                loads.add_container(best);
+                capacities[best]
+                    .allocate(self.request, Slot(u32::try_from(slot).unwrap_or(u32::MAX)));
+                slot += 1;
+                if !fits(&capacities[best]) {
+                    loads.available.retain(|position| *position != best);
+                }
             }
         }
         loads.counts()

@@ -6,6 +6,7 @@ use std::{
 };
 
 use super::{
+    devices::DeviceClaim,
     local_resources,
     node_info::{NodeEntry, RuntimeAvailability, architecture},
     rejection::Rejection,
@@ -434,6 +435,7 @@ fn resource_claim(spec: &ServiceSpec, overlay: bool) -> ResourceClaim {
         memory_bytes: reserved_memory_bytes.unwrap_or(0),
         ports: fixed_ports.collect::<BTreeSet<_>>().into_iter().collect(),
         name: spec.container_name.clone(),
+        devices: DeviceClaim::new(&spec.container.resources),
     }
 }
 

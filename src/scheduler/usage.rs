@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
+use super::devices::DeviceClaim;
 use crate::model::{ContainerName, NodeId, ServiceKey, Slot, WallTime, spec::Protocol};
 
 /// A fixed host port.
@@ -27,6 +28,8 @@ pub struct ResourceClaim {
     pub ports: Vec<HostPort>,
     /// The container name that the service sets (`container_name`).
     pub name: Option<ContainerName>,
+    /// Devices and generic resources.
+    pub devices: DeviceClaim,
 }
 
 /// A resource that only one container of a node can have.
@@ -47,7 +50,8 @@ impl ResourceClaim {
     pub fn conflicts_with(&self, other: &Self) -> bool {
         let cpus = self.cpus_milli != 0 && other.cpus_milli != 0;
         let memory = self.memory_bytes != 0 && other.memory_bytes != 0;
-        cpus || memory || self.shares_port_or_name(other)
+        let generic = !self.devices.generic.is_empty() && !other.devices.generic.is_empty();
+        cpus || memory || generic || self.shares_port_or_name(other)
     }
 
     /// The exclusive resources, each port with its address.
@@ -100,6 +104,8 @@ struct NodeUsage {
     memory_bytes: u64,
     /// The containers that use each exclusive resource, oldest first.
     owners: BTreeMap<ExclusiveResource, Vec<Owner>>,
+    /// The claim of each container that has devices or generic resources.
+    device_claims: Vec<(ServiceKey, DeviceClaim)>,
 }
 
 /// The container that uses a port or a name.
@@ -132,6 +138,9 @@ impl Usage {
             let owner = Owner { created, service: service.clone(), slot, address };
             let owners = node_usage.owners.entry(resource).or_default();
             owners.insert(owners.partition_point(|other| *other < owner), owner);
+        }
+        if !resource_claim.devices.is_empty() {
+            node_usage.device_claims.push((service.clone(), resource_claim.devices.clone()));
         }
         let nodes = match self.services.get_mut(service) {
             Some(nodes) => nodes,
@@ -176,6 +185,12 @@ impl Usage {
                 node_usage.owners.remove(&resource);
             }
         }
+        let is_own = |(key, claim): &(ServiceKey, DeviceClaim)| {
+            key == service && *claim == resource_claim.devices
+        };
+        if let Some(index) = node_usage.device_claims.iter().position(is_own) {
+            node_usage.device_claims.remove(index);
+        }
         if node_usage.containers == 0 {
             self.nodes.remove(&node);
         }
@@ -185,6 +200,11 @@ impl Usage {
     #[must_use]
     pub fn reserved(&self, node: NodeId) -> (u64, u64) {
         self.nodes.get(&node).map_or((0, 0), |usage| (usage.cpus_milli, usage.memory_bytes))
+    }
+
+    /// The claims of a node's containers to devices and generic resources, each with its service.
+    pub(super) fn device_claims(&self, node: NodeId) -> &[(ServiceKey, DeviceClaim)] {
+        self.nodes.get(&node).map_or(&[], |usage| &usage.device_claims)
     }
 
     /// What a service uses on each node. `None` if it has no containers.

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use super::super::{backend::TokenStatus, names, wire};
 use crate::{
     gossip::Epoch,
-    model::{Millis, NodeId, NodeState, TokenId, WallTime},
+    model::{Device, Millis, NodeId, NodeState, TokenId, WallTime},
     node::{RuntimeStatus, View},
+    scheduler::NodeDevices,
     state::{Admission, Availability, NodeRecord},
 };
 
@@ -105,6 +106,7 @@ fn render_node(
         .count();
     let member = view.cluster.as_ref().and_then(|cluster| cluster.members.get(&id));
     let (state, since) = member_status(view, id, record, now);
+    let NodeDevices { devices, generic } = NodeDevices::from_resources(&record.local_resources);
     wire::Node {
         id: id.to_string(),
         name: record.name.to_string(),
@@ -129,6 +131,8 @@ fn render_node(
             .as_ref()
             .map(|record| admission(view, record, &context.token_uses)),
         mesh: context.mesh.as_ref().and_then(|mesh| names::node_mesh(mesh, id, record)),
+        devices: devices.iter().map(Device::qualified_name).collect(),
+        generic_resources: generic,
     }
 }
 

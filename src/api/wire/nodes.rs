@@ -99,6 +99,12 @@ pub struct Node {
     /// Its data in the mesh, if it is part of it.
     #[serde(default)]
     pub mesh: Option<NodeMesh>,
+    /// Its devices, such as GPUs, by their CDI names: `nvidia.com/gpu=0`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub devices: Vec<String>,
+    /// The number of each kind of its generic resources.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub generic_resources: BTreeMap<String, u64>,
 }
 
 /// How a node joined the cluster.

@@ -198,7 +198,7 @@ const WARNED: &[(&str, Confinement, ValueFilter, &str)] = &[
         "services.*.deploy.resources.reservations.generic_resources",
         CONFINED,
         ValueFilter::Set,
-        "Fizz knows of no such resources, and places services without regard to them; use labels of nodes",
+        "a kind counts only if a node lists it in its setting `devices.generic_resources`, and is ignored otherwise",
     ),
     (
         "services.*.deploy.restart_policy.window",

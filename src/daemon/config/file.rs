@@ -42,6 +42,8 @@ pub(super) struct ConfigFile {
     #[serde(deserialize_with = "optional_section")]
     pub(super) images: ImagesFile,
     #[serde(deserialize_with = "optional_section")]
+    pub(super) devices: DevicesFile,
+    #[serde(deserialize_with = "optional_section")]
     pub(super) api: ApiFile,
     #[serde(deserialize_with = "optional_section")]
     pub(super) http: HttpFile,
@@ -105,6 +107,15 @@ pub(super) struct ImagesFile {
     pub(super) copies: Option<u8>,
     #[serde(deserialize_with = "parse_duration")]
     pub(super) keep: Option<Millis>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct DevicesFile {
+    pub(super) cdi_dirs: Option<String>,
+    #[serde(deserialize_with = "absolute_path")]
+    pub(super) nvidia_dir: Option<PathBuf>,
+    pub(super) generic_resources: Option<BTreeMap<String, u64>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]

@@ -3,6 +3,7 @@
 //!
 //! `examples/config.yaml` documents every key. Tests below compare it with the types here.
 
+mod devices;
 mod error;
 mod file;
 mod http;
@@ -25,6 +26,7 @@ use crate::{
     swim,
     topology::{AddressPlan, MTU_BYTES_MIN},
 };
+pub use devices::DeviceSettings;
 pub use error::ConfigError;
 use file::{ApiFile, ConfigFile, read_file};
 pub use http::HttpSettings;
@@ -58,6 +60,8 @@ pub struct Config {
     pub runtime: RuntimeSettings,
     /// Images.
     pub images: ImageSettings,
+    /// GPUs and other devices.
+    pub devices: DeviceSettings,
     /// The API.
     pub api: ApiSettings,
     /// The HTTP proxy.
@@ -241,6 +245,7 @@ impl Config {
                 credential_helpers: file.runtime.credential_helpers.unwrap_or_default(),
             },
             images: ImageSettings::new(&file.images)?,
+            devices: DeviceSettings::new(file.devices)?,
             api,
             http,
             metrics: MetricsSettings {
@@ -425,6 +430,7 @@ mod tests {
             network,
             runtime,
             images,
+            devices,
             api,
             http,
             metrics,
@@ -481,6 +487,7 @@ mod tests {
             panic!("{http:?}")
         };
         assert!(images.copies.is_some() && images.keep.is_some());
+        assert!(!format!("{devices:?}").contains("None"), "{devices:?}");
         let MetricsFile { listen: Some(_) } = metrics else { panic!("{metrics:?}") };
         let LoggingFile { level: Some(_), format: Some(_) } = logging else {
             panic!("{logging:?}")

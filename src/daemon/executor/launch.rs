@@ -151,6 +151,7 @@ impl Inner {
                 Err(error) => return Err(runtime_failure(error)),
             }
         }
+        let _devices_guard = self.assign_devices(launch, &mut request).await?;
         self.context.runtime.create(&request).await.map_err(runtime_failure)
     }
 

@@ -5,6 +5,7 @@
 
 mod cleanup;
 mod cluster_image;
+mod devices;
 mod draining;
 mod failure;
 mod files;

@@ -51,6 +51,24 @@ pub struct ResourceLimits {
     pub generic: BTreeMap<String, i64>,
 }
 
+impl ResourceLimits {
+    /// The `devices` that are given by their CDI names, such as `vendor.com/gpu=all`.
+    pub fn cdi_names(&self) -> impl Iterator<Item = &str> {
+        self.devices.iter().filter(|device| device.is_cdi()).map(|device| device.source.as_str())
+    }
+
+    /// The same as requests.
+    pub fn cdi_requests(&self) -> impl Iterator<Item = DeviceRequest> {
+        self.cdi_names().map(|name| DeviceRequest {
+            driver: Some("cdi".to_owned()),
+            count: None,
+            device_ids: vec![name.to_owned()],
+            capabilities: Vec::new(),
+            options: BTreeMap::new(),
+        })
+    }
+}
+
 /// A limit of setrlimit(2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ulimit {
@@ -113,6 +131,14 @@ pub struct DeviceSpec {
     pub target: String,
     /// Any of `r`, `w`, `m`.
     pub permissions: String,
+}
+
+impl DeviceSpec {
+    /// Whether it is given by its CDI name.
+    #[must_use]
+    pub fn is_cdi(&self) -> bool {
+        self.target.is_empty() && !self.source.starts_with('/')
+    }
 }
 
 /// A request for devices by capability.

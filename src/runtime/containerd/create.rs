@@ -227,6 +227,9 @@ async fn prepare_container(
     if log::uses_pipes(&metadata) {
         spec["hooks"] = log::hooks(&directory, &connection.program);
     }
+    let names: Vec<String> = request.spec.resources.cdi_names().map(str::to_owned).collect();
+    metadata.cdi =
+        (!names.is_empty()).then(|| metadata::CdiDevices { names, base_spec: spec.clone() });
     log::create_files(&directory, &metadata).map_err(|error| context.failed(error))?;
     Ok(Container {
         id: id.clone(),
@@ -313,6 +316,7 @@ fn metadata(
         mounts: Vec::new(),
         shared_memory_bytes: is_memory_shared.then(|| spec.resources.shm_bytes.unwrap_or(64 << 20)),
         log: log::log_settings(spec.logging.as_ref())?,
+        cdi: None,
     })
 }
 

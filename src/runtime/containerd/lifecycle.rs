@@ -25,12 +25,16 @@ use super::{
 };
 use crate::{
     model::{ContainerName, Millis},
-    runtime::{ProcessList, RuntimeError},
+    runtime::{ProcessList, RuntimeError, cdi::CdiDirs},
 };
 
-pub(super) async fn start(connection: &Connection, id: &str) -> Result<(), RuntimeError> {
+pub(super) async fn start(
+    connection: &Connection,
+    id: &str,
+    cdi_dirs: &CdiDirs,
+) -> Result<(), RuntimeError> {
     let _lock = connection.lock_container(id).await;
-    let (container, metadata) = metadata::must_find(connection, id, "start").await?;
+    let (mut container, metadata) = metadata::must_find(connection, id, "start").await?;
     let context = error_context("start", "container", id);
     if let Some(task) = metadata::task(connection, id).await? {
         match task.status() {
@@ -56,6 +60,13 @@ pub(super) async fn start(connection: &Connection, id: &str) -> Result<(), Runti
     if let Some(bytes) = metadata.shared_memory_bytes {
         mount_shared_memory(&directory.join("shm"), bytes)
             .map_err(|error| context.failed(error))?;
+    }
+    if let Some(devices) = &metadata.cdi {
+        let mut spec = devices.base_spec.clone();
+        for edits in cdi_dirs.read().edits(devices.names.iter().map(String::as_str))? {
+            spec::apply_edits(&mut spec, edits)?;
+        }
+        container.spec = Some(write_spec(connection, id, &spec, &context).await?);
     }
     join_namespaces(connection, &container, &metadata, &context).await?;
     start_task(connection, id, &metadata, &context).await
@@ -166,15 +177,21 @@ async fn join_namespaces(
             spec::use_shared_memory(mounts, &path);
         }
     }
-    let value = spec.to_string().into_bytes();
-    let changed = Container {
-        id: container.id.clone(),
-        spec: Some(Any { type_url: spec::TYPE_URL.to_owned(), value }),
-        ..Container::default()
-    };
+    write_spec(connection, &container.id, &spec, context).await.map(drop)
+}
+
+/// Replaces a container's OCI spec, and returns it as containerd stores it.
+async fn write_spec(
+    connection: &Connection,
+    id: &str,
+    spec: &Value,
+    context: &ErrorContext,
+) -> Result<Any, RuntimeError> {
+    let spec = Any { type_url: spec::TYPE_URL.to_owned(), value: spec.to_string().into_bytes() };
+    let changed = Container { id: id.to_owned(), spec: Some(spec.clone()), ..Container::default() };
     let update_mask = Some(FieldMask { paths: vec!["spec".to_owned()] });
     let update = UpdateContainer { container: Some(changed), update_mask };
-    connection.call(update).await.map(drop).map_err(|error| connection.error(error, context))
+    connection.call(update).await.map(|_| spec).map_err(|error| connection.error(error, context))
 }
 
 /// A container's OCI spec.

@@ -65,6 +65,18 @@ pub(super) struct ContainerMetadata {
     pub(super) shared_memory_bytes: Option<u64>,
     /// How its output is logged.
     pub(super) log: LogSettings,
+    /// Its CDI devices, if it has any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) cdi: Option<CdiDevices>,
+}
+
+/// The CDI devices of a container. Their edits are applied at every start.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct CdiDevices {
+    /// The qualified names.
+    pub(super) names: Vec<String>,
+    /// The container's OCI spec without the edits.
+    pub(super) base_spec: serde_json::Value,
 }
 
 /// The ids of the containers whose namespaces a container joins.

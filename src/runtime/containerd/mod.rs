@@ -55,7 +55,7 @@ use super::{
     AttachRequest, BuildRequest, ContainerStats, ContainerSummary, CreateContainer, Credentials,
     ExecRequest, ExecSession, ImageInfo, LogLine, LogsRequest, ObservedContainer, PauseContainer,
     ProcessList, Progress, Reply, Runtime, RuntimeError, RuntimeEvent, RuntimeId, RuntimeInfo,
-    Sandbox, SandboxRequest, Session, VolumeInfo,
+    Sandbox, SandboxRequest, Session, VolumeInfo, cdi::CdiDirs,
 };
 use crate::model::{
     ContainerId, ContainerName, ImageId, Millis, NodeId,
@@ -66,6 +66,7 @@ use crate::model::{
 #[derive(Clone, Debug)]
 pub struct Containerd {
     connection: Arc<Connection>,
+    cdi_dirs: CdiDirs,
 }
 
 impl Containerd {
@@ -74,7 +75,16 @@ impl Containerd {
     #[must_use]
     pub fn new(socket: Option<PathBuf>, root: PathBuf, program: PathBuf) -> Self {
         let socket = socket.unwrap_or_else(|| connect::SOCKET.into());
-        Self { connection: Arc::new(Connection::new(socket, root, program)) }
+        Self {
+            connection: Arc::new(Connection::new(socket, root, program)),
+            cdi_dirs: CdiDirs::default(),
+        }
+    }
+
+    /// The same runtime with other directories of CDI specs.
+    #[must_use]
+    pub fn with_cdi_dirs(self, cdi_dirs: CdiDirs) -> Self {
+        Self { cdi_dirs, ..self }
     }
 }
 
@@ -233,7 +243,10 @@ impl Runtime for Containerd {
 
     fn create(&self, request: &CreateContainer) -> Reply<'_, RuntimeId> {
         let request = request.clone();
-        Box::pin(async move { create::create(&self.connection, &request).await })
+        Box::pin(async move {
+            self.cdi_dirs.check(&request.spec.resources)?;
+            create::create(&self.connection, &request).await
+        })
     }
 
     fn connect(&self, _id: &RuntimeId, _request: &CreateContainer) -> Reply<'_, ()> {
@@ -243,7 +256,7 @@ impl Runtime for Containerd {
 
     fn start(&self, id: &RuntimeId) -> Reply<'_, ()> {
         let id = id.clone();
-        Box::pin(async move { lifecycle::start(&self.connection, &id.0).await })
+        Box::pin(async move { lifecycle::start(&self.connection, &id.0, &self.cdi_dirs).await })
     }
 
     fn stop(&self, id: &RuntimeId, grace: Option<Millis>) -> Reply<'_, ()> {

@@ -37,11 +37,12 @@ pub(super) async fn list(
 pub(super) async fn summaries(
     connection: &Connection,
 ) -> Result<Vec<ContainerSummary>, RuntimeError> {
-    let summary = |(container, _): (Container, ContainerMetadata)| ContainerSummary {
+    let summary = |(container, metadata): (Container, ContainerMetadata)| ContainerSummary {
         name: name(&container),
         node: container.labels.get(labels::NODE).and_then(|id| id.parse().ok()),
         // containerd does not publish ports.
         ports: Vec::new(),
+        labels: metadata.labels.into_iter().chain(container.labels).collect(),
     };
     Ok(metadata::list_all(connection).await?.into_iter().map(summary).collect())
 }

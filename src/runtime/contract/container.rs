@@ -115,6 +115,8 @@ pub struct ContainerSummary {
     pub node: Option<NodeId>,
     /// Its published ports, while it runs.
     pub ports: Vec<ObservedPort>,
+    /// Its labels.
+    pub labels: BTreeMap<String, String>,
 }
 
 /// A change to a container that Fizz created.

@@ -18,5 +18,7 @@ pub const ONE_OFF: &str = "fizz.one-off";
 pub const SANDBOX: &str = "fizz.sandbox";
 /// On a pause container: the id in Fizz of the container whose network namespace it holds.
 pub const SANDBOX_OF: &str = "fizz.sandbox-of";
+/// The CDI names of the devices that the container has, with commas between them.
+pub const DEVICES: &str = "fizz.devices";
 /// A network's or volume's key in its Compose file.
 pub const RESOURCE: &str = "fizz.resource";

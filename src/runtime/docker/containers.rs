@@ -109,6 +109,7 @@ fn summary(listed: models::ContainerSummary) -> ContainerSummary {
         name: names.find(|name| !name.contains('/')).unwrap_or_default().to_owned(),
         node: label.and_then(|label| label.parse().ok()),
         ports: ports.collect(),
+        labels: listed.labels.unwrap_or_default().into_iter().collect(),
     }
 }
 

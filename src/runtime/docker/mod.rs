@@ -24,6 +24,7 @@ mod logs;
 mod networks;
 mod observed;
 mod podman;
+mod podman_cdi;
 mod podman_limits;
 mod podman_transfer;
 mod reference;
@@ -48,7 +49,7 @@ use super::{
     AttachRequest, BuildRequest, ContainerStats, ContainerSummary, CreateContainer, Credentials,
     ExecRequest, ExecSession, ImageInfo, LogLine, LogsRequest, ObservedContainer, PauseContainer,
     ProcessList, Progress, Reply, Runtime, RuntimeError, RuntimeEvent, RuntimeId, RuntimeInfo,
-    Sandbox, SandboxRequest, Session, VolumeInfo,
+    Sandbox, SandboxRequest, Session, VolumeInfo, cdi::CdiDirs,
 };
 use crate::model::{
     ContainerId, ContainerName, ImageId, Millis, NodeId,
@@ -61,6 +62,7 @@ pub use self::flavour::Flavour;
 #[derive(Clone, Debug)]
 pub struct Docker {
     connection: Arc<Connection>,
+    cdi_dirs: CdiDirs,
 }
 
 impl Docker {
@@ -74,7 +76,16 @@ impl Docker {
     /// for it.
     #[must_use]
     pub fn find(flavour: Option<Flavour>, socket: Option<PathBuf>) -> Self {
-        Self { connection: Arc::new(Connection::new(EngineSelector::new(flavour, socket))) }
+        Self {
+            connection: Arc::new(Connection::new(EngineSelector::new(flavour, socket))),
+            cdi_dirs: CdiDirs::default(),
+        }
+    }
+
+    /// The same runtime with other directories of CDI specs.
+    #[must_use]
+    pub fn with_cdi_dirs(self, cdi_dirs: CdiDirs) -> Self {
+        Self { cdi_dirs, ..self }
     }
 }
 
@@ -230,9 +241,13 @@ impl Runtime for Docker {
 
     fn create(&self, request: &CreateContainer) -> Reply<'_, RuntimeId> {
         let request = request.clone();
-        Box::pin(
-            async move { containers::create(&*self.connection.engine().await?, &request).await },
-        )
+        Box::pin(async move {
+            let engine = self.connection.engine().await?;
+            if engine.flavour == Flavour::Podman {
+                self.cdi_dirs.check(&request.spec.resources)?;
+            }
+            containers::create(&engine, &request).await
+        })
     }
 
     fn connect(&self, id: &RuntimeId, request: &CreateContainer) -> Reply<'_, ()> {
@@ -244,7 +259,13 @@ impl Runtime for Docker {
 
     fn start(&self, id: &RuntimeId) -> Reply<'_, ()> {
         let id = id.clone();
-        Box::pin(async move { containers::start(&*self.connection.engine().await?, &id.0).await })
+        Box::pin(async move {
+            let engine = self.connection.engine().await?;
+            if engine.flavour == Flavour::Podman {
+                podman_cdi::write_copies(&self.cdi_dirs.read());
+            }
+            containers::start(&engine, &id.0).await
+        })
     }
 
     fn stop(&self, id: &RuntimeId, grace: Option<Millis>) -> Reply<'_, ()> {

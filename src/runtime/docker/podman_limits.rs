@@ -11,7 +11,7 @@ use super::{
     podman::HOST_GATEWAY,
 };
 use crate::{
-    model::spec::{DeviceSpec, MountKind},
+    model::spec::MountKind,
     runtime::{CreateContainer, RuntimeError},
 };
 
@@ -67,8 +67,6 @@ fn unsupported_settings(request: &CreateContainer) -> Vec<String> {
             spec.security.cgroup.as_deref().is_some_and(|text| text != default_cgroup_mode()),
         ),
         ("`device_cgroup_rules`", !spec.resources.device_cgroup_rules.is_empty()),
-        ("`gpus` and devices by capability", !spec.resources.device_requests.is_empty()),
-        ("`devices` by their CDI names", spec.resources.devices.iter().any(is_cdi)),
         ("`external_links`", !spec.external_links.is_empty()),
         ("`host-gateway` in a network namespace that others make", uses_host_gateway(request)),
         (
@@ -114,11 +112,6 @@ fn uses_host_gateway(request: &CreateContainer) -> bool {
 /// The cgroup namespace mode that Podman uses on this machine, whatever is requested.
 fn default_cgroup_mode() -> &'static str {
     if Path::new("/sys/fs/cgroup/cgroup.controllers").exists() { "private" } else { "host" }
-}
-
-/// Whether a device is given by its CDI name, such as `vendor.com/gpu=all`.
-fn is_cdi(device: &DeviceSpec) -> bool {
-    device.target.is_empty() && !device.source.starts_with('/')
 }
 
 /// Warns about settings that Podman supports only in part.

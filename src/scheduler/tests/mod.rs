@@ -5,6 +5,7 @@ mod rebalance;
 mod properties;
 mod rules;
 mod local_resources;
+mod devices;
 mod harness;
 
 use serde_json::json;

@@ -3,7 +3,7 @@
 use std::{
     fs::File,
     io::Write,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::{Command, Output, Stdio},
     sync::atomic::{AtomicU32, Ordering},
 };
@@ -44,12 +44,26 @@ impl Nodes {
         Self::start(count, EngineKind::Docker, &["--runtime", "none", "--no-cluster"])
     }
 
+    /// Like [`Self::cluster_on`], with one more directory in the nodes' `PATH`.
+    pub(crate) fn cluster_with_programs(count: u8, engine: EngineKind, programs: &Path) -> Self {
+        let nodes = Self::unstarted(engine);
+        let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
+        let mut up =
+            nodes.lab_command("up", &["--nodes", &count.to_string(), "--runtime", engine.name()]);
+        expect_success(up.env("PATH", path).output().unwrap(), "lab up");
+        nodes
+    }
+
     fn start(count: u8, engine: EngineKind, args: &[&str]) -> Self {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let number = COUNT.fetch_add(1, Ordering::Relaxed);
-        let nodes = Self { name: format!("e2e-cluster-{}-{number}", std::process::id()), engine };
+        let nodes = Self::unstarted(engine);
         nodes.lab("up", &[&["--nodes", &count.to_string()], args].concat());
         nodes
+    }
+
+    fn unstarted(engine: EngineKind) -> Self {
+        static COUNT: AtomicU32 = AtomicU32::new(0);
+        let number = COUNT.fetch_add(1, Ordering::Relaxed);
+        Self { name: format!("e2e-cluster-{}-{number}", std::process::id()), engine }
     }
 
     /// Runs `fizz lab COMMAND`, and returns its output. Panics if it fails.

@@ -16,6 +16,7 @@ mod rolling_upgrade;
 mod failover;
 mod api_events;
 mod deployments;
+mod devices;
 
 use proptest::{prelude::*, test_runner::TestRunner};
 use serde_json::json;

@@ -3,6 +3,7 @@
 //! Every field of [`ContainerSpec`] is converted in this folder, or belongs to the layers above the runtime (stop
 //! order, placement, health checks). Settings that containerd and runc do not support are refused by name.
 
+mod cdi;
 mod mounts;
 mod process;
 mod resources;
@@ -12,6 +13,7 @@ mod security;
 use serde_json::{Value, json};
 
 pub(super) use self::{
+    cdi::apply_edits,
     mounts::{bind_mount, default_mounts, mount, sort_mounts, tmpfs, use_shared_memory},
     process::{INIT_TARGET, all_capabilities, command_line, init_program, process},
     security::namespaces,

@@ -10,9 +10,8 @@ use std::{
 use nix::sys::stat::{major, minor};
 use serde_json::{Value, json};
 
-use super::super::errors::unsupported;
 use crate::{
-    model::spec::{BlkioSpec, ByteRate, DeviceSpec, IoRate, ResourceLimits},
+    model::spec::{BlkioSpec, ByteRate, IoRate, ResourceLimits},
     runtime::RuntimeError,
 };
 
@@ -108,17 +107,17 @@ fn device_limit(path: &str, key: &str, value: u64) -> Result<Value, RuntimeError
 }
 
 /// A device file on the node.
-struct DeviceNode {
-    kind: char,
-    major: u64,
-    minor: u64,
-    mode: u32,
-    uid: u32,
-    gid: u32,
+pub(super) struct DeviceNode {
+    pub(super) kind: char,
+    pub(super) major: u64,
+    pub(super) minor: u64,
+    pub(super) mode: u32,
+    pub(super) uid: u32,
+    pub(super) gid: u32,
 }
 
 impl DeviceNode {
-    fn at(path: &str) -> Result<Self, RuntimeError> {
+    pub(super) fn at(path: &str) -> Result<Self, RuntimeError> {
         let failed =
             |why: String| RuntimeError::Failed { operation: format!("find device {path}"), why };
         let metadata = fs::metadata(path).map_err(|error| failed(error.to_string()))?;
@@ -153,38 +152,27 @@ impl DeviceNode {
         devices
     }
 
-    fn as_device(&self, path: &str) -> Value {
+    pub(super) fn as_device(&self, path: &str) -> Value {
         json!({
             "path": path, "type": self.kind, "major": self.major, "minor": self.minor,
             "fileMode": self.mode, "uid": self.uid, "gid": self.gid,
         })
     }
 
-    fn as_rule(&self, access: &str) -> Value {
+    pub(super) fn as_rule(&self, access: &str) -> Value {
         json!({
             "allow": true, "type": self.kind, "major": self.major, "minor": self.minor, "access": access,
         })
     }
 }
 
-/// The requested devices, each with its path in the container and its permissions. A directory stands for all devices
-/// in it.
+/// The devices that are given by path, each with its path in the container and its permissions. A directory stands
+/// for all devices in it.
 fn requested_devices(
     limits: &ResourceLimits,
 ) -> Result<Vec<(DeviceNode, String, String)>, RuntimeError> {
-    let is_cdi = |device: &&DeviceSpec| device.target.is_empty() && !device.source.starts_with('/');
-    let instead = "name the device by its path, or run this on a node with Docker";
-    if let Some(cdi_device) = limits.devices.iter().find(is_cdi) {
-        return Err(unsupported(
-            format!("device `{}` by its CDI name", cdi_device.source),
-            instead,
-        ));
-    }
-    if !limits.device_requests.is_empty() {
-        return Err(unsupported("`gpus` and devices by capability", instead));
-    }
     let mut devices = Vec::new();
-    for device in &limits.devices {
+    for device in limits.devices.iter().filter(|device| !device.is_cdi()) {
         let target = if device.target.is_empty() { &device.source } else { &device.target };
         let access = if device.permissions.is_empty() { "rwm" } else { &device.permissions };
         if !fs::metadata(&device.source).is_ok_and(|metadata| metadata.is_dir()) {

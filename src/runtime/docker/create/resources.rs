@@ -7,7 +7,7 @@ use bollard::models::{
     ResourcesUlimits, ThrottleDevice,
 };
 
-use super::super::flavour::Flavour;
+use super::super::{flavour::Flavour, podman_cdi};
 use crate::model::spec::{BlkioSpec, ByteRate, DeviceRequest, DeviceSpec, IoRate, ResourceLimits};
 
 /// The swap limit that is sent to Podman for "unlimited". Podman treats -1 as not set, and then allows twice the
@@ -42,20 +42,20 @@ pub(super) fn set(host: &mut HostConfig, flavour: Flavour, limits: &ResourceLimi
     if let Some(blkio) = &limits.blkio {
         set_blkio(host, blkio);
     }
-    let (cdi_devices, path_devices): (Vec<_>, Vec<_>) = limits
-        .devices
-        .iter()
-        .partition(|device| device.target.is_empty() && !device.source.starts_with('/'));
-    host.devices = Some(path_devices.into_iter().map(device).collect());
-    host.device_cgroup_rules = super::non_empty_list(&limits.device_cgroup_rules);
+    let mut devices: Vec<_> =
+        limits.devices.iter().filter(|spec| !spec.is_cdi()).map(device).collect();
     let mut requests: Vec<_> = limits.device_requests.iter().map(device_request).collect();
-    if !cdi_devices.is_empty() {
-        requests.push(EngineDeviceRequest {
+    match flavour {
+        Flavour::Docker if limits.cdi_names().next().is_none() => {}
+        Flavour::Docker => requests.push(EngineDeviceRequest {
             driver: Some("cdi".to_owned()),
-            device_ids: Some(cdi_devices.into_iter().map(|device| device.source.clone()).collect()),
+            device_ids: Some(limits.cdi_names().map(str::to_owned).collect()),
             ..EngineDeviceRequest::default()
-        });
+        }),
+        Flavour::Podman => devices.extend(limits.cdi_names().map(podman_cdi::device)),
     }
+    host.devices = Some(devices);
+    host.device_cgroup_rules = super::non_empty_list(&limits.device_cgroup_rules);
     host.device_requests = (!requests.is_empty()).then_some(requests);
 }
 

@@ -9,7 +9,7 @@ mod failures;
 mod five_nodes;
 mod http;
 mod ingress;
-mod nat;
+pub(super) mod nat;
 mod netns_client;
 mod published_ports;
 mod upgrade;

@@ -112,7 +112,7 @@ fn listen_at_all_addresses(nodes: &Nodes, node: &str) {
 }
 
 /// Restarts a node's daemon, which reads its configuration again.
-pub(super) fn restart_daemon(nodes: &Nodes, node: &str) {
+pub(in crate::cluster) fn restart_daemon(nodes: &Nodes, node: &str) {
     let status = nodes.lab_status(node);
     let (old_daemon, machine) = (status["daemon"].to_string(), status["pid"].to_string());
     run(&format!("kill -9 {old_daemon}"));
