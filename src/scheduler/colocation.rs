@@ -95,6 +95,7 @@ impl<'s, 'a> Colocation<'s, 'a> {
                             self.context.node_table.entries()[index].node_info.schedulability;
                         let is_suitable = self.meets_rules(index)
                             && !self.lacks_image(index)
+                            && !self.lacks_devices(index)
                             && !self.has_external_conflict(index);
                         (may_keep(schedulability) && is_suitable).then_some(index)
                     });
@@ -135,6 +136,17 @@ impl<'s, 'a> Colocation<'s, 'a> {
     /// Whether a node meets the rules of all services.
     fn meets_rules(&self, index: usize) -> bool {
         self.context.requests.iter().all(|request| self.context.meets_rules(request, index))
+    }
+
+    /// Whether a node has too few devices even for one container of a service that does not run there as it is.
+    fn lacks_devices(&self, index: usize) -> bool {
+        let id = self.context.node_table.entries()[index].node_info.id;
+        self.context.requests.iter().any(|request| {
+            let runs_on_node = |holder: &SlotHolder| holder.node == id && holder.is_current && holder.is_up();
+            request.has_slots()
+                && self.context.lacks_devices(request, index)
+                && !request.holders.iter().any(runs_on_node)
+        })
     }
 
     fn lacks_data(&self, index: usize) -> bool {

@@ -323,6 +323,13 @@ impl<'a> PlacementContext<'a> {
         (!may_stay).then_some(Rejection::Devices(shortage))
     }
 
+    /// Whether a node has too few devices or generic resources even for one container of a service.
+    pub(super) fn lacks_devices(&self, request: &PlacementRequest<'a>, index: usize) -> bool {
+        let node = &self.node_table.entries()[index].devices;
+        let claim = self.counted_devices.get(request.service);
+        claim.is_some_and(|claim| claim.shortage(node, 0, std::iter::empty()).is_some())
+    }
+
     /// The claims to devices on a node: those of other services, and those of the group so far.
     fn device_claims<'s>(
         &'s self,

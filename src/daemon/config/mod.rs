@@ -203,18 +203,9 @@ impl Config {
         let path = |flag: Option<PathBuf>, file: Option<PathBuf>, default: &str| {
             absolute_path(flag.or(file).unwrap_or_else(|| default.into()))
         };
-        let name =
-            args.node_name.or(file.node.name).or_else(host_info::host_name).ok_or_else(|| {
-                ConfigError::Invalid("the host name makes no node name: set `node.name`".to_owned())
-            })?;
         let membership = file.cluster.membership.into_config();
-        let mut labels = file.node.labels.unwrap_or_default();
-        labels.extend(args.labels);
-        for key in labels.keys() {
-            check_label(key, None).map_err(ConfigError::Invalid)?;
-        }
         Ok(Self {
-            node: NodeSettings { name, labels },
+            node: NodeSettings::new(file.node, args.node_name, args.labels)?,
             cluster: ClusterSettings {
                 name: args.cluster_name.or(file.cluster.name),
                 listen: cluster_listen,
@@ -263,6 +254,25 @@ impl Config {
                 format: args.log_format.or(file.logging.format).unwrap_or_default(),
             },
         })
+    }
+}
+
+impl NodeSettings {
+    /// `name` and `extra_labels` are those of the flags.
+    fn new(
+        file: file::NodeFile,
+        name: Option<NodeName>,
+        extra_labels: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<Self, ConfigError> {
+        let name = name.or(file.name).or_else(host_info::host_name).ok_or_else(|| {
+            ConfigError::Invalid("the host name makes no node name: set `node.name`".to_owned())
+        })?;
+        let mut labels = file.labels.unwrap_or_default();
+        labels.extend(extra_labels);
+        for key in labels.keys() {
+            check_label(key, None).map_err(ConfigError::Invalid)?;
+        }
+        Ok(Self { name, labels })
     }
 }
 

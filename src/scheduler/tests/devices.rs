@@ -109,6 +109,16 @@ fn named_devices_and_global_services_select_the_nodes_that_have_them() {
 }
 
 #[test]
+fn colocated_services_move_to_the_devices_that_one_of_them_starts_to_need() {
+    let mut harness = cluster(&[0, 0], &json!({"a": {}, "b": {}}));
+    harness.settle_as(true);
+    let other = if harness.container_count(1) == 0 { 1 } else { 2 };
+    harness.node(other).local_resources.extend(gpus(1).to_resources());
+    harness.deploy(&json!({"b": service(1, 1)}), &json!({}));
+    assert_eq!((harness.settle_as(true), harness.container_count(other)), (0, 2));
+}
+
+#[test]
 fn generic_resources_are_never_shared() {
     let reserving = |replicas: u32, value: u32| {
         let generic = json!([{"discrete_resource_spec": {"kind": "licence", "value": value}}]);

@@ -31,6 +31,9 @@ for index in 0 1; do
 done
 ";
 
+/// Prints the GPUs of a container. Docker and Podman set the variable only for its first process.
+const VISIBLE_GPUS: &str = r"tr '\0' '\n' < /proc/1/environ | sed -n 's/^NVIDIA_VISIBLE_DEVICES=//p'";
+
 fn restart_daemon_of_b(nodes: &Nodes) {
     restart_daemon(nodes, "b");
     for node in ["a", "b"] {
@@ -84,7 +87,7 @@ fn exec(nodes: &Nodes, service: &str, slot: &str, script: &str) -> String {
 }
 
 fn gpus_of_trainers(nodes: &Nodes) -> [String; 2] {
-    ["1", "2"].map(|slot| exec(nodes, "trainer", slot, "echo $NVIDIA_VISIBLE_DEVICES"))
+    ["1", "2"].map(|slot| exec(nodes, "trainer", slot, VISIBLE_GPUS))
 }
 
 /// Expects that a replica has all edits of the spec, and those of a changed spec after its restart.
@@ -117,7 +120,7 @@ fn replicas_run_where_gpus_are_left_and_keep_their_own() {
     assert_eq!(nodes.running_containers("b", "chat").len(), 1);
     match nodes.engine {
         EngineKind::Docker => {
-            assert_eq!(exec(&nodes, "chat", "1", "echo $NVIDIA_VISIBLE_DEVICES"), "all")
+            assert_eq!(exec(&nodes, "chat", "1", VISIBLE_GPUS), "all")
         }
         EngineKind::Podman | EngineKind::Containerd => expect_cdi_edits(&nodes),
     }
