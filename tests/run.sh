@@ -52,6 +52,8 @@ DEEP=(
     cluster::meshed::http::an_upgrade
     # cluster::images::an_image_that_is_built has the same way of an image, and the registry's own tests break transfers.
     cluster::images::copies_outlive cluster::images::each_engine cluster::images::an_image_is_pushed
+    # scheduler::tests::devices and the node's tests have the rules, runtime::cdi and its users the specs.
+    cluster::devices::
     # daemon::disk::a_full_disk takes the same way.
     daemon::disk::a_disk_that_became_read_only
     # runtime:: is what an engine must do for Fizz, and runs on each of them.

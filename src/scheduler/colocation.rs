@@ -142,7 +142,8 @@ impl<'s, 'a> Colocation<'s, 'a> {
     fn lacks_devices(&self, index: usize) -> bool {
         let id = self.context.node_table.entries()[index].node_info.id;
         self.context.requests.iter().any(|request| {
-            let runs_on_node = |holder: &SlotHolder| holder.node == id && holder.is_current && holder.is_up();
+            let runs_on_node =
+                |holder: &SlotHolder| holder.node == id && holder.is_current && holder.is_up();
             request.has_slots()
                 && self.context.lacks_devices(request, index)
                 && !request.holders.iter().any(runs_on_node)

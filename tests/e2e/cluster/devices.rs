@@ -32,7 +32,8 @@ done
 ";
 
 /// Prints the GPUs of a container. Docker and Podman set the variable only for its first process.
-const VISIBLE_GPUS: &str = r"tr '\0' '\n' < /proc/1/environ | sed -n 's/^NVIDIA_VISIBLE_DEVICES=//p'";
+const VISIBLE_GPUS: &str =
+    r"tr '\0' '\n' < /proc/1/environ | sed -n 's/^NVIDIA_VISIBLE_DEVICES=//p'";
 
 fn restart_daemon_of_b(nodes: &Nodes) {
     restart_daemon(nodes, "b");
