@@ -4,7 +4,7 @@ use super::super::wire;
 use crate::{
     model::{Millis, NodeId, NodeState, ServiceKey, spec::MountKind},
     node::{View, kept_name},
-    scheduler::{ExternalUse, is_image},
+    scheduler::{ExternalUse, NodeDevices, is_image},
     state::{ContainerRecord, MovePhase, VolumeMove, VolumeRecord},
 };
 
@@ -20,7 +20,11 @@ pub(in crate::api) fn volume_locations(
         owned.map(|(name, record)| owned_location(view, name, record)).collect();
     for (id, node) in view.state.nodes().iter().filter(|(id, _)| !view.state.has_left(**id)) {
         let data = node.local_resources.iter().filter(|name| {
-            let is_data = || !is_image(name) && ExternalUse::parse(name).is_none();
+            let is_data = || {
+                !is_image(name)
+                    && !NodeDevices::is_resource(name)
+                    && ExternalUse::parse(name).is_none()
+            };
             is_selected(name) && is_data() && view.state.volume(name).is_none()
         });
         locations.extend(data.map(|name| location(view, name, *id)));
