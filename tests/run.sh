@@ -200,9 +200,11 @@ other_engines() {
         only=(runtime::lifecycle:: runtime::networks:: runtime::sessions::)
         [[ -z $all ]] || only=(runtime::)
         [[ $engine != podman ]] || only+=(daemon::a_secret)
-        [[ -z $all ]] || only+=(cluster::devices:: cluster::network_volumes::)
         [[ -z $all || $engine != podman ]] || only+=(api:: daemon:: stacks::)
         tests "e2e on $engine" "${TIMED[@]}" FIZZ_E2E_RUNTIME=$engine "$e2e" "${TIMES[@]}" "${only[@]}"
+        # Apart from the others, which restart the test process on containerd and would leave these labs behind.
+        [[ -z $all ]] || tests "labs on $engine" "${TIMED[@]}" FIZZ_E2E_RUNTIME=$engine "$e2e" "${TIMES[@]}" \
+            cluster::devices:: cluster::network_volumes::
     done
 }
 
