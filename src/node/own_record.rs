@@ -11,7 +11,7 @@ use crate::{
 /// Earlier releases place replicas without regard to devices. So that all members decide alike, no node publishes its
 /// devices beside such a member.
 const DEVICES: Feature =
-    Feature { name: "devices", encoding_version: EncodingVersion(6), first_release: "0.3" };
+    Feature { name: "devices", encoding_version: EncodingVersion(6), first_release: "0.2" };
 
 impl Node {
     /// This node's record with only what it measures itself: without settings, mesh and key epoch.

@@ -21,7 +21,7 @@ use crate::{
 
 /// Older releases ignore `x-fizz.standby`, and would run its services outside a quorum.
 const STANDBY: Feature =
-    Feature { name: "standby copies", encoding_version: EncodingVersion(6), first_release: "0.3" };
+    Feature { name: "standby copies", encoding_version: EncodingVersion(6), first_release: "0.2" };
 
 /// The nodes that keep copies, each with the time of its complete one.
 type Holders = BTreeMap<NodeId, Option<WallTime>>;

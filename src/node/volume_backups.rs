@@ -16,7 +16,7 @@ use crate::{
 const VOLUME_BACKUPS: Feature = Feature {
     name: "backups of volumes",
     encoding_version: EncodingVersion(6),
-    first_release: "0.3",
+    first_release: "0.2",
 };
 
 /// The data that a backup has.

@@ -16,7 +16,7 @@ use crate::{
 const MOVES: Feature = Feature {
     name: "moves of volumes",
     encoding_version: EncodingVersion(6),
-    first_release: "0.3",
+    first_release: "0.2",
 };
 
 impl Node {

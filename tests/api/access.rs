@@ -307,7 +307,7 @@ async fn a_backup_of_a_volume_needs_a_trusted_token_its_secret_and_nodes_that_ma
     assert!(problem.contains("volumes.data.x-fizz.backup: leaves the project"), "{problem}");
     for (harness, reason) in [
         (harness, "its backup needs the secret `word`"),
-        (Harness::with_version("0.2.0+form.5", Limits::default()), "need all nodes on 0.3"),
+        (Harness::with_version("0.2.0+form.5", Limits::default()), "need all nodes on 0.2"),
     ] {
         let response = harness.post("/v1/deployments", body.clone()).await;
         let problem = response.expect_problem(409, "conflict");
