@@ -44,6 +44,8 @@ struct Network {
     /// The bytes that each node has sent on the streams that it serves.
     sent: Mutex<BTreeMap<usize, usize>>,
     faults: Mutex<BTreeMap<usize, (usize, Fault)>>,
+    /// A node that is reachable only once node 0 has sent a mebibyte.
+    reserve: Mutex<Option<usize>>,
     /// How many of the next connections are refused.
     refusals: Mutex<usize>,
     /// Whether any stream has stalled.
@@ -108,7 +110,10 @@ impl Peers for Member {
     }
 
     fn reachable(&self) -> Vec<NodeId> {
-        (0..self.count).filter(|node| *node != self.me).map(|node| NodeId(node as u128)).collect()
+        let network = self.network.upgrade().unwrap();
+        let hidden = lock(&network.reserve).filter(|_| network.sent(0) < MIB);
+        let nodes = (0..self.count).filter(|node| *node != self.me && Some(*node) != hidden);
+        nodes.map(|node| NodeId(node as u128)).collect()
     }
 
     fn connect(&self, node: NodeId) -> BoxFuture<'static, Result<PeerStream, String>> {
@@ -182,15 +187,12 @@ impl Cluster {
     }
 }
 
-/// A cluster in which nodes 0 and 1 have an image of one layer, and the node of these that node 2 asks first.
-async fn two_holders(count: usize) -> (Cluster, Digest, usize) {
-    let layer = noise(1, 4 * MIB);
-    let trial = Cluster::new(count);
-    trial.fetch([2], &trial.add_image(&[0, 1], &[&layer])).await;
-    let first = usize::from(trial.network.sent(1) > MIB);
-    let cluster = Cluster::new(count);
-    let image = cluster.add_image(&[0, 1], &[&layer]);
-    (cluster, image, first)
+/// Three nodes, of which 0 and 1 have an image of one layer. The transfer of that layer begins at node 0.
+fn two_holders() -> (Cluster, Digest) {
+    let cluster = Cluster::new(3);
+    let image = cluster.add_image(&[0, 1], &[&noise(1, 4 * MIB)]);
+    *lock(&cluster.network.reserve) = Some(1);
+    (cluster, image)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -239,10 +241,10 @@ async fn an_index_is_fetched_with_all_platforms_and_passed_on_after_its_builder_
 #[tokio::test(start_paused = true)]
 async fn a_broken_or_stalled_transfer_goes_on_at_another_node_from_its_offset() {
     for fault in [Fault::Death, Fault::Stall] {
-        let (cluster, image, first) = two_holders(3).await;
-        cluster.inject(first, 2 * MIB, fault);
+        let (cluster, image) = two_holders();
+        cluster.inject(0, 2 * MIB, fault);
         cluster.fetch([2], &image).await;
-        assert!(cluster.network.sent(first) >= 2 * MIB, "{fault:?}");
+        assert!(cluster.network.sent(0) >= 2 * MIB, "{fault:?}");
         assert_eq!(cluster.received(2), cluster.size(&image).await, "{fault:?}");
     }
 }
@@ -311,12 +313,12 @@ async fn corrupt_bytes_never_enter_the_store() {
 
 #[tokio::test]
 async fn a_blob_that_is_corrupt_on_disk_is_removed_there_and_fetched_again() {
-    let (cluster, image, first) = two_holders(3).await;
+    let (cluster, image) = two_holders();
     let layer = Digest::of(&noise(1, 4 * MIB));
-    cluster.stores[first].corrupt(&layer);
+    cluster.stores[0].corrupt(&layer);
     cluster.fetch([2], &image).await;
-    assert!(!cluster.stores[first].blob_path(&layer).exists());
-    cluster.fetch([first], &image).await;
+    assert!(!cluster.stores[0].blob_path(&layer).exists());
+    cluster.fetch([0], &image).await;
 
     std::fs::write(cluster.stores[2].blob_path(&layer), b"cut short").unwrap();
     cluster.stores[2].corrupt(&image);
