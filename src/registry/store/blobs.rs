@@ -45,24 +45,13 @@ pub(in crate::registry) struct Blobs {
 }
 
 impl Blobs {
-    pub(super) fn open(directory: &Path) -> Result<Self, RegistryError> {
-        for path in [BLOBS, DIFF_IDS, PARTIAL].map(|folder| directory.join(folder)) {
-            let created = DirBuilder::new().recursive(true).mode(0o700).create(&path);
-            created.map_err(RegistryError::file("create", &path))?;
-        }
-        // The folder stays, as a full disk would have no space for a new one.
-        let partial = directory.join(PARTIAL);
-        fs::read_dir(&partial)
-            .and_then(|mut entries| entries.try_for_each(|entry| fs::remove_file(entry?.path())))
-            .map_err(RegistryError::file("empty", &partial))?;
-        fs::set_permissions(directory, Permissions::from_mode(0o700))
-            .map_err(RegistryError::file("protect", directory))?;
-        synchronise(directory)?;
-        if let Some(parent) = directory.parent().filter(|parent| parent.is_dir()) {
-            synchronise(parent)?;
+    /// Never fails, as a node must start and run its containers while its disk is full or read-only.
+    pub(super) fn open(directory: &Path) -> Self {
+        if let Err(why) = prepare(directory) {
+            warn!(%why, "the node may be unable to store images; repair its disk, and restart the daemon");
         }
         let (pins, next_partial) = (Pins::default(), AtomicU64::new(0));
-        Ok(Self { directory: directory.to_owned(), pins, next_partial })
+        Self { directory: directory.to_owned(), pins, next_partial }
     }
 
     pub(super) fn path(&self, digest: &Digest) -> PathBuf {
@@ -249,6 +238,26 @@ impl Staged {
     pub(in crate::registry) fn read_document(&self) -> Result<Option<Vec<u8>>, RegistryError> {
         read_document(&self.path.0).map_err(RegistryError::file("read", &self.path.0))
     }
+}
+
+/// Creates the missing folders, and removes the files of interrupted transfers.
+fn prepare(directory: &Path) -> Result<(), RegistryError> {
+    for path in [BLOBS, DIFF_IDS, PARTIAL].map(|folder| directory.join(folder)) {
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(&path);
+        created.map_err(RegistryError::file("create", &path))?;
+    }
+    // The folder stays, as a full disk would have no space for a new one.
+    let partial = directory.join(PARTIAL);
+    fs::read_dir(&partial)
+        .and_then(|mut entries| entries.try_for_each(|entry| fs::remove_file(entry?.path())))
+        .map_err(RegistryError::file("empty", &partial))?;
+    fs::set_permissions(directory, Permissions::from_mode(0o700))
+        .map_err(RegistryError::file("protect", directory))?;
+    synchronise(directory)?;
+    if let Some(parent) = directory.parent().filter(|parent| parent.is_dir()) {
+        synchronise(parent)?;
+    }
+    Ok(())
 }
 
 fn read_document(path: &Path) -> io::Result<Option<Vec<u8>>> {

@@ -70,7 +70,7 @@ pub struct Store {
 impl Store {
     /// Opens or creates a store, and removes the files of interrupted transfers.
     pub fn open(directory: &Path) -> Result<Self, RegistryError> {
-        let blobs = Arc::new(Blobs::open(directory)?);
+        let blobs = Arc::new(Blobs::open(directory));
         let catalog_path = Arc::new(directory.join("images.json"));
         let catalog = Arc::new(Mutex::new(Catalog::read(&catalog_path)?));
         Ok(Self { blobs, catalog, catalog_path })

@@ -105,6 +105,16 @@ async fn a_corrupt_blob_is_removed_before_its_last_chunk_is_read() {
 }
 
 #[tokio::test]
+async fn a_store_that_cannot_be_cleaned_up_opens_with_its_images() {
+    let store = TestStore::new();
+    let image = store.add_image("amd64", &[]);
+    // Even root fails to remove this as a file.
+    fs::create_dir(store.directory.join("partial/directory")).unwrap();
+    let restarted = Store::open(&store.directory).unwrap();
+    assert!(restarted.image(&image).await.unwrap().unwrap().is_complete);
+}
+
+#[tokio::test]
 async fn the_catalog_keeps_its_format_and_a_newer_one_is_refused() {
     let store = TestStore::new();
     let (image, path) = (store.add_image("amd64", &[]), store.directory.join("images.json"));
