@@ -13,6 +13,7 @@ mod find;
 mod freezer;
 mod kill;
 mod lines;
+mod locks;
 mod machine;
 mod none;
 mod options;
@@ -29,5 +30,6 @@ pub use contract::{
 };
 pub use docker::{Docker, Flavour};
 pub use find::find;
+pub(crate) use locks::KeyedLocks;
 pub use machine::{is_installed, memory_bytes};
 pub use none::NoRuntime;

@@ -7,7 +7,7 @@ use std::{
     collections::BTreeMap,
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::Arc,
 };
 
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use tokio::sync::OwnedMutexGuard;
 use super::copies::{self, Copies, Pass};
 use crate::{
     model::{NodeId, WallTime, spec::VolumeSpec},
-    runtime::{Runtime, VolumeInfo, labels},
+    runtime::{KeyedLocks, Runtime, VolumeInfo, labels},
     scheduler::is_path,
 };
 
@@ -39,7 +39,7 @@ pub struct VolumeFacts {
 pub struct VolumeStore {
     node: NodeId,
     runtime: Arc<dyn Runtime>,
-    locks: Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>,
+    locks: KeyedLocks<String>,
 }
 
 /// A volume or data path that only its holder works on. Errors are text for users, without the node's name.
@@ -54,23 +54,13 @@ impl VolumeStore {
     /// The store of a node with this runtime.
     #[must_use]
     pub fn new(node: NodeId, runtime: Arc<dyn Runtime>) -> Self {
-        Self { node, runtime, locks: Mutex::default() }
+        Self { node, runtime, locks: KeyedLocks::default() }
     }
 
     /// Waits until nobody else works on a volume or path.
     pub async fn lock(&self, name: &str) -> LockedVolume<'_> {
-        let lock = {
-            let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
-            locks.retain(|_, lock| lock.strong_count() != 0);
-            let lock = locks.get(name).and_then(Weak::upgrade).unwrap_or_default();
-            locks.insert(name.to_owned(), Arc::downgrade(&lock));
-            lock
-        };
-        LockedVolume {
-            store: self,
-            name: name.to_owned(),
-            guard: Arc::new(lock.lock_owned().await),
-        }
+        let guard = Arc::new(self.locks.lock(name.to_owned()).await);
+        LockedVolume { store: self, name: name.to_owned(), guard }
     }
 
     async fn volume(&self, name: &str) -> Result<Option<VolumeInfo>, String> {

@@ -10,7 +10,6 @@ mod draining;
 mod failure;
 mod files;
 mod launch;
-mod locks;
 mod login;
 mod network_volumes;
 mod pull;
@@ -30,11 +29,10 @@ use crate::{
     api::EventLog,
     model::{ContainerId, Millis, NodeId, RuntimeId, spec::HookSpec},
     node::{Effect, Event, Failure, Observation, View},
-    runtime::{Runtime, RuntimeError},
+    runtime::{KeyedLocks, Runtime, RuntimeError},
 };
 use failure::{permanent_failure, runtime_failure};
 use files::MountFiles;
-use locks::KeyedLocks;
 use shared_pulls::SharedPulls;
 
 /// The largest number of concurrent operations. Most of them wait for images or for containers to stop.

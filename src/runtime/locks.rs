@@ -10,7 +10,7 @@ use tokio::sync::OwnedMutexGuard;
 type Lock = tokio::sync::Mutex<()>;
 
 /// Locks by key. A lock exists while a task holds it or waits for it.
-pub(super) struct KeyedLocks<K>(Mutex<BTreeMap<K, Weak<Lock>>>);
+pub(crate) struct KeyedLocks<K>(Mutex<BTreeMap<K, Weak<Lock>>>);
 
 impl<K> Default for KeyedLocks<K> {
     fn default() -> Self {
@@ -20,7 +20,7 @@ impl<K> Default for KeyedLocks<K> {
 
 impl<K: Ord> KeyedLocks<K> {
     /// Waits for the lock of a key. Waiters get it in the order of their calls.
-    pub(super) async fn lock(&self, key: K) -> OwnedMutexGuard<()> {
+    pub(crate) async fn lock(&self, key: K) -> OwnedMutexGuard<()> {
         let lock = self.get_or_create(key);
         lock.lock_owned().await
     }
