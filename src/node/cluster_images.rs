@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{DeployRequest, FieldError, Node, View};
 use crate::{
-    model::{BlobDigest, ClusterImage, NodeId, NodeState},
+    model::{BlobDigest, ClusterImage, NodeId},
     scheduler,
     state::{ClusterState, EncodingVersion, Feature, Template},
 };
@@ -37,9 +37,7 @@ pub fn retained_images(state: &ClusterState) -> BTreeSet<BlobDigest> {
 /// The deployed images of which this node must keep a copy. Each has `copies` such nodes among those that are alive.
 #[must_use]
 pub fn assigned_copies(view: &View, copies: usize) -> BTreeSet<BlobDigest> {
-    let members = view.cluster.iter().flat_map(|cluster| &cluster.members);
-    let others = members.filter(|(id, member)| **id != view.me && member.state == NodeState::Alive);
-    let others: Vec<NodeId> = others.map(|(id, _)| *id).collect();
+    let others = view.alive_peers();
     let mut images = digests(deployed_templates(&view.state));
     images.retain(|image| rank(*image, view.me, &others) < copies);
     images

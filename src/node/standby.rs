@@ -193,7 +193,7 @@ impl Node {
         let mut obstacle = None;
         let mut is_suitable = |node: NodeId| {
             let checked = match group.volumes.iter().find(|volume| self.advertises(node, volume)) {
-                Some(volume) => Err(format!("{} still has `{volume}`", self.node_name(node))),
+                Some(volume) => Err(format!("{} still has `{volume}`", self.state.node_name(node))),
                 None => self.check_destination(group, (self.me, node), now),
             };
             checked.map_err(|reason| obstacle = Some(reason)).is_ok()
@@ -263,7 +263,8 @@ impl Node {
         let successor = previous.map(|node| (None, node)).or(newest);
         let Some((copy, _)) = successor.filter(|(_, node)| *node == self.me) else { return };
         let term = next_term(records.iter().map(|record| &***record), now);
-        let failure = MovePhase::Failed(format!("{} is dead", self.node_name(record.owner)).into());
+        let failure =
+            MovePhase::Failed(format!("{} is dead", self.state.node_name(record.owner)).into());
         let taken = records.into_iter().map(|record| {
             let mut taken = VolumeRecord {
                 term,

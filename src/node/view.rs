@@ -58,8 +58,7 @@ impl View {
     /// A node's name, or its id if the node is not known.
     #[must_use]
     pub fn name_of(&self, id: NodeId) -> String {
-        let record = self.state.nodes().get(&id);
-        record.map_or_else(|| id.to_string(), |node| node.name.to_string())
+        self.state.node_name(id)
     }
 
     /// Removes the wrapping with the cluster's keys from a sealed secret, so that the vault can open it.
@@ -74,6 +73,14 @@ impl View {
             }
             None => Ok(Cow::Borrowed(sealed)),
         }
+    }
+
+    /// The other members that are alive.
+    #[must_use]
+    pub fn alive_peers(&self) -> Vec<NodeId> {
+        let members = self.cluster.iter().flat_map(|cluster| &cluster.members);
+        let alive = members.filter(|(_, member)| member.state == NodeState::Alive);
+        alive.map(|(id, _)| *id).filter(|id| *id != self.me).collect()
     }
 
     /// The nodes that are unreachable or dead.

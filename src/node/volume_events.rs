@@ -42,9 +42,7 @@ fn describe_change(
     after: &VolumeRecord,
     state: &ClusterState,
 ) -> Option<(&'static str, String)> {
-    let name = |id: NodeId| {
-        state.nodes().get(&id).map_or_else(|| id.to_string(), |node| node.name.to_string())
-    };
+    let name = |id: NodeId| state.node_name(id);
     if let Some((copy, previous)) = after.restored_from.zip(after.previous_owner)
         && before.is_none_or(|before| before.since != after.since)
     {

@@ -113,8 +113,8 @@ impl Node {
                 return Err(format!(
                     "both {} and {} have data `{volume}`, and Fizz neither merges nor overwrites data: remove or \
                      rename the one that is not needed",
-                    self.node_name(self.me),
-                    self.node_name(other)
+                    self.state.node_name(self.me),
+                    self.state.node_name(other)
                 ));
             }
             let current = self.state.volume(volume).map(|record| VolumeRecord::clone(record));
@@ -152,7 +152,7 @@ impl Node {
         (from, to): (NodeId, NodeId),
         now: Now,
     ) -> Result<(), String> {
-        let (mut table, name) = (self.node_cache.nodes().clone(), self.node_name(to));
+        let (mut table, name) = (self.node_cache.nodes().clone(), self.state.node_name(to));
         let mut destination =
             table.get(to).cloned().ok_or_else(|| format!("{name} is no member"))?;
         if destination.schedulability == Schedulability::Unreachable {
@@ -216,10 +216,5 @@ impl Node {
             Some((name.clone(), record))
         });
         self.write_volumes(records.collect(), now);
-    }
-
-    /// A node's name, or its id if the node is not known.
-    pub(super) fn node_name(&self, id: NodeId) -> String {
-        self.state.nodes().get(&id).map_or_else(|| id.to_string(), |node| node.name.to_string())
     }
 }

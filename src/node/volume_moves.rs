@@ -49,13 +49,13 @@ impl Node {
         if !self.runtime.is_up() {
             return Err(format!(
                 "the container runtime of {} does not answer",
-                self.node_name(self.me)
+                self.state.node_name(self.me)
             ));
         }
         let group = self.volume_group(volume, self.me);
         let mut records = self.records_for(&group, now)?;
         if let Some((name, _)) = records.iter().find(|(_, record)| !record.is_settled()) {
-            let me = self.node_name(self.me);
+            let me = self.state.node_name(self.me);
             return Err(format!(
                 "`{name}` is being moved already: wait for that, or cancel it with `fizz volume mv {name} {me}`"
             ));
@@ -80,11 +80,11 @@ impl Node {
     pub(super) fn fail_hopeless_moves(&mut self, now: Now) {
         let own = self.state.volumes().filter(|(_, record)| record.owner == self.me);
         let failures = own.filter_map(|(name, record)| {
-            let (to, me) = (record.outgoing_move()?.to, self.node_name(self.me));
+            let (to, me) = (record.outgoing_move()?.to, self.state.node_name(self.me));
             let reason = if !self.volume_tasks.was_move_started(name) {
                 format!("the daemon on {me} has restarted")
             } else if !self.cluster.is_alive(to) {
-                format!("{} does not answer", self.node_name(to))
+                format!("{} does not answer", self.state.node_name(to))
             } else if !self.runtime.is_up() {
                 format!("the container runtime of {me} does not answer")
             } else {

@@ -9,7 +9,7 @@ impl Node {
     pub(super) fn volume_restored(&mut self, volume: &str, now: Now) -> Result<Response, Refusal> {
         if let Some(current) = self.state.volume(volume).filter(|record| record.owner != self.me) {
             if self.is_owner_alive(current) {
-                let owner = self.node_name(current.owner);
+                let owner = self.state.node_name(current.owner);
                 return Err(Refusal::Conflict(format!("{owner} is alive, and owns the data")));
             }
             // Members of the group without files of their own have nothing to restore.

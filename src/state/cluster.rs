@@ -291,6 +291,12 @@ impl ClusterState {
         &self.collections.nodes
     }
 
+    /// A node's name, or its id if the node is not known.
+    #[must_use]
+    pub fn node_name(&self, id: NodeId) -> String {
+        self.nodes().get(&id).map_or_else(|| id.to_string(), |node| node.name.to_string())
+    }
+
     /// Whether a node has left or was removed. This is also true if the node wrote its record at the same time. Then it
     /// must join again.
     #[must_use]

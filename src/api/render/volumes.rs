@@ -2,7 +2,7 @@
 
 use super::super::wire;
 use crate::{
-    model::{Millis, NodeId, NodeState, ServiceKey, spec::MountKind},
+    model::{Millis, NodeId, ServiceKey, spec::MountKind},
     node::{View, kept_name},
     scheduler::{ExternalUse, NodeDevices, is_image},
     state::{ContainerRecord, MovePhase, VolumeMove, VolumeRecord},
@@ -38,7 +38,7 @@ fn location(view: &View, name: &str, node: NodeId) -> wire::VolumeLocation {
         volume: name.to_owned(),
         node: node.to_string(),
         node_name: view.name_of(node),
-        node_dead: view.unreachable_state(node) == Some(NodeState::Dead),
+        node_dead: view.is_dead(node),
         last_move: None,
         standby: standby(view, name, node),
     }

@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 
 use super::{config::Config, error::DaemonError, members::ClusterAdmin, stream::Purpose};
 use crate::{
-    model::{NodeId, NodeState},
+    model::NodeId,
     registry::{PeerStream, Peers, Registry, Store},
 };
 pub(super) use copies::keep_copies;
@@ -37,10 +37,7 @@ impl Peers for Members {
     }
 
     fn reachable(&self) -> Vec<NodeId> {
-        let view = self.0.view();
-        let members = view.cluster.iter().flat_map(|cluster| &cluster.members);
-        let alive = members.filter(|(_, member)| member.state == NodeState::Alive);
-        alive.map(|(id, _)| *id).filter(|id| *id != view.me).collect()
+        self.0.view().alive_peers()
     }
 
     fn connect(&self, node: NodeId) -> BoxFuture<'static, Result<PeerStream, String>> {
