@@ -20,7 +20,7 @@ use tracing::debug;
 use super::{commands, tasks::Tasks};
 use crate::{
     model::{
-        ContainerId, Millis, RuntimeId, RuntimeState,
+        ContainerId, Millis, RuntimeId,
         spec::{HealthTest, HttpCheck},
     },
     node::{Event, ProbeResult},
@@ -114,7 +114,7 @@ impl Prober {
     async fn is_paused(&self, id: &RuntimeId) -> bool {
         let observed = timeout(ANSWER_TIMEOUT, self.runtime.observe(id)).await;
         let container = observed.ok().and_then(Result::ok).flatten();
-        container.is_some_and(|c| matches!(c.state, RuntimeState::Running { paused: true, .. }))
+        container.is_some_and(|container| container.is_paused())
     }
 
     async fn runtime_answers(&self) -> bool {

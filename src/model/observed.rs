@@ -60,6 +60,12 @@ pub struct ObservedContainer {
 }
 
 impl ObservedContainer {
+    /// Whether its process is paused.
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        matches!(self.state, RuntimeState::Running { paused: true, .. })
+    }
+
     /// Whether it was disconnected from a network that it was created with.
     #[must_use]
     pub fn lacks_network(&self, project: &ProjectSpec, spec: &ContainerSpec) -> bool {

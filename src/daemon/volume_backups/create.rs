@@ -112,10 +112,6 @@ fn project_labels(data: &Data) -> BTreeMap<String, String> {
     all
 }
 
-fn is_paused(container: &ObservedContainer) -> bool {
-    matches!(container.state, RuntimeState::Running { paused: true, .. })
-}
-
 impl Backup<'_> {
     async fn with_dump(
         &mut self,
@@ -161,7 +157,7 @@ impl Backup<'_> {
         let mut attempts = 0;
         loop {
             attempts += 1;
-            if !self.writers(None).await?.iter().all(is_paused) {
+            if !self.writers(None).await?.iter().all(ObservedContainer::is_paused) {
                 let pass = Pass { parent: parent.as_deref(), is_last: false, ..self.pass };
                 let summary = self.restic.backup(pass).await?;
                 self.result.added_bytes += summary.data_added;
@@ -187,7 +183,7 @@ impl Backup<'_> {
         parent: Option<&str>,
         flushed: WallTime,
     ) -> Result<Summary, BackupError> {
-        let writers = self.writers(None).await?.into_iter().filter(|writer| !is_paused(writer));
+        let writers = self.writers(None).await?.into_iter().filter(|writer| !writer.is_paused());
         let ids: Vec<_> = writers.map(|writer| writer.runtime_id).collect();
         let started = Instant::now();
         let while_paused = async {
@@ -224,7 +220,7 @@ impl Backup<'_> {
 
     /// Fails if a container could write to the data after `since`.
     async fn check_paused(&self, since: WallTime) -> Result<(), BackupError> {
-        match self.writers(Some(since)).await?.into_iter().find(|writer| !is_paused(writer)) {
+        match self.writers(Some(since)).await?.into_iter().find(|writer| !writer.is_paused()) {
             Some(writer) => Err(BackupError::NotPaused(writer.name)),
             None => Ok(()),
         }
