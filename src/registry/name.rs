@@ -17,20 +17,6 @@ pub struct ImageName {
     tag: String,
 }
 
-impl ImageName {
-    /// The name without the tag.
-    #[must_use]
-    pub fn repository(&self) -> &str {
-        &self.repository
-    }
-
-    /// The tag; `latest` if none was written.
-    #[must_use]
-    pub fn tag(&self) -> &str {
-        &self.tag
-    }
-}
-
 impl FromStr for ImageName {
     type Err = InvalidName;
 

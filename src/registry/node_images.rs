@@ -19,7 +19,6 @@ use tokio::{
     net::TcpListener,
     sync::{RwLock, mpsc},
 };
-use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use super::{
@@ -171,7 +170,7 @@ impl NodeImages {
         let temporary_name = transfer::reference(port, tag);
         let result = tokio::select! {
             result = operation(&temporary_name, credentials) => result,
-            () = self.registry.serve_engine(listener, password, CancellationToken::new()) => {
+            () = self.registry.serve_engine(listener, password) => {
                 Err(failure("transfer", image, &"the node's registry has stopped"))
             }
         };

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use tokio::net::TcpListener;
-use tokio_util::sync::CancellationToken;
 
 use super::{
     digest::Digest,
@@ -57,16 +56,9 @@ impl Registry {
         }
     }
 
-    /// Serves the local store by the OCI distribution protocol, until `shutdown`. Every request needs the user `fizz`
-    /// and this password.
-    pub async fn serve_engine(
-        &self,
-        listener: TcpListener,
-        password: String,
-        shutdown: CancellationToken,
-    ) {
-        let serving = engine::serve(listener, self.store.clone(), self.pushed.clone(), &password);
-        shutdown.run_until_cancelled(serving).await;
+    /// Serves the local store by the OCI distribution protocol. Every request needs the user `fizz` and this password.
+    pub async fn serve_engine(&self, listener: TcpListener, password: String) {
+        engine::serve(listener, self.store.clone(), self.pushed.clone(), &password).await;
     }
 
     /// The digest of the manifest that an engine has pushed under this tag, once. Until then, and for ten minutes at

@@ -20,7 +20,6 @@ use fizz::{
 };
 use futures_util::future::BoxFuture;
 use tokio::{net::TcpListener, runtime::Runtime};
-use tokio_util::sync::CancellationToken;
 
 const PASSWORD: &str = "pass:word";
 const CREDENTIALS: &str = "fizz:pass:word";
@@ -62,7 +61,7 @@ impl Server {
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
         let (address, serving) = (listener.local_addr().unwrap().to_string(), registry.clone());
         runtime.spawn(async move {
-            serving.serve_engine(listener, PASSWORD.to_owned(), CancellationToken::new()).await;
+            serving.serve_engine(listener, PASSWORD.to_owned()).await;
         });
         Self { registry, address, directory, runtime }
     }
