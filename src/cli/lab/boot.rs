@@ -237,20 +237,22 @@ pub(super) fn power_off(paths: &LabPaths, nodes: &[LabNode]) -> Result<(), CliEr
 
 /// Removes what an interrupted creation of the lab has left. The lab's lock stays valid.
 pub(super) fn clean_up(paths: &LabPaths) -> Result<(), CliError> {
-    kill_all(namespace_holders(paths)?.0.into_values().collect(), || {
-        cgroups::thaw(&paths.name, None)
-    })?;
-    cgroups::remove_lab(&paths.name)?;
+    kill_lab(paths)?;
     paths.remove_files()
 }
 
 /// Kills all processes of a lab, and removes its control groups and files.
 pub(super) fn remove_lab(paths: &LabPaths) -> Result<(), CliError> {
+    kill_lab(paths)?;
+    paths.remove()
+}
+
+/// Kills all processes of a lab, and removes its control groups.
+fn kill_lab(paths: &LabPaths) -> Result<(), CliError> {
     kill_all(namespace_holders(paths)?.0.into_values().collect(), || {
         cgroups::thaw(&paths.name, None)
     })?;
-    cgroups::remove_lab(&paths.name)?;
-    paths.remove()
+    cgroups::remove_lab(&paths.name)
 }
 
 /// Kills processes, and waits until they have ended. `thaw` lets those end that are frozen.
