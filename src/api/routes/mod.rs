@@ -52,7 +52,7 @@ pub(super) fn table() -> Vec<Route> {
     table.extend(containers());
     table.extend(resources());
     table.extend(volume_moves::routes());
-    table.extend(volume_backups::table());
+    table.extend(volume_backups::routes());
     table.extend(cluster_images::routes());
     table.extend(http());
     table.extend(secrets());

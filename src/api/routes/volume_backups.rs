@@ -34,7 +34,7 @@ const CREATE: &str = "/v1/volume-backups";
 const LIST: &str = "/v1/volume-backups/list";
 const RESTORE: &str = "/v1/volume-backups/restore";
 
-pub(super) fn table() -> Vec<Route> {
+pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::post(CREATE, ADMIN, create)
             .summary("Backs up a volume or path with restic, and answers when that is done")
