@@ -98,7 +98,7 @@ impl Node {
         self.global_user_of(name).is_some() || !(self.projects.is_needed(name) || is_advertised())
     }
 
-    /// Whether a member says that it has data of this name, whoever owns it.
+    /// Whether a member says that it has data of this name, regardless of its owner.
     pub(super) fn advertises(&self, node: NodeId, name: &str) -> bool {
         let record = self.state.nodes().get(&node).filter(|_| !self.state.has_left(node));
         record.is_some_and(|record| record.local_resources.contains(name))

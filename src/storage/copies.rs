@@ -180,7 +180,7 @@ pub(super) fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
         .try_for_each(|path| File::open(path)?.sync_all())
 }
 
-/// Creates the missing directories of a path as a container runtime does for a bind mount, whatever the umask is.
+/// Creates the missing directories of a path as a container runtime does for a bind mount, regardless of the umask.
 fn create_public_directories(path: &Path) -> io::Result<()> {
     let missing: Vec<&Path> = path.ancestors().take_while(|path| !path.exists()).collect();
     missing.into_iter().rev().try_for_each(|path| {

@@ -1,6 +1,6 @@
 //! Gives a new container its devices.
 //!
-//! The container's label records them. So they stay the same as long as the container exists, whatever restarts.
+//! The container's label records them. So they stay the same as long as the container exists, across all restarts.
 
 use tokio::sync::OwnedMutexGuard;
 
