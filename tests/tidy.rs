@@ -33,6 +33,7 @@ const LAYERS: &[&str] = &[
     "secrets",
     "access",
     LAST_PURE_LAYER,
+    "early_response",
     "runtime",
     "storage",
     "network",
@@ -71,8 +72,14 @@ const IO_LAYERS_COMMENT: &str = "// Layers with input and output.";
 
 /// The only paths of the crate that the command line may use, as it is a client of the API. It also looks up registry
 /// logins, with the same helpers as a node.
-const CLI_PATHS: &[&[&str]] =
-    &[&["api", "wire"], &["model"], &["compose"], &["cli"], &["runtime", "credential_helper"]];
+const CLI_PATHS: &[&[&str]] = &[
+    &["api", "wire"],
+    &["model"],
+    &["compose"],
+    &["early_response"],
+    &["cli"],
+    &["runtime", "credential_helper"],
+];
 
 /// Prefixes of paths that pure layers must not use.
 const IO_PATHS: &[&[&str]] = &[

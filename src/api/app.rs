@@ -51,6 +51,8 @@ pub struct Limits {
     pub body_timeout: Duration,
     /// How long a client that uploads a stream may send nothing.
     pub transfer_idle_timeout: Duration,
+    /// How long a client may go on sending after the last response of its connection.
+    pub linger_timeout: Duration,
     /// How long the node may take to answer a request.
     pub node_timeout: Duration,
     /// How long requests in flight may take when the server stops.
@@ -69,6 +71,7 @@ impl Default for Limits {
             backup_bytes_max: 1 << 30,
             body_timeout: Duration::from_secs(60),
             transfer_idle_timeout: Duration::from_secs(60),
+            linger_timeout: Duration::from_secs(5),
             node_timeout: Duration::from_secs(30),
             shutdown_timeout: Duration::from_secs(5),
         }

@@ -30,6 +30,7 @@ use super::{
     wire,
 };
 use crate::{
+    early_response::ClientStream,
     model::{NodeId, NodeState},
     node::View,
 };
@@ -115,7 +116,7 @@ pub(super) async fn exchange(
     member_lost: MemberLost,
     permit: Option<StreamPermit>,
 ) -> Result<(Response<Incoming>, Connection), String> {
-    let io = TokioIo::new(stream);
+    let io = TokioIo::new(ClientStream::new(stream));
     let (mut sender, driver) = http1::handshake(io).await.map_err(|error| error.to_string())?;
     let driver: Driver = Box::pin(async move {
         // The futures that use the connection report its failure.

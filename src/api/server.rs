@@ -39,7 +39,10 @@ use super::{
     proxy::proxy,
     routes, table,
 };
-use crate::model::{GrantName, NodeId};
+use crate::{
+    early_response::linger,
+    model::{GrantName, NodeId},
+};
 
 /// The response to a connection beyond the limit, which gets no task and no buffer.
 const TOO_MANY_CONNECTIONS: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\n\
@@ -200,26 +203,29 @@ async fn serve_requests(
         request.map(Body::new)
     });
     let service = TowerToHyperService::new(service.map_err(|never: Infallible| match never {}));
-    let http_connection = http1::Builder::new()
+    let mut http_connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(app.limits.head_timeout)
         .max_buf_size(app.limits.head_bytes_max)
         .max_headers(app.limits.headers_max)
         .serve_connection(TokioIo::new(stream), service)
         .with_upgrades();
-    tokio::pin!(http_connection);
     let result = tokio::select! {
-        result = http_connection.as_mut() => result,
+        result = &mut http_connection => result,
         () = app.shutdown.cancelled() => {
-            http_connection.as_mut().graceful_shutdown();
-            http_connection.await
+            std::pin::Pin::new(&mut http_connection).graceful_shutdown();
+            (&mut http_connection).await
         }
     };
-    if let Err(why) = result {
+    if let Err(why) = &result {
         debug!(%why, "a connection ended early");
     }
     if let Some(task) = after_response.take() {
+        drop(http_connection);
         task.await;
+    } else if let (Ok(()), Some(parts)) = (result, http_connection.into_parts()) {
+        let closed = timeout(app.limits.linger_timeout, linger(parts.io.into_inner()));
+        app.shutdown.run_until_cancelled(closed).await;
     }
 }
 

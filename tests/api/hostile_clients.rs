@@ -111,6 +111,18 @@ async fn too_large_bodies_are_refused_with_and_without_a_content_length() {
 }
 
 #[tokio::test]
+async fn a_client_that_reads_only_after_its_upload_gets_the_refusal() {
+    let harness = Harness::with_limits(Limits { linger_timeout: TIMEOUT, ..Limits::default() });
+    let body = vec![0; 8 << 20];
+    let head = format!("PUT /v1/nothing HTTP/1.1\r\nContent-Length: {}\r\n\r\n", body.len());
+    let mut client = harness.connect().await;
+    client.write_all(&[head.as_bytes(), &body].concat()).await.unwrap();
+    let mut response = String::new();
+    timeout(TIMEOUT, client.read_to_string(&mut response)).await.unwrap().unwrap();
+    assert!(response.starts_with("HTTP/1.1 404"), "{response}");
+}
+
+#[tokio::test]
 async fn deeply_nested_json_is_refused() {
     let harness = Harness::new();
     let nested = format!("{{\"model\": {}", "[".repeat(1 << 20));

@@ -21,7 +21,7 @@ use hyper::{
 use hyper_util::rt::TokioIo;
 
 use super::daemon::{Daemon, Stream};
-use crate::cli::error::CliError;
+use crate::{cli::error::CliError, early_response::ClientStream};
 
 /// The body of a request.
 pub(in crate::cli) type RequestBody = UnsyncBoxBody<Bytes, io::Error>;
@@ -63,7 +63,7 @@ pub(in crate::cli) async fn exchange(
     daemon.authorize(request.headers_mut());
     let to_cli_error = |error: hyper::Error| not_a_daemon(daemon, &error);
     let (mut sender, connection) =
-        http1::handshake(TokioIo::new(stream)).await.map_err(to_cli_error)?;
+        http1::handshake(TokioIo::new(ClientStream::new(stream))).await.map_err(to_cli_error)?;
     let mut driver: Option<Driver> = Some(Box::pin(connection.with_upgrades()));
     let response = {
         let mut pending_response = Box::pin(sender.send_request(request));

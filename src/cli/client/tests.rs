@@ -15,7 +15,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{any, get, post, put},
 };
-use futures_util::stream;
+use futures_util::{FutureExt, stream};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
@@ -142,6 +142,25 @@ async fn a_tar_stream_arrives_complete() {
     .await;
     // A header of 512 bytes, the content in blocks of 512 bytes, and two empty blocks at the end.
     assert_eq!(length, 512 + 3_000_000_usize.next_multiple_of(512) + 1024);
+}
+
+#[tokio::test]
+async fn a_refusal_arrives_although_the_upload_fails() {
+    let (client, mut server) = tokio::net::UnixStream::pair().unwrap();
+    // Unlike closing the socket, this fails the client's writes before there is anything to read.
+    let shutdown = nix::sys::socket::Shutdown::Read;
+    nix::sys::socket::shutdown(std::os::fd::AsRawFd::as_raw_fd(&server), shutdown).unwrap();
+    client.writable().await.unwrap();
+    let daemon = Client::for_host("unix:///nowhere").unwrap().daemon;
+    let request = hyper::Request::put("/").body(connection::full_body("an archive")).unwrap();
+    let mut exchange = Box::pin(connection::exchange(&daemon, Box::new(client), request));
+    assert!((&mut exchange).now_or_never().is_none());
+
+    server.write_all(b"HTTP/1.1 422 No\r\nContent-Length: 3\r\n\r\nwhy").await.unwrap();
+    drop(server);
+    let mut response = exchange.await.unwrap();
+    assert_eq!(response.status, 422);
+    assert_eq!(response.read_body(100).await.unwrap(), b"why");
 }
 
 /// A session that echoes standard input, and exits with the number of its bytes.

@@ -20,12 +20,15 @@ use super::{
     tls::{ALPN_ACME, ALPN_HTTP2},
     transport::{self, Io},
 };
-use crate::proxy::{
-    config::Scheme,
-    limits::{
-        BUFFER_BYTES_MAX, CLOSE_TIMEOUT, CONNECTION_WINDOW_BYTES, DRAIN_IDLE_TIMEOUT,
-        FIRST_REQUEST_TIMEOUT, HANDSHAKE_TIMEOUT, HEAD_BYTES_MAX, IDLE_TIMEOUT, LINGER_TIMEOUT,
-        PENDING_RESETS_MAX, STALL_TIMEOUT, STREAM_ERRORS_MAX, STREAM_WINDOW_BYTES, STREAMS_MAX,
+use crate::{
+    early_response::linger,
+    proxy::{
+        config::Scheme,
+        limits::{
+            BUFFER_BYTES_MAX, CLOSE_TIMEOUT, CONNECTION_WINDOW_BYTES, DRAIN_IDLE_TIMEOUT,
+            FIRST_REQUEST_TIMEOUT, HANDSHAKE_TIMEOUT, HEAD_BYTES_MAX, IDLE_TIMEOUT, LINGER_TIMEOUT,
+            PENDING_RESETS_MAX, STALL_TIMEOUT, STREAM_ERRORS_MAX, STREAM_WINDOW_BYTES, STREAMS_MAX,
+        },
     },
 };
 
@@ -86,18 +89,11 @@ async fn serve_http1(server: &'static Server, downstream: &Arc<Downstream>, io: 
         .with_upgrades();
     let watchdog = Watchdog { server, downstream, protocol: Protocol::Http1 };
     let result = watchdog.run(&mut connection, |connection| connection.graceful_shutdown()).await;
-    // Closing a socket with unread data resets it, and the client may lose the response (RFC 9112, section 9.6).
     let may_be_sending = result
         .is_some_and(|result| result.is_err() || downstream.activity().had_body == Some(true));
     if may_be_sending && let Some(parts) = connection.into_parts() {
-        let _ = timeout(LINGER_TIMEOUT, linger(parts.io)).await;
+        let _ = timeout(LINGER_TIMEOUT, linger(parts.io.into_inner())).await;
     }
-}
-
-async fn linger(io: Io) -> io::Result<u64> {
-    let mut stream = io.into_inner();
-    stream.shutdown().await?;
-    tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
 }
 
 async fn serve_http2(server: &'static Server, downstream: &Arc<Downstream>, io: Io) {

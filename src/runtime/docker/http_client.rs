@@ -30,7 +30,7 @@ use tokio_util::{
 };
 
 use super::errors::CallError;
-use crate::model::with_causes;
+use crate::{early_response::ClientStream, model::with_causes};
 
 /// The longest response that is read as a whole, in bytes.
 const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
@@ -145,8 +145,9 @@ where
     B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
 {
     let stream = UnixStream::connect(socket).await.map_err(|error| unavailable(&error))?;
-    let (mut sender, connection) =
-        http1::handshake(TokioIo::new(stream)).await.map_err(|error| unavailable(&error))?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(ClientStream::new(stream)))
+        .await
+        .map_err(|error| unavailable(&error))?;
     let mut driver = connection.with_upgrades().boxed().fuse();
     let mut request = Request::builder().method(method).uri(path).header("Host", "docker");
     if !headers.iter().any(|(name, _)| *name == "Content-Type") {
