@@ -7,10 +7,7 @@ use std::{
 
 use zeroize::Zeroizing;
 
-use super::{
-    refusal::Refusal,
-    request::{RequestId, Response},
-};
+use super::{refusal::Refusal, request::RequestId, response::Response};
 use crate::{
     gossip::Epoch,
     model::{

@@ -59,10 +59,12 @@ mod preflight;
 mod completed_init;
 mod parsed_model;
 mod projects;
+mod project_request;
 mod quorum;
 mod refusal;
 mod request;
 mod resource_conflicts;
+mod response;
 mod rollout;
 mod reconciliation;
 mod observation;
@@ -106,12 +108,15 @@ pub use http_routes::{HTTP_ROUTES, route_conflicts};
 pub use parsed_model::ParsedModel;
 pub use placements::Placements;
 pub use preflight::FieldError;
-pub use refusal::Refusal;
-pub use request::{
-    AdmitRequest, DataLocation, DeployRequest, DeploymentPlan, DownRequest, KeyRotation,
-    LockRequest, MigrateRequest, PlacementExplanation, PlannedAction, PlannedService,
-    RemovedImages, Request, RequestId, RequiredNode, Response, RollbackRequest, RolloutVerb,
+pub use project_request::{
+    DeployRequest, DownRequest, MigrateRequest, RemovedImages, RollbackRequest, RolloutVerb,
     RotateSecretRequest, RunRequest, ServiceVerb,
+};
+pub use refusal::Refusal;
+pub use request::{AdmitRequest, KeyRotation, LockRequest, Request, RequestId};
+pub use response::{
+    DataLocation, DeploymentPlan, PlacementExplanation, PlannedAction, PlannedService,
+    RequiredNode, Response,
 };
 pub use rollout::rollback_target;
 pub use secrets::{
