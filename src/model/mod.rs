@@ -18,6 +18,7 @@ pub(crate) mod registry;
 mod schedule;
 mod secret;
 pub mod spec;
+pub(crate) mod url;
 
 pub use access::{AccessRole, ProjectPattern, ProjectSelector};
 pub use access_token::{AccessToken, AuthorityId};

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::model::url::percent_encode;
+
 /// The path and the query of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cli) struct Route {
@@ -16,7 +18,7 @@ impl Route {
         let mut text = "/v1".to_owned();
         for segment in segments {
             text.push('/');
-            encode(segment, &mut text);
+            text.push_str(&percent_encode(segment));
         }
         Self { text, has_query: false }
     }
@@ -26,9 +28,9 @@ impl Route {
     pub(in crate::cli) fn with_param(mut self, name: &str, value: impl fmt::Display) -> Self {
         self.text.push(if self.has_query { '&' } else { '?' });
         self.has_query = true;
-        encode(name, &mut self.text);
+        self.text.push_str(&percent_encode(name));
         self.text.push('=');
-        encode(&value.to_string(), &mut self.text);
+        self.text.push_str(&percent_encode(value.to_string()));
         self
     }
 
@@ -55,17 +57,6 @@ impl Route {
     #[must_use]
     pub(in crate::cli) fn as_str(&self) -> &str {
         &self.text
-    }
-}
-
-fn encode(value: &str, output: &mut String) {
-    for byte in value.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
-                output.push(char::from(byte));
-            }
-            _ => output.push_str(&format!("%{byte:02X}")),
-        }
     }
 }
 

@@ -8,7 +8,8 @@ use std::{
     io::{self, BufRead, Read},
 };
 
-use super::gzip;
+use flate2::bufread::MultiGzDecoder;
+
 use crate::registry::{
     error::RegistryError,
     store::{Blobs, CHUNK_BYTES, Staged},
@@ -23,6 +24,7 @@ const HEADER_BYTES_MAX: u64 = 1 << 20;
 /// How many links are followed from one path.
 const LINKS_MAX: usize = 8;
 
+pub(super) const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 pub(super) const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
 /// The files of an archive, by their normalised paths.
@@ -49,8 +51,8 @@ impl Archive {
             return Err(invalid(format!("it is compressed; pass it through `{program} -d` first")));
         }
         let input = magic.as_slice().chain(input);
-        if magic.starts_with(&gzip::MAGIC) {
-            Self::read_tar(blobs, gzip::Decoder::new(input))
+        if magic.starts_with(&GZIP_MAGIC) {
+            Self::read_tar(blobs, MultiGzDecoder::new(input))
         } else {
             Self::read_tar(blobs, input)
         }

@@ -4,14 +4,12 @@
 
 use std::collections::BTreeMap;
 
+use flate2::read::GzEncoder;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    archive::{Archive, ZSTD_MAGIC, invalid, other_compression, read_up_to},
-    gzip,
-};
+use super::archive::{Archive, GZIP_MAGIC, ZSTD_MAGIC, invalid, other_compression, read_up_to};
 use crate::registry::{
     digest::Digest,
     error::RegistryError,
@@ -315,16 +313,17 @@ impl<'a> Import<'a> {
 
     fn compress(&self, file: &Staged) -> Result<(Pin, u64), RegistryError> {
         let blobs = &self.store.blobs;
-        let (mut input, mut encoder, mut writer) =
-            (file.open()?, gzip::Encoder::new(), blobs.create()?);
+        // The fastest level, as a user waits. The header has no time, so that all nodes write the same bytes.
+        let mut input = GzEncoder::new(file.open()?, flate2::Compression::fast());
+        let mut writer = blobs.create()?;
         let failed = |error| RegistryError::io("compress a layer", error);
         loop {
             self.check_cancelled()?;
             let chunk = read_up_to(&mut input, CHUNK_BYTES).map_err(failed)?;
-            writer.append(&encoder.compress(&chunk).map_err(failed)?)?;
             if chunk.is_empty() {
                 break;
             }
+            writer.append(&chunk)?;
         }
         let compressed = writer.finish();
         let pin = blobs.commit(&compressed)?;
@@ -358,7 +357,7 @@ impl<'a> Import<'a> {
 fn compression(file: &Staged) -> Result<Option<Compression>, RegistryError> {
     let magic = read_up_to(&mut file.open()?, 6);
     let magic = magic.map_err(|error| RegistryError::io("read a layer", error))?;
-    if magic.starts_with(&gzip::MAGIC) {
+    if magic.starts_with(&GZIP_MAGIC) {
         Ok(Some(Compression::Gzip))
     } else if magic.starts_with(&ZSTD_MAGIC) {
         Ok(Some(Compression::Zstd))

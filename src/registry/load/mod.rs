@@ -1,7 +1,6 @@
 //! Loads image archives into the store: those of `docker save` and `podman save`, and OCI archives.
 
 mod archive;
-mod gzip;
 mod import;
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
 //! The part of a build request's query that bollard has no fields for.
 
 use super::flavour::Flavour;
-use crate::runtime::BuildRequest;
+use crate::{model::url::percent_encode, runtime::BuildRequest};
 
 /// The query for options that bollard has no field for, or one that is too small for the value.
 pub(super) fn extra_query(flavour: Flavour, request: &BuildRequest) -> String {
@@ -33,18 +33,6 @@ pub(super) fn extra_query(flavour: Flavour, request: &BuildRequest) -> String {
         query.push(format!("ulimits={}", percent_encode(&limits)));
     }
     query.join("&")
-}
-
-pub(super) fn percent_encode(text: &str) -> String {
-    let mut encoded = String::new();
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            encoded.push(char::from(byte));
-        } else {
-            encoded.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    encoded
 }
 
 #[cfg(test)]

@@ -7,12 +7,14 @@ use serde::Deserialize;
 use tokio::{sync::mpsc, time::timeout};
 
 use super::{
-    build_query::percent_encode,
     connect::{Engine, LIBPOD, PULL_IDLE_TIMEOUT},
     errors::CallError,
     http_client,
 };
-use crate::runtime::{Progress, progress::Reporter};
+use crate::{
+    model::url::percent_encode,
+    runtime::{Progress, progress::Reporter},
+};
 
 /// A line of Podman's response.
 #[derive(Deserialize)]

@@ -15,9 +15,9 @@ use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
 pub use process::{Credentials, ResticError};
-use process::{EXIT_INCOMPLETE, Launcher, Output, percent_encode};
+use process::{EXIT_INCOMPLETE, Launcher, Output};
 
-use crate::model::{WallTime, spec::BackupRepository};
+use crate::model::{WallTime, spec::BackupRepository, url::percent_encode_path};
 
 /// The time limit of commands that transfer no data. restic itself retries for a quarter of an hour.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -205,8 +205,7 @@ impl Restic {
 }
 
 fn tag_option(name: &str, value: &str) -> String {
-    let segments: Vec<String> = value.split('/').map(|s| percent_encode(s.as_bytes())).collect();
-    format!("--tag={name}={}", segments.join("/"))
+    format!("--tag={name}={}", percent_encode_path(value))
 }
 
 /// Parses the last line of JSON in restic's output. Some versions print notes in plain text, too.

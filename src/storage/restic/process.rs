@@ -23,7 +23,10 @@ use tokio::{
 };
 use zeroize::Zeroizing;
 
-use crate::model::spec::{BackupCredential, BackupRepository, BackupRepositoryKind};
+use crate::model::{
+    spec::{BackupCredential, BackupRepository, BackupRepositoryKind},
+    url::percent_encode,
+};
 
 /// The values of the secrets that open a repository.
 pub type Credentials = BTreeMap<BackupCredential, Zeroizing<Vec<u8>>>;
@@ -240,13 +243,4 @@ async fn read_bounded(pipe: Option<impl AsyncRead + Unpin>, bytes_max: u64) -> i
         tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await?;
     }
     Ok(bytes)
-}
-
-/// Encodes all bytes that have a meaning in URLs or in restic's lists of tags (RFC 3986, section 2.1).
-pub(super) fn percent_encode(bytes: &[u8]) -> String {
-    let encode = |byte: &u8| match byte.is_ascii_alphanumeric() || b"-._~".contains(byte) {
-        true => char::from(*byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    bytes.iter().map(encode).collect()
 }

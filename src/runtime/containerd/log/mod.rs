@@ -25,7 +25,10 @@ use super::{
     errors::unsupported,
     metadata::{ContainerMetadata, LogSettings},
 };
-use crate::{model::spec::LoggingSpec, runtime::RuntimeError};
+use crate::{
+    model::{spec::LoggingSpec, url::percent_encode_path},
+    runtime::RuntimeError,
+};
 
 /// The hidden argument by which Fizz runs as the program that writes a log.
 pub(super) const WRITE_LOG_ARGUMENT: &str = "container-log";
@@ -132,8 +135,8 @@ pub(super) fn stdio_addresses(
     }
     let log_writer = format!(
         "binary://{}?{WRITE_LOG_ARGUMENT}={}",
-        percent_encode(&program.display().to_string()),
-        percent_encode(&directory.display().to_string())
+        percent_encode_path(&program.display().to_string()),
+        percent_encode_path(&directory.display().to_string())
     );
     let stderr = if metadata.terminal { String::new() } else { log_writer.clone() };
     StdioAddresses { stdin, stdout: log_writer, stderr }
@@ -144,16 +147,6 @@ pub(super) fn stdio_addresses(
 pub(super) fn hooks(directory: &Path, program: &Path) -> serde_json::Value {
     let args = ["fizz", START_LOG_WRITER_ARGUMENT, &directory.display().to_string()];
     serde_json::json!({ "createRuntime": [{ "path": program, "args": args, "timeout": 10 }] })
-}
-
-/// Encodes a text for a URL. Slashes are not encoded.
-pub(super) fn percent_encode(text: &str) -> String {
-    let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"/-_.~".contains(&byte);
-    text.bytes()
-        .map(|byte| {
-            if is_unreserved(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }
-        })
-        .collect()
 }
 
 #[cfg(test)]

@@ -31,11 +31,13 @@ use self::{
     retry::{INITIAL_DELAY, Retries, retry_after},
 };
 use super::{
-    log::percent_encode,
     oci::{DOCUMENT_BYTES_MAX, INDEX_TYPES, MANIFEST_TYPES},
     reference::{Reference, is_digest, is_loopback},
 };
-use crate::runtime::{Credentials, digest::sha256};
+use crate::{
+    model::url::percent_encode_path,
+    runtime::{Credentials, digest::sha256},
+};
 pub(super) use error::RegistryError;
 
 /// The header with the digest of a manifest.
@@ -267,7 +269,7 @@ fn token_request(
 ) -> Result<HttpRequest, RegistryError> {
     let encode_form = |parameters: &[(String, String)]| {
         let pairs =
-            parameters.iter().map(|(name, value)| format!("{name}={}", percent_encode(value)));
+            parameters.iter().map(|(name, value)| format!("{name}={}", percent_encode_path(value)));
         pairs.collect::<Vec<_>>().join("&")
     };
     let uri = |text: &str| {

@@ -18,13 +18,13 @@ use tokio::sync::mpsc;
 use self::{session::Session, trace::Trace};
 use super::{
     archive::capture_error,
-    build_query::{extra_query, percent_encode},
+    build_query::extra_query,
     connect::{ApiVersion, Engine},
     errors::{CallError, error_context},
     http_client,
 };
 use crate::{
-    model::ImageId,
+    model::{ImageId, url::percent_encode},
     runtime::{BuildRequest, Credentials, Progress, RuntimeError, progress::Reporter},
 };
 
