@@ -4,24 +4,23 @@
 //! and never unpauses the container. So a pause waits for the commands that are being started, and new ones wait for
 //! the pause.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError, Weak},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use tokio::{
     sync::RwLock,
     time::{Instant, timeout_at},
 };
 
-use super::contract::{ExecSession, RuntimeError};
+use super::{
+    contract::{ExecSession, RuntimeError},
+    weak_map::WeakMap,
+};
 
 /// After this time a command that has not ended counts as started. Docker does not report the start.
 const EXEC_START_MAX: Duration = Duration::from_secs(10);
 
 /// The gates of the containers that have commands or are being paused, by their ids.
-static GATES: Mutex<BTreeMap<String, Weak<Gate>>> = Mutex::new(BTreeMap::new());
+static GATES: WeakMap<String, Gate> = WeakMap::new();
 
 #[derive(Default)]
 struct Gate {
@@ -31,20 +30,12 @@ struct Gate {
     commands: Arc<RwLock<()>>,
 }
 
-fn gate(id: &str) -> Arc<Gate> {
-    let mut gates = GATES.lock().unwrap_or_else(PoisonError::into_inner);
-    gates.retain(|_, gate| gate.strong_count() != 0);
-    let gate = gates.get(id).and_then(Weak::upgrade).unwrap_or_default();
-    gates.insert(id.to_owned(), Arc::downgrade(&gate));
-    gate
-}
-
 /// Starts a command, but not while its container is being paused.
 pub(super) async fn exec(
     id: String,
     start: impl Future<Output = Result<ExecSession, RuntimeError>>,
 ) -> Result<ExecSession, RuntimeError> {
-    let gate = gate(&id);
+    let gate = GATES.get_or_default(id);
     let mut last_exec = gate.last_exec.lock().await;
     let running = Arc::clone(&gate.commands).read_owned().await;
     *last_exec = Some(Instant::now());
@@ -62,7 +53,7 @@ pub(super) async fn pause(
     id: String,
     pause: impl Future<Output = Result<(), RuntimeError>>,
 ) -> Result<(), RuntimeError> {
-    let gate = gate(&id);
+    let gate = GATES.get_or_default(id);
     let last_exec = gate.last_exec.lock().await;
     if let Some(requested) = *last_exec {
         drop(timeout_at(requested + EXEC_START_MAX, gate.commands.write()).await);

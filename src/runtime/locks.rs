@@ -1,41 +1,22 @@
 //! One lock for each key, such as a container's id.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError, Weak},
-};
+use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use tokio::sync::OwnedMutexGuard;
-
-type Lock = tokio::sync::Mutex<()>;
+use super::weak_map::WeakMap;
 
 /// Locks by key. A lock exists while a task holds it or waits for it.
-pub(crate) struct KeyedLocks<K>(Mutex<BTreeMap<K, Weak<Lock>>>);
+pub(crate) struct KeyedLocks<K>(WeakMap<K, Mutex<()>>);
 
-impl<K> Default for KeyedLocks<K> {
+impl<K: Ord> Default for KeyedLocks<K> {
     fn default() -> Self {
-        Self(Mutex::new(BTreeMap::new()))
+        Self(WeakMap::new())
     }
 }
 
 impl<K: Ord> KeyedLocks<K> {
     /// Waits for the lock of a key. Waiters get it in the order of their calls.
     pub(crate) async fn lock(&self, key: K) -> OwnedMutexGuard<()> {
-        let lock = self.get_or_create(key);
-        lock.lock_owned().await
-    }
-
-    fn get_or_create(&self, key: K) -> Arc<Lock> {
-        let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        locks.retain(|_, lock| lock.strong_count() != 0);
-        match locks.get(&key).and_then(Weak::upgrade) {
-            Some(lock) => lock,
-            None => {
-                let lock = Arc::new(Lock::default());
-                locks.insert(key, Arc::downgrade(&lock));
-                lock
-            }
-        }
+        self.0.get_or_default(key).lock_owned().await
     }
 }
 

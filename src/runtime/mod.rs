@@ -15,9 +15,11 @@ mod kill;
 mod lines;
 mod locks;
 mod machine;
+mod mount_point;
 mod none;
 mod options;
 mod progress;
+mod weak_map;
 
 pub use crate::model::{ObservedContainer, ObservedPort, RuntimeId, RuntimeState};
 pub use containerd::{Containerd, helper};
@@ -32,4 +34,6 @@ pub use docker::{Docker, Flavour};
 pub use find::find;
 pub(crate) use locks::KeyedLocks;
 pub use machine::{is_installed, memory_bytes};
+pub(crate) use mount_point::is_mount_point;
 pub use none::NoRuntime;
+pub(crate) use weak_map::WeakMap;

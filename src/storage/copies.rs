@@ -159,12 +159,6 @@ pub(super) fn is_vacant(path: &Path) -> io::Result<bool> {
     }
 }
 
-/// Whether a path is on another file system than its parent, so that it cannot be renamed.
-pub(super) fn is_mount_point(path: &Path) -> io::Result<bool> {
-    let (Some(own), Some(parent)) = (metadata(path)?, path.parent()) else { return Ok(false) };
-    Ok(own.dev() != fs::metadata(parent)?.dev())
-}
-
 /// Renames a file or a directory to a path that [is vacant](is_vacant). It never replaces data.
 pub(super) fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
     if !is_vacant(to)? {

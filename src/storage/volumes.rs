@@ -16,7 +16,7 @@ use tokio::sync::OwnedMutexGuard;
 use super::copies::{self, Copies, Pass};
 use crate::{
     model::{NodeId, WallTime, spec::VolumeSpec},
-    runtime::{KeyedLocks, Runtime, VolumeInfo, labels},
+    runtime::{KeyedLocks, Runtime, VolumeInfo, is_mount_point, labels},
     scheduler::is_path,
 };
 
@@ -126,7 +126,7 @@ impl LockedVolume<'_> {
     }
 
     async fn refuse_mount_point(&self, path: PathBuf) -> Result<(), String> {
-        match self.blocking("read", move || copies::is_mount_point(&path)).await? {
+        match self.blocking("read", move || is_mount_point(&path)).await? {
             true => Err(format!(
                 "`{}` is a mount point, which can't be renamed: keep the data in a directory below it",
                 self.name

@@ -27,7 +27,7 @@ use crate::{
     daemon::{disk, shared_vault::SharedVault, tasks},
     model::{ContainerId, spec::FileMount},
     node::{Failure, Launch, View, secret_of_container},
-    runtime::MountedFile,
+    runtime::{MountedFile, is_mount_point},
 };
 
 /// The mount options of the tmpfs for secrets. The size limits all secrets of a node together.
@@ -284,9 +284,7 @@ fn ensure_secrets_tmpfs(directory: &Path) -> Result<(), String> {
 
 /// Whether a tmpfs is mounted at this directory.
 fn is_tmpfs_mount(directory: &Path) -> io::Result<bool> {
-    let parent = directory.parent().unwrap_or(directory);
-    let is_mount_point = std::fs::metadata(directory)?.dev() != std::fs::metadata(parent)?.dev();
-    Ok(is_mount_point && statfs(directory)?.filesystem_type() == TMPFS_MAGIC)
+    Ok(is_mount_point(directory)? && statfs(directory)?.filesystem_type() == TMPFS_MAGIC)
 }
 
 #[cfg(test)]

@@ -6,7 +6,6 @@
 use std::{
     collections::BTreeMap,
     fs, io,
-    os::unix::fs::MetadataExt,
     path::{Component, Path, PathBuf},
 };
 
@@ -22,7 +21,7 @@ use crate::{
     daemon::tasks,
     model::spec::VolumeSpec,
     node::{BackupSource, Request, VolumeRequest, kept_name},
-    runtime::labels,
+    runtime::{is_mount_point, labels},
     storage::restic::{Restic, Snapshot, written_files},
 };
 
@@ -119,11 +118,8 @@ impl Restore<'_> {
 
     /// Restores a file or directory. Returns the path of the previous data.
     async fn to_path(&self, path: PathBuf) -> Result<Option<String>, BackupError> {
-        let is_mount_point = |parent: &Path| {
-            let device = |path: &Path| fs::metadata(path).map(|metadata| metadata.dev()).ok();
-            device(&path).is_some_and(|own| Some(own) != device(parent))
-        };
-        let Some(parent) = path.parent().filter(|parent| !is_mount_point(parent)) else {
+        let is_mounted = is_mount_point(&path).map_err(BackupError::io("read", &path))?;
+        let Some(parent) = path.parent().filter(|_| !is_mounted) else {
             return Err(BackupError::Other(format!(
                 "{} is a mount point, so its data can't be kept aside; restore to a directory below it with `--from`",
                 path.display()

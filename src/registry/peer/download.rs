@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     sync::{
-        Arc, Mutex, Weak,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -20,11 +20,14 @@ use super::{
     search::{Holders, Search, Source},
     wire::{Peers, unless_stalled},
 };
-use crate::registry::{
-    digest::Digest,
-    error::{RegistryError, lock},
-    manifest::{MANIFEST_BYTES_MAX, MANIFESTS_MAX, Manifest, too_many_manifests},
-    store::{BLOB_BYTES_MAX, CHUNK_BYTES, Partial, Store},
+use crate::{
+    registry::{
+        digest::Digest,
+        error::RegistryError,
+        manifest::{MANIFEST_BYTES_MAX, MANIFESTS_MAX, Manifest, too_many_manifests},
+        store::{BLOB_BYTES_MAX, CHUNK_BYTES, Partial, Store},
+    },
+    runtime::WeakMap,
 };
 
 /// How many blobs of one image are fetched at once.
@@ -39,12 +42,13 @@ const MISMATCHES_MAX: usize = 8;
 pub(in crate::registry) struct Downloads {
     store: Store,
     peers: Arc<dyn Peers>,
-    active: Mutex<BTreeMap<Digest, Weak<Download>>>,
+    active: WeakMap<Digest, Download>,
     permits: Semaphore,
     received_bytes: AtomicU64,
 }
 
 /// The download of one blob. It lasts while a fetch waits for it.
+#[derive(Default)]
 struct Download {
     /// Held by the fetch that does the work. If that one is dropped, the next goes on from the same offset.
     turn: sync::Mutex<()>,
@@ -76,7 +80,7 @@ impl Size {
 
 impl Downloads {
     pub(in crate::registry) fn new(store: Store, peers: Arc<dyn Peers>) -> Self {
-        let (active, permits) = (Mutex::default(), Semaphore::new(DOWNLOADS_MAX));
+        let (active, permits) = (WeakMap::new(), Semaphore::new(DOWNLOADS_MAX));
         Self { store, peers, active, permits, received_bytes: AtomicU64::new(0) }
     }
 
@@ -86,7 +90,7 @@ impl Downloads {
 
     /// Follows the download of a blob, if there is one. The value is `None` until a node sends it.
     pub(super) fn arriving(&self, digest: &Digest) -> Option<watch::Receiver<Option<Arriving>>> {
-        let download = lock(&self.active).get(digest)?.upgrade()?;
+        let download = self.active.get(digest)?;
         Some(download.arriving.subscribe())
     }
 
@@ -145,7 +149,7 @@ impl Downloads {
         size: Size,
         holders: &Holders,
     ) -> Result<(), RegistryError> {
-        let download = self.join(digest);
+        let download = self.active.get_or_default(digest.clone());
         let _turn = download.turn.lock().await;
         // A fetch that was dropped may have left a commit running, which this waits for.
         let left = download.arriving.borrow().clone();
@@ -161,17 +165,6 @@ impl Downloads {
         }
         let _permit = self.permits.acquire().await;
         self.download(&download, digest, size, Search::new(&*self.peers, digest, holders)).await
-    }
-
-    fn join(&self, digest: &Digest) -> Arc<Download> {
-        let mut active = lock(&self.active);
-        active.retain(|_, download| download.strong_count() > 0);
-        active.get(digest).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let arriving = watch::Sender::new(None);
-            let download = Arc::new(Download { turn: sync::Mutex::new(()), arriving });
-            active.insert(digest.clone(), Arc::downgrade(&download));
-            download
-        })
     }
 
     /// Receives a blob from one node after another. Each round adds bytes, excludes a node or counts a mismatch, so

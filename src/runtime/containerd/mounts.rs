@@ -15,12 +15,6 @@ use nix::mount::{MntFlags, umount2};
 /// them.
 const MOUNTS_MAX: usize = 1024;
 
-/// Whether a path is a mount point.
-pub(super) fn is_mount_point(path: &Path) -> io::Result<bool> {
-    let path = resolve_parent(path)?;
-    Ok(mount_points_below(&path)?.contains(&path))
-}
-
 /// Unmounts everything in a folder, and deletes the folder with its content.
 pub(super) async fn remove(folder: &Path) -> io::Result<()> {
     if !folder.try_exists()? {
@@ -76,7 +70,5 @@ mod tests {
     fn paths_are_read_as_the_kernel_writes_them() {
         assert_eq!(unescape(br"/a\040b\134c\x"), Path::new(r"/a b\c\x"));
         assert!(mount_points_below(Path::new("/")).unwrap().contains(&PathBuf::from("/proc")));
-        assert!(is_mount_point(Path::new("/proc")).unwrap());
-        assert!(!is_mount_point(Path::new("/proc/self")).unwrap());
     }
 }

@@ -29,6 +29,7 @@ use crate::{
     model::{WallTime, spec::VolumeSpec},
     runtime::{
         RuntimeError, VolumeInfo,
+        mount_point::is_mount_point,
         options::{differing_options, mount_options},
     },
 };
@@ -171,7 +172,7 @@ pub(super) async fn mount(connection: &Connection, name: &str) -> Result<(), Run
     }
     // If two containers start at the same time, only one of them mounts the volume.
     let _lock = connection.lock_volume(name).await;
-    if mounts::is_mount_point(&data).map_err(|error| context.failed(error))? {
+    if is_mount_point(&data).map_err(|error| context.failed(error))? {
         return Ok(());
     }
     let options = mount_options(&metadata.options);
