@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{DeployRequest, FieldError, Node, View};
+use super::{DeployRequest, FieldError, View, store::Store};
 use crate::{
     model::{BlobDigest, ClusterImage, NodeId},
     scheduler,
@@ -15,6 +15,19 @@ pub const CLUSTER_IMAGES: Feature = Feature {
     encoding_version: EncodingVersion(6),
     first_release: "0.2",
 };
+
+/// Errors for requested images of the cluster that are malformed, or that members would misread.
+pub(super) fn cluster_image_errors(store: &Store, request: &DeployRequest) -> Vec<FieldError> {
+    let claimed = request.images.iter().filter(|(_, pin)| ClusterImage::is_claimed_by(pin));
+    let errors = claimed.filter_map(|(service, pin)| {
+        let message = match ClusterImage::of_pin(pin) {
+            Some(_) => store.state.supports(CLUSTER_IMAGES).err()?.to_string(),
+            None => format!("`{pin}` is malformed; use a `reference` of /v1/cluster/images"),
+        };
+        Some(FieldError::new(&["services", service.as_str(), "image"], message))
+    });
+    errors.collect()
+}
 
 /// The templates from which containers may be created now.
 fn deployed_templates(state: &ClusterState) -> impl Iterator<Item = &Template> {
@@ -54,21 +67,6 @@ fn rank(image: BlobDigest, node: NodeId, others: &[NodeId]) -> usize {
 fn digests<'a>(templates: impl Iterator<Item = &'a Template>) -> BTreeSet<BlobDigest> {
     let images = templates.filter_map(|template| ClusterImage::of_pin(template.image.as_ref()?));
     images.map(|image| image.digest).collect()
-}
-
-impl Node {
-    /// Errors for requested images of the cluster that are malformed, or that members would misread.
-    pub(super) fn cluster_image_errors(&self, request: &DeployRequest) -> Vec<FieldError> {
-        let claimed = request.images.iter().filter(|(_, pin)| ClusterImage::is_claimed_by(pin));
-        let errors = claimed.filter_map(|(service, pin)| {
-            let message = match ClusterImage::of_pin(pin) {
-                Some(_) => self.state.supports(CLUSTER_IMAGES).err()?.to_string(),
-                None => format!("`{pin}` is malformed; use a `reference` of /v1/cluster/images"),
-            };
-            Some(FieldError::new(&["services", service.as_str(), "image"], message))
-        });
-        errors.collect()
-    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::{
 
 use zeroize::Zeroizing;
 
-use super::{refusal::Refusal, request::RequestId, response::Response};
+use super::{Refusal, RequestId, Response};
 use crate::{
     gossip::Epoch,
     model::{

@@ -6,11 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{
-    advertised_resources::LocalResources,
-    effect::Activity,
-    request::{Request, RequestId},
-};
+use super::{Activity, LocalResources, Request, RequestId};
 use crate::{
     gossip::{Epoch, Fetched, Key},
     model::{

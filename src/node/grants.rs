@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Node, Now, Refusal, Response};
+use super::{Now, Refusal, Response, store::Store};
 use crate::{
     model::GrantName,
     state::{Change, EncodingVersion, Feature, GrantRecord},
@@ -15,37 +15,39 @@ const ACCESS_TOKENS: Feature =
 /// The maximum number of access tokens in a cluster, as each remote request searches all of them.
 const GRANTS_MAX: usize = 1024;
 
-impl Node {
-    /// Stores the grant of a new access token. The name of an expired token may be used again.
-    pub(super) fn create_grant(
-        &mut self,
-        name: GrantName,
-        grant: GrantRecord,
-        now: Now,
-    ) -> Result<Response, Refusal> {
-        let supported = self.state.supports(ACCESS_TOKENS);
-        supported.map_err(|error| Refusal::Conflict(error.to_string()))?;
-        let current = self.state.grants().get(&name);
-        if current.is_some_and(|grant| now.wall < grant.expires) {
-            return Err(Refusal::Conflict(format!(
-                "there is an access token `{name}`: revoke it with `fizz access revoke {name}`, or choose another name"
-            )));
-        }
-        if current.is_none() && GRANTS_MAX <= self.state.grants().iter().count() {
-            return Err(Refusal::Conflict(format!(
-                "there are {GRANTS_MAX} access tokens, the most that a cluster has: revoke those that nobody needs"
-            )));
-        }
-        self.write(Change::Grant(name, Some(Arc::new(grant))), now);
-        Ok(Response::Done)
+/// Stores the grant of a new access token. The name of an expired token may be used again.
+pub(super) fn create_grant(
+    store: &mut Store,
+    name: GrantName,
+    grant: GrantRecord,
+    now: Now,
+) -> Result<Response, Refusal> {
+    let supported = store.state.supports(ACCESS_TOKENS);
+    supported.map_err(|error| Refusal::Conflict(error.to_string()))?;
+    let current = store.state.grants().get(&name);
+    if current.is_some_and(|grant| now.wall < grant.expires) {
+        return Err(Refusal::Conflict(format!(
+            "there is an access token `{name}`: revoke it with `fizz access revoke {name}`, or choose another name"
+        )));
     }
+    if current.is_none() && GRANTS_MAX <= store.state.grants().iter().count() {
+        return Err(Refusal::Conflict(format!(
+            "there are {GRANTS_MAX} access tokens, the most that a cluster has: revoke those that nobody needs"
+        )));
+    }
+    store.write(Change::Grant(name, Some(Arc::new(grant))), now);
+    Ok(Response::Done)
+}
 
-    /// Revokes an access token. Each node rejects it as soon as it receives this write.
-    pub(super) fn revoke_grant(&mut self, name: GrantName, now: Now) -> Result<Response, Refusal> {
-        if self.state.grants().get(&name).is_none() {
-            return Err(Refusal::NotFound { what: "access token", name: name.to_string() });
-        }
-        self.write(Change::Grant(name, None), now);
-        Ok(Response::Done)
+/// Revokes an access token. Each node rejects it as soon as it receives this write.
+pub(super) fn revoke_grant(
+    store: &mut Store,
+    name: GrantName,
+    now: Now,
+) -> Result<Response, Refusal> {
+    if store.state.grants().get(&name).is_none() {
+        return Err(Refusal::NotFound { what: "access token", name: name.to_string() });
     }
+    store.write(Change::Grant(name, None), now);
+    Ok(Response::Done)
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{AdmitRequest, KeyRotation, Node, Now, Refusal, Response};
+use super::{AdmitRequest, KeyRotation, Now, Refusal, Response, agent::Agent, store::Store};
 use crate::{
     gossip::Epoch,
     model::{ContainerId, NodeId, NodeName, NodeState},
@@ -11,190 +11,181 @@ use crate::{
     },
 };
 
-impl Node {
-    /// Admits a node. It is a member from this write on.
-    pub(super) fn admit(&mut self, request: AdmitRequest, now: Now) -> Result<Response, Refusal> {
-        let AdmitRequest { node, name, version, writer, age_recipient, address, admission } =
-            request;
-        if node == self.me {
-            return Err(Refusal::Conflict("this node is in its own cluster already".to_owned()));
-        }
-        let has_same_name = |(id, record): (&NodeId, &Arc<NodeRecord>)| {
-            *id != node && record.name == name && !self.state.has_left(*id)
-        };
-        if self.state.nodes().iter().any(has_same_name) {
-            return Err(Refusal::Conflict(format!(
-                "a node named `{name}` is in the cluster already: give one of them another name \
-                 (`node.name` in its configuration)"
-            )));
-        }
-        let (release, encoding_version) = EncodingVersion::parse_announced(&version);
-        if encoding_version < self.state.encoding_version() {
-            return Err(Refusal::Conflict(format!(
-                "the nodes of this cluster write records that `{name}` can't read, as it has fizz \
-                 {release}: upgrade it first"
-            )));
-        }
-        let current = self.state.nodes().get(&node);
-        let settings = self.earlier_settings(node, &name);
-        let record = NodeRecord {
-            address: Some(address),
-            writer,
-            incarnation: current.map_or(0, |node| node.incarnation),
-            admission: Some(admission),
-            age_recipient,
-            key_epoch: self.cluster.key_epoch().0,
-            version,
-            settings,
-            ..NodeRecord::without_machine_facts(name, NodeState::Joining, now.wall)
-        };
-        self.write(Change::Node(node, Some(Arc::new(record))), now);
-        self.notify_node_state(node, NodeState::Joining);
-        Ok(Response::Done)
+/// Admits a node. It is a member from this write on.
+pub(super) fn admit(
+    store: &mut Store,
+    request: AdmitRequest,
+    now: Now,
+) -> Result<Response, Refusal> {
+    let AdmitRequest { node, name, version, writer, age_recipient, address, admission } = request;
+    if node == store.me {
+        return Err(Refusal::Conflict("this node is in its own cluster already".to_owned()));
     }
-
-    /// The settings of a joining node from its earlier membership, if it had one. A node that is known only from a
-    /// restored backup is found by its name, as it may be another machine.
-    fn earlier_settings(&self, node: NodeId, name: &NodeName) -> NodeSettings {
-        let nodes = self.state.nodes();
-        if let Some(record) = nodes.get(&node).filter(|node| !node.is_from_backup()) {
-            // The node was drained before it left.
-            return NodeSettings { availability: Availability::Open, ..record.settings.clone() };
-        }
-        let mut saved = nodes.iter().map(|(_, node)| node).filter(|node| node.is_from_backup());
-        saved.find(|node| node.name == *name).map(|node| node.settings.clone()).unwrap_or_default()
+    let has_same_name = |(id, record): (&NodeId, &Arc<NodeRecord>)| {
+        *id != node && record.name == name && !store.state.has_left(*id)
+    };
+    if store.state.nodes().iter().any(has_same_name) {
+        return Err(Refusal::Conflict(format!(
+            "a node named `{name}` is in the cluster already: give one of them another name \
+             (`node.name` in its configuration)"
+        )));
     }
-
-    /// Readmits a member whose data directory was restored from a backup, with its new writer id.
-    pub(super) fn readmit(
-        &mut self,
-        node: NodeId,
-        writer: WriterId,
-        now: Now,
-    ) -> Result<Response, Refusal> {
-        let not_found = || Refusal::NotFound { what: "node", name: node.to_string() };
-        let current = self.state.nodes().get(&node).filter(|_| !self.state.has_left(node));
-        let mut record = NodeRecord::clone(current.ok_or_else(not_found)?);
-        record.writer = writer;
-        if record.is_member() {
-            // As the record says that it is alive again, the cluster returns to an encoding version that it can read.
-            record.state = NodeState::Alive;
-        }
-        self.write(Change::Node(node, Some(Arc::new(record))), now);
-        Ok(Response::Done)
+    let (release, encoding_version) = EncodingVersion::parse_announced(&version);
+    if encoding_version < store.state.encoding_version() {
+        return Err(Refusal::Conflict(format!(
+            "the nodes of this cluster write records that `{name}` can't read, as it has fizz \
+             {release}: upgrade it first"
+        )));
     }
+    let current = store.state.nodes().get(&node);
+    let settings = earlier_settings(store, node, &name);
+    let record = NodeRecord {
+        address: Some(address),
+        writer,
+        incarnation: current.map_or(0, |node| node.incarnation),
+        admission: Some(admission),
+        age_recipient,
+        key_epoch: store.cluster.key_epoch().0,
+        version,
+        settings,
+        ..NodeRecord::without_machine_facts(name, NodeState::Joining, now.wall)
+    };
+    store.write(Change::Node(node, Some(Arc::new(record))), now);
+    store.notify_node_state(node, NodeState::Joining);
+    Ok(Response::Done)
+}
 
-    /// Removes a member from the cluster. With `rotation`, the other members get a new cluster key.
-    pub(super) fn remove_node(
-        &mut self,
-        node: NodeId,
-        force: bool,
-        rotation: Option<KeyRotation>,
-        now: Now,
-    ) -> Result<Response, Refusal> {
-        let not_found = || Refusal::NotFound { what: "node", name: node.to_string() };
-        let current = self.state.nodes().get(&node).filter(|_| !self.state.has_left(node));
-        let current = current.cloned().ok_or_else(not_found)?;
-        if node == self.me {
-            let reason = "a node does not remove itself: use `fizz leave`";
-            return Err(Refusal::Conflict(reason.to_owned()));
-        }
-        let membership_state = self.cluster.node_state(node);
-        if !force && matches!(membership_state, Some(NodeState::Alive | NodeState::Unreachable)) {
-            return Err(Refusal::Conflict(format!(
-                "`{}` is alive: run `fizz leave` on it, or remove it with --force",
-                current.name
-            )));
-        }
-        // This is checked first: if the rotation failed later, the removed member would keep a valid key.
-        rotation
-            .as_ref()
-            .map_or(Ok(()), |rotation| self.cluster.check_next_epoch(rotation.epoch))?;
-        let record =
-            NodeRecord { state: NodeState::Left, state_since: now.wall, ..(*current).clone() };
-        self.write(Change::Node(node, Some(Arc::new(record))), now);
-        if membership_state.is_none() {
-            // Otherwise the change of its membership state reports this.
-            self.notify_node_state(node, NodeState::Left);
-        }
-        // A container's record is written by its own node, and the removed node no longer does that.
-        let containers = self
-            .state
-            .containers()
-            .filter(|container| container.node == node)
-            .map(|container| container.id);
-        let containers: Vec<ContainerId> = containers.collect();
-        self.delete_container_records(&containers, now);
-        match rotation {
-            Some(rotation) => self.rotate_cluster_key(rotation, now),
-            None => Ok(Response::Done),
-        }
+/// The settings of a joining node from its earlier membership, if it had one. A node that is known only from a
+/// restored backup is found by its name, as it may be another machine.
+fn earlier_settings(store: &Store, node: NodeId, name: &NodeName) -> NodeSettings {
+    let nodes = store.state.nodes();
+    if let Some(record) = nodes.get(&node).filter(|node| !node.is_from_backup()) {
+        // The node was drained before it left.
+        return NodeSettings { availability: Availability::Open, ..record.settings.clone() };
     }
+    let mut saved = nodes.iter().map(|(_, node)| node).filter(|node| node.is_from_backup());
+    saved.find(|node| node.name == *name).map(|node| node.settings.clone()).unwrap_or_default()
+}
 
-    /// Rotates the cluster's key, and deletes wrapped keys that are older than the previous one.
-    pub(super) fn rotate_cluster_key(
-        &mut self,
-        rotation: KeyRotation,
-        now: Now,
-    ) -> Result<Response, Refusal> {
-        let KeyRotation { epoch, key, wrapped } = rotation;
-        self.cluster.check_next_epoch(epoch)?;
-        let newest = self.cluster.key_epoch();
-        let is_obsolete = |epoch: &Epoch| epoch.number() + 1 < newest.number();
-        let paths = self.state.secrets().iter().map(|(path, _)| path);
-        let obsolete: Vec<SecretPath> = paths
-            .filter(|path| matches!(path, SecretPath::ClusterKey(epoch, _) if is_obsolete(&Epoch(*epoch))))
-            .cloned()
-            .collect();
-        for path in obsolete {
-            self.write(Change::Secret(path, None), now);
-        }
-        for (node, sealed) in wrapped {
-            let path = SecretPath::ClusterKey(epoch.0, node);
-            self.write(Change::Secret(path, Some(Arc::new(sealed))), now);
-        }
-        self.cluster.add_key(epoch, key);
-        let reason = Some(format!("number {epoch}").into());
-        self.outbox.notify(
-            "cluster.key",
-            super::EventSubject::Node,
-            Some("rotated".to_owned()),
-            reason,
-        );
-        Ok(Response::Done)
+/// Readmits a member whose data directory was restored from a backup, with its new writer id.
+pub(super) fn readmit(
+    store: &mut Store,
+    node: NodeId,
+    writer: WriterId,
+    now: Now,
+) -> Result<Response, Refusal> {
+    let not_found = || Refusal::NotFound { what: "node", name: node.to_string() };
+    let current = store.state.nodes().get(&node).filter(|_| !store.state.has_left(node));
+    let mut record = NodeRecord::clone(current.ok_or_else(not_found)?);
+    record.writer = writer;
+    if record.is_member() {
+        // As the record says that it is alive again, the cluster returns to an encoding version that it can read.
+        record.state = NodeState::Alive;
     }
+    store.write(Change::Node(node, Some(Arc::new(record))), now);
+    Ok(Response::Done)
+}
 
-    /// Sets and removes labels of this node.
-    pub(super) fn set_labels(
-        &mut self,
-        labels: BTreeMap<String, Option<String>>,
-        now: Now,
-    ) -> Result<Response, Refusal> {
-        let own_record = self.state.nodes().get(&self.me);
-        let mut assigned = own_record.map(|node| node.settings.labels.clone()).unwrap_or_default();
-        for (key, value) in labels {
-            match value {
-                Some(value) => drop(assigned.insert(key, value)),
-                None if assigned.remove(&key).is_some() => {}
-                None if self.initial_record.labels.contains_key(&key) => {
-                    return Err(Refusal::Conflict(format!(
-                        "label `{key}` is in the node's configuration (`node.labels`): remove it there"
-                    )));
-                }
-                None => return Err(Refusal::NotFound { what: "label", name: key }),
+/// Removes a member from the cluster. With `rotation`, the other members get a new cluster key.
+pub(super) fn remove_node(
+    store: &mut Store,
+    agent: &mut Agent,
+    node: NodeId,
+    force: bool,
+    rotation: Option<KeyRotation>,
+    now: Now,
+) -> Result<Response, Refusal> {
+    let not_found = || Refusal::NotFound { what: "node", name: node.to_string() };
+    let current = store.state.nodes().get(&node).filter(|_| !store.state.has_left(node));
+    let current = current.cloned().ok_or_else(not_found)?;
+    if node == store.me {
+        let reason = "a node does not remove itself: use `fizz leave`";
+        return Err(Refusal::Conflict(reason.to_owned()));
+    }
+    let membership_state = store.cluster.node_state(node);
+    if !force && matches!(membership_state, Some(NodeState::Alive | NodeState::Unreachable)) {
+        return Err(Refusal::Conflict(format!(
+            "`{}` is alive: run `fizz leave` on it, or remove it with --force",
+            current.name
+        )));
+    }
+    // This is checked first: if the rotation failed later, the removed member would keep a valid key.
+    rotation.as_ref().map_or(Ok(()), |rotation| store.cluster.check_next_epoch(rotation.epoch))?;
+    let record = NodeRecord { state: NodeState::Left, state_since: now.wall, ..(*current).clone() };
+    store.write(Change::Node(node, Some(Arc::new(record))), now);
+    if membership_state.is_none() {
+        // Otherwise the change of its membership state reports this.
+        store.notify_node_state(node, NodeState::Left);
+    }
+    // A container's record is written by its own node, and the removed node no longer does that.
+    let containers = store
+        .state
+        .containers()
+        .filter(|container| container.node == node)
+        .map(|container| container.id);
+    let containers: Vec<ContainerId> = containers.collect();
+    agent.delete_container_records(store, &containers, now);
+    match rotation {
+        Some(rotation) => rotate_cluster_key(store, rotation, now),
+        None => Ok(Response::Done),
+    }
+}
+
+/// Rotates the cluster's key, and deletes wrapped keys that are older than the previous one.
+pub(super) fn rotate_cluster_key(
+    store: &mut Store,
+    rotation: KeyRotation,
+    now: Now,
+) -> Result<Response, Refusal> {
+    let KeyRotation { epoch, key, wrapped } = rotation;
+    store.cluster.check_next_epoch(epoch)?;
+    let newest = store.cluster.key_epoch();
+    let is_obsolete = |epoch: &Epoch| epoch.number() + 1 < newest.number();
+    let paths = store.state.secrets().iter().map(|(path, _)| path);
+    let obsolete: Vec<SecretPath> = paths
+        .filter(
+            |path| matches!(path, SecretPath::ClusterKey(epoch, _) if is_obsolete(&Epoch(*epoch))),
+        )
+        .cloned()
+        .collect();
+    for path in obsolete {
+        store.write(Change::Secret(path, None), now);
+    }
+    for (node, sealed) in wrapped {
+        let path = SecretPath::ClusterKey(epoch.0, node);
+        store.write(Change::Secret(path, Some(Arc::new(sealed))), now);
+    }
+    store.cluster.add_key(epoch, key);
+    let reason = Some(format!("number {epoch}").into());
+    store.outbox.notify(
+        "cluster.key",
+        super::EventSubject::Node,
+        Some("rotated".to_owned()),
+        reason,
+    );
+    Ok(Response::Done)
+}
+
+/// Sets and removes labels of this node.
+pub(super) fn set_labels(
+    store: &mut Store,
+    labels: BTreeMap<String, Option<String>>,
+    now: Now,
+) -> Result<Response, Refusal> {
+    let own_record = store.state.nodes().get(&store.me);
+    let mut assigned = own_record.map(|node| node.settings.labels.clone()).unwrap_or_default();
+    for (key, value) in labels {
+        match value {
+            Some(value) => drop(assigned.insert(key, value)),
+            None if assigned.remove(&key).is_some() => {}
+            None if store.host.initial_record.labels.contains_key(&key) => {
+                return Err(Refusal::Conflict(format!(
+                    "label `{key}` is in the node's configuration (`node.labels`): remove it there"
+                )));
             }
+            None => return Err(Refusal::NotFound { what: "label", name: key }),
         }
-        self.update_own_record(now, |node| node.settings.labels = assigned);
-        Ok(Response::Done)
     }
-
-    /// Leaves the cluster at the end of this step. Another member has recorded the departure already.
-    pub(super) fn leave(&mut self) -> Result<Response, Refusal> {
-        if !self.cluster.is_joined() {
-            let reason = "this node is in no cluster: there is nothing to leave";
-            return Err(Refusal::Conflict(reason.to_owned()));
-        }
-        self.is_leaving = true;
-        Ok(Response::Done)
-    }
+    store.update_own_record(now, |node| node.settings.labels = assigned);
+    Ok(Response::Done)
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::refusal::Refusal;
+use super::Refusal;
 
 /// The reason why a part of a model cannot run in the cluster's current state.
 #[derive(Clone, Debug, PartialEq, Eq)]

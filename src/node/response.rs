@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::preflight::FieldError;
+use super::FieldError;
 use crate::{
     compose::diff::{self, Change},
     model::{ContainerId, LockId, NodeId, ProjectName, ServiceName, Slot},

@@ -7,11 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{
-    container_runtime::{RUNTIME_UNAVAILABLE, RuntimeStatus},
-    effect::Activity,
-    volume_request::VolumeTask,
-};
+use super::{Activity, RuntimeStatus, VolumeTask, host::container_runtime::RUNTIME_UNAVAILABLE};
 use crate::{
     gossip::{Epoch, Keyring, RejectReason},
     model::{

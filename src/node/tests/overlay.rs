@@ -96,7 +96,7 @@ fn a_containers_ipv6_address_is_allocated_only_while_its_programs_answer_there()
     // After a restart of the daemon with both allocations, the container has its IPv4 address.
     let state = ClusterState::clone(node.state());
     let restarted = Node::new(ME, (**node.state().nodes().get(&ME).unwrap()).clone(), state, 2);
-    assert_eq!(restarted.local_containers.get(&WEB).unwrap().address, Some(ADDRESS));
+    assert_eq!(restarted.agent.address_of(WEB), Some(ADDRESS));
     // The container was removed, and both addresses are free.
     node.handle(Event::ContainerObserved(WEB, Observation::default()), now);
     assert_eq!(allocated(&node), [] as [IpAddr; 0]);

@@ -120,7 +120,7 @@ impl Harness {
 
     /// Whether the node has decoded the latest deployment.
     pub(crate) fn is_decoded(&self) -> bool {
-        !self.node.projects.is_dirty(&shop())
+        !self.node.store.projects.is_dirty(&shop())
     }
 
     pub(crate) fn effect_count(&self) -> usize {

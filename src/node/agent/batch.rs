@@ -1,0 +1,203 @@
+//! Reconcile batches: the services of a project that are reconciled in one step, and the plan for them. A small project
+//! is one batch.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+};
+
+use super::Agent;
+use crate::{
+    model::{ProjectName, ServiceKey, ServiceName},
+    node::{
+        Now, Placements,
+        placement::services::{place, place_services},
+        store::{Store, work_queue::Pass},
+    },
+    reconcile::{self, Assignment, ContainerView, Plan, Project, ServiceView, SharedNamespaces},
+    scheduler::PlacementRules,
+    state::ContainerRecord,
+};
+
+/// The services of a project that are reconciled in one step.
+#[derive(Debug)]
+pub(super) struct Batch {
+    pub(in crate::node) services: BTreeSet<ServiceName>,
+    /// The services of the batch with all services that their plan depends on. Empty if the batch is the whole project.
+    related_services: BTreeSet<ServiceName>,
+    /// The number of its services and their containers.
+    pub(super) size: usize,
+    /// Whether the project has no services before these.
+    is_first: bool,
+    /// Whether the project has no services after these.
+    pub(in crate::node) is_last: bool,
+}
+
+impl Batch {
+    /// Whether it contains all services of the project.
+    pub(super) fn is_whole(&self) -> bool {
+        self.is_first && self.is_last
+    }
+}
+
+impl Agent {
+    /// The next steps of this node for a batch, and the status of its services.
+    pub(super) fn plan_batch(
+        &self,
+        store: &mut Store,
+        name: &ProjectName,
+        batch: &Batch,
+        (pass, is_first): (&mut Pass, bool),
+        now: Now,
+    ) -> Plan {
+        if batch.is_whole() {
+            let placements = place(store, name, now);
+            let plan =
+                self.plan_services(store, name, &batch.services, &batch.services, &placements, now);
+            store.projects.set_placements(name, placements);
+            return plan;
+        }
+        let Some(parsed) = store.projects.get(name) else { return Plan::default() };
+        // The dependents stop before the services of the batch.
+        let dependents = batch.services.iter().flat_map(|service| parsed.dependents_of(service));
+        let context: BTreeSet<ServiceName> =
+            batch.related_services.iter().chain(dependents).cloned().collect();
+        let previous_placements = store.projects.take_placements(name);
+        // The placements of all services are known after the first complete pass.
+        pass.is_stale |= previous_placements.is_none();
+        let mut placements = previous_placements.unwrap_or_default();
+        // If the placements of these services change, other batches were reconciled with the old ones.
+        pass.is_stale |= place_services(
+            store,
+            name,
+            (&batch.services, is_first),
+            &batch.related_services,
+            &mut placements,
+            now,
+        );
+        let plan = self.plan_services(store, name, &batch.services, &context, &placements, now);
+        store.projects.set_placements(name, placements);
+        plan
+    }
+
+    /// The plan for `services`, by these placements. `context` has them and all services whose state affects them.
+    fn plan_services(
+        &self,
+        store: &Store,
+        name: &ProjectName,
+        services: &BTreeSet<ServiceName>,
+        context: &BTreeSet<ServiceName>,
+        placements: &Placements,
+        now: Now,
+    ) -> Plan {
+        let Some(parsed) = store.projects.get(name) else { return Plan::default() };
+        let uses_overlay = store.state.uses_overlay(name);
+        let mut service_views = BTreeMap::new();
+        for service in context {
+            let key = ServiceKey { project: name.clone(), service: service.clone() };
+            let record = store.state.services().get(&key);
+            let Some((record, spec)) = record.zip(parsed.spec.services.get(service)) else {
+                continue;
+            };
+            let assignments = placements.assignments(service);
+            let is_relevant = |container: &ContainerRecord| {
+                let assignment = Assignment { slot: container.slot, node: container.node };
+                container.node == store.me
+                    || store.cluster.is_alive(container.node)
+                    || (store.projects.is_job_finished(container, &store.state)
+                        && assignments.binary_search(&assignment).is_ok())
+            };
+            let containers =
+                store.containers.of_service(&key).filter(|container| is_relevant(container));
+            let service_view = ServiceView {
+                record,
+                spec,
+                is_global: spec.deploy.mode.is_global(),
+                uses_overlay,
+                writes_local_volumes: parsed
+                    .rules
+                    .get(service)
+                    .is_some_and(PlacementRules::writes_local_volumes),
+                assignments: assignments.to_vec(),
+                unplaced: placements.unplaced(service).to_vec(),
+                singleton_gate: self.singleton_gate(store, &key, now),
+                containers: containers
+                    .map(|container| self.container_view(store, container, now))
+                    .collect(),
+            };
+            service_views.insert(service.clone(), service_view);
+        }
+        let project = Project { me: store.me, services: service_views };
+        let mut plan = reconcile::plan(&project, |service| services.contains(service));
+        self.gate_by_volumes(store, name, services, &mut plan.steps, now);
+        plan
+    }
+
+    fn container_view<'a>(
+        &self,
+        store: &Store,
+        record: &'a ContainerRecord,
+        now: Now,
+    ) -> ContainerView<'a> {
+        let time_in_state = store.containers.time_in_state(record.id, now.moment);
+        let is_own = record.node == store.me;
+        let local_container = self.containers.get(&record.id).filter(|_| is_own);
+        ContainerView {
+            record,
+            time_in_state,
+            busy: local_container.is_some_and(|container| container.is_busy(now.moment)),
+            backing_off: local_container
+                .is_some_and(|container| container.is_backing_off(now.moment)),
+            alive: if is_own {
+                local_container.is_some_and(|container| container.alive)
+            } else {
+                record.state.is_up()
+            },
+            is_job: store.projects.is_job_container(record),
+            waits_for_attach: local_container.is_some_and(|container| container.waits_for_attach),
+            lease_held: local_container.is_some_and(|container| container.lease_held),
+            shared_namespaces: local_container.map_or(
+                SharedNamespaces::Unchanged,
+                |local_container| {
+                    self.shared_namespaces_of(store, local_container, &record.service)
+                },
+            ),
+        }
+    }
+}
+
+/// The next services of a project after `after`, until they and their containers number `size_max`.
+pub(super) fn next_batch(
+    store: &Store,
+    project: &ProjectName,
+    after: Option<&ServiceName>,
+    size_max: usize,
+) -> Batch {
+    let (mut services, mut size, mut is_last) = (BTreeSet::new(), 0, true);
+    let specs = store.projects.get(project).map(|parsed| &parsed.spec.services);
+    let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+    for (service, _) in specs.into_iter().flat_map(|specs| specs.range((start, Bound::Unbounded))) {
+        if size_max <= size {
+            is_last = false;
+            break;
+        }
+        size += 1 + store.containers.count(project, service);
+        services.insert(service.clone());
+    }
+    let (size, is_first) = (size.max(1), after.is_none());
+    let parsed = store.projects.get(project).filter(|_| !is_first || !is_last);
+    let related_services =
+        parsed.map(|parsed| parsed.with_related_services(&services)).unwrap_or_default();
+    Batch { services, related_services, size, is_first, is_last }
+}
+
+/// Reports the services whose status has changed.
+pub(super) fn report_services(
+    store: &mut Store,
+    project: &ProjectName,
+    batch: &Batch,
+    plan: &Plan,
+) {
+    let api_events = store.last_reported.services_reconciled(project, &batch.services, plan);
+    store.outbox.report(api_events);
+}

@@ -1,0 +1,138 @@
+//! Runs the containers that are assigned to this node, as the kubelet does: it applies the steps of `reconcile`, and
+//! records what the runtime and the health checks report.
+
+pub(super) mod addresses;
+mod apply_steps;
+mod batch;
+mod container_links;
+mod health_checks;
+mod job;
+mod local_container;
+mod local_containers;
+mod network_connection;
+mod observation;
+mod one_off;
+mod operations;
+mod project_removal;
+mod reconciliation;
+mod records;
+pub(super) mod runtime_outage;
+mod singleton;
+mod teardown;
+mod volume_gate;
+
+use std::collections::BTreeMap;
+
+use super::{Activity, CheckResult, Event, Now, Request, cluster::quorum::Quorum, store::Store};
+use crate::model::{ContainerId, Moment, ProjectName};
+use local_containers::LocalContainers;
+use teardown::Teardowns;
+
+/// The controller of this node's containers. Its state is not stored, as the runtime reports it again after a restart.
+#[derive(Debug, Default)]
+pub(super) struct Agent {
+    containers: LocalContainers,
+    teardowns: Teardowns,
+    /// Whether singletons may run here.
+    quorum: Quorum,
+}
+
+impl Agent {
+    /// The agent of a node that has just started.
+    pub(super) fn new(store: &Store) -> Self {
+        let mut agent = Self::default();
+        agent.restore_addresses(store);
+        agent
+    }
+
+    /// When the next timer is due.
+    pub(super) fn next_wake(&self, store: &Store) -> Option<Moment> {
+        let timers = [
+            self.quorum.due(),
+            self.containers.due(),
+            self.teardowns.due(),
+            store.runtime_failover_at(),
+            store.addresses_due(),
+        ];
+        timers.into_iter().flatten().min()
+    }
+
+    /// Handles the timers that are due, and enqueues their projects.
+    pub(super) fn handle_timers(&mut self, store: &mut Store, now: Now) {
+        self.check_quorum(store, now);
+        self.fail_over_on_runtime_outage(store, now);
+        for id in self.containers.take_due(now.moment) {
+            if let Some(record) = store.state.container(id) {
+                store.work_queue.enqueue(&record.service.project);
+            }
+        }
+        let deployments = store.state.deployments();
+        let is_removed = |name: &ProjectName| {
+            deployments.get(name).is_some_and(|deployment| deployment.removal.is_some())
+        };
+        for project in self.teardowns.take_due(now.moment, is_removed) {
+            store.work_queue.enqueue(&project);
+        }
+    }
+
+    /// Starts the health checks that are due.
+    pub(super) fn start_checks(&mut self, store: &mut Store, now: Now) {
+        store.outbox.extend(self.containers.start_checks(&store.state, now.moment));
+    }
+
+    /// Ends the back-off of failed operations, as their cause may be gone.
+    pub(super) fn retry_failed_operations(&mut self) {
+        self.containers.retry_failed_operations();
+    }
+
+    /// The overlay address of a container.
+    #[cfg(test)]
+    pub(super) fn address_of(&self, id: ContainerId) -> Option<std::net::Ipv4Addr> {
+        self.containers.get(&id)?.address
+    }
+
+    /// The current activity of each container that has one.
+    pub(super) fn activities(&self) -> BTreeMap<ContainerId, Activity> {
+        self.containers.activities()
+    }
+
+    /// The last results of each container's health check.
+    pub(super) fn checks(&self) -> BTreeMap<ContainerId, Vec<CheckResult>> {
+        self.containers.checks()
+    }
+}
+
+/// Enqueues the projects that an event on this machine affects.
+pub(super) fn enqueue_affected_projects(store: &mut Store, event: &Event) {
+    match event {
+        Event::ContainersListed(..) | Event::RuntimeLost(_) | Event::RuntimeFound(_) => {
+            store.work_queue.enqueue_all();
+        }
+        Event::ContainerObserved(container, _)
+        | Event::OperationProgressed(container, _)
+        | Event::OperationFinished(container, ..)
+        | Event::HealthChecked(container, _)
+        | Event::Requested(
+            _,
+            Request::StartAttached(container) | Request::Remove { container, .. },
+        ) => {
+            if let Some(record) = store.state.container(*container) {
+                store.work_queue.enqueue(&record.service.project);
+            }
+        }
+        Event::TornDown(project, _) => store.work_queue.enqueue(project),
+        Event::Requested(..)
+        | Event::LocalResources(_)
+        | Event::Datagram(..)
+        | Event::Persisted(_)
+        | Event::Fetched(..)
+        | Event::FetchEnded(..)
+        | Event::KeyUnwrapped(..)
+        | Event::LockKey(..)
+        | Event::Underlay(_)
+        | Event::ProbeMembers(_)
+        | Event::IngressHealth(..)
+        | Event::AnswersOverIpv6(..)
+        | Event::Tick => {}
+    }
+}

@@ -1,0 +1,138 @@
+//! One-off containers (`fizz run`), and the removal of single containers.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use super::{Agent, apply_steps::new_container_record, local_container::Operation};
+use crate::{
+    model::{ContainerId, ContainerName, ContainerState, ServiceKey},
+    node::{
+        Effect, Now, Refusal, Response, RunRequest,
+        deployments::{
+            lookup::{refuse_during_removal, service_keys},
+            ports::refuse_to_start,
+        },
+        placement::services::place_one_off,
+        projects::definition,
+        store::Store,
+    },
+    state::{Change, Intent, OneOff},
+};
+
+impl Agent {
+    /// Records a container for `fizz run`, if this is the node for it.
+    pub(in crate::node) fn run_one_off(
+        &mut self,
+        store: &mut Store,
+        request: RunRequest,
+        now: Now,
+    ) -> Result<Response, Refusal> {
+        let key = ServiceKey { project: request.project, service: request.service };
+        refuse_during_removal(store, &key.project)?;
+        let service = service_keys(&store.state, &key.project, std::slice::from_ref(&key.service))?;
+        let Some(record) =
+            service.first().and_then(|service| store.state.services().get(service)).cloned()
+        else {
+            return Err(Refusal::NotFound { what: "service", name: key.to_string() });
+        };
+        if let Some(node) = place_one_off(store, &key, now).filter(|node| *node != store.me) {
+            return Err(Refusal::Elsewhere(node));
+        }
+        let definition: Arc<str> = request.definition.to_string().into();
+        if let Some(deployment) = store.state.deployments().get(&key.project) {
+            let services = [(key.service.clone(), &*definition)];
+            definition::decode_deployment(&deployment.model, services.into_iter())?;
+        }
+        let id = ContainerId(store.random.next_u128());
+        let default_name = format!("{}-{}-run-{}", key.project, key.service, id.short());
+        let name: ContainerName = match request.name {
+            Some(name) => name,
+            None => {
+                default_name.parse().map_err(|error| Refusal::Invalid(vec![format!("{error}")]))?
+            }
+        };
+        if store.state.containers().any(|container| container.name == name) {
+            let reason = format!("a container `{name}` is there already: choose another `--name`");
+            return Err(Refusal::Conflict(reason));
+        }
+        if !request.no_deps {
+            start_dependencies(store, &key, now)?;
+        }
+        let mut container = new_container_record(store, id, &key, &record, &record.template, now);
+        container.name = name;
+        container.one_off = Some(OneOff {
+            definition,
+            remove: request.remove,
+            no_deps: request.no_deps,
+            waits_for_attach: request.waits_for_attach,
+        });
+        store.write(Change::Container(container.id, Some(Arc::new(container))), now);
+        self.containers.entry(id).waits_for_attach = request.waits_for_attach;
+        store.notify_container_state(id, ContainerState::Pending, None);
+        Ok(Response::Recorded(id))
+    }
+
+    /// Lets a container start that has waited for a client to attach.
+    pub(in crate::node) fn start_after_attach(
+        &mut self,
+        store: &Store,
+        container: ContainerId,
+    ) -> Result<Response, Refusal> {
+        if store.state.container(container).is_none() {
+            return Err(Refusal::NotFound { what: "container", name: container.to_string() });
+        }
+        if let Some(local_container) = self.containers.get_mut(&container) {
+            local_container.waits_for_attach = false;
+        }
+        Ok(Response::Done)
+    }
+
+    /// Removes a container of this node, if it has ended or `force` is set.
+    pub(in crate::node) fn remove_on_request(
+        &mut self,
+        store: &mut Store,
+        container: ContainerId,
+        force: bool,
+        volumes: bool,
+    ) -> Result<Response, Refusal> {
+        let name = container.to_string();
+        let Some(record) = store.state.container(container) else {
+            return Err(Refusal::NotFound { what: "container", name });
+        };
+        if record.node != store.me {
+            return Err(Refusal::Elsewhere(record.node));
+        }
+        let name = record.name.clone();
+        let runtime_id = record.runtime_id.clone();
+        let local_container = self.containers.entry(container);
+        if local_container.alive && !force {
+            let reason = format!("`{name}` runs: stop it first, or remove it with force");
+            return Err(Refusal::Conflict(reason));
+        }
+        if local_container.operation.is_some() {
+            return Err(Refusal::Conflict(format!("`{name}` is busy: try again in a moment")));
+        }
+        let effect = Effect::Remove { container, runtime_id, volumes };
+        self.start_operation(store, container, Operation::Remove, effect);
+        Ok(Response::Done)
+    }
+}
+
+/// Starts the services that a service depends on, directly or indirectly.
+fn start_dependencies(store: &mut Store, key: &ServiceKey, now: Now) -> Result<(), Refusal> {
+    let service_key = |service| ServiceKey { project: key.project.clone(), service };
+    let (mut pending, mut dependencies) = (vec![key.service.clone()], BTreeSet::new());
+    while let Some(service) = pending.pop() {
+        let Some(spec) = store.projects.spec_of(&service_key(service)) else { continue };
+        let names = spec.depends_on.keys().cloned();
+        pending.extend(names.filter(|name| dependencies.insert(name.clone())));
+    }
+    let dependencies: Vec<ServiceKey> = dependencies.into_iter().map(service_key).collect();
+    refuse_to_start(store, &key.project, &dependencies)?;
+    for key in dependencies {
+        store.update_service(&key, now, |record| {
+            record.intent = Intent::Run;
+            record.start_requests += 1;
+        });
+    }
+    Ok(())
+}

@@ -1,0 +1,83 @@
+//! Deletes the records of containers.
+
+use std::sync::Arc;
+
+use super::{Agent, addresses::release_addresses_of, job::save_completed_job_slots};
+use crate::{
+    model::{ContainerId, ProjectName},
+    node::{Now, placement::services::is_coordinator, store::Store},
+    state::{Change, ContainerRecord},
+};
+
+impl Agent {
+    /// Deletes the records of removed containers that waited for the removal of their project's networks and volumes.
+    pub(super) fn delete_removed_container_records(
+        &mut self,
+        store: &mut Store,
+        project: &ProjectName,
+        now: Now,
+    ) {
+        let is_removed = |container: &ContainerId| {
+            self.containers.get(container).is_some_and(|container| container.is_removed)
+        };
+        let removed: Vec<ContainerId> = store
+            .containers
+            .of_project(project)
+            .map(|container| container.id)
+            .filter(is_removed)
+            .collect();
+        removed
+            .into_iter()
+            .for_each(|container| self.delete_container_record(store, container, now));
+    }
+
+    /// Deletes the record of a removed container.
+    pub(super) fn delete_container_record(&mut self, store: &mut Store, id: ContainerId, now: Now) {
+        let subject = store.subject(id);
+        if store.state.container(id).is_some() {
+            store.write(Change::Container(id, None), now);
+        }
+        self.release_address(store, id, now);
+        self.containers.remove(&id);
+        if let Some(subject) = subject {
+            store.outbox.notify("container.removed", subject, None, None);
+        }
+    }
+
+    /// Deletes the records of containers on nodes that have left. The member that removed such a node did so already,
+    /// but the node may not have received this yet, and have written the records again.
+    pub(super) fn delete_containers_of_left_nodes(
+        &mut self,
+        store: &mut Store,
+        project: &ProjectName,
+        now: Now,
+    ) {
+        let has_left = |container: &&Arc<ContainerRecord>| {
+            container.node != store.me && store.state.has_left(container.node)
+        };
+        let orphaned: Vec<ContainerId> = store
+            .containers
+            .of_project(project)
+            .filter(has_left)
+            .map(|container| container.id)
+            .collect();
+        if orphaned.is_empty() || !is_coordinator(store, project) {
+            return;
+        }
+        self.delete_container_records(store, &orphaned, now);
+    }
+
+    /// Deletes the records of containers whose node no longer writes them.
+    pub(in crate::node) fn delete_container_records(
+        &mut self,
+        store: &mut Store,
+        containers: &[ContainerId],
+        now: Now,
+    ) {
+        save_completed_job_slots(store, containers, now);
+        release_addresses_of(store, containers, now);
+        containers
+            .iter()
+            .for_each(|container| self.delete_container_record(store, *container, now));
+    }
+}

@@ -1,0 +1,108 @@
+//! The effect of a volume's record on services: they are placed on its owner, and run only where and while the record
+//! allows it.
+
+use std::collections::BTreeSet;
+
+use super::{Agent, job::save_completed_job_slots};
+use crate::{
+    model::{ContainerId, ProjectName, ServiceName, WallTime},
+    node::{
+        Now,
+        placement::{
+            inputs::{binding_volumes, is_owner_alive},
+            services::{colocation_group_of, colocation_groups},
+        },
+        store::Store,
+        volumes::group::{own_containers_of, volume_group},
+    },
+    reconcile::Step,
+    state::VolumeRecord,
+};
+
+impl Agent {
+    /// Replaces the steps of those `services` that may not use their data on this node. Their containers stop and none
+    /// starts. They are removed only once the data has moved away: after a failed move they start again.
+    pub(super) fn gate_by_volumes(
+        &self,
+        store: &Store,
+        project: &ProjectName,
+        services: &BTreeSet<ServiceName>,
+        steps: &mut Vec<(ServiceName, Step)>,
+        now: Now,
+    ) {
+        let parsed = store.projects.get(project).filter(|_| store.state.volumes().next().is_some());
+        let Some(parsed) = parsed else { return };
+        for group in colocation_groups(store, project, parsed).iter() {
+            let volumes = binding_volumes(store, project, group);
+            if volumes.iter().all(|volume| volume.is_usable_on(store.me)) {
+                continue;
+            }
+            let has_moved = volumes.iter().all(|volume| has_moved_away(store, volume));
+            let gated: BTreeSet<ServiceName> =
+                group.iter().filter(|service| services.contains(*service)).cloned().collect();
+            let mut removals = BTreeSet::new();
+            steps.retain(|(service, step)| match step {
+                _ if !gated.contains(service) => true,
+                Step::Remove { container, .. } => removals.insert(*container),
+                Step::CreateRecord(..)
+                | Step::Launch { .. }
+                | Step::Start(..)
+                | Step::Stop(_)
+                | Step::Wait(..) => false,
+            });
+            let containers = store.containers.of_services(project, &gated);
+            for container in containers.filter(|container| container.node == store.me) {
+                let (id, local) = (container.id, self.containers.get(&container.id));
+                let step = match local {
+                    _ if removals.contains(&id) => continue,
+                    Some(local) if local.is_busy(now.moment) || local.is_removed => continue,
+                    Some(local) if local.alive => Step::Stop(id),
+                    Some(_) | None if has_moved => Step::Remove { container: id, volumes: false },
+                    Some(_) | None => continue,
+                };
+                steps.push((container.service.service.clone(), step));
+            }
+        }
+    }
+
+    /// When a container of a volume's group last started here, if none runs or is about to.
+    pub(in crate::node) fn last_start_if_stopped(
+        &self,
+        store: &Store,
+        volume: &str,
+    ) -> Option<WallTime> {
+        let mut last_start = WallTime::default();
+        for container in own_containers_of(store, &volume_group(store, volume, store.me)) {
+            let Some(local) = self.containers.get(&container.id) else { continue };
+            if local.alive || local.operation.is_some() {
+                return None;
+            }
+            last_start = last_start.max(local.started_at);
+        }
+        Some(last_start)
+    }
+}
+
+/// Whether a living node other than this one has the data in its place, so that nothing here is needed any more.
+pub(super) fn has_moved_away(store: &Store, record: &VolumeRecord) -> bool {
+    record.owner != store.me && record.pending_copy.is_none() && is_owner_alive(store, record)
+}
+
+/// Records that a job has completed, if its container is removed because its data has moved away. Otherwise the job
+/// would run again on the new owner.
+pub(super) fn save_job_that_follows_its_data(store: &mut Store, container: ContainerId, now: Now) {
+    let Some(record) = store.state.container(container) else { return };
+    if store.state.volumes().next().is_none() || !store.projects.is_job_container(record) {
+        return;
+    }
+    let project = &record.service.project;
+    let Some(parsed) = store.projects.get(project) else { return };
+    let volumes =
+        binding_volumes(store, project, &colocation_group_of(store, &record.service, parsed));
+    let service = store.state.services().get(&record.service);
+    if volumes.iter().any(|volume| has_moved_away(store, volume))
+        && service.is_some_and(|service| record.is_made_from(&service.template))
+    {
+        save_completed_job_slots(store, &[container], now);
+    }
+}

@@ -1,0 +1,266 @@
+//! Users' requests about deployed services: down, start, stop, restart, kill, remove, scale and run. They change the
+//! services' intent, and reconciling carries it out.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use super::{
+    cron::restart_schedule,
+    init::{initialized_service, keys_with_init_containers, start_init_containers},
+    lookup::{refuse_during_removal, service_keys},
+    ports::{refuse_conflicts, refuse_to_start},
+};
+use crate::{
+    model::{Millis, ProjectName, ServiceKey, ServiceName},
+    node::{
+        DownRequest, Effect, Now, Refusal, RemovedImages, Response, ServiceVerb,
+        projects::definition, store::Store,
+    },
+    state::{Change, DeploymentRecord, Intent, Removal},
+};
+
+/// The signals that terminate a process, by name and by number (signal(7)).
+const TERMINATING_SIGNALS: [&str; 10] =
+    ["KILL", "9", "TERM", "15", "INT", "2", "QUIT", "3", "ABRT", "6"];
+
+pub(in crate::node) fn down(
+    store: &mut Store,
+    request: &DownRequest,
+    now: Now,
+) -> Result<Response, Refusal> {
+    let keys = keys_with_init_containers(store, &request.project, &request.services)?;
+    let intent = Intent::DeleteService { volumes: request.volumes };
+    let mut changes = vec![];
+    if request.services.is_empty() {
+        let images = images_to_remove(store, &keys, request.images);
+        let removal = Removal { volumes: request.volumes, images, grace: request.grace };
+        changes.extend(deployment_removal(store, &request.project, removal, now));
+    }
+    changes.extend(keys.into_iter().filter_map(|key| {
+        let record = store.changed_service_record(&key, |record| {
+            (record.intent, record.grace) = (intent, request.grace);
+        });
+        Some(Change::Service(key, Some(record?)))
+    }));
+    store.write_batch(changes, now);
+    Ok(Response::Done)
+}
+
+/// The images to remove together with these services.
+fn images_to_remove(
+    store: &Store,
+    keys: &[ServiceKey],
+    selection: Option<RemovedImages>,
+) -> Vec<String> {
+    let names_image = |key: &ServiceKey| {
+        let definition = &store.state.services().get(key)?.template.definition;
+        let definition: serde_json::Value = serde_json::from_str(definition).ok()?;
+        Some(definition.get("image").is_some())
+    };
+    let is_selected = |key: &&ServiceKey| match selection {
+        Some(RemovedImages::All) => true,
+        Some(RemovedImages::Local) => names_image(key) == Some(false),
+        None => false,
+    };
+    let specs = keys.iter().filter(is_selected).filter_map(|key| store.projects.spec_of(key));
+    let images: BTreeSet<String> = specs.map(|service| service.container.image.clone()).collect();
+    images.into_iter().collect()
+}
+
+/// The change that starts the removal of a deployment.
+fn deployment_removal(
+    store: &Store,
+    name: &ProjectName,
+    removal: Removal,
+    now: Now,
+) -> Option<Change> {
+    let current = store.state.deployments().get(name)?;
+    let record = DeploymentRecord {
+        version: current.version + 1,
+        updated: now.wall,
+        removal: Some(removal),
+        ..(**current).clone()
+    };
+    Some(Change::Deployment(name.clone(), Some(Arc::new(record))))
+}
+
+/// Applies a verb to the named services of a project, or to all.
+pub(in crate::node) fn apply_verb(
+    store: &mut Store,
+    project: &ProjectName,
+    services: &[ServiceName],
+    verb: ServiceVerb,
+    now: Now,
+) -> Result<Response, Refusal> {
+    if let ServiceVerb::Kill(signal) = &verb {
+        for key in keys_with_init_containers(store, project, services)? {
+            kill(store, &key, signal, now);
+        }
+        return Ok(Response::Done);
+    }
+    refuse_during_removal(store, project)?;
+    if let ServiceVerb::Scale(scale) = &verb {
+        let names: Vec<ServiceName> = scale.keys().cloned().collect();
+        return scale_services(store, project, &names, scale, now);
+    }
+    let time = store.cluster.time_of_day(now);
+    for key in checked_keys(store, &verb, project, services)? {
+        let intent = store.state.services().get(&key).map(|service| service.intent);
+        if matches!(intent, Some(Intent::DeleteService { .. })) {
+            continue;
+        }
+        match &verb {
+            ServiceVerb::Start => store.update_service(&key, now, |record| {
+                restart_schedule(time, record);
+                record.intent = Intent::Run;
+                record.start_requests += 1;
+            }),
+            // Removed containers stay removed.
+            ServiceVerb::Stop(_) if matches!(intent, Some(Intent::RemoveContainers { .. })) => {}
+            ServiceVerb::Stop(grace) => store.update_service(&key, now, |record| {
+                (record.intent, record.grace) = (Intent::Stop, *grace);
+            }),
+            // The restart of a service does not run its completed init containers again, but continues stopped
+            // ones.
+            ServiceVerb::Restart { .. }
+                if initialized_service(store, &key).is_some()
+                    && !services.contains(&key.service) =>
+            {
+                store.update_service(&key, now, |record| {
+                    record.intent = Intent::Run;
+                    record.start_requests += 1;
+                });
+            }
+            ServiceVerb::Restart { grace, .. } => store.update_service(&key, now, |record| {
+                restart_schedule(time, record);
+                (record.intent, record.grace) = (Intent::Run, *grace);
+                record.restart_requests += 1;
+                record.completed_slots.clear();
+            }),
+            ServiceVerb::Remove { force, volumes } => {
+                // An init container is not removed while its service runs.
+                let initialized = initialized_service(store, &key).map(str::to_owned);
+                let is_up = store.containers.of_project(project).any(|container| {
+                    let service = &container.service.service;
+                    let is_relevant =
+                        *service == key.service || initialized.as_deref() == Some(service.as_str());
+                    is_relevant && container.state.is_up()
+                });
+                if *force || !is_up {
+                    let intent = Intent::RemoveContainers { volumes: *volumes };
+                    store.update_service(&key, now, |record| {
+                        record.intent = intent;
+                        record.completed_slots.clear();
+                    });
+                }
+            }
+            ServiceVerb::Scale(_) | ServiceVerb::Kill(_) => {}
+        }
+    }
+    if let ServiceVerb::Restart { grace, no_deps: false } = verb {
+        let restarted: BTreeSet<ServiceName> = services.iter().cloned().collect();
+        let mut dependents = store.projects.restarting_dependents(project, &restarted);
+        dependents.retain(|service| !restarted.contains(service));
+        restart_services(store, project, dependents, grace, now);
+    }
+    Ok(Response::Done)
+}
+
+/// The services that a verb applies to. Refuses a start if others use a port or name that the services need.
+fn checked_keys(
+    store: &Store,
+    verb: &ServiceVerb,
+    project: &ProjectName,
+    services: &[ServiceName],
+) -> Result<Vec<ServiceKey>, Refusal> {
+    let keys = keys_with_init_containers(store, project, services)?;
+    if matches!(verb, ServiceVerb::Start | ServiceVerb::Restart { .. }) {
+        refuse_to_start(store, project, &keys)?;
+    }
+    Ok(keys)
+}
+
+fn scale_services(
+    store: &mut Store,
+    project: &ProjectName,
+    names: &[ServiceName],
+    scale: &BTreeMap<ServiceName, u32>,
+    now: Now,
+) -> Result<Response, Refusal> {
+    if names.is_empty() {
+        let reason = "nothing to scale: say SERVICE=REPLICAS".to_owned();
+        return Err(Refusal::Conflict(reason));
+    }
+    let keys = service_keys(&store.state, project, names)?;
+    for key in &keys {
+        let replicas = scale.get(&key.service).copied().unwrap_or(1);
+        if let Some(spec) = store.projects.spec_of(key) {
+            definition::check_scale(spec, replicas)?;
+        }
+    }
+    refuse_conflicts(store, project, &keys, scale)?;
+    let time = store.cluster.time_of_day(now);
+    for key in keys {
+        let replicas = scale.get(&key.service).copied().unwrap_or(1);
+        if replicas != 0 {
+            start_init_containers(store, &key, now);
+        }
+        store.update_service(&key, now, |record| {
+            record.start_requests += u64::from(record.intent != Intent::Run);
+            restart_schedule(time, record);
+            (record.replicas, record.intent) = (replicas, Intent::Run);
+        });
+    }
+    Ok(Response::Done)
+}
+
+/// Sends a signal to every running container of a service on this node. After a signal that terminates a container,
+/// the restart policy does not start it again, as with Docker. Signals are not replicated, so containers on other
+/// nodes must be signalled through those nodes.
+fn kill(store: &mut Store, key: &ServiceKey, signal: &str, now: Now) {
+    let containers = store.state.containers().filter(|container| container.node == store.me);
+    let running =
+        containers.filter(|container| container.service == *key && container.state.is_up());
+    let running: Vec<_> = running
+        .filter_map(|container| Some((container.id, container.runtime_id.clone()?)))
+        .collect();
+    let stop_signal =
+        store.projects.spec_of(key).and_then(|service| service.container.stop_signal.as_deref());
+    let signal_name = normalized_signal(signal);
+    let is_terminating = TERMINATING_SIGNALS.contains(&&*signal_name)
+        || stop_signal.is_some_and(|name| normalized_signal(name) == signal_name);
+    for (container, runtime_id) in running {
+        if is_terminating {
+            store
+                .update_container_record(container, now, |record| record.stopped_on_request = true);
+        }
+        let signal = signal.to_owned();
+        store.outbox.push(Effect::Signal { container, runtime_id, signal });
+    }
+}
+
+/// Restarts these services of a project.
+pub(super) fn restart_services(
+    store: &mut Store,
+    project: &ProjectName,
+    services: BTreeSet<ServiceName>,
+    grace: Option<Millis>,
+    now: Now,
+) {
+    for service in services {
+        let key = ServiceKey { project: project.clone(), service };
+        store.update_service(&key, now, |record| {
+            record.restart_requests += 1;
+            record.completed_slots.clear();
+            record.grace = grace;
+        });
+    }
+}
+
+/// The name of a signal in upper case, without the prefix `SIG`.
+fn normalized_signal(signal: &str) -> String {
+    let signal = signal.to_ascii_uppercase();
+    signal.strip_prefix("SIG").map_or(signal.clone(), str::to_owned)
+}

@@ -1,0 +1,60 @@
+//! Init containers that a deployment does not run again, because their service already runs the planned template.
+
+use std::collections::BTreeSet;
+
+use super::decision::Decision;
+use crate::{
+    model::{ServiceKey, ServiceName, Slot, spec::ProjectSpec},
+    node::{PlannedAction, store::Store},
+};
+
+/// Marks init containers as completed if all replicas of their service run the planned template already. For a
+/// global service, [`Self::initialized_nodes`] determines this for each node.
+pub(super) fn skip_completed_init_containers(
+    store: &Store,
+    project: &ProjectSpec,
+    decisions: &mut [Decision],
+) {
+    let is_global = |service: &ServiceName| {
+        let spec = project.services.get(service);
+        spec.is_some_and(|spec| spec.deploy.mode.is_global())
+    };
+    let is_up_to_date = |decision: &&Decision| {
+        let (record, service) = (&decision.record, decision.plan.service.clone());
+        let key = ServiceKey { project: project.name.clone(), service };
+        let (up_to_date, others): (Vec<_>, Vec<_>) = store
+            .containers
+            .of_service(&key)
+            .filter(|container| container.one_off.is_none())
+            .partition(|container| {
+                container.state.is_up() && container.is_made_from(&record.template)
+            });
+        let slots: BTreeSet<Slot> = up_to_date.iter().map(|container| container.slot).collect();
+        match is_global(&decision.plan.service) {
+            true => others.is_empty() && !up_to_date.is_empty(),
+            false => {
+                record.replicas != 0
+                    && (1..=record.replicas).all(|slot| slots.contains(&Slot(slot)))
+            }
+        }
+    };
+    let services = decisions.iter().filter(|decision| {
+        let spec = project.services.get(&decision.plan.service);
+        spec.is_some_and(|spec| !spec.init_containers.is_empty())
+    });
+    let up_to_date_services: BTreeSet<ServiceName> =
+        services.filter(is_up_to_date).map(|decision| decision.plan.service.clone()).collect();
+    for Decision { plan, record } in decisions {
+        let spec = project.services.get(&plan.service);
+        let initialized_service = spec.and_then(|spec| spec.initialized_service());
+        let is_completed = initialized_service.is_some_and(|initialized_service| {
+            up_to_date_services.iter().any(|service| service.as_str() == initialized_service)
+        });
+        if is_completed && matches!(plan.action, PlannedAction::Create | PlannedAction::Replace) {
+            if !is_global(&plan.service) {
+                record.completed_slots = (1..=record.replicas).map(Slot).collect();
+            }
+            plan.action = PlannedAction::Update;
+        }
+    }
+}

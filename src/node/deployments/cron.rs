@@ -1,0 +1,56 @@
+//! Scheduled services: the times of their next runs.
+
+use crate::{
+    model::{Millis, Moment, ProjectName, ScheduledTime, ServiceKey, WallTime, spec::ServiceSpec},
+    node::{Now, store::Store},
+    state::{Intent, ServiceRecord},
+};
+
+/// The maximum time between two checks of the clock, as somebody may change it.
+const CHECK_INTERVAL: Millis = Millis::from_secs(30);
+
+/// When to reconcile a project again because a scheduled run may be due.
+pub(in crate::node) fn next_cron_check(
+    store: &Store,
+    project: &ProjectName,
+    now: Now,
+) -> Option<Moment> {
+    let parsed = store.projects.get(project)?;
+    let time = store.cluster.time_of_day(now);
+    let delays = store.state.services_of(project).filter_map(|(key, record)| {
+        let cron = parsed.spec.services.get(&key.service)?.extension.cron.as_ref()?;
+        let is_enabled = record.intent == Intent::Run && record.replicas != 0;
+        let next_run = cron
+            .schedule
+            .next_after(&cron.time_zone, ScheduledTime::from_time(time))
+            .filter(|_| is_enabled)?;
+        Some(Millis(next_run.time().0.saturating_sub(time.0)))
+    });
+    Some(now.moment + delays.min()?.clamp(Millis(1), CHECK_INTERVAL))
+}
+
+/// The time after which a service that is deployed now runs on its schedule; `None` without a schedule. An enabled
+/// service with an unchanged schedule keeps its value, so that it misses no run.
+pub(in crate::node) fn scheduled_after(
+    store: &Store,
+    key: &ServiceKey,
+    spec: &ServiceSpec,
+    now: Now,
+) -> Option<ScheduledTime> {
+    let cron = spec.extension.cron.as_ref()?;
+    let current = store.state.services().get(key);
+    let enabled = current.filter(|service| service.intent == Intent::Run && service.replicas != 0);
+    let is_same_schedule =
+        store.projects.spec_of(key).and_then(|service| service.extension.cron.as_ref())
+            == Some(cron);
+    let unchanged =
+        enabled.and_then(|service| service.scheduled_after).filter(|_| is_same_schedule);
+    Some(unchanged.unwrap_or_else(|| ScheduledTime::from_time(store.cluster.time_of_day(now))))
+}
+
+/// Makes a suspended service follow its schedule from `time` on, so that it does not catch up on earlier runs.
+pub(super) fn restart_schedule(time: WallTime, record: &mut ServiceRecord) {
+    if record.intent != Intent::Run || record.replicas == 0 {
+        record.scheduled_after = record.scheduled_after.map(|_| ScheduledTime::from_time(time));
+    }
+}

@@ -1,0 +1,306 @@
+//! The nodes that services must run on, because of local data or a locally built image.
+
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use super::decision::Decision;
+use crate::{
+    model::{NodeId, ServiceKey, ServiceName, Slot, spec::PullPolicy},
+    node::{
+        DataLocation, DeployRequest, Now, RequiredNode, placement::services::place_planned,
+        projects::parsed_project::ParsedProject, store::Store,
+    },
+    scheduler::{self, Count, PlacementGroup, PlacementRequest, PlacementRules, local_image},
+    state::ServiceRecord,
+};
+
+/// The services of a planned deployment that can run on one node only, with that node. Empty without a cluster.
+pub(in crate::node) fn required_nodes(
+    store: &Store,
+    parsed: &ParsedProject,
+    selected: &BTreeSet<ServiceName>,
+    request: &DeployRequest,
+) -> Vec<RequiredNode> {
+    if !store.cluster.is_joined() {
+        return vec![];
+    }
+    let mut required_nodes = vec![];
+    for group in planned_colocation_groups(store, parsed).iter() {
+        let rules = |service: &ServiceName| parsed.rules.get(service);
+        let has_data = |service: &ServiceName| {
+            rules(service)
+                .is_some_and(|rule| rule.paths().iter().any(|path| is_node_local(store, path)))
+        };
+        let node = group.iter().any(has_data).then(|| data_node(store, parsed, group)).flatten();
+        for service in group.iter().filter(|service| selected.contains(*service)) {
+            let Some(rules) = rules(service) else { continue };
+            let data = node.filter(|_| has_data(service)).map(|(node, is_new)| DataLocation {
+                node,
+                paths: rules
+                    .paths()
+                    .iter()
+                    .filter(|path| is_node_local(store, path))
+                    .cloned()
+                    .collect(),
+                is_new,
+            });
+            let spec = parsed.spec.services.get(service);
+            // The image is never pulled, and this machine lacks it.
+            let lacks_image = spec.is_some_and(|spec| {
+                !spec.has_build
+                    && spec.pull == PullPolicy::Never
+                    && !request.images.contains_key(service)
+            });
+            let is_built = parsed.has_local_image(service) && !lacks_image;
+            let image = is_built.then(|| image_node(store, service, rules, request)).flatten();
+            let data = data.or_else(|| volumes_without_image(store, rules, image?));
+            if data.is_none() && image.is_none() {
+                continue;
+            }
+            let is_replicated = spec.is_some_and(|spec| !spec.deploy.mode.is_global());
+            let starts_on = match &data {
+                Some(data) => data.is_new.then_some(data.node),
+                None => {
+                    image.filter(|image| *image == store.me && !is_image_on_others(store, rules))
+                }
+            };
+            let starts_on = starts_on.filter(|_| is_replicated);
+            required_nodes.push(RequiredNode { service: service.clone(), data, image, starts_on });
+        }
+    }
+    required_nodes
+}
+
+/// The groups of services in a planned deployment that must share a node. Services with the same data path are in
+/// one group, unless the path is on a network file system or the services already run on different nodes.
+pub(super) fn planned_colocation_groups<'a>(
+    store: &Store,
+    parsed: &'a ParsedProject,
+) -> Cow<'a, [Vec<ServiceName>]> {
+    let project = &parsed.spec.name;
+    let current = store.projects.get(project);
+    parsed.colocation_groups(|path, services| {
+        let uses_path = |service: &&ServiceName| {
+            let rules = current.and_then(|parsed| parsed.rules.get(*service));
+            rules.is_some_and(|rules| rules.paths().iter().any(|data_path| data_path == path))
+        };
+        let current_users: Vec<ServiceName> = services.iter().filter(uses_path).cloned().collect();
+        is_node_local(store, path) && store.containers.are_on_one_node(project, &current_users)
+    })
+}
+
+/// Whether the data of a path belongs to one node: a node advertises it, or the path is not on a network file
+/// system.
+fn is_node_local(store: &Store, path: &str) -> bool {
+    !store.host.advertised_resources.is_shared(path)
+        || store.node_cache.nodes_with_resource(path).next().is_some()
+}
+
+/// The node for the data of a colocation group, and whether the data is new there. This is the node that has the
+/// data or runs the services already. For new data it is this node, which the user has chosen for the request, if
+/// the services may run here.
+fn data_node(
+    store: &Store,
+    parsed: &ParsedProject,
+    group: &[ServiceName],
+) -> Option<(NodeId, bool)> {
+    let affinities = group
+        .iter()
+        .filter_map(|service| parsed.rules.get(service))
+        .flat_map(PlacementRules::data_affinities);
+    let advertised =
+        affinities.flat_map(|resource| store.node_cache.nodes_with_resource(resource)).next();
+    let current = store.projects.get(&parsed.spec.name);
+    // A node with an earlier version does not advertise the data of its containers.
+    let keeps_data = |service: &ServiceName| {
+        let [before, after] = [current, Some(parsed)].map(|parsed| parsed?.rules.get(service));
+        let paths_before = before.map_or(&[][..], PlacementRules::paths);
+        after.is_some_and(|rules| rules.paths().iter().any(|path| paths_before.contains(path)))
+    };
+    let containers = store.containers.of_project(&parsed.spec.name).filter(|container| {
+        let service = &container.service.service;
+        container.runtime_id.is_some() && group.contains(service) && keeps_data(service)
+    });
+    if let Some(node) = advertised.or_else(|| containers.map(|container| container.node).next()) {
+        return Some((node, false));
+    }
+    first_node(store, parsed, group).map(|node| (node, true))
+}
+
+/// The location of a service's volumes, if the node with its built image does not have them: then the service can
+/// start on no node.
+fn volumes_without_image(
+    store: &Store,
+    rules: &PlacementRules,
+    image: NodeId,
+) -> Option<DataLocation> {
+    let nodes: Vec<NodeId> = rules
+        .data_affinities()
+        .flat_map(|resource| store.node_cache.nodes_with_resource(resource))
+        .collect();
+    let node = nodes.first().copied().filter(|_| !nodes.contains(&image))?;
+    Some(DataLocation { node, paths: rules.data_affinities().cloned().collect(), is_new: false })
+}
+
+/// The node that has a service's built image. If no node advertises it, this is the current node, provided that the
+/// request names the image. For a dry run this node needs only a runtime, as a missing image is built later.
+fn image_node(
+    store: &Store,
+    service: &ServiceName,
+    rules: &PlacementRules,
+    request: &DeployRequest,
+) -> Option<NodeId> {
+    let nodes =
+        || rules.image().into_iter().flat_map(|text| store.node_cache.nodes_with_resource(text));
+    let will_have_image = || match rules.image() {
+        Some(_) => request.images.contains_key(service),
+        None => request.dry_run && store.node_cache.has_runtime(store.me),
+    };
+    let node = nodes().find(|node| *node == store.me).or_else(|| nodes().next());
+    node.or_else(|| will_have_image().then_some(store.me))
+}
+
+/// Whether another node has a service's built image, too.
+fn is_image_on_others(store: &Store, rules: &PlacementRules) -> bool {
+    let is_other = |node: NodeId| node != store.me;
+    rules.image().is_some_and(|text| store.node_cache.nodes_with_resource(text).any(is_other))
+}
+
+/// The node on which a new colocation group starts: this node if it is suitable, or the one that the scheduler
+/// chooses. `None` if no node is suitable. That includes this node if other programs use a port or name that the
+/// services need, which the scheduler does not know yet.
+fn first_node(store: &Store, parsed: &ParsedProject, group: &[ServiceName]) -> Option<NodeId> {
+    let project = &parsed.spec.name;
+    let has_conflict = !store
+        .host
+        .advertised_resources
+        .conflicting_uses(group.iter().filter_map(|service| parsed.rules.get(service)))
+        .is_empty();
+    let key =
+        |service: &ServiceName| ServiceKey { project: project.clone(), service: service.clone() };
+    let keys: Vec<ServiceKey> = group.iter().map(key).collect();
+    let requested_nodes = BTreeMap::new();
+    let requests = keys.iter().filter_map(|service| {
+        let rules = parsed.rules.get(&service.service)?;
+        let count = Count::Slots(1);
+        Some(PlacementRequest {
+            service,
+            rules,
+            count,
+            slots_to_place: None,
+            holders: &[],
+            requested_nodes: &requested_nodes,
+        })
+    });
+    let group = PlacementGroup { requests: requests.collect(), colocated: 1 < group.len() };
+    let usage = store.containers.usage();
+    let verdicts =
+        scheduler::explain(&group, &keys.first()?.service, store.node_cache.nodes(), usage);
+    let own_verdict = verdicts.iter().find(|verdict| verdict.node == store.me);
+    if !has_conflict
+        && own_verdict
+            .is_some_and(|verdict| verdict.rejections.is_empty() || !verdict.slots.is_empty())
+    {
+        return Some(store.me);
+    }
+    let assigned = scheduler::place(&group, store.node_cache.nodes(), usage)
+        .assignments
+        .first()
+        .map(|assignment| assignment.node);
+    assigned.filter(|node| !has_conflict || *node != store.me)
+}
+
+/// Records the nodes for services with new volumes in their requested nodes. Otherwise nodes that disagree about
+/// which members are alive could place such a service differently, and create its volume twice.
+pub(super) fn choose_nodes_for_new_volumes(
+    store: &Store,
+    parsed: &ParsedProject,
+    decisions: &mut [Decision],
+    external_volumes: &BTreeSet<String>,
+    now: Now,
+) {
+    if !store.cluster.is_joined() {
+        return;
+    }
+    let project = &parsed.spec.name;
+    let key =
+        |service: &ServiceName| ServiceKey { project: project.clone(), service: service.clone() };
+    let mut records: BTreeMap<ServiceName, &mut ServiceRecord> = decisions
+        .iter_mut()
+        // A scheduled service has a new slot for each run.
+        .filter(|decision| decision.record.scheduled_after.is_none())
+        .map(|decision| (decision.plan.service.clone(), &mut decision.record))
+        .collect();
+    let has_volumes = |service: &ServiceName| {
+        let spec = parsed.spec.services.get(service);
+        let mut volumes = parsed.rules.get(service).into_iter().flat_map(PlacementRules::volumes);
+        spec.is_some_and(|spec| !spec.deploy.mode.is_global()) && volumes.next().is_some()
+    };
+    let has_data = |service: &ServiceName| {
+        let mut data =
+            parsed.rules.get(service).into_iter().flat_map(PlacementRules::data_affinities);
+        store.containers.of_service(&key(service)).next().is_some()
+            || data.any(|resource| {
+                external_volumes.contains(resource)
+                    || store.node_cache.nodes_with_resource(resource).next().is_some()
+            })
+    };
+    for group in planned_colocation_groups(store, parsed).iter() {
+        let is_new =
+            group.iter().any(|service| records.contains_key(service) && has_volumes(service))
+                && !group.iter().any(has_data);
+        if !is_new {
+            continue;
+        }
+        let group_records = group.iter().filter_map(|service| {
+            let planned = records.get(service).map(|record| Arc::new((**record).clone()));
+            let key = key(service);
+            let record = planned.or_else(|| store.state.services().get(&key).cloned())?;
+            Some((key, record))
+        });
+        let placement =
+            place_planned(store, parsed, group_records.collect(), store.node_cache.nodes(), now);
+        for assignment in placement.assignments {
+            if let Some(record) = records.get_mut(&assignment.service) {
+                record.requested_nodes.entry(assignment.slot).or_insert(assignment.node);
+            }
+        }
+    }
+}
+
+/// Advertises the new data and the built images of this node, and records the required nodes in the services'
+/// requested nodes.
+pub(super) fn apply_required_nodes(
+    store: &mut Store,
+    required_nodes: &[RequiredNode],
+    decisions: &mut [Decision],
+    request: &DeployRequest,
+    now: Now,
+) {
+    let built = required_nodes.iter().filter(|node| node.image.is_some());
+    let images = built.filter_map(|node| local_image(request.images.get(&node.service)?));
+    images
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .for_each(|image| store.host.advertised_resources.add_path_or_image(image));
+    for RequiredNode { service, data, starts_on, .. } in required_nodes {
+        let new_data = data.iter().filter(|location| location.is_new && location.node == store.me);
+        let paths: Vec<String> =
+            new_data.flat_map(|location| location.paths.iter().cloned()).collect();
+        paths.into_iter().for_each(|path| store.host.advertised_resources.add_path_or_image(path));
+        let Some(node) = *starts_on else { continue };
+        let decision = decisions.iter_mut().find(|decision| decision.plan.service == *service);
+        // A scheduled service has a new slot for each run.
+        let decision = decision.filter(|decision| decision.record.scheduled_after.is_none());
+        if let Some(Decision { record, .. }) = decision {
+            record.requested_nodes.extend((1..=record.replicas).map(|number| (Slot(number), node)));
+        }
+    }
+    let external = request.external_volumes.iter().cloned();
+    external.for_each(|volume| store.host.advertised_resources.add_external_volume(volume));
+    // The record is written before the deployment, so that the other nodes place its services correctly.
+    store.write_own_record(now);
+}

@@ -1,0 +1,232 @@
+//! The decided change of a deployment, and how it is written to the state.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use serde_json::Value;
+
+use super::{
+    commands::restart_services,
+    init::{initialized_service, is_init_container_of},
+};
+use crate::{
+    compose::diff,
+    model::{
+        ContentHash, Millis, ProjectName, ServiceKey, ServiceName,
+        spec::{ProjectSpec, ServiceSpec},
+    },
+    node::{
+        Now, PlannedAction, PlannedService,
+        projects::{definition, parsed_project::ParsedProject},
+        secrets::mounts::drop_unused_secrets,
+        store::Store,
+    },
+    reconcile,
+    state::{
+        Change, DeploymentRecord, Intent, RevisionKey, RevisionRecord, Rollout, ServiceRecord,
+        Template,
+    },
+};
+
+/// The planned change of one service, and its new record.
+pub(in crate::node) struct Decision {
+    pub(in crate::node) plan: PlannedService,
+    pub(in crate::node) record: ServiceRecord,
+}
+
+/// The parts of a new version of a deployment, apart from its services' records.
+pub(in crate::node) struct NewDeployment<'a> {
+    pub(in crate::node) model: &'a Value,
+    /// The specs of the services that are applied.
+    pub(in crate::node) spec: Option<&'a ProjectSpec>,
+    /// The parsed project, if all services are applied. This step only stores it, and later steps apply it: that would
+    /// take too long for one step if there are a thousand services.
+    pub(in crate::node) parsed: Option<ParsedProject>,
+    pub(in crate::node) working_dir: &'a str,
+    pub(in crate::node) files: &'a [String],
+    pub(in crate::node) version: u64,
+    /// The version that is restored, if this is a rollback.
+    pub(super) rollback_to: Option<u64>,
+    /// Whether the project's networks span the nodes.
+    pub(in crate::node) overlay: bool,
+    /// The time that replaced containers may take to stop.
+    pub(in crate::node) grace: Option<Millis>,
+    /// The writes of the request's secrets.
+    pub(in crate::node) secrets: Vec<Change>,
+}
+
+/// The number of versions of a deployment that are kept.
+pub(super) const REVISIONS_KEPT_MAX: usize = 10;
+
+/// The previous template and the rollout of a service that changes from its current record to `template`.
+pub(super) fn next_rollout(
+    store: &Store,
+    key: &ServiceKey,
+    spec: &ServiceSpec,
+    current: Option<&ServiceRecord>,
+    template: &Template,
+    has_canary: bool,
+) -> (Option<Arc<Template>>, Rollout) {
+    let is_job = spec.deploy.mode.is_job();
+    let is_ready = store.last_reported.is_ready(key);
+    let (previous, rollout) =
+        reconcile::begin_rollout(current, template, has_canary && !is_job, is_ready);
+    // A job has no previous template to roll back to. The runs of a scheduled service keep the template that they
+    // were created from.
+    let is_scheduled = spec.extension.cron.is_some();
+    let rollout = if is_scheduled { Rollout::default() } else { rollout };
+    (previous.filter(|_| !is_job), rollout)
+}
+
+/// The deployed services that the new model lacks: first those that stay, then those that are removed.
+pub(in crate::node) fn orphans(
+    store: &Store,
+    project: &ProjectSpec,
+    inactive: &[ServiceName],
+    remove: bool,
+) -> (Vec<ServiceName>, Vec<ServiceKey>) {
+    let services = store.state.services_of(&project.name);
+    let orphans = services.filter(|(key, record)| {
+        let is_no_orphan = matches!(record.intent, Intent::DeleteService { .. })
+            || inactive.contains(&key.service)
+            || is_init_container_of(store, key, inactive);
+        !project.services.contains_key(&key.service) && !is_no_orphan
+    });
+    let orphans: Vec<ServiceKey> = orphans.map(|(key, _)| key.clone()).collect();
+    if remove {
+        (vec![], orphans)
+    } else {
+        let orphans =
+            orphans.into_iter().filter(|service| initialized_service(store, service).is_none());
+        (orphans.map(|key| key.service).collect(), vec![])
+    }
+}
+
+/// Writes a deployment. The record of its revision is the last write, so that a member with that record has all
+/// writes of the deployment (`docs/protocol/state.md`, "Deployments").
+pub(in crate::node) fn apply(
+    store: &mut Store,
+    name: &ProjectName,
+    deployment: NewDeployment<'_>,
+    mut decisions: Vec<Decision>,
+    removed: &[ServiceKey],
+    now: Now,
+) {
+    let mut model = definition::without_services(deployment.model);
+    let model_before =
+        store.state.deployments().get(name).map(|deployment| deployment.model.parse());
+    let model_before: Value = model_before.and_then(Result::ok).unwrap_or_default();
+    let is_same_model = model_before == model;
+    let mut snapshot = |template: &Template| match &template.referenced_definitions {
+        None if is_same_model => template.clone(),
+        Some(_) | None => definition::snapshot_references(template, &model_before, &mut model),
+    };
+    for Decision { record, .. } in &mut decisions {
+        record.previous = record.previous.as_deref().map(|template| Arc::new(snapshot(template)));
+    }
+    let applied: BTreeSet<ServiceName> =
+        decisions.iter().map(|decision| decision.plan.service.clone()).collect();
+    let other_services =
+        store.state.services_of(name).filter(|(key, _)| !applied.contains(&key.service));
+    let other_changes = other_services.filter_map(|(key, service)| {
+        let previous = service.previous.as_deref().map(|template| Arc::new(snapshot(template)));
+        let mut record = ServiceRecord {
+            template: snapshot(&service.template),
+            previous,
+            ..(**service).clone()
+        };
+        if removed.contains(key) {
+            (record.intent, record.grace) =
+                (Intent::DeleteService { volumes: false }, deployment.grace);
+        }
+        (record != **service).then(|| Change::Service(key.clone(), Some(Arc::new(record))))
+    });
+    let other_changes: Vec<Change> = other_changes.collect();
+    let record = DeploymentRecord {
+        version: deployment.version,
+        model: model.to_string().into(),
+        working_dir: deployment.working_dir.to_owned(),
+        files: deployment.files.to_vec(),
+        updated: now.wall,
+        overlay: deployment.overlay,
+        removal: None,
+    };
+    let mut changes = vec![Change::Deployment(name.clone(), Some(Arc::new(record)))];
+    changes.extend(deployment.secrets.iter().cloned().chain(other_changes));
+    let mut replaced = BTreeSet::new();
+    for Decision { plan, record } in decisions {
+        if plan.action == PlannedAction::Replace {
+            replaced.insert(plan.service.clone());
+        }
+        let key = ServiceKey { project: name.clone(), service: plan.service };
+        changes.push(Change::Service(key, Some(Arc::new(record))));
+    }
+    store.write_batch(changes, now);
+    // This includes dependents that are replaced themselves, as they must stop before their dependencies.
+    let dependents = match deployment.parsed {
+        Some(parsed) => {
+            let dependents =
+                store.projects.restarting_dependents_after(name, &parsed.spec, &replaced);
+            store.projects.set_planned(name, parsed);
+            dependents
+        }
+        None => {
+            if let Some(spec) = deployment.spec {
+                store.projects.cache_specs(&store.state, name, spec, &applied);
+            }
+            store.reparse_project(name);
+            store.projects.restarting_dependents(name, &replaced)
+        }
+    };
+    restart_services(store, name, dependents, deployment.grace, now);
+    record_revision(store, name, deployment.rollback_to, now);
+}
+
+/// Adds the current version of a deployment to its history, and deletes the oldest versions.
+pub(super) fn record_revision(
+    store: &mut Store,
+    name: &ProjectName,
+    returns_to: Option<u64>,
+    now: Now,
+) {
+    let Some(deployment) = store.state.deployments().get(name) else { return };
+    let services = store.state.services_of(name);
+    let services =
+        services.filter(|(_, service)| !matches!(service.intent, Intent::DeleteService { .. }));
+    let record = RevisionRecord {
+        created: now.wall,
+        created_by: store.me,
+        returns_to,
+        model: deployment.model.clone(),
+        services: services
+            .map(|(key, service)| (key.service.clone(), service.template.clone()))
+            .collect(),
+    };
+    let (version, content) = (deployment.version, content_hash(&record));
+    let key = RevisionKey { project: name.clone(), version, content };
+    // If the content has not changed, the new entry replaces the last one.
+    let last = store.state.revisions_of(name).map(|(key, _)| key).last();
+    let same_content =
+        last.filter(|revision| revision.content == content && **revision != key).cloned();
+    store.write(Change::Revision(key, Some(Arc::new(record))), now);
+    if let Some(same_content) = same_content {
+        store.write(Change::Revision(same_content, None), now);
+    }
+    // The current version is always kept, even if the other side of a former partition has reached higher versions.
+    let others = store.state.revisions_of(name).map(|(key, _)| key);
+    let others: Vec<RevisionKey> =
+        others.filter(|revision| revision.version != version).cloned().collect();
+    let excess = (others.len() + 1).saturating_sub(REVISIONS_KEPT_MAX);
+    for key in others.into_iter().take(excess) {
+        store.write(Change::Revision(key, None), now);
+    }
+    drop_unused_secrets(store, now);
+}
+
+/// A hash of a version's content, which is the same on every node.
+fn content_hash(record: &RevisionRecord) -> ContentHash {
+    let services = record.services.iter();
+    let texts =
+        services.map(|(name, template)| format!("{name} {} {:?}", template.hash, template.image));
+    let texts: Vec<String> = texts.chain([record.model.to_string()]).collect();
+    ContentHash(diff::template_hash(&Value::Null, texts.iter().map(|text| text.as_bytes())).0)
+}

@@ -1,0 +1,385 @@
+//! Deployments: plans the changes for a model, and writes them to the state.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use super::{
+    completed_init::skip_completed_init_containers,
+    cron::scheduled_after,
+    data_location::{apply_required_nodes, choose_nodes_for_new_volumes, required_nodes},
+    decision::{Decision, NewDeployment, apply, next_rollout, orphans},
+    http_routes::route_errors,
+    init::{self, obsolete_init_containers},
+    lookup::refuse_during_removal,
+    overlay::can_use_overlay,
+    placement_checks::check_placement,
+    planned_services::{planned_service, planned_services},
+    ports::conflicts,
+};
+use crate::{
+    model::{
+        ImageId, ServiceKey, ServiceName, TemplateHash,
+        spec::{ProjectSpec, ServiceSpec},
+    },
+    node::{
+        DeployRequest, DeploymentPlan, FieldError, Now, ParsedModel, Refusal, Response,
+        cluster_images::cluster_image_errors,
+        preflight,
+        projects::{definition, parsed_model::Definition},
+        secrets::mounts::{has_named_secret, secret_changes, secret_errors},
+        store::Store,
+        volumes::{backups::backup_errors, standby_specs::standby_errors},
+    },
+    state::{Intent, SealedSecret, SecretPath, ServiceRecord, Template},
+};
+
+/// The model to deploy.
+struct Model<'a> {
+    project: &'a ProjectSpec,
+    /// The definition of each service in the model.
+    definitions: &'a BTreeMap<ServiceName, Definition>,
+    /// For each pre-rollout job, the services that wait for it.
+    dependents_by_job: BTreeMap<&'a ServiceName, Vec<&'a ServiceSpec>>,
+}
+
+/// Plans a deployment, and applies it unless the request is a dry run.
+pub(in crate::node) fn deploy(
+    store: &mut Store,
+    request: &DeployRequest,
+    now: Now,
+) -> Result<Response, Refusal> {
+    let parsed_model = match &request.parsed_model {
+        Some(parsed_model) => Arc::clone(parsed_model),
+        None => Arc::new(ParsedModel::parse(&request.model)?),
+    };
+    let ParsedModel { project, definitions, .. } = &*parsed_model;
+    if let Some(external_uses) = &request.external_uses {
+        store.host.advertised_resources.update_external_uses(external_uses, &store.projects);
+    }
+    let name = project.name.clone();
+    let current = store.state.deployments().get(&name).cloned();
+    let version = current.as_ref().map_or(0, |deployment| deployment.version);
+    refuse_during_removal(store, &name)?;
+    if let Some(planned) = request.if_version.filter(|number| *number != version) {
+        return Err(Refusal::VersionConflict { project: name, version, planned });
+    }
+    let selected = selected_services(project, request)?;
+    // Networks change only for all services at once, as a service in the old network could not reach the others.
+    let applies_all = selected.len() == project.services.len() && !request.no_recreate;
+    let overlay = current.as_ref().is_some_and(|deployment| deployment.overlay)
+        || (applies_all && can_use_overlay(store));
+    let errors = deployment_errors(store, project, &selected, request, overlay);
+    if !request.dry_run {
+        preflight::refuse_errors(&errors)?;
+    }
+    let mut decisions = vec![];
+    let model = Model { project, definitions, dependents_by_job: dependents_by_job(project) };
+    for service in &selected {
+        let Some(definition) = definitions.get(service) else { continue };
+        decisions.push(decide(store, &model, service, definition, request, overlay, now)?);
+    }
+    skip_completed_init_containers(store, project, &mut decisions);
+    let parsed = parsed_model.parsed_project(&images_of(&decisions), overlay);
+    let required_nodes = required_nodes(store, &parsed, &selected, request);
+    let (orphans, mut removed) = orphans(store, project, &request.inactive, request.remove_orphans);
+    removed.extend(obsolete_init_containers(store, project, &selected));
+    let (networks, volumes) = new_networks_and_volumes(store, project);
+    let mut planned = DeploymentPlan {
+        version_before: version,
+        version: version + 1,
+        services: planned_services(store, &decisions, &removed),
+        networks,
+        volumes,
+        orphans,
+        overlay,
+        required_nodes,
+        errors,
+        unplaced: vec![],
+    };
+    if request.dry_run {
+        check_placement(store, &parsed, &decisions, &mut planned, now);
+    } else {
+        let volumes = &request.external_volumes;
+        choose_nodes_for_new_volumes(store, &parsed, &mut decisions, volumes, now);
+        apply_required_nodes(store, &planned.required_nodes, &mut decisions, request, now);
+        let deployment = NewDeployment {
+            model: &parsed_model.model_without_services,
+            spec: Some(project),
+            parsed: Some(parsed).filter(|_| applies_all),
+            working_dir: &request.working_dir,
+            files: &request.files,
+            version: version + 1,
+            rollback_to: None,
+            overlay,
+            grace: request.grace,
+            secrets: secret_changes(store, &name, request)?,
+        };
+        apply(store, &name, deployment, decisions, &removed, now);
+    }
+    Ok(Response::Planned(Box::new(planned)))
+}
+
+/// The reasons why the selected services cannot run in the cluster as it is.
+fn deployment_errors(
+    store: &Store,
+    project: &ProjectSpec,
+    selected: &BTreeSet<ServiceName>,
+    request: &DeployRequest,
+    overlay: bool,
+) -> Vec<FieldError> {
+    let mut errors = conflicts(store, project, selected, &request.scale, overlay);
+    errors.extend(secret_errors(store, project, selected));
+    errors.extend(route_errors(store, project, selected));
+    let deployed = store.projects.iter().map(|(_, parsed)| &*parsed.spec);
+    let has_secret = |name: &str| has_named_secret(&store.state, &project.name, name);
+    errors.extend(backup_errors(&store.state, project, deployed, has_secret));
+    errors.extend(cluster_image_errors(store, request));
+    errors.extend(standby_errors(store, project));
+    errors
+}
+
+/// The keys of the project's new networks and volumes, without external ones.
+fn new_networks_and_volumes(store: &Store, project: &ProjectSpec) -> (Vec<String>, Vec<String>) {
+    let current = store.projects.get(&project.name).map(|parsed| &parsed.spec);
+    let networks = project.networks.iter().filter(|(key, network)| {
+        !network.external && !current.is_some_and(|project| project.networks.contains_key(*key))
+    });
+    let volumes = project.volumes.iter().filter(|(key, volume)| {
+        !volume.external && !current.is_some_and(|project| project.volumes.contains_key(*key))
+    });
+    (networks.map(|(key, _)| key.clone()).collect(), volumes.map(|(key, _)| key.clone()).collect())
+}
+
+/// Decides the change of one service.
+fn decide(
+    store: &Store,
+    model: &Model<'_>,
+    service: &ServiceName,
+    definition: &Definition,
+    request: &DeployRequest,
+    overlay: bool,
+    now: Now,
+) -> Result<Decision, Refusal> {
+    let project = model.project;
+    let key = ServiceKey { project: project.name.clone(), service: service.clone() };
+    let Some(spec) = project.services.get(service) else {
+        return Err(Refusal::NotFound { what: "service", name: service.to_string() });
+    };
+    if let Some(error) = &definition.name_error {
+        return Err(Refusal::Invalid(vec![format!("services.{service}: {error}")]));
+    }
+    let current = store.state.services().get(&key);
+    let base = base_hash(store, model, spec, definition, request);
+    let base = if overlay { definition::overlay_template_hash(base, spec) } else { base };
+    let replicas_in_file = definition::replica_count(spec.deploy.mode);
+    let default_replicas = current
+        .filter(|_| request.only_secrets)
+        .map_or(replicas_in_file, |service| service.replicas);
+    let replicas = request.scale.get(service).copied().unwrap_or(default_replicas);
+    if request.scale.contains_key(service) {
+        definition::check_scale(spec, replicas)?;
+    }
+    // The record, if its containers stay.
+    let unchanged =
+        current.filter(|service| request.no_recreate || service.template.base_hash == base);
+    let hash = match (request.recreate_nonce(spec), unchanged) {
+        (Some(nonce), _) => definition::forced_template_hash(base, nonce),
+        (None, Some(current)) => current.template.hash,
+        (None, None) => base,
+    };
+    let image = pinned_image(store, &key, spec, request);
+    let template = Template {
+        definition: definition.text.clone(),
+        base_hash: unchanged.map_or(base, |service| service.template.base_hash),
+        hash,
+        image,
+        referenced_definitions: None,
+    };
+    let is_running = is_running(current, &template);
+    let intent = intent_of(project, spec, request, current, &template);
+    let start_requests = current.map_or(0, |service| service.start_requests);
+    let is_deleted =
+        |service: &&Arc<ServiceRecord>| matches!(service.intent, Intent::DeleteService { .. });
+    let previous_record = current.filter(|service| !is_deleted(service)).map(AsRef::as_ref);
+    let has_canary = spec.extension.canary.is_some();
+    let (previous, rollout) =
+        next_rollout(store, &key, spec, previous_record, &template, has_canary);
+    let completed_slots = previous_record
+        .filter(|service| service.template.is_same(&template))
+        .map(|service| service.completed_slots.clone());
+    let mut record = ServiceRecord {
+        template,
+        previous,
+        rollout,
+        requested_nodes: current.map(|service| service.requested_nodes.clone()).unwrap_or_default(),
+        scheduled_after: scheduled_after(store, &key, spec, now),
+        completed_slots: completed_slots.unwrap_or_default(),
+        replicas,
+        intent,
+        restart_requests: current.map_or(0, |service| service.restart_requests),
+        start_requests: start_requests + u64::from(!(request.no_start && is_running)),
+        grace: request.grace,
+        renew_volumes: request.renew_volumes,
+    };
+    store.reset_rollout_if_empty(&key, &mut record);
+    let plan = planned_service(store, &key, current.map(AsRef::as_ref), &record);
+    Ok(Decision { plan, record })
+}
+
+/// The digest or id of the image that a service is pinned to: the requested image, or the previous one if the
+/// image's name has not changed.
+fn pinned_image(
+    store: &Store,
+    key: &ServiceKey,
+    spec: &ServiceSpec,
+    request: &DeployRequest,
+) -> Option<ImageId> {
+    let current = store.state.services().get(key);
+    let current_image = current.and_then(|service| service.template.image.clone());
+    if request.no_recreate && current.is_some() {
+        return current_image;
+    }
+    let is_same_name = store
+        .projects
+        .spec_of(key)
+        .is_some_and(|service| service.container.image == spec.container.image);
+    request.images.get(&key.service).cloned().or(current_image.filter(|_| is_same_name))
+}
+
+/// The template hash of a service: a hash of its definition, configs and secrets. For a pre-rollout job it includes
+/// the hashes of the services that wait for it, so that the job runs again for each of their versions.
+fn base_hash(
+    store: &Store,
+    model: &Model<'_>,
+    spec: &ServiceSpec,
+    definition: &Definition,
+    request: &DeployRequest,
+) -> TemplateHash {
+    let project = model.project;
+    let dependents = model.dependents_by_job.get(&spec.name).into_iter().flatten();
+    let dependents =
+        dependents.filter_map(|service| Some((*service, model.definitions.get(&service.name)?)));
+    let mut dependent_hashes = vec![];
+    for (service, definition) in dependents {
+        dependent_hashes.push(
+            template_hash_with(store, project, service, definition, request, &[]).to_string(),
+        );
+        // An init container must also run again for a new image of its service.
+        if spec.initialized_service().is_some() {
+            let key = ServiceKey { project: project.name.clone(), service: service.name.clone() };
+            dependent_hashes
+                .extend(pinned_image(store, &key, service, request).map(|image| image.to_string()));
+        }
+    }
+    template_hash_with(store, project, spec, definition, request, &dependent_hashes)
+}
+
+/// The template hash of a service, from its own definition and the hashes of its dependents.
+fn template_hash_with(
+    store: &Store,
+    project: &ProjectSpec,
+    spec: &ServiceSpec,
+    definition: &Definition,
+    request: &DeployRequest,
+    dependent_hashes: &[String],
+) -> TemplateHash {
+    let configs = spec.container.configs.iter();
+    let configs =
+        configs.filter_map(|mount| project.configs.get(&mount.source)?.content.as_deref());
+    let secrets = spec.container.secrets.iter().filter_map(|mount| {
+        let pinned = project.secrets.get(&mount.source).and_then(|secret| secret.version);
+        let version = pinned.or_else(|| {
+            let path = SecretPath::Project(project.name.clone(), mount.source.clone());
+            let sealed = request.secrets.get(&mount.source);
+            let sealed = sealed.or_else(|| store.state.secrets().get(&path).map(AsRef::as_ref));
+            sealed.map(SealedSecret::version)
+        });
+        version.map(|version| version.0.to_be_bytes())
+    });
+    let secrets: Vec<[u8; 16]> = secrets.collect();
+    let secrets = secrets.iter().map(<[u8; 16]>::as_slice);
+    let dependents = dependent_hashes.iter().map(|hash| hash.as_bytes());
+    let mut contents = configs.chain(secrets).chain(dependents).peekable();
+    if contents.peek().is_none() {
+        return definition.template_hash;
+    }
+    definition.hash.template_hash(contents)
+}
+
+/// The intent of a service after a request.
+fn intent_of(
+    project: &ProjectSpec,
+    spec: &ServiceSpec,
+    request: &DeployRequest,
+    current: Option<&Arc<ServiceRecord>>,
+    template: &Template,
+) -> Intent {
+    if let Some(current) = current.filter(|_| request.only_secrets) {
+        return current.intent;
+    }
+    if init::is_unneeded_init_container(project, spec, request, current) {
+        return Intent::RemoveContainers { volumes: false };
+    }
+    // A request with `no_start` does not stop containers that are up to date.
+    if request.no_start && !is_running(current, template) { Intent::Stop } else { Intent::Run }
+}
+
+/// Whether a service should run already, with this template.
+fn is_running(current: Option<&Arc<ServiceRecord>>, template: &Template) -> bool {
+    current
+        .is_some_and(|service| service.intent == Intent::Run && service.template.is_same(template))
+}
+
+/// The images that services are pinned to.
+fn images_of(decisions: &[Decision]) -> BTreeMap<&ServiceName, &ImageId> {
+    decisions
+        .iter()
+        .filter_map(|decision| {
+            Some((&decision.plan.service, decision.record.template.image.as_ref()?))
+        })
+        .collect()
+}
+
+/// The pre-rollout jobs, each with the services that wait for it.
+fn dependents_by_job(project: &ProjectSpec) -> BTreeMap<&ServiceName, Vec<&ServiceSpec>> {
+    let mut dependents: BTreeMap<&ServiceName, Vec<&ServiceSpec>> = BTreeMap::new();
+    for service in project.services.values() {
+        for job in service.pre_rollout_jobs() {
+            dependents.entry(job).or_default().push(service);
+        }
+    }
+    dependents
+}
+
+/// The services to apply: the requested ones with their dependencies.
+fn selected_services(
+    project: &ProjectSpec,
+    request: &DeployRequest,
+) -> Result<BTreeSet<ServiceName>, Refusal> {
+    let requested = request.services.iter().chain(request.scale.keys());
+    for service in requested {
+        if !project.services.contains_key(service) {
+            return Err(Refusal::NotFound { what: "service", name: service.to_string() });
+        }
+    }
+    if request.services.is_empty() {
+        return Ok(project.services.keys().cloned().collect());
+    }
+    let mut selected = BTreeSet::new();
+    let mut pending = request.services.clone();
+    while let Some(service) = pending.pop() {
+        let Some(spec) = project.services.get(&service) else { continue };
+        if selected.insert(service) && !request.no_deps {
+            pending.extend(spec.depends_on.keys().cloned());
+        }
+    }
+    let init_containers = selected
+        .iter()
+        .filter_map(|name| project.services.get(name))
+        .flat_map(|service| &service.init_containers);
+    let init_containers: Vec<ServiceName> = init_containers.cloned().collect();
+    selected.extend(init_containers);
+    Ok(selected)
+}

@@ -1,0 +1,155 @@
+//! Init containers: jobs that run before a service, and that are deployed and removed with it.
+
+use std::{collections::BTreeSet, slice, sync::Arc};
+
+use serde_json::Value;
+
+use super::lookup::service_keys;
+use crate::{
+    model::{
+        ProjectName, ServiceKey, ServiceName, Slot,
+        spec::{ProjectSpec, ServiceSpec},
+    },
+    node::{DeployRequest, Now, Refusal, projects::definition, store::Store},
+    state::{Intent, RevisionRecord, ServiceRecord, Stage, Template},
+};
+
+/// The service that an init container belongs to; `None` if `key` is no init container.
+pub(in crate::node) fn initialized_service<'a>(
+    store: &'a Store,
+    key: &ServiceKey,
+) -> Option<&'a str> {
+    store.projects.spec_of(key)?.initialized_service()
+}
+
+/// The named services of a project with their init containers, or all services if none is named.
+pub(super) fn keys_with_init_containers(
+    store: &Store,
+    project: &ProjectName,
+    services: &[ServiceName],
+) -> Result<Vec<ServiceKey>, Refusal> {
+    let mut keys = service_keys(&store.state, project, services)?;
+    if !services.is_empty() {
+        let init_containers = init_containers_of(store, project, services).into_iter();
+        keys.extend(init_containers.filter(|key| !services.contains(&key.service)));
+    }
+    Ok(keys)
+}
+
+/// The init containers of these services.
+fn init_containers_of(
+    store: &Store,
+    project: &ProjectName,
+    services: &[ServiceName],
+) -> Vec<ServiceKey> {
+    let keys = store.state.services_of(project).map(|(key, _)| key);
+    keys.filter(|key| is_init_container_of(store, key, services)).cloned().collect()
+}
+
+/// Whether a service is an init container of one of these services.
+pub(super) fn is_init_container_of(
+    store: &Store,
+    key: &ServiceKey,
+    services: &[ServiceName],
+) -> bool {
+    let initialized = initialized_service(store, key);
+    initialized.is_some_and(|name| services.iter().any(|service| service.as_str() == name))
+}
+
+/// The deployed init containers that the new definitions of applied services no longer have.
+pub(super) fn obsolete_init_containers(
+    store: &Store,
+    project: &ProjectSpec,
+    applied: &BTreeSet<ServiceName>,
+) -> Vec<ServiceKey> {
+    let deployed = store.state.services_of(&project.name).map(|(key, _)| key);
+    let obsolete = deployed.filter(|key| {
+        let is_applied = |name: &str| applied.iter().any(|service| service.as_str() == name);
+        !project.services.contains_key(&key.service)
+            && initialized_service(store, key).is_some_and(is_applied)
+    });
+    obsolete.cloned().collect()
+}
+
+/// Rolls back the init containers of a service that is rolled back. Those that the earlier version did not have are
+/// removed. The others do not run again, as they have completed for that version before.
+pub(in crate::node) fn roll_back_init_containers(store: &mut Store, key: &ServiceKey, now: Now) {
+    let Some(record) = store.state.services().get(key).cloned() else { return };
+    let spec = store.projects.spec_of_template(key, record.template.hash);
+    let Some(spec) = spec.filter(|_| record.rollout.stage == Stage::RollingBack) else {
+        return;
+    };
+    let init_containers = spec.init_containers.clone();
+    let is_global = spec.deploy.mode.is_global();
+    let has_template = |revision: &&Arc<RevisionRecord>| {
+        let template = revision.services.get(&key.service);
+        template.is_some_and(|template| template.is_same(&record.template))
+    };
+    let revisions = store.state.revisions_of(&key.project).map(|(_, revision)| revision);
+    let revision = revisions.filter(has_template).last().cloned();
+    for init_container in init_containers_of(store, &key.project, slice::from_ref(&key.service)) {
+        if !init_containers.contains(&init_container.service) {
+            store.update_service_status(&init_container, now, |record| {
+                record.intent = Intent::DeleteService { volumes: false };
+            });
+            continue;
+        }
+        let template = revision
+            .as_ref()
+            .and_then(|revision| template_from_revision(store, revision, &init_container));
+        let Some(template) = template else { continue };
+        store.update_service_status(&init_container, now, |record| {
+            record.template = template;
+            // For a global service, the completed nodes are derived from its containers.
+            if !is_global {
+                record.completed_slots = (1..=record.replicas).map(Slot).collect();
+            }
+        });
+    }
+}
+
+/// The template of a service in an earlier revision, with copies of the referenced definitions that have changed
+/// since.
+fn template_from_revision(
+    store: &Store,
+    revision: &RevisionRecord,
+    key: &ServiceKey,
+) -> Option<Template> {
+    let template = revision.services.get(&key.service)?;
+    let old_model: Value = revision.model.parse().ok()?;
+    let mut current_model: Value =
+        store.state.deployments().get(&key.project)?.model.parse().ok()?;
+    Some(definition::snapshot_references(template, &old_model, &mut current_model))
+}
+
+/// Starts the stopped and removed init containers of a service.
+pub(super) fn start_init_containers(store: &mut Store, key: &ServiceKey, now: Now) {
+    for init_container in init_containers_of(store, &key.project, slice::from_ref(&key.service)) {
+        store.update_service(&init_container, now, |record| {
+            if matches!(record.intent, Intent::Stop | Intent::RemoveContainers { .. }) {
+                record.intent = Intent::Run;
+                record.start_requests += 1;
+            }
+        });
+    }
+}
+
+/// Whether an applied service is an init container that need not run: it has not run before, its service has no
+/// replicas, and the request does not name it.
+pub(super) fn is_unneeded_init_container(
+    project: &ProjectSpec,
+    spec: &ServiceSpec,
+    request: &DeployRequest,
+    current: Option<&Arc<ServiceRecord>>,
+) -> bool {
+    let service = spec
+        .initialized_service()
+        .and_then(|name| project.services.get(&name.parse::<ServiceName>().ok()?));
+    let Some(service) = service else { return false };
+    let replicas_in_file = definition::replica_count(service.deploy.mode);
+    let replicas = request.scale.get(&service.name).copied().unwrap_or(replicas_in_file);
+    let is_removed = |record: &Arc<ServiceRecord>| {
+        matches!(record.intent, Intent::RemoveContainers { .. } | Intent::DeleteService { .. })
+    };
+    replicas == 0 && current.is_none_or(is_removed) && !request.services.contains(&spec.name)
+}

@@ -1,0 +1,46 @@
+//! Finds the services that a request names, and whether their project is being removed.
+
+use crate::{
+    model::{ProjectName, ServiceKey, ServiceName},
+    node::{Refusal, store::Store},
+    state::{ClusterState, Removal},
+};
+
+/// Refuses changes to a project during its removal, as they would keep parts of the project.
+pub(in crate::node) fn refuse_during_removal(
+    store: &Store,
+    project: &ProjectName,
+) -> Result<(), Refusal> {
+    if removal_of(store, project).is_some() {
+        let reason = format!("`{project}` is being removed; wait until it is gone, then try again");
+        return Err(Refusal::Conflict(reason));
+    }
+    Ok(())
+}
+
+/// The options of a project's removal, if it is being removed.
+pub(in crate::node) fn removal_of<'a>(
+    store: &'a Store,
+    project: &ProjectName,
+) -> Option<&'a Removal> {
+    store.state.deployments().get(project)?.removal.as_ref()
+}
+
+/// The named services of a project, or all if none is named.
+pub(in crate::node) fn service_keys(
+    state: &ClusterState,
+    project: &ProjectName,
+    services: &[ServiceName],
+) -> Result<Vec<ServiceKey>, Refusal> {
+    if state.deployments().get(project).is_none() {
+        return Err(Refusal::NotFound { what: "deployment", name: project.to_string() });
+    }
+    let keys: Vec<ServiceKey> = state.services_of(project).map(|(key, _)| key.clone()).collect();
+    for service in services {
+        if !keys.iter().any(|key| key.service == *service) {
+            return Err(Refusal::NotFound { what: "service", name: service.to_string() });
+        }
+    }
+    let is_selected = |key: &ServiceKey| services.is_empty() || services.contains(&key.service);
+    Ok(keys.into_iter().filter(is_selected).collect())
+}

@@ -1,0 +1,17 @@
+//! Users' requests about deployments: their checks, their plans, and their writes to the state.
+
+pub(super) mod commands;
+mod completed_init;
+pub(super) mod cron;
+mod data_location;
+mod decision;
+pub(super) mod deploy;
+pub(super) mod http_routes;
+pub(super) mod init;
+pub(super) mod lookup;
+pub(super) mod migrate;
+pub(super) mod overlay;
+mod placement_checks;
+mod planned_services;
+pub(super) mod ports;
+pub(super) mod rollout;

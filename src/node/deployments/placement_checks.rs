@@ -1,0 +1,191 @@
+//! Checks before a deployment: whether nodes can run its services, and whether other containers or programs use the
+//! ports and names that these need.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use super::{data_location::planned_colocation_groups, decision::Decision};
+use crate::{
+    model::{ProjectName, ServiceKey, ServiceName, Slot},
+    node::{
+        DeploymentPlan, FieldError, Now, PlannedAction,
+        placement::services::place_planned,
+        projects::{definition, parsed_project::ParsedProject},
+        store::Store,
+    },
+    scheduler::{ExternalUse, Placement, Rejection, UnplacedSlot},
+};
+
+/// Adds the services that no node can run to a plan. It is an error if another container or program uses a port or
+/// a name that they need. Other reasons may resolve later, for example when a node joins or memory becomes free.
+pub(super) fn check_placement(
+    store: &Store,
+    next: &ParsedProject,
+    decisions: &[Decision],
+    plan: &mut DeploymentPlan,
+    now: Now,
+) {
+    plan.errors.extend(replica_name_conflicts(store, next, decisions));
+    let mut node_table = store.node_cache.nodes().clone();
+    let local_node = node_table.get(store.me).cloned();
+    if let Some(mut node) = local_node.filter(|_| store.host.advertised_resources.is_complete()) {
+        // The node's record may be older than the last listing of its resources.
+        let uses = store.host.advertised_resources.conflicting_uses(next.rules.values());
+        node.local_resources.retain(|resource| ExternalUse::parse(resource).is_none());
+        node.local_resources.extend(uses);
+        node_table.set(store.me, Some(node));
+    }
+    let project = &next.spec.name;
+    let decided: BTreeMap<&ServiceName, &Decision> =
+        decisions.iter().map(|decision| (&decision.plan.service, decision)).collect();
+    let reported = plan.errors.iter().filter_map(|error| error.path.get(1).cloned());
+    let reported: BTreeSet<String> = reported.collect();
+    for group in planned_colocation_groups(store, next).iter() {
+        let records = group.iter().filter_map(|service| {
+            let key = ServiceKey { project: project.clone(), service: service.clone() };
+            let current = || store.state.services().get(&key).cloned();
+            let record = decided.get(service).map(|decision| Arc::new(decision.record.clone()));
+            let record = record.or_else(current)?;
+            Some((key, record))
+        });
+        let placement = place_planned(store, next, records.collect(), &node_table, now);
+        for unplaced in lasting_unplaced(&placement, project) {
+            let is_job = next
+                .spec
+                .services
+                .get(&unplaced.service)
+                .is_some_and(|service| service.deploy.mode.is_job());
+            let action = decided.get(&unplaced.service).map(|decision| decision.plan.action);
+            let is_reported = reported.contains(unplaced.service.as_str());
+            if is_reported || !action.is_some_and(|action| needs_placement(action, is_job)) {
+                continue;
+            }
+            let (service, slot) = (unplaced.service.as_str(), unplaced.slot);
+            let message = format!(
+                "{service}-{slot} has no place: {}",
+                store.node_cache.describe_rejections(&unplaced.rejections)
+            );
+            let is_placed = placement
+                .assignments
+                .iter()
+                .any(|assignment| assignment.service == unplaced.service);
+            let key =
+                unplaced.rejections.iter().find_map(|(_, rejection)| conflicting_key(rejection));
+            match key.filter(|_| !is_placed) {
+                Some(key) => {
+                    plan.errors.push(FieldError::new(&["services", service, key], message));
+                }
+                None => plan.unplaced.push(FieldError::new(&["services", service], message)),
+            }
+        }
+    }
+}
+
+/// Errors for replicas whose container names are taken by containers that Fizz does not manage, such as those that
+/// `docker compose` created for the project. In a cluster there are none, as another node may run the replica.
+fn replica_name_conflicts(
+    store: &Store,
+    next: &ParsedProject,
+    decisions: &[Decision],
+) -> Vec<FieldError> {
+    if store.cluster.is_joined() || !store.host.advertised_resources.is_complete() {
+        return vec![];
+    }
+    let project = &next.spec.name;
+    let errors = decisions.iter().filter_map(|decision| {
+        let service = &decision.plan.service;
+        let spec = next.spec.services.get(service).filter(|service| service.container_name.is_none())?;
+        let key = ServiceKey { project: project.clone(), service: service.clone() };
+        let slots = (1..=decision.record.replicas).map(Slot);
+        let mut names = slots.filter_map(|slot| definition::container_name(&key, slot, spec).ok());
+        let name = names.find(|name| store.host.advertised_resources.has_external_use(&ExternalUse::Name(name.clone())))?;
+        let message = format!(
+            "the name `{name}` is taken by a container that is not Fizz's; remove that, with `docker compose down` \
+             if it is of this project, or choose another project name with `-p`"
+        );
+        Some(FieldError::new(&["services", service.as_str()], message))
+    });
+    errors.collect()
+}
+
+/// The first replica of each service that no node can run, unless that may change by itself or with the deployment.
+fn lasting_unplaced<'a>(placement: &'a Placement, project: &ProjectName) -> Vec<&'a UnplacedSlot> {
+    let is_direct = |slot: &&UnplacedSlot| {
+        let is_indirect = |rejection: &Rejection| matches!(rejection, Rejection::Colocated(..));
+        slot.rejections.is_empty()
+            || slot.rejections.iter().any(|(_, rejection)| !is_indirect(rejection))
+    };
+    let has_direct = placement.unplaced.iter().any(|slot| is_direct(&slot));
+    let is_lasting = |slot: &&UnplacedSlot| {
+        !slot
+            .rejections
+            .iter()
+            .any(|(_, rejection)| rejection.is_temporary() || is_of_project(rejection, project))
+    };
+    let unplaced = placement.unplaced.iter().filter(|slot| is_direct(slot) || !has_direct);
+    let mut lasting: Vec<&UnplacedSlot> = unplaced.filter(is_lasting).collect();
+    lasting.dedup_by(|a, b| a.service == b.service);
+    lasting
+}
+
+/// Whether the conflict is with another service of the project, which the same deployment may change.
+fn is_of_project(rejection: &Rejection, project: &ProjectName) -> bool {
+    match rejection {
+        Rejection::Port { owner, .. } | Rejection::ContainerName { owner, .. } => {
+            owner.project == *project
+        }
+        // Affinities and anti-affinities are for services of the same project.
+        Rejection::Affinity(_) | Rejection::AntiAffinity(_) => true,
+        Rejection::Colocated(_, reason) => is_of_project(reason, project),
+        Rejection::Unschedulable(_)
+        | Rejection::Runtime(_)
+        | Rejection::Platform { .. }
+        | Rejection::Name { .. }
+        | Rejection::Label { .. }
+        | Rejection::Constraint { .. }
+        | Rejection::MissingResource { .. }
+        | Rejection::PerNodeMax { .. }
+        | Rejection::Cpus { .. }
+        | Rejection::Memory { .. }
+        | Rejection::Devices(_)
+        | Rejection::External(_) => false,
+    }
+}
+
+/// The key of a service's definition whose port or name another container or program uses.
+fn conflicting_key(rejection: &Rejection) -> Option<&'static str> {
+    match rejection {
+        Rejection::Port { .. } | Rejection::External(ExternalUse::Port { .. }) => Some("ports"),
+        Rejection::ContainerName { .. } | Rejection::External(ExternalUse::Name(_)) => {
+            Some("container_name")
+        }
+        Rejection::Unschedulable(_)
+        | Rejection::Runtime(_)
+        | Rejection::Platform { .. }
+        | Rejection::Name { .. }
+        | Rejection::Label { .. }
+        | Rejection::Constraint { .. }
+        | Rejection::MissingResource { .. }
+        | Rejection::PerNodeMax { .. }
+        | Rejection::Cpus { .. }
+        | Rejection::Memory { .. }
+        | Rejection::Devices(_)
+        | Rejection::Affinity(_)
+        | Rejection::AntiAffinity(_)
+        | Rejection::Colocated(..) => None,
+    }
+}
+
+/// Whether the replicas of a service need nodes after an action. A completed job does not need one again.
+fn needs_placement(action: PlannedAction, is_job: bool) -> bool {
+    match action {
+        PlannedAction::Create | PlannedAction::Replace => true,
+        PlannedAction::Update
+        | PlannedAction::Scale
+        | PlannedAction::Start
+        | PlannedAction::Keep => !is_job,
+        PlannedAction::Remove => false,
+    }
+}

@@ -1,0 +1,64 @@
+//! The planned change of each service of a deployment, which users can read before they apply it.
+
+use super::{decision::Decision, init::initialized_service};
+use crate::{
+    model::ServiceKey,
+    node::{PlannedAction, PlannedService, store::Store},
+    state::{ClusterState, Intent, ServiceRecord},
+};
+
+/// The planned change of one service. `current` is its current record, and `record` the new one.
+pub(super) fn planned_service(
+    store: &Store,
+    key: &ServiceKey,
+    current: Option<&ServiceRecord>,
+    record: &ServiceRecord,
+) -> PlannedService {
+    let current = current.filter(|service| !matches!(service.intent, Intent::DeleteService { .. }));
+    let image_changes = record.template.image.as_ref().is_some_and(|wanted| {
+        let mut containers = store.containers.of_service(key);
+        containers.any(|container| !container.is_for_image(wanted))
+    });
+    let mut planned = PlannedService {
+        service: key.service.clone(),
+        action: PlannedAction::Keep,
+        replicas_before: current.map_or(0, |service| service.replicas),
+        replicas_after: record.replicas,
+        definition_before: current.map(|service| service.template.definition.clone()),
+        definition_after: Some(record.template.definition.clone()),
+    };
+    planned.action = match current {
+        None => PlannedAction::Create,
+        Some(current) if current.template.hash != record.template.hash || image_changes => {
+            PlannedAction::Replace
+        }
+        Some(current) if current.intent != record.intent => PlannedAction::Start,
+        Some(current) if current.replicas != record.replicas => PlannedAction::Scale,
+        Some(_) if !planned.changes().is_empty() => PlannedAction::Update,
+        Some(_) => PlannedAction::Keep,
+    };
+    planned
+}
+
+/// The planned changes of all services that are applied or removed. Removed init containers are left out, as the
+/// removal of their service implies theirs.
+pub(super) fn planned_services(
+    store: &Store,
+    decisions: &[Decision],
+    removed: &[ServiceKey],
+) -> Vec<PlannedService> {
+    let applied = decisions.iter().map(|decision| decision.plan.clone());
+    let removed = removed.iter().filter(|service| initialized_service(store, service).is_none());
+    applied.chain(removed.map(|key| planned_removal(key, &store.state))).collect()
+}
+
+fn planned_removal(key: &ServiceKey, state: &ClusterState) -> PlannedService {
+    PlannedService {
+        service: key.service.clone(),
+        action: PlannedAction::Remove,
+        replicas_before: state.services().get(key).map_or(0, |service| service.replicas),
+        replicas_after: 0,
+        definition_before: None,
+        definition_after: None,
+    }
+}

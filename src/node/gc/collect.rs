@@ -1,0 +1,148 @@
+//! Periodic garbage collection: tombstones, members that have left, old keys, and records without an owner.
+
+use std::sync::Arc;
+
+use super::GarbageCollector;
+use crate::{
+    model::{ContainerId, Millis, NodeId, NodeState, ServiceKey, WallTime},
+    node::{Now, agent::Agent, store::Store},
+    state::{Change, Dot, NodeRecord},
+};
+
+/// The time for which a restored cluster keeps the records of nodes from its backup, in case the nodes join again.
+const BACKUP_RECORD_MAX: Millis = Millis::from_secs(30 * 24 * 3_600);
+
+/// The time for which an absent member keeps the cluster at an older encoding version.
+const ABSENCE_MAX: Millis = Millis::from_secs(30 * 24 * 3_600);
+
+impl GarbageCollector {
+    /// Runs the garbage collection if it is due.
+    pub(in crate::node) fn run_gc(&mut self, store: &mut Store, agent: &mut Agent, now: Now) {
+        if !store.cluster.is_ready() || !self.timers.is_due(now.moment) {
+            return;
+        }
+        store.cluster.forget_old_keys(&store.state);
+        self.rewrap_secrets(store, now);
+        collect_tombstones(store);
+        delete_left_nodes(store, now);
+        store.outbox.extend(store.cluster.wrap_missing_keys(&store.state));
+        self.rewrite_orphaned_writes(store, now);
+        self.delete_containers_of_unknown_nodes(store, agent, now);
+        self.delete_services_without_deployment(store, now);
+        self.record_absences(store, now);
+    }
+
+    /// Handles writes that arrived out of order from a writer that is gone. The missing writes before them may be lost,
+    /// and then no version vector would ever include the later ones. So this node writes the current values of their
+    /// keys again.
+    fn rewrite_orphaned_writes(&mut self, store: &mut Store, now: Now) {
+        let orphans = store.state.orphaned_changes();
+        let ring_position = store.cluster.ring_position().unwrap_or_default();
+        if self.timers.orphaned_writes.has_expired(!orphans.is_empty(), ring_position, now.moment) {
+            orphans.into_iter().for_each(|change| store.write(change, now));
+        }
+    }
+
+    /// Deletes the records of containers whose node has no record, as the last writes of a node may arrive after the
+    /// deletion of its record. The containers of a joining node may also arrive before the node's record, so this waits
+    /// for a while.
+    fn delete_containers_of_unknown_nodes(
+        &mut self,
+        store: &mut Store,
+        agent: &mut Agent,
+        now: Now,
+    ) {
+        if !store.cluster.is_first_in_ring() {
+            return;
+        }
+        let nodes = store.state.nodes();
+        let ownerless =
+            store.state.containers().filter(|container| nodes.get(&container.node).is_none());
+        let ownerless: Vec<ContainerId> = ownerless.map(|container| container.id).collect();
+        if self.timers.ownerless_containers.has_expired(!ownerless.is_empty(), 0, now.moment) {
+            agent.delete_container_records(store, &ownerless, now);
+        }
+    }
+
+    /// Deletes the services and containers of removed projects. They exist if a node has changed them before it
+    /// received the removal. The services of a new project may arrive before its deployment, so this waits for a while.
+    fn delete_services_without_deployment(&mut self, store: &mut Store, now: Now) {
+        if !store.cluster.is_first_in_ring() {
+            return;
+        }
+        let deployments = store.state.deployments();
+        let services = store.state.services().iter().map(|(key, _)| key);
+        let undeployed = services.filter(|service| deployments.get(&service.project).is_none());
+        let undeployed: Vec<ServiceKey> = undeployed.cloned().collect();
+        if self.timers.undeployed_services.has_expired(!undeployed.is_empty(), 0, now.moment) {
+            store.delete_service_records(undeployed, now);
+        }
+    }
+
+    /// Records the absence of members that keep the cluster at an older encoding version. After [`ABSENCE_MAX`] they
+    /// are recorded as dead, and no longer count for the version. A member that returns records that it is alive.
+    fn record_absences(&mut self, store: &mut Store, now: Now) {
+        let is_absent = |id: &NodeId| *id != store.me && !store.cluster.is_alive(*id);
+        let absent: Vec<NodeId> = store.state.outdated_members().filter(is_absent).collect();
+        let ring_position = store.cluster.ring_position().unwrap_or_default();
+        if !self.timers.absent_members.has_expired(!absent.is_empty(), ring_position, now.moment) {
+            return;
+        }
+        let time_of_day = store.cluster.time_of_day(now);
+        for id in absent {
+            let Some(record) = store.state.nodes().get(&id) else { continue };
+            if let Some(state) = recorded_absence(record, time_of_day) {
+                let record =
+                    NodeRecord { state, state_since: time_of_day, ..NodeRecord::clone(record) };
+                store.write_derived(Change::Node(id, Some(Arc::new(record))), now);
+            }
+        }
+    }
+}
+
+/// Drops tombstones that no member needs any more.
+fn collect_tombstones(store: &mut Store) {
+    if !store.state.has_collectable_tombstones() {
+        return;
+    }
+    let acknowledged = store.cluster.acknowledged_by_others(&store.state);
+    // A member that does not know yet that a node's record was deleted may still have received writes of that node.
+    let is_known_to_all = |dot: Dot| acknowledged.values().all(|vector| vector.contains(dot));
+    if store.state.node_tombstones().all(is_known_to_all) {
+        let update = store.state_mut().collect_tombstones(&acknowledged);
+        if !update.is_empty() {
+            store.outbox.persist(update);
+        }
+    }
+}
+
+/// Deletes the records of members that have left, once all others know that, and old records from a backup. The
+/// first member in the ring does this.
+fn delete_left_nodes(store: &mut Store, now: Now) {
+    if !store.cluster.is_first_in_ring() {
+        return;
+    }
+    let time_of_day = store.cluster.time_of_day(now);
+    let is_expired = |node: &NodeRecord| {
+        node.is_from_backup()
+            && node.state_since.0.saturating_add(BACKUP_RECORD_MAX.0) <= time_of_day.0
+    };
+    let expired =
+        store.state.nodes().iter().filter(|(_, node)| is_expired(node)).map(|(id, _)| *id);
+    let departed = store.cluster.departures_known_to_all(&store.state);
+    let obsolete: Vec<NodeId> = expired.chain(departed).collect();
+    for id in obsolete {
+        store.write(Change::Node(id, None), now);
+    }
+}
+
+/// The new state for the record of an absent node, if it must change.
+fn recorded_absence(record: &NodeRecord, time_of_day: WallTime) -> Option<NodeState> {
+    let is_expired = record.state_since.0.saturating_add(ABSENCE_MAX.0) <= time_of_day.0;
+    match record.state {
+        NodeState::Alive => Some(NodeState::Unreachable),
+        NodeState::Unreachable => is_expired.then_some(NodeState::Dead),
+        NodeState::Joining => is_expired.then_some(NodeState::Failed),
+        NodeState::Dead | NodeState::Left | NodeState::Failed => None,
+    }
+}

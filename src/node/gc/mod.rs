@@ -1,0 +1,21 @@
+//! Garbage collection of the replicated state.
+
+mod collect;
+mod rewrap;
+mod timers;
+
+use crate::model::Moment;
+use timers::GcTimers;
+
+/// The controller that removes what no member needs any more.
+#[derive(Debug, Default)]
+pub(super) struct GarbageCollector {
+    timers: GcTimers,
+}
+
+impl GarbageCollector {
+    /// The collector of a member that has just started.
+    pub(super) fn new(now: Moment) -> Self {
+        Self { timers: GcTimers::new(now) }
+    }
+}

@@ -1,0 +1,140 @@
+//! The status of this machine's container runtime, and what this node advertises about it.
+
+use std::sync::Arc;
+
+use crate::{
+    model::{Millis, Moment},
+    scheduler::RuntimeAvailability,
+    state::NodeRecord,
+};
+
+/// The runtime in the record of a node that is configured to run no containers.
+pub const NO_RUNTIME: &str = "none";
+
+/// The runtime in the record of a node whose runtime has not answered for a long time.
+pub(in crate::node) const RUNTIME_UNAVAILABLE: &str = "none (it is away)";
+
+/// The time after which a runtime that does not answer is advertised as unavailable.
+const OUTAGE_MAX: Millis = Millis::from_secs(60);
+
+/// The status of the container runtime.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RuntimeStatus {
+    /// The node has not asked the runtime yet.
+    Unknown,
+    /// The runtime answers.
+    Up,
+    /// The runtime does not answer, for this reason.
+    Down(Arc<str>),
+}
+
+/// The container runtime of this machine.
+#[derive(Debug)]
+pub(in crate::node) struct ContainerRuntime {
+    status: RuntimeStatus,
+    /// The runtime's name and version, once it has answered.
+    name: Option<String>,
+    /// The runtime in this node's record.
+    advertised: Option<String>,
+    /// Since when the runtime does not answer.
+    down_since: Option<Moment>,
+}
+
+impl ContainerRuntime {
+    /// A runtime that was not asked yet. `advertised` is the runtime in this node's last record.
+    pub(in crate::node) fn new(advertised: Option<String>) -> Self {
+        Self { status: RuntimeStatus::Unknown, name: None, advertised, down_since: None }
+    }
+
+    /// Notes that the runtime answers. This is advertised only once the node knows the state of its containers, as the
+    /// other members rely on that.
+    pub(in crate::node) fn found(&mut self, name: &str) {
+        self.name = Some(name.to_owned());
+        self.down_since = None;
+        if self.is_up() {
+            self.advertised.clone_from(&self.name);
+        }
+    }
+
+    /// Notes that the runtime has listed its containers. Returns whether this is the first list since the node's start
+    /// or the runtime's last outage.
+    pub(in crate::node) fn containers_listed(&mut self) -> bool {
+        let is_back = !self.is_up();
+        if is_back {
+            self.status = RuntimeStatus::Up;
+            self.advertised.clone_from(&self.name);
+        }
+        is_back
+    }
+
+    /// Notes that the runtime does not answer. Its containers keep running, so their records stay as they are. Returns
+    /// whether the status has changed.
+    pub(in crate::node) fn lost(&mut self, reason: &Arc<str>, now: Moment) -> bool {
+        if self.down_since.is_none() {
+            self.down_since = Some(now);
+            self.advertised = None;
+        }
+        let status = RuntimeStatus::Down(reason.clone());
+        std::mem::replace(&mut self.status, status.clone()) != status
+    }
+
+    /// When the runtime is to be advertised as unavailable, if it does not answer and is not advertised so yet.
+    pub(in crate::node) fn unavailable_at(&self) -> Option<Moment> {
+        self.down_since.filter(|_| self.advertised.is_none()).map(|moment| moment + OUTAGE_MAX)
+    }
+
+    /// Advertises the runtime as unavailable.
+    pub(in crate::node) fn mark_unavailable(&mut self) {
+        self.advertised = Some(RUNTIME_UNAVAILABLE.to_owned());
+    }
+
+    /// Whether the runtime answers and has listed its containers.
+    pub(in crate::node) fn is_up(&self) -> bool {
+        self.status == RuntimeStatus::Up
+    }
+
+    pub(in crate::node) fn status(&self) -> &RuntimeStatus {
+        &self.status
+    }
+
+    /// The runtime for this node's record.
+    pub(in crate::node) fn advertised(&self) -> Option<String> {
+        self.advertised.clone()
+    }
+}
+
+/// The availability of a node's runtime according to its record. A runtime that is missing in the record may answer
+/// again soon, and so counts as available.
+pub(in crate::node) fn availability_of(record: &NodeRecord) -> RuntimeAvailability {
+    match record.runtime.as_deref() {
+        Some(NO_RUNTIME) => RuntimeAvailability::None,
+        Some(RUNTIME_UNAVAILABLE) => RuntimeAvailability::Unavailable,
+        Some(_) | None => RuntimeAvailability::Available,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_runtime_is_published_after_its_first_list_and_its_outage_after_a_minute() {
+        let mut runtime = ContainerRuntime::new(None);
+        runtime.found("docker 29");
+        assert_eq!((runtime.advertised(), runtime.unavailable_at()), (None, None));
+        assert!(runtime.containers_listed() && !runtime.containers_listed());
+        assert_eq!(runtime.advertised().as_deref(), Some("docker 29"));
+        assert!(runtime.lost(&"gone".into(), Moment(5)));
+        assert!(!runtime.lost(&"gone".into(), Moment(9)));
+        assert_eq!((runtime.advertised(), runtime.unavailable_at()), (None, Some(Moment(60_005))));
+        runtime.mark_unavailable();
+        assert_eq!(
+            (runtime.advertised().as_deref(), runtime.unavailable_at()),
+            (Some(RUNTIME_UNAVAILABLE), None)
+        );
+        runtime.found("docker 30");
+        assert_eq!(runtime.advertised().as_deref(), Some(RUNTIME_UNAVAILABLE));
+        assert!(runtime.containers_listed());
+        assert_eq!(runtime.advertised().as_deref(), Some("docker 30"));
+    }
+}

@@ -1,0 +1,37 @@
+//! This machine as the node advertises it to the other members.
+
+pub(super) mod advertised_resources;
+pub(super) mod container_runtime;
+pub(super) mod overlay;
+
+use crate::{
+    model::{NodeId, NodeState},
+    state::{ClusterState, NodeRecord},
+};
+use advertised_resources::AdvertisedResources;
+use container_runtime::ContainerRuntime;
+use overlay::AddressAllocator;
+
+/// The measured facts from which this node's own record is written.
+#[derive(Debug)]
+pub(super) struct Host {
+    /// The record as measured at the start, with the current address and writer id. What changes later is in the other
+    /// fields.
+    pub(super) initial_record: NodeRecord,
+    pub(super) runtime: ContainerRuntime,
+    pub(super) advertised_resources: AdvertisedResources,
+    /// Allocates the addresses of this node's containers, if the node is in the mesh.
+    pub(super) address_allocator: Option<AddressAllocator>,
+}
+
+impl Host {
+    pub(super) fn new(me: NodeId, measured: NodeRecord, state: &ClusterState) -> Self {
+        let resources = measured.local_resources.clone();
+        Self {
+            advertised_resources: AdvertisedResources::new(me, state, resources),
+            runtime: ContainerRuntime::new(measured.runtime.clone()),
+            initial_record: NodeRecord { state: NodeState::Alive, ..measured },
+            address_allocator: None,
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! Whether a node has reported its containers since its last start or failure. Until then, the records of its
+//! containers may still say that they run.
+
+use crate::{
+    model::{Millis, Moment, NodeId, ProjectName},
+    node::{Now, store::Store},
+};
+
+/// The time between two checks whether a node has reported its containers.
+const CHECK_INTERVAL: Millis = Millis(1_000);
+
+/// Whether a node has reported its containers since its last start or failure, and this node has received the
+/// report.
+pub(super) fn has_synced(store: &Store, id: NodeId, now: Moment) -> bool {
+    if id == store.me || !store.cluster.is_joined() {
+        return true;
+    }
+    let nodes = store.state.nodes();
+    let has_reported = nodes.get(&id).is_some_and(|node| node.runtime.is_some());
+    let is_received = nodes.dot(&id).is_some_and(|dot| store.state.version_vector().contains(dot));
+    has_reported && is_received && !store.cluster.is_returning(id, now)
+}
+
+/// When to reconcile a project again because some of its containers' nodes have yet to report them.
+pub(in crate::node) fn next_container_report_check(
+    store: &Store,
+    project: &ProjectName,
+    now: Now,
+) -> Option<Moment> {
+    let mut nodes = store.containers.of_project(project).map(|container| container.node);
+    let is_incomplete =
+        nodes.any(|node| store.cluster.is_alive(node) && !has_synced(store, node, now.moment));
+    is_incomplete.then(|| now.moment + CHECK_INTERVAL)
+}

@@ -1,0 +1,331 @@
+//! What the placement of a service depends on besides its rules: its containers, its runs and its data.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use super::container_sync::has_synced;
+use crate::{
+    model::{
+        ContainerState, NodeId, ProjectName, ServiceKey, ServiceName, Slot, spec::PartitionMode,
+    },
+    node::{Now, projects::parsed_project::ParsedProject, store::Store},
+    reconcile::{self, Assignment, JobRuns},
+    scheduler::{
+        Count, PlacementGroup, PlacementRequest, RANK_STOPPED_MAX, SlotHolder, local_image,
+    },
+    state::{ContainerRecord, Intent, ServiceRecord, Stage, Template, VolumeRecord},
+};
+
+/// A service to place, with the containers that occupy its slots.
+pub(super) struct PlacementInput {
+    pub(super) key: ServiceKey,
+    record: Arc<ServiceRecord>,
+    holders: Vec<SlotHolder>,
+    /// The nodes that were requested for slots, except slots that may not change yet.
+    requested_nodes: BTreeMap<Slot, NodeId>,
+    /// A job's pending and finished replicas.
+    runs: Option<JobRuns>,
+    /// A job's slots to place.
+    slots_to_place: Option<Vec<Slot>>,
+    /// For an init container of a global service: the nodes that need none.
+    pub(super) initialized_nodes: BTreeSet<NodeId>,
+}
+
+impl PlacementInput {
+    /// A service as it is about to be deployed: no run of it has finished, and no slot is frozen.
+    pub(super) fn planned(
+        key: ServiceKey,
+        record: Arc<ServiceRecord>,
+        holders: Vec<SlotHolder>,
+    ) -> Self {
+        let (requested_nodes, initialized_nodes) =
+            (record.requested_nodes.clone(), BTreeSet::new());
+        Self {
+            key,
+            record,
+            holders,
+            requested_nodes,
+            runs: None,
+            slots_to_place: None,
+            initialized_nodes,
+        }
+    }
+
+    /// A job's finished replicas and their nodes.
+    pub(super) fn finished_replicas(&self) -> &[Assignment] {
+        self.runs.as_ref().map_or(&[], |runs| runs.finished.as_slice())
+    }
+}
+
+/// Replicas of a locally built image that a rollout may not change yet.
+pub(super) struct FrozenReplicas<'a> {
+    /// The template that they keep.
+    template: &'a Template,
+    /// The number of replicas that may change, from slot 1 on.
+    unfrozen_count: u32,
+}
+
+impl FrozenReplicas<'_> {
+    /// Whether a replica is frozen.
+    fn contains(&self, slot: Slot) -> bool {
+        self.unfrozen_count < slot.0
+    }
+}
+
+/// For an init container of a global service: the nodes on which it need not run, because it completed there
+/// before. The service's current version has already run on these nodes, before a rollout to another version and
+/// back.
+pub(super) fn initialized_nodes(
+    store: &Store,
+    key: &ServiceKey,
+    init_container: &ServiceRecord,
+) -> BTreeSet<NodeId> {
+    let spec = store.projects.spec_of(key).filter(|spec| spec.deploy.mode.is_global());
+    let service = spec.and_then(|spec| spec.initialized_service()?.parse().ok());
+    let service = service.map(|service| ServiceKey { project: key.project.clone(), service });
+    let Some((service, record)) =
+        service.and_then(|key| Some((key.clone(), store.state.services().get(&key)?)))
+    else {
+        return BTreeSet::new();
+    };
+    let initialized = store.containers.of_service(&service);
+    let initialized = initialized.filter(|container| container.was_initialized_for(record));
+    let mut nodes: BTreeSet<NodeId> = initialized.map(|container| container.node).collect();
+    // On a node where the init container has a current container, that container's state decides.
+    for container in store.containers.of_service(key) {
+        if container.one_off.is_none() && container.is_made_from(&init_container.template) {
+            nodes.remove(&container.node);
+        }
+    }
+    nodes
+}
+
+/// The pending and completed runs of a job; `None` if the service is not a job.
+pub(super) fn job_runs(
+    store: &Store,
+    key: &ServiceKey,
+    service: &ServiceRecord,
+    now: Now,
+) -> Option<JobRuns> {
+    let spec = store.projects.spec_of(key).filter(|service| service.deploy.mode.is_job())?;
+    let containers = store.containers.of_service(key);
+    let time_of_day = store.cluster.time_of_day(now);
+    reconcile::job_runs(service, spec, containers.map(AsRef::as_ref), time_of_day)
+}
+
+pub(super) fn placement_inputs(
+    store: &Store,
+    project: &ProjectName,
+    group: &[ServiceName],
+    now: Now,
+) -> Vec<PlacementInput> {
+    let volumes = binding_volumes(store, project, group);
+    let inputs = group.iter().filter_map(|service| {
+        let key = ServiceKey { project: project.clone(), service: service.clone() };
+        let record = store.state.services().get(&key)?.clone();
+        let mut holders = slot_holders(store, &key, &record, now);
+        // A container does not keep its replica on a node that has lost the data.
+        holders.retain(|holder| volumes.iter().all(|volume| volume.owner == holder.node));
+        let mut requested_nodes = record.requested_nodes.clone();
+        if let Some(frozen) = frozen_replicas(store, &key, &record, now) {
+            // A replica that may not change yet can be recreated only on a node that has its image.
+            requested_nodes.retain(|slot, _| !frozen.contains(*slot));
+            for holder in holders.iter_mut().filter(|holder| frozen.contains(holder.slot)) {
+                let record = store.state.container(holder.id);
+                holder.is_current |=
+                    record.is_some_and(|container| container.is_made_from(frozen.template));
+            }
+        }
+        let runs = job_runs(store, &key, &record, now);
+        let slots_to_place = runs.as_ref().map(|runs| job_slots(store, &key, runs));
+        let initialized_nodes = initialized_nodes(store, &key, &record);
+        Some(PlacementInput {
+            key,
+            record,
+            holders,
+            requested_nodes,
+            runs,
+            slots_to_place,
+            initialized_nodes,
+        })
+    });
+    inputs.collect()
+}
+
+/// The slots of a job that the scheduler places. Finished replicas are included, as they count towards the maximum
+/// for each node. So every node computes the same placement for the others. Finished runs of a cron schedule are
+/// excluded.
+fn job_slots(store: &Store, key: &ServiceKey, runs: &JobRuns) -> Vec<Slot> {
+    let is_scheduled =
+        store.projects.spec_of(key).is_some_and(|service| service.extension.cron.is_some());
+    let finished = runs.finished.iter().map(|assignment| assignment.slot);
+    let finished = finished.filter(|_| !is_scheduled);
+    let slots: BTreeSet<Slot> = runs.pending.iter().copied().chain(finished).collect();
+    slots.into_iter().collect()
+}
+
+/// The containers that currently occupy the slots of a service.
+pub(super) fn slot_holders(
+    store: &Store,
+    key: &ServiceKey,
+    service: &ServiceRecord,
+    now: Now,
+) -> Vec<SlotHolder> {
+    let containers = store.containers.of_service(key);
+    let containers =
+        containers.filter(|container| container.one_off.is_none() && !container.liveness_failed);
+    let slot_holder = |container: &Arc<ContainerRecord>| {
+        slot_holder(container, service, has_synced(store, container.node, now.moment))
+    };
+    match store.projects.is_singleton(key) {
+        true => singleton_holders(&containers.collect::<Vec<_>>(), slot_holder),
+        false => containers.map(slot_holder).collect(),
+    }
+}
+
+/// The replicas that a rollout may not change yet, if their image was built locally.
+pub(super) fn frozen_replicas<'a>(
+    store: &Store,
+    key: &ServiceKey,
+    record: &'a ServiceRecord,
+    now: Now,
+) -> Option<FrozenReplicas<'a>> {
+    let template = record.previous.as_deref()?;
+    template.image.as_ref().and_then(local_image)?;
+    let spec = store.projects.spec_of(key)?;
+    let is_pending = |job: &ServiceName| {
+        let job = ServiceKey { project: key.project.clone(), service: job.clone() };
+        let job_runs = store
+            .state
+            .services()
+            .get(&job)
+            .and_then(|service| job_runs(store, &job, service, now));
+        job_runs.is_some_and(|job_runs| !job_runs.pending.is_empty())
+    };
+    let unfrozen_count = match record.rollout.stage {
+        Stage::Done => return None,
+        Stage::Paused => 0,
+        Stage::Progressing | Stage::Canary | Stage::RollingBack
+            if spec.pre_rollout_jobs().any(is_pending) =>
+        {
+            0
+        }
+        Stage::Canary => spec.extension.canary?,
+        Stage::Progressing | Stage::RollingBack => return None,
+    };
+    Some(FrozenReplicas { template, unfrozen_count })
+}
+
+/// The records that bind a colocation group to their owners. A global service has its own data on each node, and a
+/// service with `partition: available` does not wait for a dead owner.
+pub(in crate::node) fn binding_volumes<'a>(
+    store: &'a Store,
+    project: &ProjectName,
+    group: &[ServiceName],
+) -> Vec<&'a Arc<VolumeRecord>> {
+    let parsed = store.projects.get(project).filter(|_| store.state.volumes().next().is_some());
+    let Some(parsed) = parsed else { return vec![] };
+    let mut records = vec![];
+    for service in group {
+        let spec = parsed.spec.services.get(service).filter(|spec| !spec.deploy.mode.is_global());
+        let Some(rules) = spec.and(parsed.rules.get(service)) else { continue };
+        let binds = |record: &&Arc<VolumeRecord>| {
+            rules.partition() != Some(PartitionMode::Available)
+                || parsed.has_standby(service)
+                || is_owner_alive(store, record)
+        };
+        let volumes = rules.data_affinities().filter_map(|name| store.state.volume(name));
+        records.extend(volumes.filter(binds));
+    }
+    records
+}
+
+/// Whether a volume's owner is this node, or is alive as far as this node knows.
+pub(in crate::node) fn is_owner_alive(store: &Store, record: &VolumeRecord) -> bool {
+    record.owner == store.me || store.cluster.is_alive(record.owner)
+}
+
+/// The slot holders of a singleton. If the records say that several of its containers run, only the last to start
+/// counts as running. The records of the others date from before their node was partitioned or its daemon was killed.
+fn singleton_holders(
+    records: &[&Arc<ContainerRecord>],
+    slot_holder: impl Fn(&Arc<ContainerRecord>) -> SlotHolder,
+) -> Vec<SlotHolder> {
+    let start_time = |container: &ContainerRecord| {
+        container.state.is_up().then_some((container.state_since, container.id))
+    };
+    let is_last = |container: &ContainerRecord| {
+        let same_slot = records.iter().filter(|other| other.slot == container.slot);
+        same_slot.filter_map(|other| start_time(other)).max() == start_time(container)
+    };
+    let ranked_holder = |container: &&Arc<ContainerRecord>| {
+        let holder = slot_holder(container);
+        let rank = if is_last(container) { holder.rank } else { holder.rank.min(RANK_STOPPED_MAX) };
+        SlotHolder { rank, ..holder }
+    };
+    records.iter().map(ranked_holder).collect()
+}
+
+/// The request to the scheduler for a group of services.
+pub(super) fn placement_group<'a>(
+    parsed: &'a ParsedProject,
+    inputs: &'a [PlacementInput],
+    colocated: bool,
+) -> PlacementGroup<'a> {
+    PlacementGroup {
+        requests: inputs.iter().filter_map(|input| placement_request(parsed, input)).collect(),
+        colocated,
+    }
+}
+
+fn placement_request<'a>(
+    parsed: &'a ParsedProject,
+    input: &'a PlacementInput,
+) -> Option<PlacementRequest<'a>> {
+    let PlacementInput { key, record, holders, requested_nodes, slots_to_place, .. } = input;
+    let spec = parsed.spec.services.get(&key.service)?;
+    let count = match record.intent {
+        Intent::Run | Intent::Stop if spec.deploy.mode.is_global() => Count::OnePerNode,
+        Intent::Run | Intent::Stop => Count::Slots(record.replicas),
+        Intent::RemoveContainers { .. } | Intent::DeleteService { .. } => Count::Slots(0),
+    };
+    let rules = parsed.rules.get(&key.service)?;
+    let slots_to_place = slots_to_place.as_deref();
+    Some(PlacementRequest { service: key, rules, count, slots_to_place, holders, requested_nodes })
+}
+
+/// A container as the holder of its slot. Among the containers of a slot, a working one ranks above one whose node was
+/// unreachable and has not reported its containers since.
+fn slot_holder(
+    container: &ContainerRecord,
+    service: &ServiceRecord,
+    has_synced: bool,
+) -> SlotHolder {
+    let state_rank = match container.state {
+        ContainerState::Pending if container.runtime_id.is_none() => 0,
+        // Its node stops or has stopped it, although the service runs.
+        _ if container.is_withdrawn() => 1,
+        ContainerState::Pending | ContainerState::Stopped | ContainerState::Failed => 2,
+        _ if !has_synced => 3,
+        ContainerState::Unhealthy => 4,
+        ContainerState::Running | ContainerState::Healthy => 5,
+    };
+    // Of two containers in the same state, the up-to-date one has the higher rank.
+    let is_current = container.template_hash == service.template.hash;
+    let rank = match state_rank {
+        0 => 0,
+        _ => 2 * state_rank + u8::from(is_current),
+    };
+    let is_current =
+        is_current && container.is_made_from(&service.template) && container.runtime_id.is_some();
+    SlotHolder {
+        slot: container.slot,
+        node: container.node,
+        rank,
+        is_current,
+        created: container.created,
+        id: container.id,
+    }
+}

@@ -1,0 +1,57 @@
+//! Moves replicas to nodes that have fewer than their share.
+
+use super::{
+    inputs::{PlacementInput, placement_group, placement_inputs},
+    services::colocation_groups,
+};
+use crate::{
+    model::{NodeId, ProjectName, ServiceKey, Slot},
+    node::{Now, Response, projects::parsed_project::ParsedProject, store::Store},
+    scheduler::{self, PlacementGroup},
+};
+
+/// Moves replicas to nodes that have fewer than their share, such as new ones. Returns the moves, and requests them
+/// unless it is a dry run.
+pub(in crate::node) fn rebalance(store: &mut Store, dry_run: bool, now: Now) -> Response {
+    let mut inputs_by_project: Vec<(&ParsedProject, Vec<PlacementInput>)> = vec![];
+    for (name, parsed) in store.projects.iter() {
+        for group in colocation_groups(store, name, parsed).iter() {
+            inputs_by_project.push((parsed, placement_inputs(store, name, group, now)));
+        }
+    }
+    let groups = inputs_by_project
+        .iter()
+        .map(|(parsed, inputs)| placement_group(parsed, inputs, 1 < inputs.len()));
+    let groups: Vec<PlacementGroup<'_>> = groups.collect();
+    let moves = scheduler::rebalance(&groups, store.node_cache.nodes(), store.containers.usage());
+    if !dry_run {
+        for relocation in &moves {
+            store.update_service(&relocation.service, now, |record| {
+                record.requested_nodes.insert(relocation.slot, relocation.to);
+            });
+        }
+    }
+    Response::Moves(moves)
+}
+
+/// Drops requested moves that are finished or impossible, so that a replica does not move again when its old node
+/// returns.
+pub(in crate::node) fn drop_finished_moves(store: &mut Store, project: &ProjectName, now: Now) {
+    let moves = store.state.services_of(project).flat_map(|(key, service)| {
+        service.requested_nodes.iter().map(move |(slot, to)| (key.clone(), *slot, *to))
+    });
+    let is_finished = |(key, slot, to): &(ServiceKey, Slot, NodeId)| {
+        let replicas = || {
+            let containers = store.containers.of_service(key);
+            containers.filter(|container| container.slot == *slot && container.one_off.is_none())
+        };
+        !store.node_cache.may_accept_containers(*to)
+            || (replicas().all(|replica| replica.node == *to) && replicas().next().is_some())
+    };
+    let finished: Vec<_> = moves.filter(is_finished).collect();
+    for (key, slot, _) in finished {
+        store.update_service_status(&key, now, |record| {
+            record.requested_nodes.remove(&slot);
+        });
+    }
+}

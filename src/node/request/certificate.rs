@@ -1,0 +1,90 @@
+//! Requests about the HTTP proxy's certificates.
+
+use crate::{
+    model::{HostName, NodeId, WallTime},
+    state::{CertificateId, CertificateInfo, OrderProblem, SealedSecret},
+};
+
+/// A request about the HTTP proxy's certificates.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CertificateRequest {
+    /// Store a user's certificate or authority, with its sealed chain and key.
+    Add(CertificateId, CertificateInfo, SealedSecret),
+    /// Remove a certificate with its key. A managed one is ordered again if a route needs it.
+    Remove(CertificateId),
+    /// Order a host's certificate now, even if it is not due or its last order has failed.
+    Renew(HostName),
+    /// Store the ACME account.
+    SetAccount {
+        /// The account with its key.
+        sealed: SealedSecret,
+        /// Whether it may be with another authority than before, whose certificates replace the current ones.
+        is_new_authority: bool,
+    },
+    /// Remove the ACME account. Certificates stay until they expire.
+    RemoveAccount,
+    /// Claim the order of a host's certificate for this node.
+    Claim(HostName),
+    /// Let all nodes answer the TLS-ALPN-01 challenge of this node's order with this digest.
+    PresentChallenge(HostName, [u8; 32]),
+    /// Leave this node's order to another node, as the job for DNS records can run only there.
+    HandOver(HostName, NodeId),
+    /// Store the certificate that this node has obtained.
+    Issued(HostName, CertificateInfo, SealedSecret),
+    /// Record that this node's order has failed.
+    Failed(HostName, OrderError),
+    /// Renew a host's certificate at the time that its authority suggests (RFC 9773).
+    Reschedule {
+        /// The host.
+        host: HostName,
+        /// The end of the validity of the certificate that the suggestion is for.
+        not_after: WallTime,
+        /// The suggested time.
+        renew_at: WallTime,
+    },
+}
+
+impl CertificateRequest {
+    /// Whether it comes from a user.
+    pub(in crate::node) fn is_user_change(&self) -> bool {
+        match self {
+            Self::Add(..)
+            | Self::Remove(_)
+            | Self::Renew(_)
+            | Self::SetAccount { .. }
+            | Self::RemoveAccount => true,
+            Self::Claim(_)
+            | Self::PresentChallenge(..)
+            | Self::HandOver(..)
+            | Self::Issued(..)
+            | Self::Failed(..)
+            | Self::Reschedule { .. } => false,
+        }
+    }
+}
+
+/// Why a certificate was not obtained.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{detail}")]
+pub struct OrderError {
+    /// The kind of problem.
+    pub problem: OrderProblem,
+    /// The error message of the authority, or of the step that failed.
+    pub detail: String,
+    /// The time before which the authority takes no further order, if it has named one.
+    pub retry_at: Option<WallTime>,
+}
+
+impl OrderError {
+    /// An error after which the usual backoff applies.
+    #[must_use]
+    pub fn new(problem: OrderProblem, detail: impl ToString) -> Self {
+        Self { problem, detail: detail.to_string(), retry_at: None }
+    }
+
+    /// An error without advice of its own.
+    #[must_use]
+    pub fn other(detail: impl ToString) -> Self {
+        Self::new(OrderProblem::Other, detail)
+    }
+}

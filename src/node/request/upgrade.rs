@@ -1,0 +1,53 @@
+//! Requests about the upgrade of the cluster.
+
+use crate::{
+    model::{BlobDigest, NodeId, WallTime},
+    state::NodeUpgrade,
+};
+
+/// A request about the upgrade of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum UpgradeRequest {
+    /// Start an upgrade of all nodes.
+    Start(UpgradeStart),
+    /// Pause, resume or abort the upgrade that is in progress.
+    Control(UpgradeVerb),
+    /// Report this node's progress with the upgrade that was started at this time.
+    Report(WallTime, NodeUpgrade),
+}
+
+impl UpgradeRequest {
+    /// Whether it comes from a user.
+    pub(in crate::node) fn is_user_change(&self) -> bool {
+        match self {
+            Self::Start(_) | Self::Control(_) => true,
+            Self::Report(..) => false,
+        }
+    }
+}
+
+/// The Fizz binary that all nodes are to run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UpgradeStart {
+    /// The binary's digest.
+    pub binary: BlobDigest,
+    /// Its length in bytes.
+    pub bytes: u64,
+    /// The version that it says it has.
+    pub version: String,
+    /// The text of its minisign file.
+    pub signature: Option<String>,
+    /// The first node to run it.
+    pub canary: Option<NodeId>,
+}
+
+/// How to control an upgrade.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UpgradeVerb {
+    /// Upgrade no further node until the upgrade is resumed.
+    Pause,
+    /// Continue. Nodes whose upgrade has failed try again.
+    Resume,
+    /// End the upgrade. No further node is upgraded.
+    Abort,
+}

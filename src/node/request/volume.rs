@@ -1,0 +1,105 @@
+//! Requests about local data, and the tasks that the daemon carries out with it. A *volume* here is a local volume by
+//! its name, or the data of bind mounts by its path.
+
+use crate::{
+    model::{Millis, NodeId, ServiceKey, WallTime},
+    state::CopyProgress,
+};
+use jiff::Timestamp;
+
+/// A request about local data.
+#[derive(Clone, Debug)]
+pub enum VolumeRequest {
+    /// Move a volume of this node, with everything that must stay with it. If `to` is this node, cancel its move.
+    Move {
+        /// The volume's name or path.
+        volume: String,
+        /// The node that gets it.
+        to: NodeId,
+    },
+    /// Report that this node has restored a volume from a backup. It takes the volume over if the owner is dead.
+    Restored(String),
+    /// Report the progress of a task.
+    Progress(VolumeTask, CopyProgress),
+    /// Report that a task has ended: with the time of the copy that it made or of its end, or with the reason why it
+    /// failed. Reports of tasks that are no longer wanted are ignored.
+    Finished(VolumeTask, Result<WallTime, String>),
+}
+
+impl VolumeRequest {
+    /// Whether it needs a disk that accepts writes. A failure does not: the services must start again in any case.
+    pub(super) fn is_mutation(&self) -> bool {
+        !matches!(self, Self::Finished(_, Err(_)))
+    }
+
+    /// Whether a user makes it.
+    pub(in crate::node) fn is_user_change(&self) -> bool {
+        matches!(self, Self::Move { .. })
+    }
+}
+
+/// Work on local data. The node lists its tasks in its view. The daemon runs each of them once while it is listed, and
+/// ends a copy that is no longer listed. A task may be repeated after a restart.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct VolumeTask {
+    /// The volumes that the task is for, sorted.
+    pub group: Vec<String>,
+    /// Those of them that have files of their own.
+    pub with_files: Vec<String>,
+    /// What to do.
+    pub action: VolumeAction,
+}
+
+/// What a task does.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum VolumeAction {
+    /// Copy the files to a node while the services run, until little is left.
+    Precopy {
+        /// The receiving node.
+        to: NodeId,
+        /// When the move was requested.
+        started: WallTime,
+    },
+    /// Copy the rest, and complete the copy. No container uses the files.
+    LastPass {
+        /// The receiving node.
+        to: NodeId,
+        /// When the move was requested.
+        started: WallTime,
+        /// When a container of the services last started. If another one starts during the pass, the task is another.
+        last_start: WallTime,
+    },
+    /// Make a new standby copy when it is due. The services are paused for its last pass.
+    Refresh {
+        /// The node that keeps the copy.
+        to: NodeId,
+        /// The time of the complete copy that it has.
+        previous: Option<WallTime>,
+        /// The time from one copy to the next.
+        every: Millis,
+        /// The services that may write to the files.
+        services: Vec<ServiceKey>,
+    },
+    /// Put a complete copy into the place of the data.
+    Install {
+        /// The time of the copy.
+        copy: WallTime,
+    },
+    /// Rename data that another node owns now to its [`kept_name`].
+    SetAside {
+        /// When the other node got it.
+        since: WallTime,
+    },
+    /// Remove the copies that this node has received, if there are any.
+    DiscardCopies {
+        /// When the last move was requested. Each move may leave new copies.
+        last_move: Option<WallTime>,
+    },
+}
+
+/// The name or path under which a former owner keeps its data: `shop_data.before-20260102T132300Z`.
+#[must_use]
+pub fn kept_name(volume: &str, since: WallTime) -> String {
+    let time = i64::try_from(since.0).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    format!("{volume}.before-{}", time.unwrap_or(Timestamp::MAX).strftime("%Y%m%dT%H%M%SZ"))
+}

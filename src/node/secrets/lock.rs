@@ -1,0 +1,83 @@
+//! This node's view of the lock on the cluster's secrets: the lock keys that it has, and those that it is fetching.
+
+use std::collections::BTreeSet;
+
+use crate::{
+    gossip::{Key, Keyring},
+    model::LockId,
+    node::{Effect, OpenVault},
+    secrets::{LockContent, LockKeys, VaultError, WrappingKeys, lock_records, wrapping_of},
+    state::ClusterState,
+};
+
+/// This node's view of the lock on the cluster's secrets.
+#[derive(Debug, Default)]
+pub(in crate::node) struct SecretsLock {
+    keys: LockKeys,
+    /// The locks whose keys are being fetched.
+    fetching: BTreeSet<LockId>,
+    /// The lock whose identity the daemon uses now.
+    applied: Option<LockId>,
+}
+
+impl SecretsLock {
+    /// The lock keys that this node has.
+    pub(in crate::node) fn keys(&self) -> &LockKeys {
+        &self.keys
+    }
+
+    /// Adds the key of a lock, without a check.
+    pub(in crate::node) fn add_key(&mut self, lock: LockId, key: Key) {
+        self.keys.add(lock, key);
+    }
+
+    /// Adds the key of a lock if it opens the lock's record.
+    pub(in crate::node) fn accept_key(
+        &mut self,
+        lock: LockId,
+        key: Key,
+        cluster: &Keyring,
+        state: &ClusterState,
+    ) -> Result<(), String> {
+        let record = lock_records(state).find(|(epoch, _)| *epoch == lock);
+        let (_, record) = record.ok_or("this lock was replaced by a newer one")?;
+        let mut keys = self.keys.clone();
+        keys.add(lock, key);
+        LockContent::open(WrappingKeys { cluster, locks: &keys }, record)
+            .map_err(|error| error.to_string())?;
+        self.keys = keys;
+        Ok(())
+    }
+
+    /// Applies the lock records of the replicated state: opens those that this node has keys for, and fetches the other
+    /// keys.
+    pub(in crate::node) fn apply_lock_records(
+        &mut self,
+        cluster: &Keyring,
+        state: &ClusterState,
+    ) -> Vec<Effect> {
+        let mut effects = vec![];
+        let mut newest = None;
+        for (lock, record) in lock_records(state) {
+            let is_locked = wrapping_of(record).is_some_and(|wrapping| wrapping.lock.is_some());
+            let opened = LockContent::open(WrappingKeys { cluster, locks: &self.keys }, record);
+            // After any other error, the record is opened later: the cluster key that it is wrapped with is still being
+            // unwrapped.
+            if matches!(opened, Err(VaultError::Locked)) && self.fetching.insert(lock) {
+                effects.push(Effect::FetchLockKey(lock));
+            }
+            let content = opened.ok();
+            let earlier_keys = content.iter().flat_map(LockContent::earlier_keys);
+            earlier_keys.for_each(|(lock, key)| self.keys.add(lock, key));
+            newest = Some((lock, is_locked, content));
+        }
+        let Some((lock, is_locked, content)) = newest else { return effects };
+        self.keys.set_current_lock(is_locked.then_some(lock));
+        if let Some(content) = content.filter(|_| self.applied < Some(lock)) {
+            self.applied = Some(lock);
+            let identity = content.identity();
+            effects.push(Effect::OpenVault(OpenVault { identity, is_locked }));
+        }
+        effects
+    }
+}

@@ -1,0 +1,51 @@
+//! Locks the cluster's secrets, and opens them once this node has the lock's key.
+//!
+//! While secrets are locked, the key that opens them is on no disk. A node that starts fetches it from another member.
+//! If no member has it, users must enter enough shares of it.
+
+use std::sync::Arc;
+
+use super::wrapping::check_unlocked;
+use crate::{
+    model::LockId,
+    node::{LockRequest, Now, Refusal, Response, gc::GarbageCollector, store::Store},
+    secrets::{LockContent, WrappingKeys, lock_records, next_lock_id},
+    state::{Change, EncodingVersion, Feature, SecretPath},
+};
+
+/// The encoding version that introduced locks.
+const LOCKED_SECRETS: Feature =
+    Feature { name: "locked secrets", encoding_version: EncodingVersion(4), first_release: "0.2" };
+
+/// Locks the cluster's secrets with a new key, or removes the lock. Answered by [`Response::SecretsLocked`].
+pub(in crate::node) fn lock_secrets(
+    store: &mut Store,
+    gc: &mut GarbageCollector,
+    request: &LockRequest,
+    now: Now,
+) -> Result<Response, Refusal> {
+    let conflict = |error: &dyn std::fmt::Display| Refusal::Conflict(error.to_string());
+    store.state.supports(LOCKED_SECRETS).map_err(|error| conflict(&error))?;
+    check_unlocked(store)?;
+    let cluster_keys = store.cluster.keys().ok_or_else(|| {
+        conflict(&"this node is in no cluster: make one with `fizz init`, also for one node")
+    })?;
+    let earlier_locks: Vec<LockId> = lock_records(&store.state).map(|(lock, _)| lock).collect();
+    let lock = next_lock_id(earlier_locks.last().copied(), &request.key);
+    let content = LockContent::new(&request.identity, store.secrets_lock.keys());
+    let mut keys = store.secrets_lock.keys().clone();
+    keys.add(lock, request.key.clone());
+    let wrapping = WrappingKeys { cluster: cluster_keys, locks: &keys };
+    let record = content.seal(wrapping, request.is_locked.then_some(lock));
+    let record = record.map_err(|error| conflict(&error))?;
+    store.secrets_lock.add_key(lock, request.key.clone());
+    // The new record contains the keys of these locks, so their own records are deleted.
+    let replaced = earlier_locks.into_iter().filter(|lock| keys.get(*lock).is_some());
+    let mut changes: Vec<Change> =
+        replaced.map(|lock| Change::Secret(SecretPath::Lock(lock), None)).collect();
+    changes.push(Change::Secret(SecretPath::Lock(lock), Some(Arc::new(record))));
+    store.write_batch(changes, now);
+    store.apply_lock_records();
+    gc.rewrap_secrets(store, now);
+    Ok(Response::SecretsLocked(lock))
+}

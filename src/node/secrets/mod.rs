@@ -1,0 +1,7 @@
+//! The cluster's secrets: the values that containers get, their encryption, and their lock.
+
+pub(super) mod lock;
+pub(super) mod locking;
+pub(super) mod mounts;
+pub(super) mod requests;
+pub(super) mod wrapping;

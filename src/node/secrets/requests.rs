@@ -1,0 +1,118 @@
+//! Requests that store, remove and rotate secrets.
+
+use std::sync::Arc;
+
+use super::{
+    mounts::{drop_unused_secrets, named_secret, with_earlier_value},
+    wrapping::{check_unlocked, is_wrapped_by_keys, wrap_secret},
+};
+use crate::{
+    model::{ProjectName, ServiceName},
+    node::{
+        DeployRequest, DeploymentPlan, NAMED_SECRETS, Now, Refusal, Response, RotateSecretRequest,
+        deployments::deploy::deploy, preflight, services_using_secret, store::Store,
+        volumes::backups::backup_using_secret,
+    },
+    state::{Change, SealedSecret, SecretPath},
+};
+
+/// Stores a sealed secret, or removes it with its earlier values.
+pub(in crate::node) fn put_secret(
+    store: &mut Store,
+    path: SecretPath,
+    sealed: Option<SealedSecret>,
+    now: Now,
+) -> Result<Response, Refusal> {
+    if sealed.is_some() && is_wrapped_by_keys(&path) {
+        check_unlocked(store)?;
+    }
+    if let SecretPath::Named(scope, name) = &path {
+        store
+            .state
+            .supports(NAMED_SECRETS)
+            .map_err(|error| Refusal::Conflict(error.to_string()))?;
+        let services_by_project = services_using_secret(&store.state, scope, name);
+        if let Some((project, services)) =
+            services_by_project.first_key_value().filter(|_| sealed.is_none())
+        {
+            let services: Vec<&str> = services.iter().map(ServiceName::as_str).collect();
+            return Err(Refusal::Conflict(format!(
+                "the secret `{name}` is used by {} of `{project}`: take it out of them first",
+                services.join(", ")
+            )));
+        }
+        let projects = store.projects.iter().filter(|(project, _)| {
+            sealed.is_none()
+                && named_secret(&store.state, project, name.as_str()) == Some((scope, name))
+        });
+        let mut backups =
+            projects.filter_map(|(_, parsed)| backup_using_secret(&parsed.spec, name.as_str()));
+        if let Some(source) = backups.next() {
+            return Err(Refusal::Conflict(format!(
+                "the secret `{name}` is used by the backup of `{source}`: take it out of that first"
+            )));
+        }
+    }
+    let mut changes = vec![];
+    if sealed.is_none() {
+        let secret = path.mounted_secret();
+        let past_versions = store.state.secrets().iter().map(|(path, _)| path);
+        let past_versions = past_versions.filter(|path| {
+            path.past_version().is_some_and(|(mounted, _)| Some(mounted) == secret.as_ref())
+        });
+        changes.extend(past_versions.map(|path| Change::Secret(path.clone(), None)));
+    }
+    let sealed = sealed.map(|sealed| Arc::new(wrap_secret(store, &path, sealed)));
+    changes.push(Change::Secret(path, sealed));
+    store.write_batch(changes, now);
+    Ok(Response::Done)
+}
+
+/// Gives a secret a new value, and rolls out the services that mount it. If any of them cannot be deployed, nothing
+/// changes.
+pub(in crate::node) fn rotate_secret(
+    store: &mut Store,
+    request: &RotateSecretRequest,
+    now: Now,
+) -> Result<Response, Refusal> {
+    if store.state.secrets().get(&request.secret).is_none() {
+        let reason = "the secret was removed meanwhile: make it with `fizz secret create`";
+        return Err(Refusal::Conflict(reason.to_owned()));
+    }
+    check_unlocked(store)?;
+    let mut plans = vec![];
+    for deployment in &request.deployments {
+        plans.push(deploy_project(
+            store,
+            &DeployRequest { dry_run: true, ..deployment.clone() },
+            now,
+        )?);
+    }
+    if request.dry_run {
+        return Ok(Response::SecretRotated(plans));
+    }
+    for (_, plan) in &plans {
+        preflight::refuse_errors(&plan.errors)?;
+    }
+    let changes = with_earlier_value(store, &request.secret, &request.sealed);
+    store.write_batch(changes, now);
+    plans.clear();
+    for deployment in &request.deployments {
+        plans.push(deploy_project(store, deployment, now)?);
+    }
+    drop_unused_secrets(store, now);
+    Ok(Response::SecretRotated(plans))
+}
+
+/// Handles the deployment of one project, and returns its plan.
+fn deploy_project(
+    store: &mut Store,
+    request: &DeployRequest,
+    now: Now,
+) -> Result<(ProjectName, DeploymentPlan), Refusal> {
+    let project = request.parsed_model.as_ref().map(|parsed| parsed.project.name.clone());
+    match (project, deploy(store, request, now)?) {
+        (Some(project), Response::Planned(plan)) => Ok((project, *plan)),
+        (_, other) => Err(Refusal::Conflict(format!("this is no plan: {other:?}"))),
+    }
+}

@@ -1,0 +1,87 @@
+//! Keeps secrets wrapped with the newest cluster key and the current lock. Removed nodes may have an older key, and
+//! people the shares of an older lock.
+
+use crate::{
+    node::{Refusal, store::Store},
+    secrets::{self, VaultError, Wrapping, WrappingKeys},
+    state::{EncodingVersion, Feature, SealedSecret, SecretPath},
+};
+
+/// Named secrets, which users create outside projects, and earlier values came with the third encoding version.
+pub const NAMED_SECRETS: Feature = Feature {
+    name: "secrets outside projects",
+    encoding_version: EncodingVersion(3),
+    first_release: "0.2",
+};
+
+/// Wraps a sealed secret with the newest cluster key and the current lock, if there is a cluster and all members
+/// support this.
+pub(in crate::node) fn wrap_secret(
+    store: &Store,
+    path: &SecretPath,
+    sealed: SealedSecret,
+) -> SealedSecret {
+    let keys = store.cluster.keys().filter(|_| store.state.supports(NAMED_SECRETS).is_ok());
+    let Some(cluster) = keys.filter(|_| is_wrapped_by_keys(path)) else { return sealed };
+    let locks = store.secrets_lock.keys();
+    secrets::rewrap(WrappingKeys { cluster, locks }, locks.current_lock(), sealed)
+}
+
+/// The keys that secrets are wrapped again with; `None` while this node is locked, or a member cannot unwrap secrets.
+pub(in crate::node) fn wrapping_keys(store: &Store) -> Option<WrappingKeys<'_>> {
+    let (cluster, locks) = (store.cluster.keys()?, store.secrets_lock.keys());
+    let can_wrap = !locks.is_locked() && store.state.supports(NAMED_SECRETS).is_ok();
+    can_wrap.then_some(WrappingKeys { cluster, locks })
+}
+
+/// The secrets that are not wrapped, or are wrapped with an older lock or with an older key that this node has.
+pub(in crate::node) fn stale_secrets(
+    store: &Store,
+) -> impl Iterator<Item = (&SecretPath, &SealedSecret)> {
+    wrapping_keys(store).into_iter().flat_map(|keys| {
+        let stored = store.state.secrets().iter().map(|(path, sealed)| (path, &**sealed));
+        stored.filter(|(path, _)| is_wrapped_by_keys(path)).filter(move |(path, sealed)| {
+            let due = due_wrapping(keys, path, sealed);
+            secrets::wrapping_of(sealed).is_none_or(|wrapping| {
+                wrapping != due
+                    && wrapping.epoch <= due.epoch
+                    && keys.cluster.contains(wrapping.epoch)
+            })
+        })
+    })
+}
+
+/// Refuses to write a secret while this node lacks the key of the current lock.
+pub(in crate::node) fn check_unlocked(store: &Store) -> Result<(), Refusal> {
+    if store.secrets_lock.keys().is_locked() {
+        return Err(Refusal::Conflict(VaultError::Locked.to_string()));
+    }
+    Ok(())
+}
+
+/// The wrapping that a secret should have. The record of a lock stays wrapped with that lock itself.
+pub(in crate::node) fn due_wrapping(
+    keys: WrappingKeys<'_>,
+    path: &SecretPath,
+    sealed: &SealedSecret,
+) -> Wrapping {
+    let own = secrets::wrapping_of(sealed).filter(|_| matches!(path, SecretPath::Lock(_)));
+    let lock = own.map_or_else(|| keys.locks.current_lock(), |wrapping| wrapping.lock);
+    Wrapping { epoch: keys.cluster.newest(), lock }
+}
+
+/// Whether the secret at a path is wrapped with the cluster's keys. Those themselves are wrapped for each member
+/// instead.
+pub(super) fn is_wrapped_by_keys(path: &SecretPath) -> bool {
+    match path {
+        SecretPath::Project(..)
+        | SecretPath::Registry(_)
+        | SecretPath::Token(_)
+        | SecretPath::Named(..)
+        | SecretPath::PastVersion(..)
+        | SecretPath::Lock(_)
+        | SecretPath::Certificate(_)
+        | SecretPath::AcmeAccount => true,
+        SecretPath::ClusterKey(..) => false,
+    }
+}

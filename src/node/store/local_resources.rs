@@ -1,0 +1,48 @@
+//! This node's local resources: volumes, data paths, images, and the ports and names that other programs use.
+
+use std::collections::BTreeSet;
+
+use super::Store;
+use crate::{
+    model::{ContainerId, ServiceKey, TemplateHash},
+    node::{LocalResources, Now},
+};
+
+impl Store {
+    /// Handles a new listing of this machine's resources.
+    pub(in crate::node) fn local_resources_listed(&mut self, resources: LocalResources) {
+        let in_use = self.paths_in_use();
+        self.host.advertised_resources.update(resources, in_use, &self.projects);
+    }
+
+    /// Advertises the data paths of a container that is about to start on this node.
+    pub(in crate::node) fn claim_data_paths(&mut self, container: ContainerId) {
+        let Some(record) = self.state.container(container) else { return };
+        let paths = self.projects.data_paths(&record.service, record.template_hash, &self.state);
+        paths
+            .into_iter()
+            .flatten()
+            .for_each(|path| self.host.advertised_resources.add_path_or_image(path));
+    }
+
+    /// The data paths of this node's containers.
+    fn paths_in_use(&self) -> BTreeSet<String> {
+        let containers = self.state.containers();
+        let containers = containers
+            .filter(|container| container.node == self.me && container.runtime_id.is_some());
+        let revisions: BTreeSet<(&ServiceKey, TemplateHash)> =
+            containers.map(|container| (&container.service, container.template_hash)).collect();
+        let paths =
+            |(key, template_hash)| self.projects.data_paths(key, template_hash, &self.state);
+        revisions.into_iter().filter_map(paths).flatten().collect()
+    }
+
+    /// Writes this node's record if other programs use different ports and names than before. This happens before
+    /// anything is placed.
+    pub(in crate::node) fn advertise_external_uses(&mut self, now: Now) {
+        let record = self.state.nodes().get(&self.me).map(AsRef::as_ref);
+        if self.host.advertised_resources.has_unadvertised_uses(record) {
+            self.write_own_record(now);
+        }
+    }
+}

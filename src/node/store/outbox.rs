@@ -1,0 +1,125 @@
+//! The output of a step: the state updates first, then the other effects.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use crate::{
+    model::NodeId,
+    node::{ApiEvent, Effect, EventSubject},
+    state::{StateUpdate, Write},
+};
+
+/// The maximum number of writes in a step that also reconciles. After more writes, the next step reconciles.
+const WRITES_MAX: usize = 256;
+
+/// The updates and effects of the current step.
+#[derive(Debug, Default)]
+pub(in crate::node) struct Outbox {
+    updates: Vec<StateUpdate>,
+    /// The number of writes in the updates.
+    write_count: usize,
+    /// This node's own writes, to announce to the other members.
+    writes: Vec<Write>,
+    /// The nodes whose records this node has written since the membership was last updated.
+    written_nodes: BTreeSet<NodeId>,
+    effects: Vec<Effect>,
+    /// The number of groups of updates since the start. The updates of one step are a group.
+    group_count: u64,
+}
+
+impl Outbox {
+    /// Adds an effect, which is carried out once this step's updates are durable.
+    pub(in crate::node) fn push(&mut self, effect: Effect) {
+        self.effects.push(effect);
+    }
+
+    /// Adds several effects, in order.
+    pub(in crate::node) fn extend(&mut self, effects: impl IntoIterator<Item = Effect>) {
+        self.effects.extend(effects);
+    }
+
+    /// Publishes an event to the clients of the API.
+    pub(in crate::node) fn notify(
+        &mut self,
+        kind: &'static str,
+        subject: EventSubject,
+        state: Option<String>,
+        reason: Option<Arc<str>>,
+    ) {
+        self.report([ApiEvent::new(kind, subject, state, reason)]);
+    }
+
+    /// Publishes several events to the clients of the API, in order.
+    pub(in crate::node) fn report(&mut self, api_events: impl IntoIterator<Item = ApiEvent>) {
+        self.effects.extend(api_events.into_iter().map(Effect::Notify));
+    }
+
+    /// Adds a state update, which the daemon makes durable.
+    pub(in crate::node) fn persist(&mut self, update: StateUpdate) {
+        self.write_count += update.writes().len().max(1);
+        self.updates.push(update);
+    }
+
+    /// Queues this node's writes for the other members.
+    pub(super) fn announce(&mut self, writes: &[Write]) {
+        self.writes.extend_from_slice(writes);
+    }
+
+    /// The writes to announce to the other members.
+    pub(in crate::node) fn take_announced(&mut self) -> Vec<Write> {
+        std::mem::take(&mut self.writes)
+    }
+
+    /// Records that this node has written a node's record, so that the membership is updated.
+    pub(super) fn note_node_written(&mut self, node: NodeId) {
+        self.written_nodes.insert(node);
+    }
+
+    /// The nodes whose records this node has written since the last call.
+    pub(super) fn take_written_nodes(&mut self) -> BTreeSet<NodeId> {
+        std::mem::take(&mut self.written_nodes)
+    }
+
+    /// Whether this step has so many writes that the next one must reconcile.
+    pub(in crate::node) fn is_full(&self) -> bool {
+        WRITES_MAX < self.write_count
+    }
+
+    /// The number of this step's group of updates. `None` if it has no updates.
+    pub(in crate::node) fn group_number(&self) -> Option<u64> {
+        (!self.updates.is_empty()).then_some(self.group_count + 1)
+    }
+
+    /// Returns the step's effects and empties the outbox.
+    pub(in crate::node) fn flush(&mut self) -> Vec<Effect> {
+        let effects = std::mem::take(&mut self.effects);
+        if self.updates.is_empty() {
+            return effects;
+        }
+        self.group_count += 1;
+        self.write_count = 0;
+        let mut ordered_effects = vec![Effect::Persist(std::mem::take(&mut self.updates))];
+        ordered_effects.extend(effects);
+        ordered_effects
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn updates_come_first_and_are_counted_by_group() {
+        let mut outbox = Outbox::default();
+        outbox.push(Effect::LeftCluster);
+        assert_eq!((outbox.group_number(), outbox.flush()), (None, vec![Effect::LeftCluster]));
+        for group in 1..=2 {
+            outbox.push(Effect::LeftCluster);
+            outbox.persist(StateUpdate::default());
+            outbox.persist(StateUpdate::default());
+            assert_eq!(outbox.group_number(), Some(group));
+            let updates = vec![StateUpdate::default(), StateUpdate::default()];
+            assert_eq!(outbox.flush(), [Effect::Persist(updates), Effect::LeftCluster]);
+        }
+        assert_eq!((outbox.group_number(), outbox.flush()), (None, vec![]));
+    }
+}

@@ -1,0 +1,84 @@
+//! Changes the records of services.
+
+use std::sync::Arc;
+
+use super::Store;
+use crate::{
+    model::ServiceKey,
+    node::{EventSubject, Now},
+    state::{Change, ServiceRecord, Stage},
+};
+
+impl Store {
+    /// Resets the rollout of a service without containers that gets containers again. Like for a new service, all of
+    /// them are created from the current template, once its init containers have completed. `next` is the service's new
+    /// record.
+    pub(in crate::node) fn reset_rollout_if_empty(
+        &self,
+        key: &ServiceKey,
+        next: &mut ServiceRecord,
+    ) {
+        let is_empty =
+            self.state.services().get(key).is_some_and(|current| !current.wants_containers());
+        if !is_empty || !next.wants_containers() {
+            return;
+        }
+        let has_init_containers =
+            self.projects.spec_of(key).is_some_and(|spec| !spec.init_containers.is_empty());
+        match next.rollout.stage {
+            Stage::Done if has_init_containers => next.rollout.stage = Stage::Progressing,
+            Stage::Progressing => next.previous = None,
+            Stage::Done | Stage::Canary | Stage::Paused | Stage::RollingBack => {}
+        }
+    }
+
+    /// Changes a service's record on a user's request.
+    pub(in crate::node) fn update_service(
+        &mut self,
+        key: &ServiceKey,
+        now: Now,
+        change: impl FnOnce(&mut ServiceRecord),
+    ) {
+        let record = self.changed_service_record(key, |record| {
+            change(record);
+            self.reset_rollout_if_empty(key, record);
+        });
+        if let Some(record) = record {
+            self.write(Change::Service(key.clone(), Some(record)), now);
+        }
+    }
+
+    /// Changes values in a service's record that follow from users' requests, such as the progress of its rollout. A
+    /// concurrent request of a user on another node takes precedence over this change.
+    pub(in crate::node) fn update_service_status(
+        &mut self,
+        key: &ServiceKey,
+        now: Now,
+        change: impl FnOnce(&mut ServiceRecord),
+    ) {
+        if let Some(record) = self.changed_service_record(key, change) {
+            self.write_derived(Change::Service(key.clone(), Some(record)), now);
+        }
+    }
+
+    /// A service's record after a change; `None` if that changes nothing.
+    pub(in crate::node) fn changed_service_record(
+        &self,
+        key: &ServiceKey,
+        change: impl FnOnce(&mut ServiceRecord),
+    ) -> Option<Arc<ServiceRecord>> {
+        let current = self.state.services().get(key)?;
+        let mut record = (**current).clone();
+        change(&mut record);
+        (record != **current).then(|| Arc::new(record))
+    }
+
+    /// Deletes the records of services, and reports their removal.
+    pub(in crate::node) fn delete_service_records(&mut self, keys: Vec<ServiceKey>, now: Now) {
+        self.write_batch(keys.iter().map(|key| Change::Service(key.clone(), None)).collect(), now);
+        for key in keys {
+            self.last_reported.forget_service(&key);
+            self.outbox.notify("service.removed", EventSubject::Service(key), None, None);
+        }
+    }
+}

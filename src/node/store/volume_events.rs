@@ -1,0 +1,78 @@
+//! API events about the owners of volumes. Every node reports each change once, with the same text.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use crate::{
+    model::{Millis, NodeId},
+    node::{ApiEvent, EventSubject},
+    state::{ClusterState, MovePhase, VolumeRecord},
+};
+
+/// The records of volumes as this node has last reported them.
+#[derive(Debug)]
+pub(super) struct ReportedVolumes(BTreeMap<String, Arc<VolumeRecord>>);
+
+impl ReportedVolumes {
+    /// What a node that has just started does not report again.
+    pub(in crate::node) fn from_state(state: &ClusterState) -> Self {
+        Self(state.volumes().map(|(name, record)| (name.clone(), record.clone())).collect())
+    }
+
+    /// The event about a record that may have changed.
+    pub(in crate::node) fn updated(
+        &mut self,
+        name: &str,
+        state: &ClusterState,
+    ) -> Option<ApiEvent> {
+        let Some(after) = state.volume(name) else {
+            self.0.remove(name);
+            return None;
+        };
+        let before = self.0.insert(name.to_owned(), after.clone());
+        let (new_state, reason) = describe_change(before.as_deref(), after, state)?;
+        let subject = EventSubject::Volume(name.to_owned());
+        Some(ApiEvent::new(
+            "volume.state",
+            subject,
+            Some(new_state.to_owned()),
+            Some(reason.into()),
+        ))
+    }
+}
+
+/// The `state` and the `reason` of the event about a change, if the change has one.
+fn describe_change(
+    before: Option<&VolumeRecord>,
+    after: &VolumeRecord,
+    state: &ClusterState,
+) -> Option<(&'static str, String)> {
+    let name = |id: NodeId| state.node_name(id);
+    if let Some((copy, previous)) = after.restored_from.zip(after.previous_owner)
+        && before.is_none_or(|before| before.since != after.since)
+    {
+        let age = Millis::from_secs(after.since.0.saturating_sub(copy.0) / 1000);
+        let (previous, owner) = (name(previous), name(after.owner));
+        let reason =
+            format!("{previous} is gone: {owner} continues with its copy, which is {age} old");
+        return Some(("failed_over", reason));
+    }
+    if let Some(failure) = &after.standby_failure
+        && before.is_none_or(|before| before.standby_failure.is_none())
+    {
+        return Some(("standby_failed", failure.to_string()));
+    }
+    let last_move = after.last_move.as_ref()?;
+    let known = before.and_then(|before| before.last_move.as_ref());
+    if known
+        .is_some_and(|known| known.started == last_move.started && known.phase == last_move.phase)
+    {
+        return None;
+    }
+    let route = format!("from {} to {}", name(last_move.from), name(last_move.to));
+    match &last_move.phase {
+        MovePhase::Precopy => Some(("moving", route)),
+        MovePhase::LastPass | MovePhase::Installing => None,
+        MovePhase::Done => Some(("moved", route)),
+        MovePhase::Failed(reason) => Some(("move_failed", reason.to_string())),
+    }
+}

@@ -1,0 +1,142 @@
+//! Requests about the upgrade of the cluster: start, pause, resume, abort, and the progress reports of this node.
+
+use std::sync::Arc;
+
+use super::turns::participants;
+use crate::{
+    model::{NodeId, WallTime},
+    node::{
+        Now, Refusal, Response, Turn, UpgradeBlocker, UpgradeRequest, UpgradeStart, UpgradeVerb,
+        View, store::Store,
+    },
+    state::{
+        Change, ClusterState, EncodingVersion, Feature, NodeUpgrade, UpgradeRecord, UpgradeStage,
+    },
+};
+
+/// Upgrade records came with the second encoding version.
+const UPGRADES: Feature = Feature {
+    name: "upgrades of the whole cluster",
+    encoding_version: EncodingVersion(2),
+    first_release: "0.2",
+};
+
+/// Starts or controls an upgrade, or records the progress of this node.
+pub(in crate::node) fn upgrade(
+    store: &mut Store,
+    request: UpgradeRequest,
+    view: &View,
+    now: Now,
+) -> Result<Response, Refusal> {
+    match request {
+        UpgradeRequest::Start(start) => start_upgrade(store, start, view, now),
+        UpgradeRequest::Control(verb) => control_upgrade(store, verb, view, now),
+        UpgradeRequest::Report(started, progress) => {
+            report_upgrade(store, started, progress, now);
+            Ok(Response::Done)
+        }
+    }
+}
+
+fn start_upgrade(
+    store: &mut Store,
+    start: UpgradeStart,
+    view: &View,
+    now: Now,
+) -> Result<Response, Refusal> {
+    let current = store.state.upgrade();
+    match current.map(|upgrade| (upgrade, view.upgrade_turn(upgrade))) {
+        None
+        | Some((
+            _,
+            Turn::Finished | Turn::Blocked(UpgradeBlocker::Aborted | UpgradeBlocker::Failed(..)),
+        )) => {}
+        Some((
+            upgrade,
+            Turn::Node(_) | Turn::Blocked(UpgradeBlocker::Paused | UpgradeBlocker::NotReady(_)),
+        )) => {
+            return Err(Refusal::Conflict(format!(
+                "the upgrade to {} ({}) is not over: see `fizz cluster upgrade status`, and end it with \
+                 `fizz cluster upgrade abort`",
+                upgrade.version,
+                upgrade.binary.short()
+            )));
+        }
+    }
+    let started = next_start_time(current.map(|upgrade| upgrade.started), now);
+    let upgrade = planned_upgrade(&store.state, store.me, start, started)?;
+    write_upgrade(store, upgrade, now);
+    Ok(Response::Done)
+}
+
+fn control_upgrade(
+    store: &mut Store,
+    verb: UpgradeVerb,
+    view: &View,
+    now: Now,
+) -> Result<Response, Refusal> {
+    let no_upgrade = || Refusal::Conflict("no upgrade of the cluster is under way".to_owned());
+    let current = Arc::clone(store.state.upgrade().ok_or_else(no_upgrade)?);
+    let turn = view.upgrade_turn(&current);
+    if matches!(turn, Turn::Finished | Turn::Blocked(UpgradeBlocker::Aborted)) {
+        return Err(no_upgrade());
+    }
+    let mut upgrade = UpgradeRecord::clone(&current);
+    upgrade.stage = match verb {
+        UpgradeVerb::Pause => UpgradeStage::Paused,
+        UpgradeVerb::Resume => UpgradeStage::Running,
+        UpgradeVerb::Abort => UpgradeStage::Aborted,
+    };
+    if verb == UpgradeVerb::Resume && matches!(turn, Turn::Blocked(UpgradeBlocker::Failed(..))) {
+        // The failures belong to the previous attempt, so a new start time begins another one.
+        upgrade.started = next_start_time(Some(current.started), now);
+        for (_, progress) in &mut upgrade.nodes {
+            if matches!(progress, NodeUpgrade::Failed(_)) {
+                *progress = NodeUpgrade::Waiting;
+            }
+        }
+    }
+    write_upgrade(store, upgrade, now);
+    Ok(Response::Done)
+}
+
+/// Records the progress of this node. A user's concurrent request wins over this, and the daemon reports again.
+fn report_upgrade(store: &mut Store, started: WallTime, progress: NodeUpgrade, now: Now) {
+    let current = store.state.upgrade().filter(|upgrade| upgrade.started == started);
+    let Some(mut upgrade) = current.map(|current| UpgradeRecord::clone(current)) else {
+        return;
+    };
+    let own_progress = upgrade.nodes.iter_mut().find(|(id, _)| *id == store.me);
+    let Some((_, own_progress)) = own_progress.filter(|(_, current)| *current != progress) else {
+        return;
+    };
+    *own_progress = progress;
+    store.write_derived(Change::Upgrade(Some(Arc::new(upgrade))), now);
+}
+
+fn write_upgrade(store: &mut Store, upgrade: UpgradeRecord, now: Now) {
+    if store.state.upgrade().is_none_or(|current| **current != upgrade) {
+        store.write(Change::Upgrade(Some(Arc::new(upgrade))), now);
+    }
+}
+
+/// The record of an upgrade that a request to the node `target` starts. It is refused while a member cannot read such
+/// records.
+pub fn planned_upgrade(
+    state: &ClusterState,
+    target: NodeId,
+    start: UpgradeStart,
+    started: WallTime,
+) -> Result<UpgradeRecord, Refusal> {
+    state.supports(UPGRADES).map_err(|error| Refusal::Conflict(error.to_string()))?;
+    let UpgradeStart { binary, bytes, version, signature, canary } = start;
+    let nodes = participants(state, target, canary)?;
+    let nodes = nodes.into_iter().map(|node| (node, NodeUpgrade::Waiting)).collect();
+    let stage = UpgradeStage::Running;
+    Ok(UpgradeRecord { started, binary, bytes, version, signature, stage, nodes })
+}
+
+/// The start time of an upgrade. It is later than that of the previous one, whatever the clock says.
+fn next_start_time(previous: Option<WallTime>, now: Now) -> WallTime {
+    previous.map_or(now.wall, |previous| now.wall.max(WallTime(previous.0 + 1)))
+}

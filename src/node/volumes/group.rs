@@ -1,0 +1,241 @@
+//! Volume groups: volumes, data paths and services that must be on one node, and so change it together.
+
+use std::{collections::BTreeSet, path::Path, sync::Arc};
+
+use crate::{
+    model::{NodeId, ProjectName, ServiceKey, ServiceName},
+    node::{
+        Now,
+        placement::services::{colocation_groups, place_planned},
+        store::Store,
+    },
+    scheduler::{PlacementRules, RuntimeAvailability, Schedulability, is_path},
+    state::{Change, ContainerRecord, VolumeRecord},
+};
+
+/// The maximum number of volumes and paths in a group, as the record of each names them all.
+const GROUP_VOLUMES_MAX: usize = 64;
+
+/// Volumes and paths of one node, with the services that use them.
+#[derive(Debug)]
+pub(in crate::node) struct VolumeGroup {
+    /// The names and paths, sorted.
+    pub(in crate::node) volumes: Vec<String>,
+    /// The colocation groups that use them, of any project.
+    colocation_groups: BTreeSet<(ProjectName, Vec<ServiceName>)>,
+}
+
+impl VolumeGroup {
+    /// The services that use the data, or must share a node with one that does.
+    pub(in crate::node) fn services(&self) -> impl Iterator<Item = ServiceKey> + '_ {
+        self.colocation_groups.iter().flat_map(|(project, services)| keys(project, services))
+    }
+}
+
+/// The group of a volume that a node has.
+pub(in crate::node) fn volume_group(store: &Store, volume: &str, node: NodeId) -> VolumeGroup {
+    let is_on_node =
+        |name: &&String| store.node_cache.nodes_with_resource(name).any(|id| id == node);
+    let mut candidates = vec![];
+    for (project, parsed) in store.projects.iter() {
+        for services in colocation_groups(store, project, parsed).iter() {
+            let rules = services.iter().filter_map(|service| parsed.rules.get(service));
+            let data: Vec<&String> =
+                rules.flat_map(PlacementRules::data_affinities).filter(is_on_node).collect();
+            candidates.extend((!data.is_empty()).then(|| (project, services.clone(), data)));
+        }
+    }
+    let (mut volumes, mut colocation_groups) = (BTreeSet::from([volume]), BTreeSet::new());
+    let overlaps = |data: &[&String], volumes: &BTreeSet<&str>| {
+        data.iter().any(|a| volumes.iter().any(|b| is_within(a, b) || is_within(b, a)))
+    };
+    while let Some(index) = candidates.iter().position(|(.., data)| overlaps(data, &volumes)) {
+        let (project, services, data) = candidates.swap_remove(index);
+        volumes.extend(data.into_iter().map(String::as_str));
+        colocation_groups.insert((project.clone(), services));
+    }
+    VolumeGroup { volumes: volumes.into_iter().map(str::to_owned).collect(), colocation_groups }
+}
+
+/// The containers of a group's services on this node.
+pub(in crate::node) fn own_containers_of(
+    store: &Store,
+    group: &VolumeGroup,
+) -> Vec<Arc<ContainerRecord>> {
+    let mut containers = vec![];
+    for key in group.services() {
+        let own = store.containers.of_service(&key).filter(|container| container.node == store.me);
+        containers.extend(own.cloned());
+    }
+    containers
+}
+
+/// A global service that mounts a volume, if there is one. It has a volume of that name on each node.
+pub(super) fn global_user_of(store: &Store, volume: &str) -> Option<ServiceKey> {
+    store.projects.iter().find_map(|(project, parsed)| {
+        let mut globals = parsed.spec.services.values().filter(|spec| spec.deploy.mode.is_global());
+        let user = globals.find(|spec| {
+            let rules = parsed.rules.get(&spec.name);
+            rules.is_some_and(|rules| rules.data_affinities().any(|name| name == volume))
+        });
+        user.map(|spec| ServiceKey { project: project.clone(), service: spec.name.clone() })
+    })
+}
+
+/// The records of a group of this node, new ones included, or the reason why the group cannot be copied.
+pub(super) fn records_for(
+    store: &Store,
+    group: &VolumeGroup,
+    now: Now,
+) -> Result<Vec<(String, VolumeRecord)>, String> {
+    if GROUP_VOLUMES_MAX < group.volumes.len() {
+        return Err(format!("more than {GROUP_VOLUMES_MAX} volumes and paths must stay together"));
+    }
+    let record_for = |volume: &String| {
+        if let Some(service) = global_user_of(store, volume) {
+            return Err(format!("`{volume}` belongs to {service}, which has its own on each node"));
+        }
+        if let Some(other) = store.node_cache.nodes_with_resource(volume).find(|id| *id != store.me)
+        {
+            return Err(format!(
+                "both {} and {} have data `{volume}`, and Fizz neither merges nor overwrites data: remove or \
+                 rename the one that is not needed",
+                store.state.node_name(store.me),
+                store.state.node_name(other)
+            ));
+        }
+        let current = store.state.volume(volume).map(|record| VolumeRecord::clone(record));
+        let record = current.unwrap_or_else(|| VolumeRecord::new(store.me, now.wall));
+        let has_files = has_files(store, volume, group)?;
+        Ok((volume.clone(), VolumeRecord { group: group.volumes.clone(), has_files, ..record }))
+    };
+    group.volumes.iter().map(record_for).collect()
+}
+
+/// Whether a volume has files that no other one of its group includes. An error if they cannot be copied.
+fn has_files(store: &Store, volume: &str, group: &VolumeGroup) -> Result<bool, String> {
+    if is_path(volume) {
+        return Ok(!group.volumes.iter().any(|outer| outer != volume && is_within(volume, outer)));
+    }
+    let mut specs = store.projects.iter().flat_map(|(_, parsed)| parsed.spec.volumes.values());
+    let Some(spec) = specs.find(|spec| spec.name == volume && !spec.driver_options.is_empty())
+    else {
+        return Ok(true);
+    };
+    let option = |name: &str| spec.driver_options.get(name).map_or("", String::as_str);
+    if option("type") == "tmpfs" || option("o").split(',').any(|flag| flag == "bind") {
+        return Ok(false);
+    }
+    Err(format!("`{volume}` mounts a device by its `driver_opts`, which can't be copied"))
+}
+
+/// Checks that a group's services could run on the node `to`, if it had the data instead of `from`.
+pub(super) fn check_destination(
+    store: &Store,
+    group: &VolumeGroup,
+    (from, to): (NodeId, NodeId),
+    now: Now,
+) -> Result<(), String> {
+    let (mut table, name) = (store.node_cache.nodes().clone(), store.state.node_name(to));
+    let mut destination = table.get(to).cloned().ok_or_else(|| format!("{name} is no member"))?;
+    if destination.schedulability == Schedulability::Unreachable {
+        // A suspicion is soon refuted or confirmed.
+        destination.schedulability = Schedulability::Schedulable;
+    }
+    if destination.schedulability != Schedulability::Schedulable {
+        return Err(format!("{name} is {}", destination.schedulability));
+    }
+    if destination.runtime != RuntimeAvailability::Available {
+        return Err(format!("{name} can't take data: {}", destination.runtime));
+    }
+    destination.local_resources.extend(group.volumes.iter().cloned());
+    table.set(to, Some(destination));
+    if let Some(mut source) = table.get(from).cloned() {
+        source.local_resources.retain(|resource| !group.volumes.contains(resource));
+        // Without a runtime it keeps none of its containers.
+        source.runtime = RuntimeAvailability::Unavailable;
+        table.set(from, Some(source));
+    }
+    for (project, services) in &group.colocation_groups {
+        let Some(parsed) = store.projects.get(project) else { continue };
+        let records = keys(project, services)
+            .filter_map(|key| Some((key.clone(), store.state.services().get(&key)?.clone())));
+        let placement = place_planned(store, parsed, records.collect(), &table, now);
+        if let Some(slot) = placement.unplaced.first() {
+            let rejection = slot.rejections.iter().find(|(node, _)| *node == to);
+            let reason = rejection.map(|(_, rejection)| format!(": {rejection}"));
+            let (service, reason) = (&slot.service, reason.unwrap_or_default());
+            return Err(format!("{project}/{service} can't run on {name}{reason}"));
+        }
+    }
+    Ok(())
+}
+
+/// Writes those records that differ from the current ones, in one batch.
+pub(super) fn write_volumes(store: &mut Store, records: Vec<(String, VolumeRecord)>, now: Now) {
+    let changed = records
+        .into_iter()
+        .filter(|(name, record)| store.state.volume(name).is_none_or(|old| **old != *record));
+    let changes = changed.map(|(name, record)| {
+        Change::Volume(
+            name,
+            Some(Arc::new(VolumeRecord { revision: record.revision + 1, ..record })),
+        )
+    });
+    store.write_batch(changes.collect(), now);
+}
+
+/// Changes the records of those volumes that this node owns.
+pub(super) fn update_volumes(
+    store: &mut Store,
+    volumes: &[String],
+    now: Now,
+    change: impl Fn(&mut VolumeRecord),
+) {
+    let records = volumes.iter().filter_map(|name| {
+        let current = store.state.volume(name).filter(|record| record.owner == store.me)?;
+        let mut record = VolumeRecord::clone(current);
+        change(&mut record);
+        Some((name.clone(), record))
+    });
+    write_volumes(store, records.collect(), now);
+}
+
+/// Whether a member says that it has data of this name, regardless of its owner.
+pub(super) fn advertises(store: &Store, node: NodeId, name: &str) -> bool {
+    let record = store.state.nodes().get(&node).filter(|_| !store.state.has_left(node));
+    record.is_some_and(|record| record.local_resources.contains(name))
+}
+
+/// The volumes of a group that have files, if this node owns the group and this is its first volume. The records of a
+/// group may arrive one by one, so the result is `None` until all agree.
+pub(super) fn volumes_with_files(
+    store: &Store,
+    name: &String,
+    record: &VolumeRecord,
+) -> Option<Vec<String>> {
+    if record.owner != store.me || record.group.first() != Some(name) {
+        return None;
+    }
+    let mut with_files = vec![];
+    for volume in &record.group {
+        let other = store.state.volume(volume)?;
+        if (other.owner, other.pending_copy) != (record.owner, record.pending_copy) {
+            return None;
+        }
+        with_files.extend(other.has_files.then(|| volume.clone()));
+    }
+    Some(with_files)
+}
+
+fn keys<'a>(
+    project: &'a ProjectName,
+    services: &'a [ServiceName],
+) -> impl Iterator<Item = ServiceKey> + 'a {
+    services.iter().map(|service| ServiceKey { project: project.clone(), service: service.clone() })
+}
+
+/// Whether a volume is another one, or is a path below it.
+fn is_within(volume: &str, outer: &str) -> bool {
+    volume == outer || (is_path(outer) && Path::new(volume).starts_with(outer))
+}

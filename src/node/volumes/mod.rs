@@ -1,0 +1,26 @@
+//! The data on this node's disks: its moves to other nodes, its standby copies and its backups.
+
+pub(super) mod backups;
+pub(super) mod group;
+mod moves;
+mod restore;
+mod standby;
+pub(super) mod standby_specs;
+mod task_list;
+mod tasks;
+
+use super::VolumeTask;
+use task_list::VolumeTasks;
+
+/// The controller of local data. It derives the daemon's tasks from the records of volumes, and records their results.
+#[derive(Debug, Default)]
+pub(super) struct VolumeController {
+    tasks: VolumeTasks,
+}
+
+impl VolumeController {
+    /// The tasks of the last reconcile pass.
+    pub(super) fn tasks(&self) -> &[VolumeTask] {
+        self.tasks.current()
+    }
+}

@@ -1,0 +1,199 @@
+//! Moves of volumes between nodes, by pre-copy as in the live migration of virtual machines (Clark et al., 2005).
+//!
+//! Only the owner writes a volume's record, so each step is one atomic commit on one node. The old owner copies, stops
+//! the services, copies the rest and names the new owner. That one installs the copy, or hands the data back.
+//! `docs/decisions/031-data-has-one-owner.md` has the reasons.
+
+use std::sync::Arc;
+
+use super::{
+    VolumeController,
+    group::{check_destination, records_for, update_volumes, volume_group, write_volumes},
+};
+use crate::{
+    model::{NodeId, WallTime},
+    node::{Now, Refusal, Response, store::Store},
+    state::{CopyProgress, EncodingVersion, Feature, MovePhase, VolumeMove, VolumeRecord},
+};
+
+/// The encoding version that introduced the owners of volumes.
+const MOVES: Feature = Feature {
+    name: "moves of volumes",
+    encoding_version: EncodingVersion(6),
+    first_release: "0.2",
+};
+
+impl VolumeController {
+    /// Starts to move a volume of this node with its group. Repeating the request changes nothing, and a move to this
+    /// node cancels the one in progress.
+    pub(super) fn start_move(
+        &mut self,
+        store: &mut Store,
+        volume: &str,
+        to: NodeId,
+        now: Now,
+    ) -> Result<Response, Refusal> {
+        store.state.supports(MOVES).map_err(|error| Refusal::Conflict(error.to_string()))?;
+        store.refresh_node_cache();
+        if !store.node_cache.nodes_with_resource(volume).any(|node| node == store.me) {
+            return Err(Refusal::NotFound { what: "volume", name: volume.to_owned() });
+        }
+        let current = store.state.volume(volume).cloned();
+        match current.as_ref().and_then(|record| Some((record, record.outgoing_move()?))) {
+            Some((_, moving)) if moving.to == to => {}
+            Some((record, _)) if to == store.me => {
+                fail_move(store, &record.group, "it was cancelled", now)
+            }
+            None if to == store.me => {}
+            Some(_) | None => self.begin_move(store, volume, to, now).map_err(Refusal::Conflict)?,
+        }
+        Ok(Response::Done)
+    }
+
+    fn begin_move(
+        &mut self,
+        store: &mut Store,
+        volume: &str,
+        to: NodeId,
+        now: Now,
+    ) -> Result<(), String> {
+        if !store.host.runtime.is_up() {
+            return Err(format!(
+                "the container runtime of {} does not answer",
+                store.state.node_name(store.me)
+            ));
+        }
+        let group = volume_group(store, volume, store.me);
+        let mut records = records_for(store, &group, now)?;
+        if let Some((name, _)) = records.iter().find(|(_, record)| !record.is_settled()) {
+            let me = store.state.node_name(store.me);
+            return Err(format!(
+                "`{name}` is being moved already: wait for that, or cancel it with `fizz volume mv {name} {me}`"
+            ));
+        }
+        check_destination(store, &group, (store.me, to), now)?;
+        let new_move = VolumeMove {
+            from: store.me,
+            to,
+            started: now.wall,
+            stopped: None,
+            phase: MovePhase::Precopy,
+            progress: CopyProgress::default(),
+            services: group.services().collect(),
+        };
+        records.iter_mut().for_each(|(_, record)| record.last_move = Some(new_move.clone()));
+        self.tasks.note_move_started(&group.volumes);
+        write_volumes(store, records, now);
+        Ok(())
+    }
+
+    /// Ends the moves of this node that cannot succeed any more.
+    pub(super) fn fail_hopeless_moves(&self, store: &mut Store, now: Now) {
+        let own = store.state.volumes().filter(|(_, record)| record.owner == store.me);
+        let failures = own.filter_map(|(name, record)| {
+            let (to, me) = (record.outgoing_move()?.to, store.state.node_name(store.me));
+            let reason = if !self.tasks.was_move_started(name) {
+                format!("the daemon on {me} has restarted")
+            } else if !store.cluster.is_alive(to) {
+                format!("{} does not answer", store.state.node_name(to))
+            } else if !store.host.runtime.is_up() {
+                format!("the container runtime of {me} does not answer")
+            } else {
+                return None;
+            };
+            Some((name.clone(), reason))
+        });
+        for (name, reason) in failures.collect::<Vec<_>>() {
+            fail_move(store, &[name], &reason, now);
+        }
+    }
+}
+
+/// Ends the move of these volumes. They stay here, and their services start again.
+pub(super) fn fail_move(store: &mut Store, volumes: &[String], reason: &str, now: Now) {
+    let phase = MovePhase::Failed(reason.into());
+    update_moves(store, volumes, now, |moving| moving.phase = phase.clone());
+}
+
+/// Changes the last move of these volumes.
+pub(super) fn update_moves(
+    store: &mut Store,
+    volumes: &[String],
+    now: Now,
+    change: impl Fn(&mut VolumeMove),
+) {
+    update_volumes(store, volumes, now, |record| record.last_move.iter_mut().for_each(&change));
+}
+
+/// Stops the services for the last pass, after the copies that were made while they ran.
+pub(super) fn precopy_finished(store: &mut Store, volumes: &[String], to: NodeId, now: Now) {
+    match check_move(store, volumes, to, now) {
+        Ok(()) => update_moves(store, volumes, now, |moving| {
+            (moving.phase, moving.stopped) = (MovePhase::LastPass, Some(now.wall));
+        }),
+        Err(reason) => fail_move(store, volumes, &reason, now),
+    }
+}
+
+/// Gives the volumes to the node that has their complete copy of this time.
+pub(super) fn last_pass_finished(
+    store: &mut Store,
+    volumes: &[String],
+    to: NodeId,
+    copy: WallTime,
+    now: Now,
+) {
+    if let Err(reason) = check_move(store, volumes, to, now) {
+        return fail_move(store, volumes, &reason, now);
+    }
+    update_volumes(store, volumes, now, |record| {
+        record.hand_over(to, Some(copy), now.wall);
+        set_phase(record, MovePhase::Installing);
+    });
+}
+
+/// Checks again what a move needs, as deployments and nodes may have changed since its start.
+fn check_move(store: &mut Store, volumes: &[String], to: NodeId, now: Now) -> Result<(), String> {
+    store.refresh_node_cache();
+    let Some(first) = volumes.first() else { return Ok(()) };
+    let group = volume_group(store, first, store.me);
+    if group.volumes != volumes {
+        return Err("the services' volumes have changed meanwhile".to_owned());
+    }
+    check_destination(store, &group, (store.me, to), now)
+}
+
+/// Lets the services start with the installed copy. If it could not be installed, the previous owner gets the
+/// volumes back: it sets its data aside only after the installation.
+pub(super) fn install_finished(
+    store: &mut Store,
+    volumes: &[String],
+    result: Result<(), Arc<str>>,
+    now: Now,
+) {
+    if result.is_ok() {
+        volumes.iter().for_each(|volume| store.host.advertised_resources.add_moved_data(volume));
+    }
+    let previous_owner = volumes.first().and_then(|name| store.state.volume(name)?.previous_owner);
+    let living = previous_owner.filter(|node| store.cluster.is_alive(*node));
+    update_volumes(store, volumes, now, |record| {
+        let is_move = record.restored_from.is_none();
+        if is_move {
+            set_phase(record, result.clone().map_or_else(MovePhase::Failed, |()| MovePhase::Done));
+        } else {
+            record.standby_failure = result.clone().err();
+        }
+        // A standby copy is tried again while its previous owner is dead.
+        match (&result, if is_move { previous_owner } else { living }) {
+            (Ok(()), _) => record.pending_copy = None,
+            (Err(_), Some(node)) => record.hand_over(node, None, now.wall),
+            (Err(_), None) => {}
+        }
+    });
+}
+
+fn set_phase(record: &mut VolumeRecord, phase: MovePhase) {
+    if let Some(last_move) = &mut record.last_move {
+        last_move.phase = phase;
+    }
+}

@@ -1,0 +1,39 @@
+//! The owner of data that was restored from a backup.
+
+use super::group::write_volumes;
+use crate::{
+    node::{Now, Refusal, Response, placement::inputs::is_owner_alive, store::Store},
+    state::{Term, VolumeRecord},
+};
+
+/// Advertises restored data, so that its services run here. If a record names a dead owner, a new term begins, and
+/// that node sets its data aside when it returns.
+pub(super) fn volume_restored(
+    store: &mut Store,
+    volume: &str,
+    now: Now,
+) -> Result<Response, Refusal> {
+    if let Some(current) = store.state.volume(volume).filter(|record| record.owner != store.me) {
+        if is_owner_alive(store, current) {
+            let owner = store.state.node_name(current.owner);
+            return Err(Refusal::Conflict(format!("{owner} is alive, and owns the data")));
+        }
+        // Members of the group without files of their own have nothing to restore.
+        let records = store.state.volumes().filter(|(name, record)| {
+            *name == volume
+                || (!record.has_files
+                    && record.owner == current.owner
+                    && current.group.contains(name))
+        });
+        let records = records.map(|(name, record)| {
+            let term = Term { number: record.term.number + 1, began: now.wall };
+            let mut record = VolumeRecord { term, last_move: None, ..VolumeRecord::clone(record) };
+            record.hand_over(store.me, None, now.wall);
+            (name.clone(), record)
+        });
+        write_volumes(store, records.collect(), now);
+    }
+    store.host.advertised_resources.add_moved_data(volume);
+    store.write_own_record(now);
+    Ok(Response::Done)
+}

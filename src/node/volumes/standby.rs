@@ -1,0 +1,308 @@
+//! Standby copies (`x-fizz.standby`): which nodes keep a copy of a volume, and when one of them takes over.
+//!
+//! The services of such a volume are singletons, so they run only in a quorum. A node begins a new term of the volume's
+//! record under the condition under which it would start a singleton: then no other node can still run one.
+//! `docs/decisions/031-data-has-one-owner.md` has the reasons.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{
+    VolumeController,
+    group::{
+        VolumeGroup, advertises, check_destination, global_user_of, records_for, update_volumes,
+        volume_group, volumes_with_files, write_volumes,
+    },
+    standby_specs::{STANDBY, has_standby_role, standby_spec_of, standby_specs},
+};
+use crate::{
+    model::{NodeId, NodeState, WallTime, spec::StandbySpec},
+    node::{
+        Now, VolumeAction, VolumeTask, agent::Agent, placement::inputs::is_owner_alive,
+        store::Store,
+    },
+    state::{MovePhase, Term, VolumeRecord},
+};
+
+/// The nodes that keep copies, each with the time of its complete one.
+type Holders = BTreeMap<NodeId, Option<WallTime>>;
+
+impl VolumeController {
+    /// Chooses the nodes for the copies of this node's volumes, and takes over the volumes of dead nodes.
+    pub(in crate::node) fn reconcile_standby(
+        &mut self,
+        store: &mut Store,
+        agent: &Agent,
+        now: Now,
+    ) {
+        let is_needed = standby_specs(store).next().is_some() || has_standby_role(store);
+        let is_ready = store.cluster.is_joined()
+            && store.host.runtime.is_up()
+            && store.projects.dirty().next().is_none();
+        if !is_needed || !is_ready || !self.tasks.take_due_standby_check(now.moment) {
+            return;
+        }
+        store.refresh_node_cache();
+        let mut wanted = BTreeSet::new();
+        for volume in standby_specs(store).map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+            match store.state.volume(&volume).cloned() {
+                _ if wanted.contains(&volume) => {}
+                None => claim_volume(store, &volume, now),
+                Some(record) if record.owner == store.me => {
+                    let group = volume_group(store, &volume, store.me);
+                    choose_holders(store, agent, &volume, &group, now);
+                    wanted.extend(group.volumes);
+                }
+                Some(record) if !is_owner_alive(store, &record) => {
+                    take_over(store, agent, &volume, &record, now)
+                }
+                Some(_) => {}
+            }
+        }
+        let unwanted = store
+            .state
+            .volumes()
+            .filter(|(name, record)| !wanted.contains(*name) && record.is_settled());
+        let unwanted: Vec<String> = unwanted.map(|(name, _)| name.clone()).collect();
+        update_volumes(store, &unwanted, now, |record| {
+            (record.standby, record.standby_failure) = (Holders::new(), None);
+        });
+    }
+}
+
+/// Writes the first record of a volume, once a container runs with it here. That it exists is not enough: a runtime
+/// creates an empty one for a container that never starts.
+fn claim_volume(store: &mut Store, volume: &str, now: Now) {
+    if !advertises(store, store.me, volume) || store.state.supports(STANDBY).is_err() {
+        return;
+    }
+    let group = volume_group(store, volume, store.me);
+    let mut running_on = BTreeSet::new();
+    for key in group.services() {
+        let replicas =
+            store.containers.of_service(&key).filter(|container| container.one_off.is_none());
+        running_on.extend(
+            replicas.filter(|container| container.state.is_up()).map(|container| container.node),
+        );
+    }
+    if running_on == [store.me].into() && global_user_of(store, volume).is_none() {
+        let record = VolumeRecord {
+            group: vec![volume.to_owned()],
+            ..VolumeRecord::new(store.me, now.wall)
+        };
+        write_volumes(store, vec![(volume.to_owned(), record)], now);
+    }
+}
+
+/// Updates the nodes that keep copies of a group of this node.
+fn choose_holders(store: &mut Store, agent: &Agent, volume: &str, group: &VolumeGroup, now: Now) {
+    let Some(spec) = standby_spec_of(store, &group.volumes) else { return };
+    let unprotected = group.services().find(|key| !store.projects.is_singleton(key));
+    let records = records_for(store, group, now).and_then(|records| match unprotected {
+        Some(key) => Err(format!(
+            "{key} shares the data and is no singleton: give it `x-fizz.partition: singleton`"
+        )),
+        None => Ok(records),
+    });
+    let mut records = match records {
+        Ok(records) if records.iter().all(|(_, record)| record.is_settled()) => records,
+        Ok(_) => return,
+        Err(reason) => {
+            return update_volumes(store, &[volume.to_owned()], now, |record| {
+                (record.standby, record.standby_failure) =
+                    (Holders::new(), Some(reason.as_str().into()));
+            });
+        }
+    };
+    let mut holders = common_holders(records.iter().map(|(_, record)| record));
+    // A dead holder may have taken over just before it died, with nobody hearing of it. A new term overrules that.
+    let has_lost_holder = holders.keys().any(|node| !store.cluster.is_alive(*node))
+        && agent.has_exclusive_quorum(store, now);
+    let term = has_lost_holder.then(|| next_term(records.iter().map(|(_, record)| record), now));
+    holders.retain(|node, _| term.is_none() || store.cluster.is_alive(*node));
+    let had_none = holders.is_empty();
+    let obstacle = adjust_holders(store, &mut holders, group, spec, now);
+    for (_, record) in &mut records {
+        (record.standby, record.term) = (holders.clone(), term.unwrap_or(record.term));
+        if had_none {
+            let obstacle = obstacle.as_deref().unwrap_or("there is no other node");
+            record.standby_failure =
+                holders.is_empty().then(|| format!("no node can keep a copy: {obstacle}").into());
+        }
+    }
+    write_volumes(store, records, now);
+}
+
+/// Adds nodes until enough suitable ones keep copies, and drops the others once those have theirs. Returns the reason
+/// against a node that was passed over.
+fn adjust_holders(
+    store: &Store,
+    holders: &mut Holders,
+    group: &VolumeGroup,
+    spec: StandbySpec,
+    now: Now,
+) -> Option<String> {
+    let mut obstacle = None;
+    let mut is_suitable = |node: NodeId| {
+        let checked = match group.volumes.iter().find(|volume| advertises(store, node, volume)) {
+            Some(volume) => Err(format!("{} still has `{volume}`", store.state.node_name(node))),
+            None => check_destination(store, group, (store.me, node), now),
+        };
+        checked.map_err(|reason| obstacle = Some(reason)).is_ok()
+    };
+    let wanted = usize::from(spec.copies);
+    // A dead holder may soon return, and leaves only with a new term.
+    let suitable =
+        holders.keys().copied().filter(|node| !store.cluster.is_alive(*node) || is_suitable(*node));
+    let mut chosen: Vec<NodeId> = suitable.take(wanted).collect();
+    if chosen.len() < wanted {
+        let copies_on = |node: NodeId| {
+            store.state.volumes().filter(|(_, record)| record.standby.contains_key(&node)).count()
+        };
+        let others =
+            store.state.nodes().iter().map(|(id, _)| *id).filter(|id| !holders.contains_key(id));
+        let living = others.filter(|id| {
+            *id != store.me && store.cluster.node_state(*id) == Some(NodeState::Alive)
+        });
+        let by_load: BTreeSet<(usize, NodeId)> = living.map(|id| (copies_on(id), id)).collect();
+        let added = by_load.into_iter().map(|(_, id)| id).filter(|id| is_suitable(*id));
+        chosen.extend(added.take(wanted - chosen.len()).collect::<Vec<_>>());
+    }
+    for node in &chosen {
+        holders.entry(*node).or_default();
+    }
+    let is_complete = chosen.len() == wanted && chosen.iter().all(|node| holders[node].is_some());
+    holders
+        .retain(|node, _| !is_complete || chosen.contains(node) || !store.cluster.is_alive(*node));
+    obstacle
+}
+
+/// Takes over the group of a volume whose owner is dead, if this node has the newest data and no other node can
+/// still write to it.
+fn take_over(store: &mut Store, agent: &Agent, volume: &str, record: &VolumeRecord, now: Now) {
+    let records = record
+        .group
+        .iter()
+        .map(|name| store.state.volume(name).filter(|other| other.owner == record.owner));
+    let Some(records) = records.collect::<Option<Vec<_>>>() else { return };
+    if !agent.has_exclusive_quorum(store, now) || store.cluster.settling_until(now.moment).is_some()
+    {
+        return;
+    }
+    let group = volume_group(store, volume, record.owner);
+    if !group.volumes.iter().all(|volume| record.group.contains(volume)) {
+        return;
+    }
+    let is_alive = |node: NodeId| node == store.me || store.cluster.is_alive(node);
+    let mut holders = common_holders(records.iter().map(|record| &***record));
+    holders.retain(|node, _| is_alive(*node));
+    // A node sets its data aside only after the new owner has installed the copy. Until then it has the newest.
+    let uninstalled = records.iter().all(|record| record.pending_copy.is_some());
+    let previous = record
+        .previous_owner
+        .filter(|node| uninstalled && is_alive(*node) && advertises(store, *node, volume));
+    let complete =
+        holders.iter().filter(|(_, copy)| copy.is_some()).map(|(node, copy)| (*copy, *node));
+    let newest = complete
+        .filter(|(_, node)| check_destination(store, &group, (record.owner, *node), now).is_ok())
+        .max();
+    let successor = previous.map(|node| (None, node)).or(newest);
+    let Some((copy, _)) = successor.filter(|(_, node)| *node == store.me) else { return };
+    let term = next_term(records.iter().map(|record| &***record), now);
+    let failure =
+        MovePhase::Failed(format!("{} is dead", store.state.node_name(record.owner)).into());
+    let taken = records.into_iter().map(|record| {
+        let mut taken = VolumeRecord {
+            term,
+            standby: holders.clone(),
+            standby_failure: None,
+            ..(**record).clone()
+        };
+        if let Some(last_move) = taken
+            .last_move
+            .as_mut()
+            .filter(|_| !record.is_settled() && record.restored_from.is_none())
+        {
+            last_move.phase = failure.clone();
+        }
+        taken.hand_over(store.me, copy, now.wall);
+        VolumeRecord { restored_from: copy, ..taken }
+    });
+    write_volumes(store, record.group.iter().cloned().zip(taken).collect(), now);
+}
+
+/// The tasks that renew the copies of a group of this node, one for each living holder.
+pub(super) fn refresh_tasks(
+    store: &Store,
+    volume: &String,
+    record: &VolumeRecord,
+) -> Vec<VolumeTask> {
+    let is_due = record.owner == store.me && record.is_settled() && !record.standby.is_empty();
+    let Some(spec) = standby_spec_of(store, &record.group).filter(|_| is_due) else {
+        return vec![];
+    };
+    let Some(with_files) = volumes_with_files(store, volume, record) else { return vec![] };
+    let services: Vec<_> = volume_group(store, volume, store.me).services().collect();
+    let task = |(to, previous): (&NodeId, &Option<WallTime>)| VolumeTask {
+        group: record.group.clone(),
+        with_files: with_files.clone(),
+        action: VolumeAction::Refresh {
+            to: *to,
+            previous: *previous,
+            every: spec.every,
+            services: services.clone(),
+        },
+    };
+    record.standby.iter().filter(|(node, _)| store.cluster.is_alive(**node)).map(task).collect()
+}
+
+/// Records a holder's new complete copy, or why there is none.
+pub(super) fn refresh_finished(
+    store: &mut Store,
+    volumes: &[String],
+    to: NodeId,
+    result: &Result<WallTime, String>,
+    now: Now,
+) {
+    update_volumes(store, volumes, now, |record| {
+        record.standby.extend(result.as_ref().ok().map(|time| (to, Some(*time))));
+        record.standby_failure = result.as_ref().err().map(|reason| reason.as_str().into());
+    });
+}
+
+/// The holders of any of a group's volumes. A copy is complete only if all volumes have it, of the same time.
+fn common_holders<'a>(records: impl Iterator<Item = &'a VolumeRecord> + Clone) -> Holders {
+    let all = records.clone().flat_map(|record| &record.standby);
+    all.map(|(node, copy)| {
+        (
+            *node,
+            copy.filter(|_| records.clone().all(|record| record.standby.get(node) == Some(copy))),
+        )
+    })
+    .collect()
+}
+
+fn next_term<'a>(records: impl Iterator<Item = &'a VolumeRecord>, now: Now) -> Term {
+    Term {
+        number: records.map(|record| record.term.number + 1).max().unwrap_or(0),
+        began: now.wall,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_counts_only_if_it_has_all_volumes_of_one_time() {
+        let record = |copies: &[(u128, u64)]| VolumeRecord {
+            standby: copies
+                .iter()
+                .map(|(node, time)| (NodeId(*node), Some(WallTime(*time))))
+                .collect(),
+            ..VolumeRecord::new(NodeId(0), WallTime(0))
+        };
+        let records = [record(&[(1, 5), (2, 5), (3, 5)]), record(&[(1, 5), (2, 6)])];
+        let expected = [(NodeId(1), Some(WallTime(5))), (NodeId(2), None), (NodeId(3), None)];
+        assert_eq!(common_holders(records.iter()), expected.into());
+    }
+}

@@ -1,0 +1,60 @@
+//! Which volumes and services have standby copies.
+
+use crate::{
+    model::spec::{DeployMode, MountKind, ProjectSpec, StandbySpec, is_node_local_volume},
+    node::{FieldError, store::Store},
+    state::{EncodingVersion, Feature},
+};
+
+/// Older releases ignore `x-fizz.standby`, and would run its services outside a quorum.
+pub(super) const STANDBY: Feature =
+    Feature { name: "standby copies", encoding_version: EncodingVersion(6), first_release: "0.2" };
+
+/// Errors for the standby copies of a project that could never be made.
+pub(in crate::node) fn standby_errors(store: &Store, project: &ProjectSpec) -> Vec<FieldError> {
+    let volumes = project.volumes.iter().filter(|(_, volume)| volume.extension.standby.is_some());
+    let errors = volumes.filter_map(|(key, volume)| {
+        let is_volume = |kind: &MountKind| matches!(kind, MountKind::Volume { name: Some(name), .. } if name == key);
+        let mut users = project.services.values().filter(|service| service.container.mounts.iter().any(|mount| is_volume(&mount.kind)));
+        let message = if let Err(error) = store.state.supports(STANDBY) {
+            error.to_string()
+        } else if !is_node_local_volume(volume.driver.as_deref(), &volume.driver_options) {
+            "its data is not on a node, so no node can keep a copy".to_owned()
+        } else {
+            let service = users.find(|service| !matches!(service.deploy.mode, DeployMode::Replicated(0 | 1) | DeployMode::ReplicatedJob(_)))?;
+            format!("`{}` mounts it and has several replicas, each of which may have its own; give it one", service.name)
+        };
+        Some(FieldError::new(&["volumes", key, "x-fizz", "standby"], message))
+    });
+    errors.collect()
+}
+
+/// The volumes of all projects that are to have standby copies.
+pub(in crate::node) fn standby_specs(
+    store: &Store,
+) -> impl Iterator<Item = (&String, StandbySpec)> {
+    let projects =
+        store.projects.with_singletons().iter().filter_map(|name| store.projects.get(name));
+    let volumes = projects.flat_map(|parsed| parsed.spec.volumes.values());
+    volumes.filter_map(|volume| Some((&volume.name, volume.extension.standby?)))
+}
+
+/// The settings for a group: the most copies and the shortest interval that any of its volumes has.
+pub(super) fn standby_spec_of(store: &Store, volumes: &[String]) -> Option<StandbySpec> {
+    let specs =
+        standby_specs(store).filter(|(name, _)| volumes.contains(name)).map(|(_, spec)| spec);
+    specs.reduce(|a, b| StandbySpec { copies: a.copies.max(b.copies), every: a.every.min(b.every) })
+}
+
+/// Whether this node may have to begin a term, so that it must know whether it is part of a quorum.
+pub(in crate::node) fn has_standby_role(store: &Store) -> bool {
+    store.state.volumes().any(|(_, record)| {
+        let may_take_back = record.previous_owner == Some(store.me) && !record.is_settled();
+        // An owner without holders counts, too: if it lost track of its quorum after a takeover, its containers
+        // would wait for the dead node a second time.
+        let has_standby =
+            || !record.standby.is_empty() || standby_spec_of(store, &record.group).is_some();
+        record.standby.contains_key(&store.me)
+            || ((record.owner == store.me || may_take_back) && has_standby())
+    })
+}

@@ -1,0 +1,51 @@
+//! What a node keeps in memory about its work on local data.
+
+use std::collections::BTreeSet;
+
+use crate::{
+    model::{Millis, Moment},
+    node::VolumeTask,
+};
+
+/// The shortest time between two checks of the nodes with standby copies, each of which runs the scheduler.
+const STANDBY_CHECK_INTERVAL: Millis = Millis::from_secs(1);
+
+/// The tasks that the daemon is to carry out with local data.
+#[derive(Debug, Default)]
+pub(super) struct VolumeTasks {
+    current: Vec<VolumeTask>,
+    /// The volumes whose move was requested since the daemon started. Other moves were interrupted.
+    moves_started: BTreeSet<String>,
+    next_standby_check: Moment,
+}
+
+impl VolumeTasks {
+    /// The tasks of the last reconcile pass.
+    pub(super) fn current(&self) -> &[VolumeTask] {
+        &self.current
+    }
+
+    /// Replaces the tasks.
+    pub(super) fn set(&mut self, tasks: Vec<VolumeTask>) {
+        self.current = tasks;
+    }
+
+    /// Whether a check of the nodes with standby copies is due. If so, the caller makes it.
+    pub(super) fn take_due_standby_check(&mut self, now: Moment) -> bool {
+        let is_due = self.next_standby_check <= now;
+        if is_due {
+            self.next_standby_check = now + STANDBY_CHECK_INTERVAL;
+        }
+        is_due
+    }
+
+    /// Notes that this run of the daemon moves these volumes.
+    pub(super) fn note_move_started(&mut self, volumes: &[String]) {
+        self.moves_started.extend(volumes.iter().cloned());
+    }
+
+    /// Whether this run of the daemon has started a move of a volume.
+    pub(super) fn was_move_started(&self, volume: &str) -> bool {
+        self.moves_started.contains(volume)
+    }
+}

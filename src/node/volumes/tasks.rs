@@ -1,0 +1,165 @@
+//! Derives this node's tasks with local data from the records of volumes, and handles their results.
+
+use super::{
+    VolumeController,
+    group::{advertises, global_user_of, own_containers_of, volume_group, volumes_with_files},
+    moves::{fail_move, install_finished, last_pass_finished, precopy_finished, update_moves},
+    restore::volume_restored,
+    standby::{refresh_finished, refresh_tasks},
+};
+use crate::{
+    model::{NodeId, WallTime},
+    node::{
+        Now, Refusal, Response, VolumeAction, VolumeRequest, VolumeTask, agent::Agent,
+        placement::inputs::is_owner_alive, store::Store,
+    },
+    scheduler::is_path,
+    state::{Change, MovePhase, VolumeRecord},
+};
+
+impl VolumeController {
+    /// Carries out a request about local data.
+    pub(in crate::node) fn handle_volume_request(
+        &mut self,
+        store: &mut Store,
+        agent: &Agent,
+        request: VolumeRequest,
+        now: Now,
+    ) -> Result<Response, Refusal> {
+        match request {
+            VolumeRequest::Move { volume, to } => return self.start_move(store, &volume, to, now),
+            VolumeRequest::Restored(volume) => return volume_restored(store, &volume, now),
+            VolumeRequest::Progress(task, progress) if self.is_wanted(store, agent, &task) => {
+                update_moves(store, &task.group, now, |moving| moving.progress = progress);
+            }
+            VolumeRequest::Finished(task, result) if self.is_wanted(store, agent, &task) => {
+                volume_task_finished(store, task, result, now);
+            }
+            VolumeRequest::Progress(..) | VolumeRequest::Finished(..) => {}
+        }
+        Ok(Response::Done)
+    }
+
+    fn is_wanted(&mut self, store: &mut Store, agent: &Agent, task: &VolumeTask) -> bool {
+        store.refresh_node_cache();
+        self.update_volume_tasks(store, agent);
+        self.tasks.current().contains(task)
+    }
+
+    /// Writes what follows for the records of volumes from the state of nodes and deployments.
+    pub(in crate::node) fn reconcile_volumes(&self, store: &mut Store, now: Now) {
+        if store.state.volumes().next().is_none() {
+            return;
+        }
+        store.refresh_node_cache();
+        self.fail_hopeless_moves(store, now);
+        let obsolete =
+            store.state.volumes().filter(|(name, record)| is_obsolete(store, name, record));
+        let removals = obsolete.map(|(name, _)| Change::Volume(name.clone(), None)).collect();
+        store.write_batch(removals, now);
+    }
+
+    /// Computes this node's tasks.
+    pub(in crate::node) fn update_volume_tasks(&mut self, store: &Store, agent: &Agent) {
+        let mut tasks = vec![];
+        for (name, record) in store.state.volumes().filter(|_| store.host.runtime.is_up()) {
+            tasks.extend(group_task(store, agent, name, record));
+            tasks.extend(refresh_tasks(store, name, record));
+            tasks.extend(cleanup_task(store, name, record));
+        }
+        self.tasks.set(tasks);
+    }
+}
+
+fn volume_task_finished(
+    store: &mut Store,
+    task: VolumeTask,
+    result: Result<WallTime, String>,
+    now: Now,
+) {
+    let volumes = &task.group;
+    match (task.action, result) {
+        (VolumeAction::Precopy { to, .. }, Ok(_)) => precopy_finished(store, volumes, to, now),
+        (VolumeAction::LastPass { to, .. }, Ok(copy)) => {
+            last_pass_finished(store, volumes, to, copy, now);
+        }
+        (VolumeAction::Precopy { .. } | VolumeAction::LastPass { .. }, Err(reason)) => {
+            fail_move(store, volumes, &reason, now);
+        }
+        (VolumeAction::Refresh { to, .. }, result) => {
+            refresh_finished(store, volumes, to, &result, now)
+        }
+        (VolumeAction::Install { .. }, result) => {
+            install_finished(store, volumes, result.map(drop).map_err(Into::into), now);
+        }
+        (VolumeAction::SetAside { .. }, Ok(_)) => {
+            for volume in volumes {
+                store.host.advertised_resources.volume_removed(volume, &store.projects);
+            }
+        }
+        // The daemon tries these again.
+        (VolumeAction::SetAside { .. }, Err(_)) | (VolumeAction::DiscardCopies { .. }, _) => {}
+    }
+}
+
+/// Whether this node is to remove a record: its data is gone, or no longer belongs to one node.
+fn is_obsolete(store: &Store, name: &str, record: &VolumeRecord) -> bool {
+    let is_gone =
+        |node: NodeId| store.state.has_left(node) || store.state.nodes().get(&node).is_none();
+    if is_gone(record.owner) {
+        let has_copy =
+            |(node, copy): (&NodeId, &Option<WallTime>)| copy.is_some() && !is_gone(*node);
+        return store.cluster.is_first_in_ring() && !record.standby.iter().any(has_copy);
+    }
+    let is_known =
+        store.host.advertised_resources.is_complete() && store.projects.dirty().next().is_none();
+    if record.owner != store.me || !record.is_settled() || !is_known {
+        return false;
+    }
+    let is_advertised = || store.state.nodes().iter().any(|(id, _)| advertises(store, *id, name));
+    global_user_of(store, name).is_some() || !(store.projects.is_needed(name) || is_advertised())
+}
+
+/// The task that moves or installs a group of this node.
+fn group_task(
+    store: &Store,
+    agent: &Agent,
+    name: &String,
+    record: &VolumeRecord,
+) -> Option<VolumeTask> {
+    let with_files = volumes_with_files(store, name, record)?;
+    let action = match (record.pending_copy, record.outgoing_move()) {
+        (Some(copy), _) => VolumeAction::Install { copy },
+        (None, Some(moving)) if moving.phase == MovePhase::Precopy => {
+            VolumeAction::Precopy { to: moving.to, started: moving.started }
+        }
+        (None, Some(moving)) => {
+            let last_start = agent.last_start_if_stopped(store, name)?;
+            VolumeAction::LastPass { to: moving.to, started: moving.started, last_start }
+        }
+        (None, None) => return None,
+    };
+    Some(VolumeTask { group: record.group.clone(), with_files, action })
+}
+
+/// The task that removes what this node no longer needs of a volume. Nothing is touched while the owner is dead.
+fn cleanup_task(store: &Store, name: &str, record: &VolumeRecord) -> Option<VolumeTask> {
+    if !is_owner_alive(store, record) || record.pending_copy.is_some() {
+        return None;
+    }
+    let action = if record.owner != store.me && advertises(store, store.me, name) {
+        let is_unused =
+            own_containers_of(store, &volume_group(store, name, record.owner)).is_empty();
+        let may_rename = is_unused && global_user_of(store, name).is_none();
+        may_rename.then_some(VolumeAction::SetAside { since: record.since })?
+    } else if record.is_copied_to(store.me) {
+        return None;
+    } else {
+        let last_move = record.last_move.as_ref().map(|last_move| last_move.started);
+        VolumeAction::DiscardCopies { last_move }
+    };
+    // A path below another one is renamed with that. A volume without files must still be removed.
+    let with_files = (record.has_files || !is_path(name)).then(|| name.to_owned());
+    let (group, with_files) = (vec![name.to_owned()], with_files.into_iter().collect());
+    Some(VolumeTask { group, with_files, action })
+}
