@@ -21,6 +21,7 @@ use super::{
     backend::{Backend, PendingRequest},
     metrics::OpenStream,
     problem::{ApiError, ApiResult},
+    responder::Responders,
     rights::Rights,
 };
 use crate::{
@@ -95,6 +96,8 @@ pub(super) struct App {
     pub(super) document: Arc<str>,
     /// The right that each route requires of a remote client.
     pub(super) rights: Arc<Rights>,
+    /// The node that answers each route.
+    pub(super) responders: Arc<Responders>,
     /// The projects that the request's client may see.
     pub(super) projects: ProjectSelector,
     streams: Arc<Semaphore>,
@@ -106,11 +109,13 @@ impl App {
         limits: Limits,
         document: Arc<str>,
         rights: Rights,
+        responders: Responders,
     ) -> Self {
         let streams = Arc::new(Semaphore::new(limits.streams_max));
         let (shutdown, projects) = (CancellationToken::new(), ProjectSelector::all());
-        let (limits, rights) = (Arc::new(limits), Arc::new(rights));
-        Self { backend, limits, shutdown, document, rights, projects, streams }
+        let (limits, rights, responders) =
+            (Arc::new(limits), Arc::new(rights), Arc::new(responders));
+        Self { backend, limits, shutdown, document, rights, responders, projects, streams }
     }
 
     /// The state for a client that may see only these projects.

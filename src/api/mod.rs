@@ -25,6 +25,7 @@ mod guard;
 mod proxy;
 mod problem;
 mod render;
+mod responder;
 mod rights;
 mod rollouts;
 mod routes;

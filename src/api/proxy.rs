@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::{
     body::Body,
     extract::{FromRequestParts, MatchedPath, RawPathParams, Request, State},
-    http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header, request::Parts},
+    http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header, request::Parts},
     middleware::Next,
     response::{IntoResponse, Response},
 };
@@ -24,12 +24,13 @@ use super::{
     lookup,
     member::{self, Connection},
     problem::{ApiError, ApiResult},
+    responder::Responder,
 };
 use crate::{model::NodeId, node::View};
 
 /// Headers that are not forwarded: those that concern a single connection (RFC 9110, section 7.6.1), and those that
 /// other members do not need.
-const HOP_BY_HOP: [HeaderName; 10] = [
+const STRIPPED_HEADERS: [HeaderName; 10] = [
     header::AUTHORIZATION,
     header::CONNECTION,
     header::HOST,
@@ -58,7 +59,7 @@ struct ProxyTarget {
 pub(super) async fn proxy(State(app): State<App>, request: Request, next: Next) -> Response {
     let (mut parts, body) = request.into_parts();
     let view = app.backend.view();
-    let target = find_target(&view, &mut parts).await.filter(|target| target.node != view.me);
+    let target = find_target(&app, &view, &mut parts).await.filter(|target| target.node != view.me);
     let Some(target) = target else { return next.run(Request::from_parts(parts, body)).await };
     let response = match parts.extensions.get::<Peer>() {
         Some(Peer::Member(_)) => {
@@ -73,34 +74,27 @@ pub(super) async fn proxy(State(app): State<App>, request: Request, next: Next) 
 
 /// Finds the node that must answer a request. `None` if this node can answer, or if the object is missing or ambiguous,
 /// which the route itself reports.
-async fn find_target(view: &View, parts: &mut Parts) -> Option<ProxyTarget> {
+async fn find_target(app: &App, view: &View, parts: &mut Parts) -> Option<ProxyTarget> {
     let route = parts.extensions.get::<MatchedPath>()?.as_str().to_owned();
-    let method = parts.method.clone();
     let params = RawPathParams::from_request_parts(parts, &()).await.ok()?;
     let id = params.iter().find(|(name, _)| *name == "id").map(|(_, value)| value)?;
-    if let Some(rest) = route.strip_prefix("/v1/containers/{id}") {
-        // Every node has the container's record, so any node can answer.
-        if rest.is_empty() && method != Method::DELETE {
-            return None;
+    match app.responders.get(&route, &parts.method) {
+        Responder::Any => None,
+        Responder::Named => {
+            let (node, record) = lookup::node(view, id).ok()?;
+            Some(ProxyTarget {
+                name: record.name.to_string(),
+                node,
+                path: parts.uri.path().to_owned(),
+            })
         }
-        let record = lookup::container(view, id).ok()?;
-        // Members of any version know this id.
-        let path = format!("/v1/containers/{}{rest}", record.id);
-        return Some(ProxyTarget { name: record.name.to_string(), node: record.node, path });
+        Responder::OfContainer => {
+            let record = lookup::container(view, id).ok()?;
+            // Members of any version know this id.
+            let path = route.replace("{id}", &record.id.to_string());
+            Some(ProxyTarget { name: record.name.to_string(), node: record.node, path })
+        }
     }
-    // Only the node itself can write its settings, use its engine, move its data and diagnose its machine.
-    let is_node_route = matches!(
-        route.as_str(),
-        "/v1/nodes/{id}/labels"
-            | "/v1/nodes/{id}/availability"
-            | "/v1/nodes/{id}/images"
-            | "/v1/nodes/{id}/images/build"
-            | "/v1/nodes/{id}/images/share"
-            | "/v1/nodes/{id}/doctor"
-            | "/v1/nodes/{id}/volume-moves"
-    );
-    let (node, record) = is_node_route.then(|| lookup::node(view, id).ok())??;
-    Some(ProxyTarget { name: record.name.to_string(), node, path: parts.uri.path().to_owned() })
 }
 
 async fn forward(
@@ -163,7 +157,7 @@ fn build_request(
     Ok(request)
 }
 
-/// The headers to forward: all but [`HOP_BY_HOP`] and those that the `Connection` header names.
+/// The headers to forward: all but [`STRIPPED_HEADERS`] and those that the `Connection` header names.
 fn forwarded_headers(headers: &HeaderMap) -> HeaderMap {
     let connection_headers =
         headers.get_all(header::CONNECTION).iter().filter_map(|value| value.to_str().ok());
@@ -172,7 +166,8 @@ fn forwarded_headers(headers: &HeaderMap) -> HeaderMap {
         .map(|name| name.trim().to_ascii_lowercase())
         .collect();
     let is_forwarded = |name: &HeaderName| {
-        !HOP_BY_HOP.contains(name) && !connection_headers.iter().any(|text| text == name.as_str())
+        !STRIPPED_HEADERS.contains(name)
+            && !connection_headers.iter().any(|text| text == name.as_str())
     };
     let forwarded = headers.iter().filter(|(name, _)| is_forwarded(name));
     forwarded.map(|(name, value)| (name.clone(), value.clone())).collect()

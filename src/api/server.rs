@@ -61,9 +61,9 @@ pub async fn serve(
     limits: Limits,
     shutdown: impl Future<Output = ()>,
 ) {
-    let table::RouteTable { router, document, rights } = table::build(routes::table());
+    let table::RouteTable { router, document, rights, responders } = table::build(routes::table());
     let document = document.to_json().unwrap_or_default().into();
-    let app = App::new(backend, limits, document, rights);
+    let app = App::new(backend, limits, document, rights, responders);
     let router = add_middleware(router, &app);
     let mut connections = JoinSet::new();
     tokio::pin!(shutdown);

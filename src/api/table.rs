@@ -28,6 +28,7 @@ use utoipa::{
 use super::{
     app::App,
     extract,
+    responder::{Responder, Responders},
     rights::{Right, Rights},
     wire,
 };
@@ -38,6 +39,7 @@ pub(super) struct Route {
     path: &'static str,
     method: HttpMethod,
     right: Right,
+    responder: Responder,
     handler: MethodRouter<App>,
     operation: OperationBuilder,
     schemas: Vec<(String, RefOr<Schema>)>,
@@ -123,11 +125,23 @@ impl Route {
         });
         let extensions = Extensions::from_iter([("x-fizz-right", right.document())]);
         let operation = operation.extensions(Some(extensions));
-        let route = Self { path, method, right, handler, operation, schemas: Vec::new() };
+        let responder = Responder::Any;
+        let route =
+            Self { path, method, right, responder, handler, operation, schemas: Vec::new() };
         let problem = ResponseBuilder::new()
             .description("What is wrong, why, and what to do next")
             .content("application/problem+json", Content::new(Some(reference::<wire::Problem>())));
         route.add_schema::<wire::Problem>().add_response("default", problem.build())
+    }
+
+    /// Has the node that `{id}` names answer.
+    pub(super) fn on_named_node(self) -> Self {
+        Self { responder: Responder::Named, ..self }
+    }
+
+    /// Has the node of the container that `{id}` names answer.
+    pub(super) fn on_containers_node(self) -> Self {
+        Self { responder: Responder::OfContainer, ..self }
     }
 
     /// Sets the summary.
@@ -257,15 +271,19 @@ pub(super) struct RouteTable {
     pub(super) document: OpenApi,
     /// The right that each route requires of a remote client.
     pub(super) rights: Rights,
+    /// The node that answers each route.
+    pub(super) responders: Responders,
 }
 
 /// Builds the router, the document and the rights.
 pub(super) fn build(routes: Vec<Route>) -> RouteTable {
     let (mut router, mut paths, mut rights) = (Router::new(), Paths::new(), Rights::default());
+    let mut responders = Responders::default();
     let mut components = ComponentsBuilder::new().security_scheme(TOKEN_SCHEME, token_scheme());
     for route in routes {
         router = router.route(route.path, route.handler);
         rights.add(route.path, method_of(&route.method), route.right);
+        responders.add(route.path, method_of(&route.method), route.responder);
         paths.add_path_operation(route.path, vec![route.method], route.operation.build());
         components = components.schemas_from_iter(route.schemas);
     }
@@ -286,7 +304,7 @@ pub(super) fn build(routes: Vec<Route>) -> RouteTable {
         .paths(paths)
         .security(Some(security))
         .components(Some(components.build()));
-    RouteTable { router, document: document.build(), rights }
+    RouteTable { router, document: document.build(), rights, responders }
 }
 
 /// The name of the security scheme for access tokens.

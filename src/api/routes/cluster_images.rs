@@ -53,12 +53,14 @@ pub(super) fn routes() -> Vec<Route> {
             .summary("Removes the images that no deployment and no past version uses")
             .list_response::<wire::PrunedImages>("What each node has removed"),
         Route::post("/v1/nodes/{id}/images/build", deploy(Cluster), images::build_on_node)
+            .on_named_node()
             .summary("Builds an image on a node")
             .query::<images::BuildQuery>()
             .header(wire::header::CREDENTIALS, "Base64 of a JSON list of RegistryCredentials")
             .tar_body()
             .stream_response::<wire::Progress>(NDJSON, "Steps; the last has `image` or `error`"),
         Route::post("/v1/nodes/{id}/images/share", deploy(Cluster), share)
+            .on_named_node()
             .summary("Gives an image of a node's engine to the cluster")
             .json_body::<wire::ShareImage>()
             .stream_response::<wire::Progress>(NDJSON, "Steps; the last has `image` or `error`"),

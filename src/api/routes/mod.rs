@@ -142,18 +142,22 @@ fn nodes() -> Vec<Route> {
             .query::<wire::RemoveNode>()
             .empty_response("204", "The node is removed"),
         Route::post("/v1/nodes/{id}/labels", ADMIN, nodes::set_labels)
+            .on_named_node()
             .summary("Sets and removes labels of a node")
             .json_body::<wire::Labels>()
             .response::<wire::Node>("200", "The node"),
         Route::post("/v1/nodes/{id}/availability", ADMIN, nodes::set_availability)
+            .on_named_node()
             .summary("Sets which containers a node accepts: any, no new ones, or none")
             .json_body::<wire::Availability>()
             .response::<wire::Node>("200", "The node"),
         Route::delete("/v1/nodes/{id}/images", deploy(Cluster), images::remove_from_node)
+            .on_named_node()
             .summary("Removes an image from a node")
             .query::<images::ImageQuery>()
             .empty_response("204", "The image is removed"),
         Route::get("/v1/nodes/{id}/doctor", read(Cluster), doctor::get_one)
+            .on_named_node()
             .summary("Diagnoses a node, and says what to do; takes some seconds")
             .response::<wire::Examination>("200", "All checks"),
         Route::get("/v1/nodes/{id}/sight", ADMIN, doctor::check_peer)
@@ -261,39 +265,48 @@ fn containers() -> Vec<Route> {
             .summary("Shows a container, by id, name or prefix of an id")
             .response::<wire::Container>("200", "The container"),
         Route::delete("/v1/containers/{id}", deploy(Container), containers::remove)
+            .on_containers_node()
             .summary("Removes a one-off container, or one that has ended")
             .query::<containers::RemoveQuery>()
             .response::<wire::Accepted>("202", "The change is durable, and is being carried out"),
         Route::get("/v1/containers/{id}/inspect", deploy(Container), containers::inspect)
+            .on_containers_node()
             .summary("Shows a container in the runtime's own format")
             .raw_response(JSON, "The runtime's JSON"),
         Route::get("/v1/containers/{id}/wait", read(Container), containers::wait)
+            .on_containers_node()
             .summary("Waits until a container has ended")
             .response::<wire::Ended>("200", "The exit code"),
         Route::get("/v1/containers/{id}/top", read(Container), containers::top)
+            .on_containers_node()
             .summary("Lists a container's processes")
             .query::<containers::TopQuery>()
             .response::<wire::Top>("200", "The processes"),
         Route::post("/v1/containers/{id}/exec", deploy(Command), sessions::exec)
+            .on_containers_node()
             .summary("Runs a command in a container")
             .json_body::<wire::Exec>()
             .empty_response("101", session)
             .empty_response("204", "The command was started, with `detach`"),
         Route::post("/v1/containers/{id}/attach", deploy(Processes), sessions::attach)
+            .on_containers_node()
             .summary(
                 "Attaches to a container's main process; starts a one-off container that waits for this",
             )
             .query::<sessions::AttachQuery>()
             .empty_response("101", session),
         Route::get("/v1/containers/{id}/stats", read(Container), stats::get_one)
+            .on_containers_node()
             .summary("Shows the resource usage of a container")
             .query::<stats::StatsQuery>()
             .stream_response::<wire::Stats>(NDJSON, "One line; with `stream` one about every second"),
         Route::get("/v1/containers/{id}/archive", deploy(Processes), archive::get)
+            .on_containers_node()
             .summary("Sends a file or directory of a container as a tar stream")
             .query::<archive::ArchiveQuery>()
             .raw_response(TAR, "The files"),
         Route::put("/v1/containers/{id}/archive", deploy(Processes), archive::put)
+            .on_containers_node()
             .summary("Extracts a tar stream into a directory of a container")
             .query::<archive::ArchiveQuery>()
             .tar_body()

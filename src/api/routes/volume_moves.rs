@@ -28,6 +28,7 @@ pub(super) fn routes() -> Vec<Route> {
             .query::<LocationsQuery>()
             .list_response::<wire::VolumeLocation>("The locations"),
         Route::post("/v1/nodes/{id}/volume-moves", deploy(Cluster), start)
+            .on_named_node()
             .summary("Starts or cancels the move of a node's data, with its services, to another node")
             .json_body::<wire::MoveVolume>()
             .response::<wire::VolumeLocation>("200", "The data's location, with the move"),
