@@ -182,8 +182,18 @@ async fn add(invocation: &Invocation, args: AddArgs) -> Result<(), CliError> {
     let pem = SecretValue(Zeroizing::new(pem.as_bytes().to_vec()));
     let request =
         AddCertificate { pem, authority_for: args.authority.map(|domain| domain.to_string()) };
-    let added: Certificate =
-        invocation.client.post(&Route::new(&["certificates"]), &request).await?;
+    let mut added = invocation.client.post(&Route::new(&["certificates"]), &request).await;
+    if let Err(CliError::Refused(problem)) = &mut added {
+        // The daemon names the field of its request, and the user knows only the files.
+        let files = [Some(&args.certificate), args.key.as_ref()].into_iter().flatten();
+        let files: Vec<String> = files.map(|file| file.display().to_string()).collect();
+        for text in &mut problem.problems {
+            if let Some(reason) = text.strip_prefix("pem: ") {
+                *text = format!("{}: {reason}", files.join(" and "));
+            }
+        }
+    }
+    let added: Certificate = added?;
     invocation.output.line(&certificates_table(&[added], now()))
 }
 

@@ -136,6 +136,15 @@ fn problems(routes: &[HttpRoute], proxies: &[HttpProxy]) -> Vec<String> {
 }
 
 async fn log(invocation: &Invocation, args: LogArgs) -> Result<(), CliError> {
+    if let Some(host) = &args.host {
+        let routes: Vec<HttpRoute> =
+            invocation.client.get(&Route::new(&["http", "routes"])).await?;
+        if !routes.iter().any(|route| may_serve(route, host)) {
+            invocation
+                .output
+                .warn(&format!("no route is for {host}; `fizz http ls` lists the routes"));
+        }
+    }
     let route = Route::new(&["http", "log"])
         .with_optional("host", args.host)
         .with_flag("follow", args.follow)
@@ -151,6 +160,13 @@ async fn log(invocation: &Invocation, args: LogArgs) -> Result<(), CliError> {
         })?;
     }
     Ok(())
+}
+
+/// Whether a route may get requests for a host. Either of them may be a wildcard.
+fn may_serve(route: &HttpRoute, host: &HostName) -> bool {
+    route.host.as_ref().is_none_or(|own| {
+        host.covers(own) || own.parse().is_ok_and(|own: HostName| own.covers(host.as_str()))
+    })
 }
 
 /// A request in one line. Host and path come from strangers, so they must not control the terminal.

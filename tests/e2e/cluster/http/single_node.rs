@@ -124,6 +124,9 @@ fn expect_reports(nodes: &Nodes) {
         .collect::<Vec<_>>();
     assert_eq!(blog[1..4], ["site/blog:80", "1", "valid"], "{table}");
     assert_eq!(blog.last(), Some(&"traefik"));
+    let log_warning = |host| nodes.run_for_stderr("a", &["http", "log", host]);
+    assert!(log_warning("typo.test").contains("no route is for typo.test"));
+    assert!(!log_warning("any.wild.test").contains("no route"));
     let log = nodes.run("a", &["http", "log", "any.wild.test", "--tail", "1"]);
     assert!(
         log.contains(" GET https://any.wild.test/cgi-bin/who 200 ") && log.lines().count() == 1,
@@ -167,7 +170,7 @@ fn expect_own_certificates(nodes: &Nodes, pebble: &Pebble<'_>, expect_page: impl
     let [authority, authority_key] = create("office", "keyUsage=keyCertSign");
     let [own, own_key] = create("own", "subjectAltName=DNS:app.office.test");
     let error = nodes.expect_error("a", &["cert", "add", &own, &authority_key]);
-    assert!(error.contains("key"), "{error}");
+    assert!(error.contains("key") && error.contains(&format!("{own} and ")), "{error}");
     expect_ordered(nodes, "a", "app.office.test", "valid");
     nodes.run("a", &["cert", "add", &authority, &authority_key, "--authority", "office.test"]);
     expect_page("app.office.test", &format!("--cacert {authority}"));
