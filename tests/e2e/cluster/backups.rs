@@ -105,6 +105,9 @@ fn a_backup_restores_everything_that_users_created() {
         logs.lines().filter(|line| *line == format!("version {version}")).count()
     };
     nodes.wait_until("both replicas run version 3", || count_replicas(3) == 2);
+    // A container can log before its node has recorded the start.
+    let running = ["-p", "shop", "ps", "-q", "--status", "running", "web"];
+    nodes.wait_until("b lists both replicas", || nodes.run("b", &running).lines().count() == 2);
     let password =
         nodes.run("b", &["-p", "shop", "exec", "-T", "web", "cat", "/run/secrets/password"]);
     assert_eq!(password, "correct horse");
