@@ -24,7 +24,7 @@ use crate::{
     node::{Now, Refusal, Request, Response, View},
     registry::NodeImages,
     runtime::{Runtime, RuntimeError},
-    scheduler::ExternalUse,
+    scheduler::ExternalReservation,
     secrets::VaultError,
     state::{SealedSecret, SecretPath},
     topology::zone::AddressOrder,
@@ -45,7 +45,7 @@ pub type Sealer = Arc<dyn Fn(&SecretPath, &[u8]) -> Result<SealedSecret, VaultEr
 /// Finds the resources of this machine that containers need and that other programs already use. The given project is
 /// taken into account even if it is not deployed yet.
 pub type ExternalUses = Arc<
-    dyn Fn(ProjectSpec) -> BoxFuture<'static, Result<BTreeSet<ExternalUse>, RuntimeError>>
+    dyn Fn(ProjectSpec) -> BoxFuture<'static, Result<BTreeSet<ExternalReservation>, RuntimeError>>
         + Send
         + Sync,
 >;

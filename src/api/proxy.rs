@@ -187,7 +187,7 @@ async fn relay(mut connection: Connection, client: OnUpgrade, node: OnUpgrade) {
     let (mut client, mut node) = (TokioIo::new(client), TokioIo::new(node));
     match connection.wait_for(copy_bidirectional(&mut client, &mut node)).await {
         Ok(Ok(_)) => {}
-        Ok(Err(why)) => debug!(%why, "a session broke off"),
+        Ok(Err(why)) => debug!(%why, "a session was interrupted"),
         Err(why) => debug!(why, "a session's node is lost"),
     }
 }

@@ -124,7 +124,7 @@ impl<T> Commits<T> {
 
     /// Why requests that change the state are refused: the reason of the outage, even while it is suspended for
     /// removals.
-    pub(super) fn refusal_reason(&self) -> Option<&Arc<str>> {
+    pub(super) fn read_only_reason(&self) -> Option<&Arc<str>> {
         self.outage_reason().or_else(|| Some(&self.suspended.as_ref()?.0.why))
     }
 
@@ -344,7 +344,7 @@ mod tests {
         commits.set_outage(Some(FailedWrite { why: "it is full".into(), bytes: 4 << 20 }));
         commits.retry_for_removal();
         commits.wait_for_commit().await.unwrap();
-        assert!(commits.outage_reason().is_none() && commits.refusal_reason().is_some());
+        assert!(commits.outage_reason().is_none() && commits.read_only_reason().is_some());
         let path = SecretPath::Registry("example.com".to_owned());
         commits.persist(vec![state.write(Change::Secret(path, None), WallTime(1))]);
         assert_eq!(commits.defer('a'), None, "actions are deferred again");
@@ -356,6 +356,6 @@ mod tests {
         assert!(commits.outage_reason().is_some());
         std::fs::remove_file(filler).unwrap();
         commits.wait_for_commit().await.unwrap();
-        assert!(commits.refusal_reason().is_none());
+        assert!(commits.read_only_reason().is_none());
     }
 }

@@ -23,9 +23,9 @@ use crate::{
         ImageId, NodeId, ObservedContainer, ProjectName, RuntimeId, RuntimeState,
         spec::{HealthSpec, ProjectSpec, is_node_local_volume},
     },
-    node::{LocalResources, Observation, View},
+    node::{NodeInventory, Observation, View},
     runtime::{Runtime, RuntimeError, VolumeInfo, labels},
-    scheduler::{ExternalUse, NodeDevices, is_path, local_image},
+    scheduler::{ExternalReservation, NodeDevices, is_path, local_image},
     state::Template,
 };
 
@@ -102,7 +102,7 @@ impl ContainerInspector {
     }
 
     /// The resources that only this machine has: volumes, and those of the services' paths and images that are here.
-    pub(super) async fn local_resources(&self) -> Result<LocalResources, RuntimeError> {
+    pub(super) async fn local_resources(&self) -> Result<NodeInventory, RuntimeError> {
         let resources = self.runtime_resources().await?;
         Ok(self.with_paths_and_images(resources).await)
     }
@@ -111,8 +111,8 @@ impl ContainerInspector {
     /// last answer stays valid.
     pub(super) async fn with_paths_and_images(
         &self,
-        mut resources: LocalResources,
-    ) -> LocalResources {
+        mut resources: NodeInventory,
+    ) -> NodeInventory {
         let view = self.view.borrow().clone();
         let me = view.state.nodes().get(&view.me);
         let advertised: BTreeSet<String> =
@@ -201,7 +201,7 @@ impl ContainerInspector {
     pub(super) async fn external_uses(
         &self,
         planned: Option<&ProjectSpec>,
-    ) -> Result<BTreeSet<ExternalUse>, RuntimeError> {
+    ) -> Result<BTreeSet<ExternalReservation>, RuntimeError> {
         let view = self.view.borrow().clone();
         external_uses::inspect(self.runtime.as_ref(), &view, planned).await
     }
@@ -212,7 +212,7 @@ impl ContainerInspector {
     }
 
     /// The volumes whose data is only on this machine, its devices, and the names and ports that other programs use.
-    pub(super) async fn runtime_resources(&self) -> Result<LocalResources, RuntimeError> {
+    pub(super) async fn runtime_resources(&self) -> Result<NodeInventory, RuntimeError> {
         let volumes = self.runtime.volumes(None).await?;
         let local = volumes
             .into_iter()
@@ -223,12 +223,12 @@ impl ContainerInspector {
             volumes.into_iter().map(|volume| volume.name).collect::<BTreeSet<_>>()
         };
         let external_uses = self.external_uses(None).await?;
-        Ok(LocalResources {
+        Ok(NodeInventory {
             project_volumes: names(project_volumes),
             external_volumes: names(external_volumes),
             external_uses,
             devices: self.devices().await?,
-            ..LocalResources::default()
+            ..NodeInventory::default()
         })
     }
 

@@ -126,7 +126,7 @@ impl PendingReplies {
             self.removals.push(pending);
             return None;
         }
-        let refusal = if is_removal { commits.outage_reason() } else { commits.refusal_reason() };
+        let refusal = if is_removal { commits.outage_reason() } else { commits.read_only_reason() };
         if let Some(why) = refusal.filter(|_| pending.request.is_mutation()) {
             refuse(pending, why);
             return None;
@@ -176,14 +176,14 @@ impl EventLoop {
                     watchdog = watchdog.map(|(interval, _)| (interval, Instant::now() + interval));
                     continue;
                 }
-                durable_up_to = self.commits.wait_for_commit() => {
-                    let durable_up_to = match durable_up_to {
-                        Ok(durable_up_to) => durable_up_to,
+                durable_seq = self.commits.wait_for_commit() => {
+                    let durable_seq = match durable_seq {
+                        Ok(durable_seq) => durable_seq,
                         Err(failed) => return self.fail_pending(failed, replies),
                     };
-                    batch.push_back(Event::Persisted(durable_up_to));
+                    batch.push_back(Event::Persisted(durable_seq));
                     batch.extend(replies.take_removals(&mut self.commits));
-                    for action in self.commits.take_due(durable_up_to) {
+                    for action in self.commits.take_due(durable_seq) {
                         if self.carry_out(action, &mut replies) == Some(StopReason::LeftCluster) {
                             return StopReason::LeftCluster;
                         }
@@ -368,12 +368,12 @@ impl EventLoop {
             Effect::LeftCluster => return Some(StopReason::LeftCluster),
             effect @ (Effect::Launch(_)
             | Effect::Start(_)
-            | Effect::Reconnect(_)
+            | Effect::ReconnectNetworks(_)
             | Effect::Stop { .. }
             | Effect::Signal { .. }
             | Effect::Remove { .. }
             | Effect::TearDown { .. }
-            | Effect::Reattach { .. }
+            | Effect::ReattachOverlay { .. }
             | Effect::Inspect(..)) => self.executor.execute(effect),
         }
         None

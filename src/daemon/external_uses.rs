@@ -11,7 +11,7 @@ use crate::{
     },
     node::View,
     runtime::{ContainerSummary, Runtime, RuntimeError},
-    scheduler::{ExternalUse, HostPort},
+    scheduler::{ExternalReservation, HostPort},
     state::ContainerRecord,
 };
 
@@ -21,16 +21,18 @@ pub(super) async fn inspect(
     runtime: &dyn Runtime,
     view: &View,
     planned: Option<&ProjectSpec>,
-) -> Result<BTreeSet<ExternalUse>, RuntimeError> {
+) -> Result<BTreeSet<ExternalReservation>, RuntimeError> {
     let containers = runtime.container_summaries().await?;
     let others = containers.iter().filter(|container| container.node != Some(view.me));
-    let mut external_uses: BTreeSet<ExternalUse> = others.flat_map(container_uses).collect();
+    let mut external_uses: BTreeSet<ExternalReservation> =
+        others.flat_map(container_uses).collect();
     let required_ports = required_ports(view, planned);
     if !required_ports.is_empty() {
-        let find_programs = move || -> Vec<ExternalUse> {
+        let find_programs = move || -> Vec<ExternalReservation> {
             let listeners = port_holders::Listeners::read();
-            let port_use =
-                |port| Some(ExternalUse::Port { port, owner: listeners.external_program(&port)? });
+            let port_use = |port| {
+                Some(ExternalReservation::Port { port, owner: listeners.external_program(&port)? })
+            };
             required_ports.into_iter().filter_map(port_use).collect()
         };
         external_uses.extend(tasks::blocking(find_programs).await.unwrap_or_default());
@@ -38,14 +40,14 @@ pub(super) async fn inspect(
     Ok(external_uses)
 }
 
-fn container_uses(container: &ContainerSummary) -> impl Iterator<Item = ExternalUse> {
-    let name = container.name.parse().ok().map(ExternalUse::Name);
+fn container_uses(container: &ContainerSummary) -> impl Iterator<Item = ExternalReservation> {
+    let name = container.name.parse().ok().map(ExternalReservation::Name);
     let ports = container.ports.iter().filter_map(|observed| {
         let protocol = Protocol::ALL.into_iter().find(|known| known.name() == observed.protocol)?;
         let address: Option<IpAddr> = observed.host_ip.parse().ok();
         let address = address.filter(|address| !address.is_unspecified());
         let port = HostPort { address, port: observed.published, protocol };
-        Some(ExternalUse::Port { port, owner: format!("container {}", container.name) })
+        Some(ExternalReservation::Port { port, owner: format!("container {}", container.name) })
     });
     name.into_iter().chain(ports)
 }

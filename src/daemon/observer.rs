@@ -14,7 +14,7 @@ use tracing::{debug, info, warn};
 use super::container_inspector::ContainerInspector;
 use crate::{
     model::{ContainerId, NodeId, RuntimeId},
-    node::{Event, LocalResources},
+    node::{Event, NodeInventory},
     runtime::{Runtime, RuntimeError, RuntimeEvent},
 };
 
@@ -143,7 +143,7 @@ impl Observer {
     }
 
     /// Asks for the runtime's name and version, and for the local resources, as there are no events for these.
-    async fn query_runtime(&self) -> Result<(Arc<str>, LocalResources), Disconnected> {
+    async fn query_runtime(&self) -> Result<(Arc<str>, NodeInventory), Disconnected> {
         let info =
             timeout(ANSWER_TIMEOUT, self.runtime.info()).await.map_err(|_| timeout_error())??;
         // A node without a runtime has no version of one either.
@@ -157,10 +157,10 @@ impl Observer {
     /// Reports the runtime and the local resources to the node.
     async fn report_runtime(
         &self,
-        (runtime, resources): (Arc<str>, LocalResources),
+        (runtime, resources): (Arc<str>, NodeInventory),
     ) -> Result<(), Disconnected> {
         self.send(Event::RuntimeFound(runtime)).await?;
-        self.send(Event::LocalResources(resources)).await
+        self.send(Event::NodeInventory(resources)).await
     }
 
     /// Lists all containers. Repeats it if there were changes meanwhile, which the list may or may not have.

@@ -55,7 +55,7 @@ pub(super) fn project_of(change: &Change) -> Option<&ProjectName> {
 }
 
 impl HoldBack {
-    /// Keeps a write until it can be delivered. If the queue is full, the next exchange brings it again.
+    /// Keeps a write until it can be delivered. If the queue is full, the next anti-entropy round brings it again.
     pub(super) fn hold(&mut self, write: Write, now: Moment) {
         if self.waiting.len() < WAITING_MAX {
             self.waiting.entry(write.dot).or_insert((now, write));

@@ -49,7 +49,7 @@ pub fn retained_images(state: &ClusterState) -> BTreeSet<BlobDigest> {
 
 /// The deployed images of which this node must keep a copy. Each has `copies` such nodes among those that are alive.
 #[must_use]
-pub fn assigned_copies(view: &View, copies: usize) -> BTreeSet<BlobDigest> {
+pub fn images_to_replicate(view: &View, copies: usize) -> BTreeSet<BlobDigest> {
     let others = view.alive_peers();
     let mut images = digests(deployed_templates(&view.state));
     images.retain(|image| rank(*image, view.me, &others) < copies);

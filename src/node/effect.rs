@@ -37,7 +37,7 @@ pub enum Effect {
     /// Start an existing container, after an update of its files, and run its hooks.
     Start(Box<Launch>),
     /// Connect a running container again to the runtime's networks that it was disconnected from.
-    Reconnect(Box<Launch>),
+    ReconnectNetworks(Box<Launch>),
     /// Stop a container: end its routing, run its hooks, send the stop signal, and kill it after the grace period.
     Stop {
         /// The container's id.
@@ -94,7 +94,7 @@ pub enum Effect {
         timeout: Millis,
     },
     /// Attach a running container to the overlay again, at this address.
-    Reattach {
+    ReattachOverlay {
         /// The container's id.
         container: ContainerId,
         /// The container's overlay address.

@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Activity, LocalResources, Request, RequestId};
+use super::{Activity, NodeInventory, Request, RequestId};
 use crate::{
     gossip::{Epoch, Fetched, Key},
     model::{
@@ -26,7 +26,7 @@ pub enum Event {
     /// All containers in the runtime with this node's label, and the health checks that their images define.
     ContainersListed(Vec<ObservedContainer>, BTreeMap<ImageId, HealthSpec>),
     /// The node's local resources: volumes, images, data paths, and ports and names that other programs use.
-    LocalResources(LocalResources),
+    NodeInventory(NodeInventory),
     /// The runtime does not answer, for this reason.
     RuntimeLost(Arc<str>),
     /// The current state of one container in the runtime.
@@ -71,7 +71,7 @@ impl Event {
             Self::Requested(..)
             | Self::RuntimeFound(_)
             | Self::ContainersListed(..)
-            | Self::LocalResources(_)
+            | Self::NodeInventory(_)
             | Self::RuntimeLost(_)
             | Self::ContainerObserved(..)
             | Self::OperationProgressed(..)

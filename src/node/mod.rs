@@ -38,7 +38,9 @@ pub use certificates::{
     requests::CERTIFICATES,
 };
 pub use cluster::{ClusterConfig, MeshConfig};
-pub use cluster_images::{CLUSTER_IMAGES, assigned_copies, retained_images, retained_templates};
+pub use cluster_images::{
+    CLUSTER_IMAGES, images_to_replicate, retained_images, retained_templates,
+};
 pub use deployments::{
     http_routes::{HTTP_ROUTES, route_conflicts},
     rollout::rollback_target,
@@ -46,7 +48,7 @@ pub use deployments::{
 pub use effect::{Activity, ApiEvent, Effect, EventSubject, Fetch, Launch, OpenVault};
 pub use event::{Event, Failure, IngressHealth, Observation, ProbeResult, Underlay};
 pub use host::{
-    advertised_resources::LocalResources,
+    advertised_resources::NodeInventory,
     container_runtime::{NO_RUNTIME, RuntimeStatus},
 };
 pub use preflight::FieldError;
@@ -60,7 +62,7 @@ pub use request::{
         RotateSecretRequest, RunRequest, ServiceVerb,
     },
     upgrade::{UpgradeRequest, UpgradeStart, UpgradeVerb},
-    volume::{VolumeAction, VolumeRequest, VolumeTask, kept_name},
+    volume::{VolumeAction, VolumeRequest, VolumeTask, retained_volume_name},
 };
 pub use response::{
     DataLocation, DeploymentPlan, PlacementExplanation, PlannedAction, PlannedService,
@@ -75,9 +77,9 @@ pub use secrets::{
 };
 pub use upgrade::{
     requests::planned_upgrade,
-    turns::{Turn, UpgradeBlocker, UpgradeReadiness},
+    turns::{UpgradeBlocker, UpgradeReadiness, UpgradeStep},
 };
-pub use view::{CheckResult, ClusterView, Contact, MemberStatus, Traffic, View};
+pub use view::{CheckResult, ClusterView, LastContact, MemberStatus, Traffic, View};
 pub use volumes::backups::{BackupSource, ConfiguredBackup};
 
 use crate::{
@@ -164,8 +166,8 @@ impl Node {
             Event::Datagram(from, datagram) => {
                 return store.datagram_received(from, &datagram, now);
             }
-            Event::Persisted(durable_groups) => {
-                store.cluster.mark_durable(durable_groups);
+            Event::Persisted(durable_seq) => {
+                store.cluster.mark_durable(durable_seq);
                 return false;
             }
             Event::Fetched(from, writes) => {
@@ -205,7 +207,7 @@ impl Node {
             Event::ContainersListed(list, checks) => {
                 agent.containers_listed(store, list, &checks, now)
             }
-            Event::LocalResources(resources) => store.local_resources_listed(resources),
+            Event::NodeInventory(resources) => store.inventory_listed(resources),
             Event::RuntimeLost(reason) => runtime_lost(store, reason, now),
             Event::ContainerObserved(container, observation) => {
                 agent.container_observed(store, container, observation, now)
@@ -234,7 +236,7 @@ impl Node {
         agent.handle_timers(store, now);
         store.update_members(now);
         agent.update_addresses(store, now);
-        volumes.reconcile_standby(store, agent, now);
+        volumes.reconcile_standby_copies(store, agent, now);
         volumes.reconcile_volumes(store, now);
         agent.reconcile_projects(store, now);
         store.write_own_record(now);
@@ -286,7 +288,7 @@ impl Node {
             template_specs: store
                 .projects
                 .iter()
-                .flat_map(|(_, parsed)| parsed.routed_templates())
+                .flat_map(|(_, parsed)| parsed.old_templates_with_routes())
                 .collect(),
             activities: agent.activities(),
             checks: agent.checks(),

@@ -139,7 +139,7 @@ pub struct ClusterView {
     /// The address of each member's last datagram.
     pub endpoints: BTreeMap<NodeId, SocketAddr>,
     /// What this node has received from each member.
-    pub contacts: BTreeMap<NodeId, Contact>,
+    pub contacts: BTreeMap<NodeId, LastContact>,
     /// For each member, the newest cluster key that both it and this node are known to have.
     pub epochs: BTreeMap<NodeId, Epoch>,
 }
@@ -154,7 +154,7 @@ impl ClusterView {
 
 /// What this node has received from a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Contact {
+pub struct LastContact {
     /// When its last datagram arrived.
     pub last_datagram: Option<Moment>,
     /// When this node sent the last ping that the member has acknowledged directly.

@@ -44,13 +44,13 @@ pub enum SharedNamespaces {
 
 impl ContainerView<'_> {
     /// Whether it was created from this template.
-    pub(super) fn is_made_from(&self, template: &Template) -> bool {
-        self.record.is_made_from(template)
+    pub(super) fn matches_template(&self, template: &Template) -> bool {
+        self.record.matches_template(template)
     }
 
     /// Whether it was created from this template and need not be replaced.
     pub(super) fn is_current(&self, template: &Template, restart: RestartSpec) -> bool {
-        self.is_made_from(template) && self.is_usable(restart)
+        self.matches_template(template) && self.is_usable(restart)
     }
 
     /// Whether it need not be replaced: its liveness check has not failed for good, and the containers whose namespaces
@@ -75,7 +75,7 @@ impl ContainerView<'_> {
     }
 
     /// Whether it runs and must stop for a restart request, or for the restart of a dependency.
-    pub(super) fn is_to_restart(&self, service: &ServiceRecord) -> bool {
+    pub(super) fn needs_restart(&self, service: &ServiceRecord) -> bool {
         let is_running = self.is_up() && self.record.one_off.is_none();
         is_running
             && service.intent == Intent::Run

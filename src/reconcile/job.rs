@@ -34,7 +34,7 @@ pub fn is_finished(
         return cron::is_finished(container, spec.deploy.restart);
     }
     container.has_completed()
-        && container.is_made_from(&service.template)
+        && container.matches_template(&service.template)
         && service.restart_requests <= container.applied_restarts
 }
 
@@ -98,8 +98,9 @@ pub(super) fn progress(
     };
     let restart = view.spec.deploy.restart;
     let is_cron = view.spec.extension.cron.is_some();
-    let is_up_to_date =
-        |container: &ContainerView<'_>| is_cron || container.is_made_from(&view.record.template);
+    let is_up_to_date = |container: &ContainerView<'_>| {
+        is_cron || container.matches_template(&view.record.template)
+    };
     let is_unfinished = |container: &ContainerView<'_>| {
         is_up_to_date(container)
             && !is_finished(container.record, view.record, view.spec)
@@ -165,7 +166,7 @@ fn steps_to_run(
     // A scheduled run keeps the template that it was created from.
     let is_cron = view.spec.extension.cron.is_some();
     let is_up_to_date =
-        |container: &ContainerView<'_>| is_cron || container.is_made_from(&service.template);
+        |container: &ContainerView<'_>| is_cron || container.matches_template(&service.template);
     let candidates = containers.iter().filter(|container| {
         container.record.node == assignment.node
             && is_up_to_date(container)

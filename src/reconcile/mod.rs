@@ -114,9 +114,9 @@ impl ServiceView<'_> {
 
     /// Whether a container must stop for a restart. It keeps running if its replica has no node now, as it could not
     /// start again.
-    fn is_to_restart(&self, container: &ContainerView<'_>) -> bool {
+    fn needs_restart(&self, container: &ContainerView<'_>) -> bool {
         let replica = self.replica(container.record.slot, container.record.node);
-        container.is_to_restart(self.record)
+        container.needs_restart(self.record)
             && !self.unplaced.iter().any(|unplaced| unplaced.replica() == replica)
     }
 

@@ -277,7 +277,7 @@ pub(super) fn stopping_dependents<'a>(project: &'a Project<'_>) -> StoppingDepen
             Intent::Run => {
                 let is_notified =
                     container.record.node == project.me || container.record.is_withdrawn();
-                is_notified && view.is_to_restart(container)
+                is_notified && view.needs_restart(container)
             }
             Intent::Stop | Intent::RemoveContainers { .. } => container.record.one_off.is_none(),
             Intent::DeleteService { .. } => true,

@@ -50,7 +50,7 @@ fn steps_to_keep_stopped(
         return stoppable.map(|container| Step::Stop(container.record.id)).collect();
     }
     let up_to_date =
-        containers.iter().filter(|container| container.is_made_from(&service.template));
+        containers.iter().filter(|container| container.matches_template(&service.template));
     let is_local = assignment.node == ctx.me;
     let Some(current) = up_to_date
         .filter(|container| container.record.node == assignment.node)
@@ -137,7 +137,7 @@ fn has_target_template(
     service: &ServiceRecord,
     ctx: ReplicaContext<'_>,
 ) -> bool {
-    container.is_made_from(&service.template) || !ctx.update.may_update
+    container.matches_template(&service.template) || !ctx.update.may_update
 }
 
 fn steps_to_run(

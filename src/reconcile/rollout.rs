@@ -247,7 +247,7 @@ fn replica_progress(
         status = ReplicaStatus::Outdated;
     }
     let has_new_container =
-        containers.iter().any(|container| container.is_made_from(&view.record.template));
+        containers.iter().any(|container| container.matches_template(&view.record.template));
     let needs_new_container = match status {
         ReplicaStatus::Ready(_) | ReplicaStatus::Updating | ReplicaStatus::Moving => false,
         ReplicaStatus::Outdated => true,
@@ -457,7 +457,7 @@ fn wake(
     let current = containers_by_replica
         .values()
         .flatten()
-        .filter(|container| container.is_made_from(&view.record.template));
+        .filter(|container| container.matches_template(&view.record.template));
     let remaining = current
         .filter(|container| container.is_healthy())
         .map(|container| monitor - container.time_in_state);
@@ -566,6 +566,6 @@ fn has_failed(
     service: &ServiceRecord,
     update_spec: &UpdateSpec,
 ) -> bool {
-    container.is_made_from(&service.template)
+    container.matches_template(&service.template)
         && container.record.is_failing(container.time_in_state, update_spec.monitor)
 }

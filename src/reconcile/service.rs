@@ -198,7 +198,7 @@ fn stop_for_restart(
 ) {
     let local_containers = view.containers.iter().filter(|container| container.record.node == me);
     let restarting: Vec<&ContainerView<'_>> =
-        local_containers.filter(|container| view.is_to_restart(container)).collect();
+        local_containers.filter(|container| view.needs_restart(container)).collect();
     let ids: BTreeSet<ContainerId> =
         restarting.iter().map(|container| container.record.id).collect();
     steps.retain(|step| step.container().is_none_or(|container| !ids.contains(&container)));
@@ -275,7 +275,7 @@ fn is_ready(view: &ServiceView<'_>) -> bool {
         }
         Intent::Stop => {
             let is_created = |container: &ContainerView<'_>| {
-                container.is_made_from(&view.record.template)
+                container.matches_template(&view.record.template)
                     && container.record.runtime_id.is_some()
             };
             let is_stopped = |container: &ContainerView<'_>| {
@@ -315,7 +315,7 @@ fn stuck_reason(view: &ServiceView<'_>, blocked: Option<&Blocked>) -> Option<Arc
     let is_cron = view.spec.extension.cron.is_some();
     let is_current = |container: &ContainerView<'_>| {
         !is_cron
-            && container.is_made_from(&view.record.template)
+            && container.matches_template(&view.record.template)
             && view.has_assignment(container.record)
     };
     if let Some(container) = replica_containers(view, |container| {
@@ -347,7 +347,7 @@ fn stuck_reason(view: &ServiceView<'_>, blocked: Option<&Blocked>) -> Option<Arc
         return Some(format!("its update is paused{reason}").into());
     }
     let is_to_start = |container: &ContainerView<'_>| {
-        !container.alive || !container.is_made_from(&view.record.template)
+        !container.alive || !container.matches_template(&view.record.template)
     };
     let has_starts =
         !replica_containers(view, is_to_start).is_empty() || view.containers.is_empty();

@@ -190,7 +190,7 @@ impl fmt::Display for Shortage {
 
 /// How a container of a node is related to a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Relation {
+pub enum DeviceHolderRelation {
     /// The new container replaces it.
     Predecessor,
     /// It is another replica of the same service.
@@ -203,7 +203,7 @@ pub enum Relation {
 #[derive(Clone, Debug)]
 pub struct DeviceHolder {
     /// Its relation to the new container.
-    pub relation: Relation,
+    pub relation: DeviceHolderRelation,
     /// Whether it runs or is about to. One that has ended may start again.
     pub is_active: bool,
     /// The qualified names of its devices.
@@ -224,12 +224,16 @@ pub fn select_devices<'a>(
     let number = request.number_to_choose().unwrap_or(matching.len());
     matching.sort_by_cached_key(|device| {
         let name = device.qualified_name();
-        let users = |relation: Relation| {
+        let users = |relation: DeviceHolderRelation| {
             let related = holders.iter().filter(|holder| holder.relation == relation);
             let users = related.filter(|holder| holder.devices.contains(&name));
             (users.clone().filter(|holder| holder.is_active).count(), users.count())
         };
-        (users(Relation::Sibling), users(Relation::Predecessor).1 == 0, users(Relation::Unrelated))
+        (
+            users(DeviceHolderRelation::Sibling),
+            users(DeviceHolderRelation::Predecessor).1 == 0,
+            users(DeviceHolderRelation::Unrelated),
+        )
     });
     matching.get(..number).filter(|selected| !selected.is_empty()).map(<[_]>::to_vec)
 }

@@ -19,8 +19,10 @@ mod colocation;
 mod request;
 mod usage;
 
-pub use devices::{DeviceClaim, DeviceHolder, NodeDevices, Relation, Shortage, select_devices};
-pub use external_uses::ExternalUse;
+pub use devices::{
+    DeviceClaim, DeviceHolder, DeviceHolderRelation, NodeDevices, Shortage, select_devices,
+};
+pub use external_uses::ExternalReservation;
 pub use local_resources::{is_image, is_path, local_image, paths as data_paths};
 pub use node_info::{NodeInfo, NodeTable, RuntimeAvailability, Schedulability};
 pub use place::{NodeExplanation, explain, place};

@@ -7,7 +7,7 @@ use std::{
 
 use super::{
     devices::NodeDevices,
-    external_uses::ExternalUse,
+    external_uses::ExternalReservation,
     hash::{WEIGHT_MAX, node_seed},
     usage::ResourceClaim,
 };
@@ -35,7 +35,7 @@ pub struct NodeInfo {
     /// Whether its containers stay and new ones are accepted.
     pub schedulability: Schedulability,
     /// The node's local resources: volumes, paths with data, and images; also the host ports and container names that
-    /// programs other than Fizz use there ([`ExternalUse`]), and its devices ([`NodeDevices`]).
+    /// programs other than Fizz use there ([`ExternalReservation`]), and its devices ([`NodeDevices`]).
     pub local_resources: BTreeSet<String>,
 }
 
@@ -129,7 +129,7 @@ pub(super) struct NodeEntry {
     pub(super) weight: u64,
     /// The architecture as Docker names it: `amd64`.
     pub(super) architecture: String,
-    external_uses: Vec<ExternalUse>,
+    external_uses: Vec<ExternalReservation>,
     pub(super) devices: NodeDevices,
 }
 
@@ -218,7 +218,7 @@ impl NodeEntry {
             external_uses: node_info
                 .local_resources
                 .iter()
-                .filter_map(|resource| ExternalUse::parse(resource))
+                .filter_map(|resource| ExternalReservation::parse(resource))
                 .collect(),
             devices: NodeDevices::from_resources(&node_info.local_resources),
             node_info,
@@ -229,7 +229,7 @@ impl NodeEntry {
     pub(super) fn external_conflicts<'a>(
         &'a self,
         resource_claim: &'a ResourceClaim,
-    ) -> impl Iterator<Item = &'a ExternalUse> {
+    ) -> impl Iterator<Item = &'a ExternalReservation> {
         self.external_uses.iter().filter(|external_use| external_use.conflicts_with(resource_claim))
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::{
     devices::Shortage,
-    external_uses::ExternalUse,
+    external_uses::ExternalReservation,
     local_resources,
     node_info::{RuntimeAvailability, Schedulability},
 };
@@ -94,7 +94,7 @@ pub enum Rejection {
         owner: ServiceKey,
     },
     /// A program or container that is not Fizz's uses the service's host port or `container_name`.
-    External(ExternalUse),
+    External(ExternalReservation),
     /// A service that this one has an affinity for does not run on the node.
     Affinity(ServiceName),
     /// A service that this one has an anti-affinity for runs on the node.

@@ -1,7 +1,8 @@
 //! The lock of the cluster's secrets.
 //!
-//! While secrets are locked, no disk has all keys that open them. They are also wrapped with the lock's key, which
-//! nodes have in memory only. The record of the lock has the identity that secrets are sealed to, and is wrapped in the
+//! Secrets have two layers of envelope encryption: they are *sealed* to an age identity, and then *wrapped* with the
+//! cluster's keys. A lock, like Swarm's autolock, adds a key to the outer layer that nodes have in memory only. So the
+//! keys on disk are not enough to decrypt secrets. The record of the lock has the age identity, and is wrapped in the
 //! same way. Removing the lock writes another record, which is wrapped with the cluster's keys alone.
 
 use serde::{Deserialize, Serialize};

@@ -190,7 +190,7 @@ impl<'a> CanarySplit<'a> {
     }
 
     fn is_canary(&self, container: &ContainerRecord) -> bool {
-        let has_current_template = container.is_made_from(&self.record.template);
+        let has_current_template = container.matches_template(&self.record.template);
         has_current_template != (self.record.rollout.stage == Stage::RollingBack)
     }
 }

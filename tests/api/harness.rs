@@ -285,7 +285,7 @@ impl SimulatedNode {
             | Effect::Send { .. }
             | Effect::Fetch(_)
             | Effect::UnwrapKey(..)
-            | Effect::Reattach { .. }
+            | Effect::ReattachOverlay { .. }
             | Effect::WrapKey(..)
             | Effect::FetchLockKey(_)
             | Effect::OpenVault(_)
@@ -301,7 +301,7 @@ impl SimulatedNode {
                 self.log.append(wire_event(api_event));
                 None
             }
-            Effect::Launch(launch) | Effect::Start(launch) | Effect::Reconnect(launch) => {
+            Effect::Launch(launch) | Effect::Start(launch) | Effect::ReconnectNetworks(launch) => {
                 let observed = observed_container(&launch);
                 self.containers.insert(observed.runtime_id.clone(), observed.clone());
                 Some(operation_finished(launch.container, Some(observed)))

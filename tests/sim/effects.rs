@@ -179,11 +179,11 @@ impl Simulation {
             }
             Effect::FetchLockKey(lock) => self.fetch_lock_key(index, run_id, lock),
             Effect::OpenVault(_) => {}
-            Effect::Reattach { .. } => self.counters.count("containers reattached"),
+            Effect::ReattachOverlay { .. } => self.counters.count("containers reattached"),
             Effect::LeftCluster => self.wipe_machine(index),
             effect @ (Effect::Launch(_)
             | Effect::Start(_)
-            | Effect::Reconnect(_)
+            | Effect::ReconnectNetworks(_)
             | Effect::Stop { .. }
             | Effect::Signal { .. }
             | Effect::Remove { .. }

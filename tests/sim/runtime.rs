@@ -26,7 +26,7 @@ pub(crate) fn apply(containers: &mut Containers, effect: Effect, now: WallTime) 
             containers.entry(id.clone()).or_insert_with(|| created_container(id, &launch, now));
             finished_event(launch.container, containers)
         }
-        Effect::Launch(launch) | Effect::Start(launch) | Effect::Reconnect(launch) => {
+        Effect::Launch(launch) | Effect::Start(launch) | Effect::ReconnectNetworks(launch) => {
             let id = RuntimeId(format!("{}", launch.container).into());
             let state = RuntimeState::Running { started_at: now, paused: false };
             containers
@@ -65,7 +65,7 @@ pub(crate) fn apply(containers: &mut Containers, effect: Effect, now: WallTime) 
         | Effect::Send { .. }
         | Effect::Fetch(_)
         | Effect::UnwrapKey(..)
-        | Effect::Reattach { .. }
+        | Effect::ReattachOverlay { .. }
         | Effect::WrapKey(..)
         | Effect::FetchLockKey(_)
         | Effect::OpenVault(_)

@@ -46,7 +46,7 @@ impl Simulation {
     pub(crate) fn start_operation(&mut self, index: usize, run_id: u64, effect: Effect) {
         let (operation, duration_max) = match effect {
             Effect::Launch(launch) => (RuntimeOperation::Create(launch, run_id), 1_500 * MILLI),
-            Effect::Start(launch) | Effect::Reconnect(launch) => {
+            Effect::Start(launch) | Effect::ReconnectNetworks(launch) => {
                 (RuntimeOperation::Start(launch, run_id), 300 * MILLI)
             }
             Effect::Stop { container, grace, .. } => {
@@ -77,7 +77,7 @@ impl Simulation {
             | Effect::Send { .. }
             | Effect::Fetch(_)
             | Effect::UnwrapKey(..)
-            | Effect::Reattach { .. }
+            | Effect::ReattachOverlay { .. }
             | Effect::WrapKey(..)
             | Effect::FetchLockKey(_)
             | Effect::OpenVault(_)

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fizz::{
     model::{NodeId, RuntimeState, WallTime},
-    node::{Event, LocalResources, Request, VolumeAction, VolumeRequest, VolumeTask},
+    node::{Event, NodeInventory, Request, VolumeAction, VolumeRequest, VolumeTask},
 };
 
 use crate::{
@@ -112,8 +112,8 @@ impl Simulation {
         if reported != disk.reported {
             let project_volumes: BTreeSet<String> =
                 has_volume.then(|| VOLUME.to_owned()).into_iter().collect();
-            let resources = LocalResources { project_volumes, ..LocalResources::default() };
-            self.handle_node_event(index, Event::LocalResources(resources));
+            let resources = NodeInventory { project_volumes, ..NodeInventory::default() };
+            self.handle_node_event(index, Event::NodeInventory(resources));
             return;
         }
         for task in listed {

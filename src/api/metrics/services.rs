@@ -146,7 +146,7 @@ impl ServiceMetrics {
             if container.is_healthy() {
                 let service = view.state.services().get(key);
                 let is_updated =
-                    service.is_some_and(|service| container.is_made_from(&service.template));
+                    service.is_some_and(|service| container.matches_template(&service.template));
                 counts.healthy += 1;
                 counts.updated += i64::from(is_updated);
             }

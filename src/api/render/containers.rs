@@ -51,7 +51,7 @@ pub(in crate::api) fn container(view: &View, record: &ContainerRecord) -> wire::
         exit_code: record.exit_code,
         restarts: record.restart_count,
         revision: record.template_hash.to_string(),
-        outdated: service.is_some_and(|service| !record.is_made_from(&service.template)),
+        outdated: service.is_some_and(|service| !record.matches_template(&service.template)),
         canary: service.is_some_and(|service| is_canary(service, record)),
         created_ms: record.created.0,
         since_ms: record.state_since.0,
@@ -100,7 +100,7 @@ impl From<&Activity> for wire::Operation {
 
 /// Whether a replica has a revision that is not promoted yet.
 fn is_canary(service: &ServiceRecord, replica: &ContainerRecord) -> bool {
-    service.rollout.stage == Stage::Canary && replica.is_made_from(&service.template)
+    service.rollout.stage == Stage::Canary && replica.matches_template(&service.template)
 }
 
 fn labels(definition: &Value) -> BTreeMap<String, String> {
@@ -269,9 +269,9 @@ mod tests {
         let mut view = view(&[("a", NodeState::Alive, None)]);
         let state = Arc::make_mut(&mut view.state);
         drop(state.write(Change::Service(web_key(), Some(Arc::new(service))), WallTime(2)));
-        let outdated = |revision, wanted_image| {
+        let outdated = |revision, desired_image| {
             let record =
-                ContainerRecord { wanted_image, ..pending_container(TemplateHash(revision)) };
+                ContainerRecord { desired_image, ..pending_container(TemplateHash(revision)) };
             container(&view, &record).outdated
         };
         assert!(!outdated(1, image("sha256:new")));

@@ -56,8 +56,9 @@ pub(in crate::api) fn service(
         .filter(|container| is_alive(container.node))
         .collect();
     let to_u32 = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-    let current =
-        || containers.iter().copied().filter(|container| container.is_made_from(&record.template));
+    let current = || {
+        containers.iter().copied().filter(|container| container.matches_template(&record.template))
+    };
     let is_ready = view.ready.contains(key);
     let cron = cron(view, key, now);
     // In a ready service, containers that have stopped are completed jobs or cron runs, which are up to date.

@@ -3,7 +3,7 @@
 use crate::{
     api::wire::{self, NodeUpgradeState, UpgradeState},
     model::NodeId,
-    node::{Turn, UpgradeBlocker, UpgradeReadiness, View},
+    node::{UpgradeBlocker, UpgradeReadiness, UpgradeStep, View},
     state::{NodeUpgrade, UpgradeRecord},
 };
 
@@ -13,7 +13,7 @@ pub(in crate::api) fn upgrade(view: &View, upgrade: Option<&UpgradeRecord>) -> w
         let (program, version, reason, nodes) = <_>::default();
         return wire::Upgrade { state: UpgradeState::None, program, version, reason, nodes };
     };
-    let (state, reason) = state(view, &view.upgrade_turn(upgrade));
+    let (state, reason) = state(view, &view.upgrade_step(upgrade));
     let members = upgrade.nodes.iter().filter(|(id, _)| view.readiness(*id).is_some());
     wire::Upgrade {
         state,
@@ -31,25 +31,25 @@ pub(in crate::api) fn planned_upgrade(view: &View, planned: &UpgradeRecord) -> w
         .iter()
         .find(|(id, _)| view.readiness(*id) == Some(UpgradeReadiness::NotReady));
     let turn = not_ready.map_or_else(
-        || view.upgrade_turn(planned),
-        |(id, _)| Turn::Blocked(UpgradeBlocker::NotReady(*id)),
+        || view.upgrade_step(planned),
+        |(id, _)| UpgradeStep::Blocked(UpgradeBlocker::NotReady(*id)),
     );
     let (state, reason) = state(view, &turn);
     wire::Upgrade { state, reason, program: None, version: None, ..upgrade(view, Some(planned)) }
 }
 
 /// The state of an upgrade, and the reason if it does not continue.
-fn state(view: &View, turn: &Turn) -> (UpgradeState, Option<String>) {
+fn state(view: &View, turn: &UpgradeStep) -> (UpgradeState, Option<String>) {
     match turn {
-        Turn::Finished => (UpgradeState::Done, None),
-        Turn::Node(_) => (UpgradeState::Running, None),
-        Turn::Blocked(UpgradeBlocker::Paused) => (UpgradeState::Paused, None),
-        Turn::Blocked(UpgradeBlocker::Aborted) => (UpgradeState::Aborted, None),
-        Turn::Blocked(UpgradeBlocker::Failed(id, why)) => {
+        UpgradeStep::Finished => (UpgradeState::Done, None),
+        UpgradeStep::Node(_) => (UpgradeState::Running, None),
+        UpgradeStep::Blocked(UpgradeBlocker::Paused) => (UpgradeState::Paused, None),
+        UpgradeStep::Blocked(UpgradeBlocker::Aborted) => (UpgradeState::Aborted, None),
+        UpgradeStep::Blocked(UpgradeBlocker::Failed(id, why)) => {
             let reason = format!("{} went back to what it ran before: {why}", view.name_of(*id));
             (UpgradeState::Failed, Some(reason))
         }
-        Turn::Blocked(UpgradeBlocker::NotReady(id)) => {
+        UpgradeStep::Blocked(UpgradeBlocker::NotReady(id)) => {
             let reason = format!("{} is away, or its container runtime is", view.name_of(*id));
             (UpgradeState::Waiting, Some(reason))
         }

@@ -3,8 +3,8 @@
 use super::super::wire;
 use crate::{
     model::{Millis, NodeId, ServiceKey, spec::MountKind},
-    node::{View, kept_name},
-    scheduler::{ExternalUse, NodeDevices, is_image},
+    node::{View, retained_volume_name},
+    scheduler::{ExternalReservation, NodeDevices, is_image},
     state::{ContainerRecord, MovePhase, VolumeMove, VolumeRecord},
 };
 
@@ -23,7 +23,7 @@ pub(in crate::api) fn volume_locations(
             let is_data = || {
                 !is_image(name)
                     && !NodeDevices::is_resource(name)
-                    && ExternalUse::parse(name).is_none()
+                    && ExternalReservation::parse(name).is_none()
             };
             is_selected(name) && is_data() && view.state.volume(name).is_none()
         });
@@ -120,7 +120,7 @@ fn volume_move(view: &View, record: &VolumeRecord, moving: &VolumeMove) -> wire:
         total_bytes: moving.progress.total_bytes,
         volumes: record.group.clone(),
         services: services.map(service).collect(),
-        kept_as: kept.map(|name| kept_name(name, record.since)).collect(),
+        kept_as: kept.map(|name| retained_volume_name(name, record.since)).collect(),
         set_aside: is_current && record.group.iter().all(is_set_aside),
     }
 }

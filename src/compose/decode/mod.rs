@@ -123,9 +123,7 @@ fn check_pre_deploy(root: &Cursor<'_>, services: &BTreeMap<ServiceName, Arc<Serv
 fn check_init_containers(root: &Cursor<'_>, services: &BTreeMap<ServiceName, Arc<ServiceSpec>>) {
     for service in services.values() {
         let others = service.init_containers.iter().filter_map(|service| services.get(service));
-        for other in
-            others.filter(|other| other.initialized_service() != Some(service.name.as_str()))
-        {
+        for other in others.filter(|other| other.parent_service() != Some(service.name.as_str())) {
             root.key("services").key(other.name.as_str()).error(format!(
                 "an init container of `{}` is called so; choose another name",
                 service.name

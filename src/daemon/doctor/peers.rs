@@ -13,7 +13,7 @@ use crate::{
     doctor::{FactResult, MeshPath, Peer, PeerReport},
     model::{Millis, Moment, NodeId, NodeState},
     network::echo,
-    node::{ClusterView, Contact, Event},
+    node::{ClusterView, Event, LastContact},
 };
 
 /// The largest number of members that are checked at the same time.
@@ -186,7 +186,7 @@ impl DaemonContext {
         &self,
         id: NodeId,
         run_id: Option<String>,
-        contact: &Contact,
+        contact: &LastContact,
         now: Moment,
     ) -> Vec<SocketAddr> {
         let Some(run_id) = run_id else { return vec![] };
@@ -232,7 +232,7 @@ impl DaemonContext {
     }
 }
 
-fn contact_of(cluster: Option<&ClusterView>, id: NodeId) -> Contact {
+fn contact_of(cluster: Option<&ClusterView>, id: NodeId) -> LastContact {
     cluster.and_then(|cluster| cluster.contacts.get(&id)).cloned().unwrap_or_default()
 }
 

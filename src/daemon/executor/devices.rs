@@ -12,7 +12,7 @@ use crate::{
     },
     node::{Failure, Launch, View},
     runtime::{ContainerSummary, CreateContainer, labels},
-    scheduler::{DeviceHolder, Relation, select_devices},
+    scheduler::{DeviceHolder, DeviceHolderRelation, select_devices},
 };
 
 impl Inner {
@@ -50,9 +50,9 @@ fn holder(container: &ContainerSummary, launch: &Launch, view: &View) -> Option<
     let is_replica =
         record.service == launch.service && record.one_off.is_none() && !launch.one_off;
     let relation = match (is_replica, record.slot == launch.slot) {
-        (true, true) => Relation::Predecessor,
-        (true, false) => Relation::Sibling,
-        (false, _) => Relation::Unrelated,
+        (true, true) => DeviceHolderRelation::Predecessor,
+        (true, false) => DeviceHolderRelation::Sibling,
+        (false, _) => DeviceHolderRelation::Unrelated,
     };
     let is_active = !record.state.has_ended() && !record.is_terminating();
     Some(DeviceHolder { relation, is_active, devices })
@@ -71,7 +71,7 @@ fn assign(
     for request in std::mem::take(&mut resources.device_requests) {
         // Two requests of one container get different devices, too.
         holders.push(DeviceHolder {
-            relation: Relation::Sibling,
+            relation: DeviceHolderRelation::Sibling,
             is_active: true,
             devices: names.clone(),
         });

@@ -125,7 +125,7 @@ impl Executor {
             Effect::Start(launch) => {
                 self.spawn_operation(launch.container, Operation::Start(launch))
             }
-            Effect::Reconnect(launch) => {
+            Effect::ReconnectNetworks(launch) => {
                 self.spawn_operation(launch.container, Operation::Reconnect(launch))
             }
             Effect::Stop { container, runtime_id: id, hooks, grace, drain } => {
@@ -153,7 +153,7 @@ impl Executor {
                     inner.send_event(Event::TornDown(project, result)).await;
                 });
             }
-            Effect::Reattach { container, address } => {
+            Effect::ReattachOverlay { container, address } => {
                 let inner = Arc::clone(&self.0);
                 self.0.tasks.spawn("reattach", async move {
                     let _guard = inner.container_locks.lock(container).await;
@@ -286,7 +286,7 @@ impl Inner {
     async fn report_local_resources(&self) {
         // The observer reports a runtime that does not answer.
         if let Ok(resources) = self.context.inspector.local_resources().await {
-            self.send_event(Event::LocalResources(resources)).await;
+            self.send_event(Event::NodeInventory(resources)).await;
         }
     }
 

@@ -9,7 +9,7 @@ use tokio::{
 use tracing::debug;
 
 use crate::{
-    node::{View, assigned_copies},
+    node::{View, images_to_replicate},
     registry::Registry,
 };
 
@@ -32,7 +32,7 @@ pub(in crate::daemon) async fn keep_copies(
     let mut next_audit = Instant::now() + AUDIT_INTERVAL;
     loop {
         let view = Arc::clone(&views.borrow_and_update());
-        let assigned = assigned_copies(&view, copies);
+        let assigned = images_to_replicate(&view, copies);
         drop(view);
         complete.retain(|image| assigned.contains(image));
         for image in &assigned - &complete {

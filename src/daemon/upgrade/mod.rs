@@ -1,6 +1,6 @@
 //! Upgrades this node when its turn comes in an upgrade of the cluster.
 //!
-//! Each node derives whose turn it is from the upgrade's record ([`View::upgrade_turn`]). In its turn, a node fetches
+//! Each node derives whose turn it is from the upgrade's record ([`View::upgrade_step`]). In its turn, a node fetches
 //! the new binary from another member and checks it. Then its daemon stops, and runs the new binary as a [trial] until
 //! that is ready. Only then does the new binary replace the daemon's process. It also runs instead of the installed
 //! binary from then on ([`BinaryStore`]).
@@ -20,7 +20,7 @@ use super::{binaries::BinaryStore, members::MemberContext, tasks};
 use crate::{
     api::Cluster as _,
     model::{BlobDigest, WallTime},
-    node::{Request, Turn, UpgradeRequest, View},
+    node::{Request, UpgradeRequest, UpgradeStep, View},
     state::UpgradeRecord,
 };
 use step::{Step, next_step};
@@ -74,8 +74,9 @@ impl Upgrader {
         let mut running_binary = None;
         loop {
             let view = Arc::clone(&self.view.borrow_and_update());
-            let is_own_turn =
-                |upgrade: &&Arc<UpgradeRecord>| view.upgrade_turn(upgrade) == Turn::Node(view.me);
+            let is_own_turn = |upgrade: &&Arc<UpgradeRecord>| {
+                view.upgrade_step(upgrade) == UpgradeStep::Node(view.me)
+            };
             let Some(upgrade) = view.state.upgrade().filter(is_own_turn) else {
                 match self.view.changed().await {
                     Ok(()) => continue,
@@ -141,7 +142,7 @@ impl Upgrader {
     fn is_still_due(&self, upgrade: &UpgradeRecord) -> bool {
         let view = self.view.borrow();
         let current = view.state.upgrade().filter(|current| current.started == upgrade.started);
-        current.is_some_and(|current| view.upgrade_turn(current) == Turn::Node(view.me))
+        current.is_some_and(|current| view.upgrade_step(current) == UpgradeStep::Node(view.me))
     }
 
     /// Stops the node for the trial of this upgrade's binary.

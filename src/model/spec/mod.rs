@@ -107,7 +107,7 @@ impl ServiceSpec {
 
     /// For an init container: the name of its service.
     #[must_use]
-    pub fn initialized_service(&self) -> Option<&str> {
+    pub fn parent_service(&self) -> Option<&str> {
         self.container.labels.get(INIT_SERVICE_LABEL).map(String::as_str)
     }
 

@@ -35,7 +35,7 @@ pub(super) struct MapUpdate {
 
 impl MapContents {
     /// The contents that an earlier daemon has left.
-    pub(super) fn of_earlier_daemon(maps: DesiredMaps) -> Self {
+    pub(super) fn from_previous_process(maps: DesiredMaps) -> Self {
         let pools = maps.frontends.iter().map(|(key, frontend)| (*key, frontend.pool)).collect();
         let netns_cookies = maps
             .container_by_netns
@@ -254,7 +254,7 @@ mod tests {
             configurations in proptest::collection::vec(pools(), 1..8),
         ) {
             let plan = AddressPlan::new(ClusterId(7), "10.100.0.0/16".parse().unwrap(), 24).unwrap();
-            let mut contents = MapContents::of_earlier_daemon(DesiredMaps::default());
+            let mut contents = MapContents::from_previous_process(DesiredMaps::default());
             let mut port_bitmap = BTreeMap::new();
             for pools in configurations {
                 let desired = desired(plan, pools);

@@ -105,11 +105,11 @@ impl Ingress {
     pub fn open(flows_max: u32) -> Result<Self, IngressError> {
         let mut programs = Programs::load(flows_max)?;
         let maps = Maps::take(programs.maps())?;
-        let contents = MapContents::of_earlier_daemon(maps.read()?);
+        let contents = MapContents::from_previous_process(maps.read()?);
         Ok(Self { programs, maps, contents })
     }
 
-    /// Attaches programs to this control group, for the sockets of the host's own processes.
+    /// Attaches programs to this cgroup, for the sockets of the host's own processes.
     pub fn attach_to_cgroup(&mut self, group: &Path) -> Result<(), IngressError> {
         self.programs.attach_to_cgroup(group)
     }

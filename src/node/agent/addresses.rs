@@ -118,9 +118,9 @@ impl Agent {
         for (id, old) in to_reassign {
             if self.assign_address(store, id, now) {
                 let address = self.containers.get(&id).and_then(|container| container.address);
-                store
-                    .outbox
-                    .extend(address.map(|address| Effect::Reattach { container: id, address }));
+                store.outbox.extend(
+                    address.map(|address| Effect::ReattachOverlay { container: id, address }),
+                );
                 if let Some(old) = old {
                     free_address(store, old, id, now);
                 }
@@ -141,7 +141,7 @@ impl Agent {
         };
         let running = self.containers.iter().filter(|(id, _)| is_up(id));
         let effects = running.filter_map(|(id, local_container)| {
-            Some(Effect::Reattach { container: *id, address: local_container.address? })
+            Some(Effect::ReattachOverlay { container: *id, address: local_container.address? })
         });
         store.outbox.extend(effects);
     }

@@ -148,7 +148,7 @@ pub(super) fn new_container_record(
     now: Now,
 ) -> ContainerRecord {
     ContainerRecord {
-        wanted_image: template.image.clone(),
+        desired_image: template.image.clone(),
         state_since: now.wall,
         applied_restarts: service.restart_requests,
         applied_starts: service.start_requests.into(),

@@ -122,7 +122,7 @@ pub(super) fn enqueue_affected_projects(store: &mut Store, event: &Event) {
         }
         Event::TornDown(project, _) => store.work_queue.enqueue(project),
         Event::Requested(..)
-        | Event::LocalResources(_)
+        | Event::NodeInventory(_)
         | Event::Datagram(..)
         | Event::Persisted(_)
         | Event::Fetched(..)

@@ -63,7 +63,7 @@ impl Agent {
                 store,
                 id,
                 Operation::Reconnect,
-                Effect::Reconnect(Box::new(launch)),
+                Effect::ReconnectNetworks(Box::new(launch)),
             );
         }
     }

@@ -97,7 +97,7 @@ impl Agent {
             .collect();
         let replaced = namesakes.iter().find(|namesake| namesake.runtime_id.is_some());
         let parsed = store.projects.get(&record.service.project)?;
-        let has_image_id = record.wanted_image.as_ref().and_then(local_image).is_some();
+        let has_image_id = record.desired_image.as_ref().and_then(local_image).is_some();
         let is_built = has_image_id && parsed.has_local_image(&record.service.service);
         Some(Launch {
             container: id,
@@ -124,7 +124,7 @@ impl Agent {
                     }
                 }
             },
-            image: record.wanted_image.clone(),
+            image: record.desired_image.clone(),
             requires_exact_image: is_built
                 && (service.has_build || service.pull != PullPolicy::Never)
                 && store.cluster.is_joined(),

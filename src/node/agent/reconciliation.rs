@@ -43,7 +43,7 @@ impl Agent {
     /// Reconciles the enqueued projects, as many as one step may.
     pub(in crate::node) fn reconcile_projects(&mut self, store: &mut Store, now: Now) {
         store.refresh_node_cache();
-        store.enqueue_resource_contenders();
+        store.enqueue_projects_waiting_for_resources();
         let (state, containers) = (&store.state, &store.containers);
         let mut budget = BATCH_MAX;
         for project in store.work_queue.take_due(now.moment, || all_projects(state, containers)) {
@@ -125,7 +125,7 @@ impl Agent {
             deleted_services = services_to_delete(store, project);
         }
         // The project leaves the queue before the coordinator's writes below, so that these enqueue it again.
-        store.enqueue_resource_contenders();
+        store.enqueue_projects_waiting_for_resources();
         if batch.is_whole() {
             store.work_queue.mark_reconciled(project);
         }

@@ -101,7 +101,7 @@ pub(super) fn save_job_that_follows_its_data(store: &mut Store, container: Conta
         binding_volumes(store, project, &colocation_group_of(store, &record.service, parsed));
     let service = store.state.services().get(&record.service);
     if volumes.iter().any(|volume| has_moved_away(store, volume))
-        && service.is_some_and(|service| record.is_made_from(&service.template))
+        && service.is_some_and(|service| record.matches_template(&service.template))
     {
         save_completed_job_slots(store, &[container], now);
     }

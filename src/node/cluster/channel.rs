@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, net::SocketAddr};
 use crate::{
     gossip::{Epoch, Keyring, KnownSender, Packet, PacketOpener, PacketSealer, RejectReason},
     model::{Moment, NodeId},
-    node::{Contact, Traffic},
+    node::{LastContact, Traffic},
     state::NodeRecord,
 };
 
@@ -24,7 +24,7 @@ pub(super) struct Channel {
     /// The source address of each member's last packet.
     pub(in crate::node) endpoints: BTreeMap<NodeId, SocketAddr>,
     /// When each member's last packet arrived, and which addresses have replayed its datagrams.
-    pub(in crate::node) contacts: BTreeMap<NodeId, Contact>,
+    pub(in crate::node) contacts: BTreeMap<NodeId, LastContact>,
     pub(in crate::node) traffic: Traffic,
     /// The number of packets to each member for which its key was not known.
     key_guesses: BTreeMap<NodeId, usize>,

@@ -12,7 +12,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{ClusterView, Contact, Effect, Event, Fetch, MemberStatus, Refusal};
+use super::{ClusterView, Effect, Event, Fetch, LastContact, MemberStatus, Refusal};
 use crate::{
     gossip::{Epoch, Gossip, Input, Key, Keyring, KnownSender, Output, Packet},
     model::{CLOCK_ERROR_MAX, Millis, Moment, NodeId, NodeState, Now, PublicKey, WallTime},
@@ -219,17 +219,17 @@ impl Cluster {
     }
 
     /// Adds a group of updates that is about to be made durable. `state` includes it.
-    pub(super) fn add_pending_group(&mut self, group: u64, state: &ClusterState) {
+    pub(super) fn add_pending_batch(&mut self, group: u64, state: &ClusterState) {
         if let Some(member) = &mut self.0 {
             member.pending_groups.push_back((group, state.digest(), state.is_gc_safe()));
         }
     }
 
-    /// Notes that the first `durable_groups` groups of updates since the start are durable.
-    pub(super) fn mark_durable(&mut self, durable_groups: u64) {
+    /// Notes that the write batches up to the sequence number `durable_seq` are durable.
+    pub(super) fn mark_durable(&mut self, durable_seq: u64) {
         let Some(member) = &mut self.0 else { return };
         while let Some((group, digest, is_gc_safe)) = member.pending_groups.front().copied()
-            && group <= durable_groups
+            && group <= durable_seq
         {
             member.pending_groups.pop_front();
             member.gossip.set_durable_digest(digest, is_gc_safe);
@@ -419,8 +419,11 @@ impl Cluster {
             let round_trip = membership.round_trip(*id);
             (*id, MemberStatus { state: *state, state_since: *since, round_trip })
         };
-        let contact = |(id, contact): (&NodeId, &Contact)| {
-            (*id, Contact { last_acked_ping: membership.last_acked_ping(*id), ..contact.clone() })
+        let contact = |(id, contact): (&NodeId, &LastContact)| {
+            (
+                *id,
+                LastContact { last_acked_ping: membership.last_acked_ping(*id), ..contact.clone() },
+            )
         };
         let epoch = |peer: &KnownSender| Some((peer.id, member.channel.shared_epoch(peer.id)?));
         Some(ClusterView {

@@ -4,7 +4,7 @@
 //! This is a lease (Gray, Cheriton, 1989) that no server grants: a node counts the members that have acknowledged its
 //! pings recently. An ack counts from when its ping was sent. While the counted members and the node itself are more
 //! than half of all members, the remaining members cannot be. A node that has a singleton sends pings often enough that
-//! its lease does not expire without need. `docs/decisions/015-singleton.md` explains the guarantee and its
+//! its lease does not expire spuriously. `docs/decisions/015-singleton.md` explains the guarantee and its
 //! assumptions.
 //!
 //! All durations are the same on every node and cannot be configured, as each node relies on how long the others wait.
@@ -31,8 +31,8 @@ const MARGIN: Millis = Millis::from_secs(8);
 /// longer than the dead node may need to notice its lost quorum and stop them.
 pub(in crate::node) const FAILOVER_DELAY: Millis = Millis(LEASE.0 + STOP_MAX.0 + MARGIN.0);
 
-/// The time until connected members have received each other's writes. A container is announced for this time before it
-/// starts, and a node that regains the quorum waits for this time before it starts any.
+/// The time until connected members have received each other's writes. A container's record must be this old before the
+/// container starts, and a node that regains the quorum waits for this time before it starts any.
 pub(in crate::node) const SETTLE_TIME: Millis = Millis::from_secs(3);
 
 /// The minimum remaining time of the lease for a container to start, as the start itself takes time.
@@ -169,7 +169,7 @@ fn lease_end(other_count: usize, acked_pings: &[Moment]) -> Option<Moment> {
     acked_pings.get(needed - 1).map(|sent_at| *sent_at + LEASE)
 }
 
-/// The members to ping: enough for a quorum and some more, those first that were the last to answer. `living` are the
+/// The members to ping: enough for a quorum and some more, the most recently acknowledged first. `living` are the
 /// living members, each with the time of its last acknowledged ping.
 pub(in crate::node) fn probe_targets(
     other_count: usize,

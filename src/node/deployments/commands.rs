@@ -8,7 +8,7 @@ use std::{
 
 use super::{
     cron::restart_schedule,
-    init::{initialized_service, keys_with_init_containers, start_init_containers},
+    init::{keys_with_init_containers, parent_service, start_init_containers},
     lookup::{refuse_during_removal, service_keys},
     ports::{refuse_conflicts, refuse_to_start},
 };
@@ -125,8 +125,7 @@ pub(in crate::node) fn apply_verb(
             // The restart of a service does not run its completed init containers again, but continues stopped
             // ones.
             ServiceVerb::Restart { .. }
-                if initialized_service(store, &key).is_some()
-                    && !services.contains(&key.service) =>
+                if parent_service(store, &key).is_some() && !services.contains(&key.service) =>
             {
                 store.update_service(&key, now, |record| {
                     record.intent = Intent::Run;
@@ -141,7 +140,7 @@ pub(in crate::node) fn apply_verb(
             }),
             ServiceVerb::Remove { force, volumes } => {
                 // An init container is not removed while its service runs.
-                let initialized = initialized_service(store, &key).map(str::to_owned);
+                let initialized = parent_service(store, &key).map(str::to_owned);
                 let is_up = store.containers.of_project(project).any(|container| {
                     let service = &container.service.service;
                     let is_relevant =

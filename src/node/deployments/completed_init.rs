@@ -27,7 +27,7 @@ pub(super) fn skip_completed_init_containers(
             .of_service(&key)
             .filter(|container| container.one_off.is_none())
             .partition(|container| {
-                container.state.is_up() && container.is_made_from(&record.template)
+                container.state.is_up() && container.matches_template(&record.template)
             });
         let slots: BTreeSet<Slot> = up_to_date.iter().map(|container| container.slot).collect();
         match is_global(&decision.plan.service) {
@@ -46,9 +46,9 @@ pub(super) fn skip_completed_init_containers(
         services.filter(is_up_to_date).map(|decision| decision.plan.service.clone()).collect();
     for Decision { plan, record } in decisions {
         let spec = project.services.get(&plan.service);
-        let initialized_service = spec.and_then(|spec| spec.initialized_service());
-        let is_completed = initialized_service.is_some_and(|initialized_service| {
-            up_to_date_services.iter().any(|service| service.as_str() == initialized_service)
+        let parent_service = spec.and_then(|spec| spec.parent_service());
+        let is_completed = parent_service.is_some_and(|parent_service| {
+            up_to_date_services.iter().any(|service| service.as_str() == parent_service)
         });
         if is_completed && matches!(plan.action, PlannedAction::Create | PlannedAction::Replace) {
             if !is_global(&plan.service) {

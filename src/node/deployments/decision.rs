@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{
     commands::restart_services,
-    init::{initialized_service, is_init_container_of},
+    init::{is_init_container_of, parent_service},
 };
 use crate::{
     compose::diff,
@@ -96,7 +96,7 @@ pub(in crate::node) fn orphans(
         (vec![], orphans)
     } else {
         let orphans =
-            orphans.into_iter().filter(|service| initialized_service(store, service).is_none());
+            orphans.into_iter().filter(|service| parent_service(store, service).is_none());
         (orphans.map(|key| key.service).collect(), vec![])
     }
 }

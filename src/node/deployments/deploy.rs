@@ -267,7 +267,7 @@ fn base_hash(
             template_hash_with(store, project, service, definition, request, &[]).to_string(),
         );
         // An init container must also run again for a new image of its service.
-        if spec.initialized_service().is_some() {
+        if spec.parent_service().is_some() {
             let key = ServiceKey { project: project.name.clone(), service: service.name.clone() };
             dependent_hashes
                 .extend(pinned_image(store, &key, service, request).map(|image| image.to_string()));

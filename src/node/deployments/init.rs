@@ -15,11 +15,8 @@ use crate::{
 };
 
 /// The service that an init container belongs to; `None` if `key` is no init container.
-pub(in crate::node) fn initialized_service<'a>(
-    store: &'a Store,
-    key: &ServiceKey,
-) -> Option<&'a str> {
-    store.projects.spec_of(key)?.initialized_service()
+pub(in crate::node) fn parent_service<'a>(store: &'a Store, key: &ServiceKey) -> Option<&'a str> {
+    store.projects.spec_of(key)?.parent_service()
 }
 
 /// The named services of a project with their init containers, or all services if none is named.
@@ -52,7 +49,7 @@ pub(super) fn is_init_container_of(
     key: &ServiceKey,
     services: &[ServiceName],
 ) -> bool {
-    let initialized = initialized_service(store, key);
+    let initialized = parent_service(store, key);
     initialized.is_some_and(|name| services.iter().any(|service| service.as_str() == name))
 }
 
@@ -66,7 +63,7 @@ pub(super) fn obsolete_init_containers(
     let obsolete = deployed.filter(|key| {
         let is_applied = |name: &str| applied.iter().any(|service| service.as_str() == name);
         !project.services.contains_key(&key.service)
-            && initialized_service(store, key).is_some_and(is_applied)
+            && parent_service(store, key).is_some_and(is_applied)
     });
     obsolete.cloned().collect()
 }
@@ -143,7 +140,7 @@ pub(super) fn is_unneeded_init_container(
     current: Option<&Arc<ServiceRecord>>,
 ) -> bool {
     let service = spec
-        .initialized_service()
+        .parent_service()
         .and_then(|name| project.services.get(&name.parse::<ServiceName>().ok()?));
     let Some(service) = service else { return false };
     let replicas_in_file = definition::replica_count(service.deploy.mode);

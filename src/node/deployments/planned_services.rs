@@ -1,6 +1,6 @@
 //! The planned change of each service of a deployment, which users can read before they apply it.
 
-use super::{decision::Decision, init::initialized_service};
+use super::{decision::Decision, init::parent_service};
 use crate::{
     model::ServiceKey,
     node::{PlannedAction, PlannedService, store::Store},
@@ -48,7 +48,7 @@ pub(super) fn planned_services(
     removed: &[ServiceKey],
 ) -> Vec<PlannedService> {
     let applied = decisions.iter().map(|decision| decision.plan.clone());
-    let removed = removed.iter().filter(|service| initialized_service(store, service).is_none());
+    let removed = removed.iter().filter(|service| parent_service(store, service).is_none());
     applied.chain(removed.map(|key| planned_removal(key, &store.state))).collect()
 }
 

@@ -79,7 +79,8 @@ fn has_only_canaries(store: &Store, key: &ServiceKey) -> bool {
         return false;
     };
     let containers = store.containers.of_service(key);
-    let updated = containers.filter(|container| container.is_made_from(&record.template)).count();
+    let updated =
+        containers.filter(|container| container.matches_template(&record.template)).count();
     record.previous.is_some() && updated <= canaries as usize
 }
 

@@ -7,13 +7,15 @@ use crate::{
     compose::lexical,
     model::NodeId,
     node::projects::Projects,
-    scheduler::{ExternalUse, NodeDevices, PlacementRules, ResourceClaim, is_image, is_path},
+    scheduler::{
+        ExternalReservation, NodeDevices, PlacementRules, ResourceClaim, is_image, is_path,
+    },
     state::{ClusterState, NodeRecord},
 };
 
 /// The volumes, images and other resources on this machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LocalResources {
+pub struct NodeInventory {
     /// The local volumes that deployments have created.
     pub project_volumes: BTreeSet<String>,
     /// The other local volumes. Only those that a project uses are advertised.
@@ -25,12 +27,12 @@ pub struct LocalResources {
     /// The mount points of network file systems. Other nodes may have the same files there.
     pub network_mounts: BTreeSet<String>,
     /// The container names and host ports that other programs use. Only those that a service needs are advertised.
-    pub external_uses: BTreeSet<ExternalUse>,
+    pub external_uses: BTreeSet<ExternalReservation>,
     /// The devices and the generic resources.
     pub devices: NodeDevices,
 }
 
-impl LocalResources {
+impl NodeInventory {
     /// Whether a path is on a network file system.
     fn is_shared(&self, path: &str) -> bool {
         self.network_mounts.iter().any(|mount| Path::new(path).starts_with(mount))
@@ -41,7 +43,7 @@ impl LocalResources {
 #[derive(Debug)]
 pub(in crate::node) struct AdvertisedResources {
     /// The machine's resources; `None` until the runtime has reported them.
-    resources: Option<LocalResources>,
+    resources: Option<NodeInventory>,
     /// The paths with data and the images that this node has.
     paths_and_images: BTreeSet<String>,
     /// What this node advertises.
@@ -62,7 +64,7 @@ impl AdvertisedResources {
     /// Updates the machine's resources. `paths_in_use` are the data paths of this node's containers.
     pub(in crate::node) fn update(
         &mut self,
-        resources: LocalResources,
+        resources: NodeInventory,
         paths_in_use: BTreeSet<String>,
         projects: &Projects,
     ) {
@@ -106,7 +108,7 @@ impl AdvertisedResources {
     /// Updates the names and ports that other programs use on this machine.
     pub(in crate::node) fn update_external_uses(
         &mut self,
-        external_uses: &BTreeSet<ExternalUse>,
+        external_uses: &BTreeSet<ExternalReservation>,
         projects: &Projects,
     ) {
         if let Some(resources) =
@@ -169,7 +171,7 @@ impl AdvertisedResources {
 
     /// Whether the external uses in the node's record differ from those to advertise.
     pub(in crate::node) fn has_unadvertised_uses(&self, current: Option<&NodeRecord>) -> bool {
-        let is_external_use = |resource: &&String| ExternalUse::parse(resource).is_some();
+        let is_external_use = |resource: &&String| ExternalReservation::parse(resource).is_some();
         let recorded = current.into_iter().flat_map(|node| &node.local_resources);
         self.resources.is_some()
             && !recorded.filter(is_external_use).eq(self.advertised.iter().filter(is_external_use))
@@ -193,12 +195,12 @@ impl AdvertisedResources {
             .filter(|external_use| {
                 resource_claims.iter().any(|claim| external_use.conflicts_with(claim))
             })
-            .map(ExternalUse::to_text)
+            .map(ExternalReservation::to_text)
             .collect()
     }
 
     /// Whether another program uses this name or port on this machine.
-    pub(in crate::node) fn has_external_use(&self, external_use: &ExternalUse) -> bool {
+    pub(in crate::node) fn has_external_use(&self, external_use: &ExternalReservation) -> bool {
         self.resources
             .as_ref()
             .is_some_and(|resources| resources.external_uses.contains(external_use))

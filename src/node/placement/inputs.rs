@@ -83,7 +83,7 @@ pub(super) fn initialized_nodes(
     init_container: &ServiceRecord,
 ) -> BTreeSet<NodeId> {
     let spec = store.projects.spec_of(key).filter(|spec| spec.deploy.mode.is_global());
-    let service = spec.and_then(|spec| spec.initialized_service()?.parse().ok());
+    let service = spec.and_then(|spec| spec.parent_service()?.parse().ok());
     let service = service.map(|service| ServiceKey { project: key.project.clone(), service });
     let Some((service, record)) =
         service.and_then(|key| Some((key.clone(), store.state.services().get(&key)?)))
@@ -95,7 +95,7 @@ pub(super) fn initialized_nodes(
     let mut nodes: BTreeSet<NodeId> = initialized.map(|container| container.node).collect();
     // On a node where the init container has a current container, that container's state decides.
     for container in store.containers.of_service(key) {
-        if container.one_off.is_none() && container.is_made_from(&init_container.template) {
+        if container.one_off.is_none() && container.matches_template(&init_container.template) {
             nodes.remove(&container.node);
         }
     }
@@ -135,7 +135,7 @@ pub(super) fn placement_inputs(
             for holder in holders.iter_mut().filter(|holder| frozen.contains(holder.slot)) {
                 let record = store.state.container(holder.id);
                 holder.is_current |=
-                    record.is_some_and(|container| container.is_made_from(frozen.template));
+                    record.is_some_and(|container| container.matches_template(frozen.template));
             }
         }
         let runs = job_runs(store, &key, &record, now);
@@ -318,8 +318,9 @@ fn slot_holder(
         0 => 0,
         _ => 2 * state_rank + u8::from(is_current),
     };
-    let is_current =
-        is_current && container.is_made_from(&service.template) && container.runtime_id.is_some();
+    let is_current = is_current
+        && container.matches_template(&service.template)
+        && container.runtime_id.is_some();
     SlotHolder {
         slot: container.slot,
         node: container.node,

@@ -19,7 +19,7 @@ use crate::{
         spec::{ContainerSpec, PartitionMode, ProjectSpec, ServiceSpec},
     },
     reconcile,
-    scheduler::{self, ExternalUse, NodeDevices, PlacementRules, ResourceClaim},
+    scheduler::{self, ExternalReservation, NodeDevices, PlacementRules, ResourceClaim},
     state::{ClusterState, ContainerRecord},
 };
 use definition_cache::DefinitionCache;
@@ -205,8 +205,8 @@ impl Projects {
         &self,
         resources: &BTreeSet<String>,
     ) -> impl Iterator<Item = &ProjectName> {
-        let external_uses: Vec<ExternalUse> =
-            resources.iter().filter_map(|resource| ExternalUse::parse(resource)).collect();
+        let external_uses: Vec<ExternalReservation> =
+            resources.iter().filter_map(|resource| ExternalReservation::parse(resource)).collect();
         let has_devices = resources.iter().any(|resource| NodeDevices::is_resource(resource));
         let is_affected = move |rules: &PlacementRules| {
             rules

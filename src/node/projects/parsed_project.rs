@@ -241,7 +241,7 @@ impl ParsedProject {
     }
 
     /// The specs of the other templates that have HTTP routes.
-    pub(in crate::node) fn routed_templates(
+    pub(in crate::node) fn old_templates_with_routes(
         &self,
     ) -> impl Iterator<Item = ((ServiceKey, TemplateHash), Arc<ServiceSpec>)> {
         self.other_templates.iter().filter_map(|((service, hash), template)| {
@@ -460,7 +460,7 @@ fn colocation_groups(
     let mut first_users: BTreeMap<SharedResource<'_>, usize> = BTreeMap::new();
     // A global service and its init containers have separate volumes on each node.
     let is_global_init = |service: &ServiceSpec| {
-        service.initialized_service().is_some() && service.deploy.mode.is_global()
+        service.parent_service().is_some() && service.deploy.mode.is_global()
     };
     let services = project.services.iter().enumerate();
     for (index, (name, service)) in services.filter(|(_, (_, service))| !is_global_init(service)) {
@@ -474,7 +474,7 @@ fn colocation_groups(
     let init_containers =
         project.services.values().enumerate().filter(|(_, service)| is_global_init(service));
     for (index, init_container) in init_containers {
-        let service = init_container.initialized_service().and_then(|name| name.parse().ok());
+        let service = init_container.parent_service().and_then(|name| name.parse().ok());
         let service =
             service.and_then(|service| first_users.get(&SharedResource::Namespaces(service)));
         // A global service that must share a node with others runs only there, so its init containers do, too.

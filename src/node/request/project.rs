@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::{
     model::{ContainerName, ImageId, Millis, ProjectName, ServiceName, spec::ServiceSpec},
     node::ParsedModel,
-    scheduler::ExternalUse,
+    scheduler::ExternalReservation,
     state::{SealedSecret, SecretPath, Stage},
 };
 
@@ -62,7 +62,7 @@ pub struct DeployRequest {
     /// Only plan the change.
     pub dry_run: bool,
     /// The ports and names that other programs of this machine use.
-    pub external_uses: Option<BTreeSet<ExternalUse>>,
+    pub external_uses: Option<BTreeSet<ExternalReservation>>,
     /// The external volumes of the project whose data is only on this machine.
     pub external_volumes: BTreeSet<String>,
 }
@@ -73,7 +73,7 @@ impl DeployRequest {
     #[must_use]
     pub(in crate::node) fn recreate_nonce(&self, service: &ServiceSpec) -> Option<u64> {
         // An init container runs again with its service.
-        let service_name = service.initialized_service().unwrap_or(service.name.as_str());
+        let service_name = service.parent_service().unwrap_or(service.name.as_str());
         let is_named = self.services.is_empty()
             || self.services.iter().any(|service| service.as_str() == service_name);
         if is_named { self.force_recreate } else { self.always_recreate_deps }

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use super::Store;
 use crate::{
     model::{ContainerId, ServiceKey, TemplateHash},
-    node::{LocalResources, Now},
+    node::{NodeInventory, Now},
 };
 
 impl Store {
     /// Handles a new listing of this machine's resources.
-    pub(in crate::node) fn local_resources_listed(&mut self, resources: LocalResources) {
+    pub(in crate::node) fn inventory_listed(&mut self, resources: NodeInventory) {
         let in_use = self.paths_in_use();
         self.host.advertised_resources.update(resources, in_use, &self.projects);
     }

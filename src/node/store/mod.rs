@@ -112,7 +112,7 @@ impl Store {
 
     /// Passes the writes of this step to the gossip protocol.
     pub(super) fn announce_writes(&mut self, now: Now) {
-        self.enqueue_resource_contenders();
+        self.enqueue_projects_waiting_for_resources();
         self.update_members(now);
         let writes = self.outbox.take_announced();
         if !writes.is_empty() {
@@ -122,7 +122,7 @@ impl Store {
 
     /// Returns the effects of this step, the writes first.
     pub(super) fn flush(&mut self) -> Vec<Effect> {
-        if let Some(group) = self.outbox.group_number() {
+        if let Some(group) = self.outbox.write_batch_seq() {
             if !self.cluster.is_joined() {
                 // Without other members, tombstones are not needed.
                 let update = self.state_mut().collect_tombstones(&BTreeMap::new());
@@ -130,7 +130,7 @@ impl Store {
                     self.outbox.persist(update);
                 }
             }
-            self.cluster.add_pending_group(group, &self.state);
+            self.cluster.add_pending_batch(group, &self.state);
         }
         self.outbox.flush()
     }

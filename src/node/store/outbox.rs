@@ -85,7 +85,7 @@ impl Outbox {
     }
 
     /// The number of this step's group of updates. `None` if it has no updates.
-    pub(in crate::node) fn group_number(&self) -> Option<u64> {
+    pub(in crate::node) fn write_batch_seq(&self) -> Option<u64> {
         (!self.updates.is_empty()).then_some(self.group_count + 1)
     }
 
@@ -111,15 +111,15 @@ mod tests {
     fn updates_come_first_and_are_counted_by_group() {
         let mut outbox = Outbox::default();
         outbox.push(Effect::LeftCluster);
-        assert_eq!((outbox.group_number(), outbox.flush()), (None, vec![Effect::LeftCluster]));
+        assert_eq!((outbox.write_batch_seq(), outbox.flush()), (None, vec![Effect::LeftCluster]));
         for group in 1..=2 {
             outbox.push(Effect::LeftCluster);
             outbox.persist(StateUpdate::default());
             outbox.persist(StateUpdate::default());
-            assert_eq!(outbox.group_number(), Some(group));
+            assert_eq!(outbox.write_batch_seq(), Some(group));
             let updates = vec![StateUpdate::default(), StateUpdate::default()];
             assert_eq!(outbox.flush(), [Effect::Persist(updates), Effect::LeftCluster]);
         }
-        assert_eq!((outbox.group_number(), outbox.flush()), (None, vec![]));
+        assert_eq!((outbox.write_batch_seq(), outbox.flush()), (None, vec![]));
     }
 }

@@ -43,7 +43,7 @@ impl Store {
     /// Enqueues the projects that need resources which containers have taken or released since the last call. They may
     /// have waited for these resources, or must be placed on another node now. Projects that have all their resources
     /// are not enqueued, so that a change of one project does not cause a reconcile pass of all.
-    pub(in crate::node) fn enqueue_resource_contenders(&mut self) {
+    pub(in crate::node) fn enqueue_projects_waiting_for_resources(&mut self) {
         let changed = self.containers.take_changed_claims();
         if changed.is_empty() {
             return;

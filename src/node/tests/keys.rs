@@ -9,7 +9,7 @@ use crate::{
         RingRange,
     },
     model::{Moment, NodeId, NodeState, WallTime},
-    node::{ClusterConfig, Effect, Event, LocalResources, Node, Now},
+    node::{ClusterConfig, Effect, Event, Node, NodeInventory, Now},
     secrets::{self, LockKeys, WrappingKeys},
     state::{
         Change, ClusterState, EncodingVersion, NodeRecord, SealedSecret, SecretPath, VersionVector,
@@ -149,7 +149,7 @@ fn old_keys_are_forgotten_after_another_member_wrote_this_nodes_record() {
         Node::new(ME, record("here", 1, 2), state, 1).with_cluster(config, now)
     };
     let run = |node: &mut Node, now: &mut Now| {
-        drop(node.handle(Event::LocalResources(LocalResources::default()), *now));
+        drop(node.handle(Event::NodeInventory(NodeInventory::default()), *now));
         for _ in 0..1_000 {
             now.moment.0 += 10;
             drop(node.handle(Event::Tick, *now));

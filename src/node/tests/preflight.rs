@@ -7,17 +7,17 @@ use serde_json::{Value, json};
 use super::harness::Harness;
 use crate::{
     model::spec::Protocol,
-    node::{DeploymentPlan, Event, LocalResources, Refusal, Request, ServiceVerb},
-    scheduler::{ExternalUse, HostPort},
+    node::{DeploymentPlan, Event, NodeInventory, Refusal, Request, ServiceVerb},
+    scheduler::{ExternalReservation, HostPort},
 };
 
-fn used_name(name: &str) -> ExternalUse {
-    ExternalUse::Name(name.parse().unwrap())
+fn used_name(name: &str) -> ExternalReservation {
+    ExternalReservation::Name(name.parse().unwrap())
 }
 
-fn used_port(port: u16) -> ExternalUse {
+fn used_port(port: u16) -> ExternalReservation {
     let port = HostPort { address: None, port, protocol: Protocol::Tcp };
-    ExternalUse::Port { port, owner: "container proxy".to_owned() }
+    ExternalReservation::Port { port, owner: "container proxy".to_owned() }
 }
 
 fn web(options: &Value) -> Value {
@@ -26,15 +26,13 @@ fn web(options: &Value) -> Value {
     json!({"web": web})
 }
 
-fn set_external_uses(harness: &mut Harness, external_uses: &[ExternalUse]) {
+fn set_external_uses(harness: &mut Harness, external_uses: &[ExternalReservation]) {
     let external_uses = external_uses.iter().cloned().collect();
-    harness.deliver(Event::LocalResources(LocalResources {
-        external_uses,
-        ..LocalResources::default()
-    }));
+    harness
+        .deliver(Event::NodeInventory(NodeInventory { external_uses, ..NodeInventory::default() }));
 }
 
-fn dry_run(harness: &mut Harness, services: Value, uses: &[ExternalUse]) -> DeploymentPlan {
+fn dry_run(harness: &mut Harness, services: Value, uses: &[ExternalReservation]) -> DeploymentPlan {
     let uses = uses.iter().cloned().collect();
     let plan = harness
         .deploy(services, |request| (request.dry_run, request.external_uses) = (true, Some(uses)));

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::harness::Harness;
 use crate::{
     model::{NodeId, NodeState, WallTime},
-    node::{Event, LocalResources, Request, host::advertised_resources::paths_and_images},
+    node::{Event, NodeInventory, Request, host::advertised_resources::paths_and_images},
     state::{Change, ClusterState, NodeRecord, WriterId},
 };
 
@@ -21,10 +21,10 @@ fn advertised(harness: &Harness) -> BTreeSet<String> {
 }
 
 fn set_volumes(harness: &mut Harness, project_volumes: &[&str], external_volumes: &[&str]) {
-    harness.deliver(Event::LocalResources(LocalResources {
+    harness.deliver(Event::NodeInventory(NodeInventory {
         project_volumes: names(project_volumes),
         external_volumes: names(external_volumes),
-        ..LocalResources::default()
+        ..NodeInventory::default()
     }));
 }
 

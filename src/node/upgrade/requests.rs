@@ -6,8 +6,8 @@ use super::turns::participants;
 use crate::{
     model::{NodeId, WallTime},
     node::{
-        Now, Refusal, Response, Turn, UpgradeBlocker, UpgradeRequest, UpgradeStart, UpgradeVerb,
-        View, store::Store,
+        Now, Refusal, Response, UpgradeBlocker, UpgradeRequest, UpgradeStart, UpgradeStep,
+        UpgradeVerb, View, store::Store,
     },
     state::{
         Change, ClusterState, EncodingVersion, Feature, NodeUpgrade, UpgradeRecord, UpgradeStage,
@@ -45,15 +45,17 @@ fn start_upgrade(
     now: Now,
 ) -> Result<Response, Refusal> {
     let current = store.state.upgrade();
-    match current.map(|upgrade| (upgrade, view.upgrade_turn(upgrade))) {
+    match current.map(|upgrade| (upgrade, view.upgrade_step(upgrade))) {
         None
         | Some((
             _,
-            Turn::Finished | Turn::Blocked(UpgradeBlocker::Aborted | UpgradeBlocker::Failed(..)),
+            UpgradeStep::Finished
+            | UpgradeStep::Blocked(UpgradeBlocker::Aborted | UpgradeBlocker::Failed(..)),
         )) => {}
         Some((
             upgrade,
-            Turn::Node(_) | Turn::Blocked(UpgradeBlocker::Paused | UpgradeBlocker::NotReady(_)),
+            UpgradeStep::Node(_)
+            | UpgradeStep::Blocked(UpgradeBlocker::Paused | UpgradeBlocker::NotReady(_)),
         )) => {
             return Err(Refusal::Conflict(format!(
                 "the upgrade to {} ({}) is not over: see `fizz cluster upgrade status`, and end it with \
@@ -77,8 +79,8 @@ fn control_upgrade(
 ) -> Result<Response, Refusal> {
     let no_upgrade = || Refusal::Conflict("no upgrade of the cluster is under way".to_owned());
     let current = Arc::clone(store.state.upgrade().ok_or_else(no_upgrade)?);
-    let turn = view.upgrade_turn(&current);
-    if matches!(turn, Turn::Finished | Turn::Blocked(UpgradeBlocker::Aborted)) {
+    let turn = view.upgrade_step(&current);
+    if matches!(turn, UpgradeStep::Finished | UpgradeStep::Blocked(UpgradeBlocker::Aborted)) {
         return Err(no_upgrade());
     }
     let mut upgrade = UpgradeRecord::clone(&current);
@@ -87,7 +89,9 @@ fn control_upgrade(
         UpgradeVerb::Resume => UpgradeStage::Running,
         UpgradeVerb::Abort => UpgradeStage::Aborted,
     };
-    if verb == UpgradeVerb::Resume && matches!(turn, Turn::Blocked(UpgradeBlocker::Failed(..))) {
+    if verb == UpgradeVerb::Resume
+        && matches!(turn, UpgradeStep::Blocked(UpgradeBlocker::Failed(..)))
+    {
         // The failures belong to the previous attempt, so a new start time begins another one.
         upgrade.started = next_start_time(Some(current.started), now);
         for (_, progress) in &mut upgrade.nodes {

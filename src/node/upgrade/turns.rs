@@ -24,7 +24,7 @@ pub enum UpgradeReadiness {
 
 /// The next step of an upgrade.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Turn {
+pub enum UpgradeStep {
     /// This node may begin, or has begun.
     Node(NodeId),
     /// No further node begins.
@@ -48,7 +48,10 @@ pub enum UpgradeBlocker {
 
 /// The next step of an upgrade. `readiness` is the readiness of a member, and `None` for a node that is no member any
 /// more.
-fn turn(upgrade: &UpgradeRecord, readiness: impl Fn(NodeId) -> Option<UpgradeReadiness>) -> Turn {
+fn turn(
+    upgrade: &UpgradeRecord,
+    readiness: impl Fn(NodeId) -> Option<UpgradeReadiness>,
+) -> UpgradeStep {
     let members = || {
         let members = upgrade.nodes.iter();
         members.filter_map(|(id, progress)| Some((*id, progress, readiness(*id)?)))
@@ -56,7 +59,7 @@ fn turn(upgrade: &UpgradeRecord, readiness: impl Fn(NodeId) -> Option<UpgradeRea
     // A node that has begun finishes its upgrade, even if the upgrade was paused or aborted meanwhile.
     if let Some((id, ..)) = members().find(|(_, progress, _)| **progress == NodeUpgrade::Upgrading)
     {
-        return Turn::Node(id);
+        return UpgradeStep::Node(id);
     }
     let failed = members().find_map(|(id, progress, _)| match progress {
         NodeUpgrade::Failed(reason) => Some((id, Arc::clone(reason))),
@@ -64,20 +67,20 @@ fn turn(upgrade: &UpgradeRecord, readiness: impl Fn(NodeId) -> Option<UpgradeRea
     });
     let Some(next) = members().position(|(_, progress, _)| *progress != NodeUpgrade::Upgraded)
     else {
-        return Turn::Finished;
+        return UpgradeStep::Finished;
     };
     match (upgrade.stage, failed) {
-        (UpgradeStage::Aborted, _) => return Turn::Blocked(UpgradeBlocker::Aborted),
+        (UpgradeStage::Aborted, _) => return UpgradeStep::Blocked(UpgradeBlocker::Aborted),
         (UpgradeStage::Running | UpgradeStage::Paused, Some((id, reason))) => {
-            return Turn::Blocked(UpgradeBlocker::Failed(id, reason));
+            return UpgradeStep::Blocked(UpgradeBlocker::Failed(id, reason));
         }
-        (UpgradeStage::Paused, None) => return Turn::Blocked(UpgradeBlocker::Paused),
+        (UpgradeStage::Paused, None) => return UpgradeStep::Blocked(UpgradeBlocker::Paused),
         (UpgradeStage::Running, None) => {}
     }
     let mut until_next = members().take(next + 1);
     match until_next.find(|(.., readiness)| *readiness == UpgradeReadiness::NotReady) {
-        Some((id, ..)) => Turn::Blocked(UpgradeBlocker::NotReady(id)),
-        None => members().nth(next).map_or(Turn::Finished, |(id, ..)| Turn::Node(id)),
+        Some((id, ..)) => UpgradeStep::Blocked(UpgradeBlocker::NotReady(id)),
+        None => members().nth(next).map_or(UpgradeStep::Finished, |(id, ..)| UpgradeStep::Node(id)),
     }
 }
 
@@ -112,7 +115,7 @@ pub(super) fn participants(
 impl View {
     /// The next step of an upgrade, as far as this node knows.
     #[must_use]
-    pub fn upgrade_turn(&self, upgrade: &UpgradeRecord) -> Turn {
+    pub fn upgrade_step(&self, upgrade: &UpgradeRecord) -> UpgradeStep {
         turn(upgrade, |node| self.readiness(node))
     }
 
@@ -157,7 +160,7 @@ mod tests {
 
     /// Checks every upgrade of three nodes, with every combination of their progress and readiness.
     fn check_all_cases(
-        mut check: impl FnMut(&UpgradeRecord, [Option<UpgradeReadiness>; 3], &Turn),
+        mut check: impl FnMut(&UpgradeRecord, [Option<UpgradeReadiness>; 3], &UpgradeStep),
     ) {
         let progress_values =
             [NodeUpgrade::Waiting, NodeUpgrade::Upgrading, NodeUpgrade::Upgraded, failed()];
@@ -180,7 +183,7 @@ mod tests {
     #[test]
     fn a_node_begins_only_when_all_before_it_are_upgraded_and_ready() {
         check_all_cases(|record, all_readiness, turn| {
-            let Turn::Node(id) = turn else { return };
+            let UpgradeStep::Node(id) = turn else { return };
             let index = usize::try_from(id.0).unwrap() - 1;
             assert!(
                 all_readiness[index].is_some(),
@@ -211,7 +214,7 @@ mod tests {
             let mut members =
                 record.nodes.iter().zip(all_readiness).filter(|(_, readiness)| readiness.is_some());
             let is_finished = members.all(|((_, progress), _)| *progress == NodeUpgrade::Upgraded);
-            assert_eq!(*turn == Turn::Finished, is_finished, "{record:?} {all_readiness:?}");
+            assert_eq!(*turn == UpgradeStep::Finished, is_finished, "{record:?} {all_readiness:?}");
         });
     }
 
@@ -223,18 +226,18 @@ mod tests {
             Some(if id == NodeId(1) { UpgradeReadiness::NotReady } else { UpgradeReadiness::Ready })
         };
         let running = upgrade(UpgradeStage::Running, &[Upgraded, Waiting]);
-        assert_eq!(turn(&running, ready), Turn::Node(NodeId(2)));
+        assert_eq!(turn(&running, ready), UpgradeStep::Node(NodeId(2)));
         assert_eq!(
             turn(&running, first_not_ready),
-            Turn::Blocked(UpgradeBlocker::NotReady(NodeId(1)))
+            UpgradeStep::Blocked(UpgradeBlocker::NotReady(NodeId(1)))
         );
         let paused = upgrade(UpgradeStage::Paused, &[Upgraded, Waiting]);
-        assert_eq!(turn(&paused, ready), Turn::Blocked(UpgradeBlocker::Paused));
+        assert_eq!(turn(&paused, ready), UpgradeStep::Blocked(UpgradeBlocker::Paused));
         let broken = upgrade(UpgradeStage::Running, &[failed(), Waiting]);
         let blocker = UpgradeBlocker::Failed(NodeId(1), "it did not start".into());
-        assert_eq!(turn(&broken, ready), Turn::Blocked(blocker));
+        assert_eq!(turn(&broken, ready), UpgradeStep::Blocked(blocker));
         let without_first = |id| (id != NodeId(1)).then_some(UpgradeReadiness::Ready);
-        assert_eq!(turn(&broken, without_first), Turn::Node(NodeId(2)), "it was removed");
+        assert_eq!(turn(&broken, without_first), UpgradeStep::Node(NodeId(2)), "it was removed");
     }
 
     /// Nodes that receive the progress of the others late, and know their own at once.
@@ -254,7 +257,7 @@ mod tests {
                 }
                 let record = &versions[received[index]];
                 let me = record.nodes[index].0;
-                if turn(record, |_| Some(UpgradeReadiness::Ready)) != Turn::Node(me) {
+                if turn(record, |_| Some(UpgradeReadiness::Ready)) != UpgradeStep::Node(me) {
                     continue;
                 }
                 let mut next = record.clone();

@@ -28,7 +28,7 @@ type Holders = BTreeMap<NodeId, Option<WallTime>>;
 
 impl VolumeController {
     /// Chooses the nodes for the copies of this node's volumes, and takes over the volumes of dead nodes.
-    pub(in crate::node) fn reconcile_standby(
+    pub(in crate::node) fn reconcile_standby_copies(
         &mut self,
         store: &mut Store,
         agent: &Agent,

@@ -36,7 +36,7 @@ const IMAGE_DOWNLOADS_MAX: usize = 3;
 /// How many blobs of all images are fetched at once.
 const DOWNLOADS_MAX: usize = 12;
 
-/// How often a blob may arrive with a wrong digest before the fetch fails.
+/// How many times a blob may arrive with a wrong digest before the fetch fails.
 const MISMATCHES_MAX: usize = 8;
 
 pub(in crate::registry) struct Downloads {
@@ -51,13 +51,13 @@ pub(in crate::registry) struct Downloads {
 #[derive(Default)]
 struct Download {
     /// Held by the fetch that does the work. If that one is dropped, the next goes on from the same offset.
-    turn: sync::Mutex<()>,
-    arriving: watch::Sender<Option<Arriving>>,
+    writer_lock: sync::Mutex<()>,
+    arriving: watch::Sender<Option<InFlightBlob>>,
 }
 
 /// The bytes of a blob so far, and its final size.
 #[derive(Clone)]
-pub(super) struct Arriving {
+pub(super) struct InFlightBlob {
     pub(super) partial: Partial,
     pub(super) size: u64,
 }
@@ -66,14 +66,14 @@ pub(super) struct Arriving {
 #[derive(Clone, Copy)]
 enum Size {
     Exactly(u64),
-    OfManifest,
+    UpToManifestLimit,
 }
 
 impl Size {
     fn allows(self, size: u64) -> bool {
         match self {
             Self::Exactly(expected) => size == expected && size <= BLOB_BYTES_MAX,
-            Self::OfManifest => size <= MANIFEST_BYTES_MAX,
+            Self::UpToManifestLimit => size <= MANIFEST_BYTES_MAX,
         }
     }
 }
@@ -89,7 +89,10 @@ impl Downloads {
     }
 
     /// Follows the download of a blob, if there is one. The value is `None` until a node sends it.
-    pub(super) fn arriving(&self, digest: &Digest) -> Option<watch::Receiver<Option<Arriving>>> {
+    pub(super) fn arriving(
+        &self,
+        digest: &Digest,
+    ) -> Option<watch::Receiver<Option<InFlightBlob>>> {
         let download = self.active.get(digest)?;
         Some(download.arriving.subscribe())
     }
@@ -139,7 +142,7 @@ impl Downloads {
         if let Some(bytes) = read().await? {
             return Manifest::parse(&bytes);
         }
-        self.fetch_blob(digest, Size::OfManifest, holders).await?;
+        self.fetch_blob(digest, Size::UpToManifestLimit, holders).await?;
         Manifest::parse(&read().await?.ok_or_else(|| RegistryError::MissingBlob(digest.clone()))?)
     }
 
@@ -150,11 +153,11 @@ impl Downloads {
         holders: &Holders,
     ) -> Result<(), RegistryError> {
         let download = self.active.get_or_default(digest.clone());
-        let _turn = download.turn.lock().await;
+        let _writer = download.writer_lock.lock().await;
         // A fetch that was dropped may have left a commit running, which this waits for.
-        let left = download.arriving.borrow().clone();
-        if let Some(left) = left
-            && (left.partial.has_ended().await || !size.allows(left.size))
+        let leftover = download.arriving.borrow().clone();
+        if let Some(leftover) = leftover
+            && (leftover.partial.is_consumed().await || !size.allows(leftover.size))
         {
             download.arriving.send_replace(None);
         }
@@ -199,9 +202,11 @@ impl Downloads {
                 }
                 None => Partial::create(&self.store.blobs).await?,
             };
-            download.arriving.send_replace(Some(Arriving { partial: partial.clone(), size }));
+            download.arriving.send_replace(Some(InFlightBlob { partial: partial.clone(), size }));
             match self.receive(&mut source, &partial, offset).await? {
-                Err(why) if partial.size().await > offset => search.defer(node, why.to_string()),
+                Err(why) if partial.size().await > offset => {
+                    search.deprioritize(node, why.to_string())
+                }
                 Err(why) => search.exclude(node, why.to_string()),
                 Ok(()) => {
                     drop(source);
@@ -232,7 +237,7 @@ impl Downloads {
         while stream.limit() > 0 {
             let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
             let mut read = unless_stalled(stream.read_buf(&mut chunk)).await;
-            // A write costs a change of threads, so it takes all that has arrived.
+            // Each write moves to a blocking thread, so it takes all bytes that have arrived.
             while matches!(read, Ok(1..)) && chunk.len() < CHUNK_BYTES && stream.limit() > 0 {
                 let Some(more) = stream.read_buf(&mut chunk).now_or_never() else { break };
                 read = more;

@@ -68,11 +68,11 @@ impl<'a> Search<'a> {
     /// Notes that a node has failed, and is not to be asked again.
     pub(super) fn exclude(&mut self, node: NodeId, why: String) {
         self.excluded.insert(node);
-        self.defer(node, why);
+        self.deprioritize(node, why);
     }
 
     /// Notes that a node has failed, and is to be asked last.
-    pub(super) fn defer(&mut self, node: NodeId, why: String) {
+    pub(super) fn deprioritize(&mut self, node: NodeId, why: String) {
         lock(self.holders).remove(&node);
         self.deferred.insert(node);
         self.failed.insert(node, why);

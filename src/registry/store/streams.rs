@@ -71,7 +71,7 @@ impl Partial {
     }
 
     /// Whether a commit has taken the file, with success or without.
-    pub(in crate::registry) async fn has_ended(&self) -> bool {
+    pub(in crate::registry) async fn is_consumed(&self) -> bool {
         self.writer.lock().await.is_none()
     }
 

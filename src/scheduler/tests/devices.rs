@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::harness::{Harness, project};
 use crate::{
     model::{Device, NVIDIA_GPU},
-    scheduler::{DeviceHolder, NodeDevices, Relation, Schedulability, select_devices},
+    scheduler::{DeviceHolder, DeviceHolderRelation, NodeDevices, Schedulability, select_devices},
 };
 
 fn gpus(count: usize) -> NodeDevices {
@@ -140,16 +140,17 @@ fn generic_resources_are_never_shared() {
 
 #[test]
 fn a_container_avoids_its_siblings_devices_and_keeps_those_of_its_predecessor() {
-    use Relation::{Predecessor, Sibling, Unrelated};
+    use DeviceHolderRelation::{Predecessor, Sibling, Unrelated};
     let node = gpus(3);
-    let select = |count: i64, holders: &[(Relation, bool, usize)]| {
+    let select = |count: i64, holders: &[(DeviceHolderRelation, bool, usize)]| {
         let project = project(&json!({"web": service(1, count)}), &json!({}));
         let spec = project.services.values().next().unwrap();
-        let holder = |(relation, is_active, index): &(Relation, bool, usize)| DeviceHolder {
-            relation: *relation,
-            is_active: *is_active,
-            devices: vec![node.devices[*index].qualified_name()],
-        };
+        let holder =
+            |(relation, is_active, index): &(DeviceHolderRelation, bool, usize)| DeviceHolder {
+                relation: *relation,
+                is_active: *is_active,
+                devices: vec![node.devices[*index].qualified_name()],
+            };
         let holders: Vec<_> = holders.iter().map(holder).collect();
         let request = &spec.container.resources.device_requests[0];
         let selected = select_devices(request, &node.devices, &holders)?;

@@ -38,7 +38,7 @@ pub struct ContainerRecord {
     /// The settings of `fizz run`, if it is such a container.
     pub one_off: Option<OneOff>,
     /// The image of its template when it was recorded.
-    pub wanted_image: Option<ImageId>,
+    pub desired_image: Option<ImageId>,
     /// The id of the image that it runs, once known.
     pub image: Option<ImageId>,
     /// The command line of its process, once known.
@@ -55,15 +55,15 @@ pub struct ContainerRecord {
     pub reason: Option<Arc<str>>,
     /// The exit status of its last run.
     pub exit_code: Option<i64>,
-    /// How often it was restarted.
+    /// How many times it was restarted.
     pub restart_count: u32,
-    /// How often the restart policy has restarted it since it last ran for the window of the policy.
+    /// How many times the restart policy has restarted it since it last stayed up for `restart_policy.window`.
     pub restart_attempts: u32,
     /// The number of restart requests that were applied to it.
     pub applied_restarts: u64,
     /// The start requests that were applied to it.
     pub applied_starts: AppliedStarts,
-    /// Whether its health check failed so often that it must be replaced.
+    /// Whether its health check failed so many times that it must be replaced.
     pub liveness_failed: bool,
     /// Whether a user stopped it, by a signal or by stopping its job. Then the restart policy does not apply.
     pub stopped_on_request: bool,
@@ -83,8 +83,8 @@ impl ContainerRecord {
         self.state.is_up() && self.is_withdrawn() && self.one_off.is_none()
     }
 
-    /// Whether its node stops or has stopped it although its service should run. It does not count as completed, and is
-    /// restarted if it is still needed.
+    /// Whether its node is stopping it, or has stopped it, while its service should run. It does not count as completed,
+    /// and is restarted if it is still needed.
     #[must_use]
     pub fn is_withdrawn(&self) -> bool {
         self.applied_starts == AppliedStarts::Withdrawn
@@ -101,7 +101,7 @@ impl ContainerRecord {
     #[must_use]
     pub fn was_initialized_for(&self, service: &ServiceRecord) -> bool {
         let has_valid_template =
-            self.is_made_from(&service.template) || service.rollout.stage == Stage::RollingBack;
+            self.matches_template(&service.template) || service.rollout.stage == Stage::RollingBack;
         has_valid_template && self.has_run() && self.one_off.is_none()
     }
 
@@ -182,7 +182,7 @@ impl ContainerRecord {
             name: ContainerName::from_id(id),
             template_hash,
             one_off: None,
-            wanted_image: None,
+            desired_image: None,
             image: None,
             command: String::new(),
             runtime_id: None,
@@ -205,7 +205,7 @@ impl ContainerRecord {
 
     /// Whether it was created from this template.
     #[must_use]
-    pub fn is_made_from(&self, template: &Template) -> bool {
+    pub fn matches_template(&self, template: &Template) -> bool {
         let image = |id| self.is_for_image(id);
         self.template_hash == template.hash && template.image.as_ref().is_none_or(image)
     }
@@ -215,7 +215,7 @@ impl ContainerRecord {
     /// again and again.
     #[must_use]
     pub fn is_for_image(&self, image: &ImageId) -> bool {
-        let own_image = self.wanted_image.as_ref().or(self.image.as_ref());
+        let own_image = self.desired_image.as_ref().or(self.image.as_ref());
         own_image.is_none_or(|own_image| own_image == image)
     }
 }

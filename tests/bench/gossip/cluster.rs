@@ -402,7 +402,7 @@ fn event_name(event: &Event) -> &'static str {
         Event::Tick => "tick",
         Event::ContainersListed(..) => "list of containers",
         Event::RuntimeFound(_)
-        | Event::LocalResources(_)
+        | Event::NodeInventory(_)
         | Event::RuntimeLost(_)
         | Event::ContainerObserved(..)
         | Event::OperationProgressed(..)

@@ -10,7 +10,7 @@ use crate::{
     api::BinaryInfo,
     daemon::binaries::BinaryStore,
     model::BlobDigest,
-    node::{Refusal, Turn, UpgradeBlocker},
+    node::{Refusal, UpgradeBlocker, UpgradeStep},
 };
 
 impl ClusterAdmin {
@@ -25,10 +25,10 @@ impl ClusterAdmin {
     ) -> Result<BlobDigest, Refusal> {
         let view = self.view();
         let active_upgrade =
-            view.state.upgrade().filter(|upgrade| match view.upgrade_turn(upgrade) {
-                Turn::Finished | Turn::Blocked(UpgradeBlocker::Aborted) => false,
-                Turn::Node(_)
-                | Turn::Blocked(
+            view.state.upgrade().filter(|upgrade| match view.upgrade_step(upgrade) {
+                UpgradeStep::Finished | UpgradeStep::Blocked(UpgradeBlocker::Aborted) => false,
+                UpgradeStep::Node(_)
+                | UpgradeStep::Blocked(
                     UpgradeBlocker::Paused
                     | UpgradeBlocker::Failed(..)
                     | UpgradeBlocker::NotReady(_),

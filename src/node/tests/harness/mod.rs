@@ -169,7 +169,7 @@ impl Harness {
         let failed = || Err(Failure { reason: "the runtime is away".into(), is_transient: true });
         let is_lost = self.runtime_lost;
         match effect {
-            Effect::Launch(launch) | Effect::Start(launch) | Effect::Reconnect(launch)
+            Effect::Launch(launch) | Effect::Start(launch) | Effect::ReconnectNetworks(launch)
                 if is_lost =>
             {
                 self.events.push_back(Event::OperationFinished(launch.container, failed(), None));
@@ -187,14 +187,14 @@ impl Harness {
             Effect::Send { .. }
             | Effect::Fetch(_)
             | Effect::UnwrapKey(..)
-            | Effect::Reattach { .. }
+            | Effect::ReattachOverlay { .. }
             | Effect::WrapKey(..)
             | Effect::FetchLockKey(_)
             | Effect::OpenVault(_)
             | Effect::LeftCluster => unreachable!("the node is in no cluster"),
             Effect::Launch(launch) => self.launch(&launch),
             Effect::Start(launch) => self.restart(&launch),
-            Effect::Reconnect(launch) => self.connect(&launch),
+            Effect::ReconnectNetworks(launch) => self.connect(&launch),
             Effect::Stop { container, runtime_id, .. } if self.stops_hang => {
                 self.hanging_stops.push((container, runtime_id));
             }

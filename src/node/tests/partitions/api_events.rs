@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::json;
 
 use super::cluster::Cluster;
-use crate::node::{DownRequest, LocalResources, Request, ServiceVerb};
+use crate::node::{DownRequest, NodeInventory, Request, ServiceVerb};
 
 /// The API events since the last call, which must be the same on all nodes.
 fn take_common_events(cluster: &mut Cluster) -> Vec<String> {
@@ -89,6 +89,6 @@ fn a_node_reports_its_departure_once() {
     let mut cluster = Cluster::new(3);
     cluster.advance(15_000);
     cluster.request(2, Request::Leave);
-    cluster.set_resources(2, LocalResources::default());
+    cluster.set_resources(2, NodeInventory::default());
     assert_eq!(cluster.take_api_events()[2].iter().filter(|event| *event == "left").count(), 1);
 }

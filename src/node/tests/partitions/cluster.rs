@@ -16,7 +16,7 @@ use crate::{
         RuntimeId, RuntimeState, WallTime, spec::HealthTest,
     },
     node::{
-        ClusterConfig, DeployRequest, Effect, Event, Fetch, Launch, LocalResources, Node, Now,
+        ClusterConfig, DeployRequest, Effect, Event, Fetch, Launch, Node, NodeInventory, Now,
         Observation, ProbeResult, Request, RequestId, View,
     },
     state::{Availability, Change, ClusterState, EncodingVersion, NodeRecord, WriterId},
@@ -185,12 +185,12 @@ impl Cluster {
     /// Adds a volume to a machine.
     pub(super) fn add_volume(&mut self, index: usize, name: &str) {
         let project_volumes = [name.to_owned()].into();
-        self.set_resources(index, LocalResources { project_volumes, ..LocalResources::default() });
+        self.set_resources(index, NodeInventory { project_volumes, ..NodeInventory::default() });
     }
 
     /// Sets the local resources of a machine.
-    pub(super) fn set_resources(&mut self, index: usize, resources: LocalResources) {
-        self.handle_event(index, Event::LocalResources(resources));
+    pub(super) fn set_resources(&mut self, index: usize, resources: NodeInventory) {
+        self.handle_event(index, Event::NodeInventory(resources));
     }
 
     /// Sets a label of a machine. It takes effect with the next start of its daemon.
@@ -503,13 +503,13 @@ impl Cluster {
                 }
             }
             Effect::Fetch(fetch) => self.fetch(index, fetch),
-            Effect::Reattach { .. } => {}
+            Effect::ReattachOverlay { .. } => {}
             Effect::LeftCluster => self.machines[index].api_events.push("left".to_owned()),
             Effect::UnwrapKey(..)
             | Effect::WrapKey(..)
             | Effect::FetchLockKey(_)
             | Effect::OpenVault(_) => unreachable!(),
-            Effect::Launch(launch) | Effect::Start(launch) | Effect::Reconnect(launch) => {
+            Effect::Launch(launch) | Effect::Start(launch) | Effect::ReconnectNetworks(launch) => {
                 self.launch(index, &launch);
             }
             Effect::Stop { .. } if self.stops_hang => {}

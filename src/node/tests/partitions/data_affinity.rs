@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use super::cluster::Cluster;
 use crate::{
     model::ImageId,
-    node::{DeployRequest, DownRequest, LocalResources, Request},
-    scheduler::ExternalUse,
+    node::{DeployRequest, DownRequest, NodeInventory, Request},
+    scheduler::ExternalReservation,
 };
 
 fn db(options: Value) -> Value {
@@ -32,9 +32,9 @@ fn down(cluster: &mut Cluster, node: usize) {
 #[test]
 fn a_service_is_placed_on_a_node_where_its_container_name_is_free() {
     let web = || json!({"web": {"image": "web", "restart": "always", "container_name": "one"}});
-    let resources = || LocalResources {
-        external_uses: [ExternalUse::Name("one".parse().unwrap())].into(),
-        ..LocalResources::default()
+    let resources = || NodeInventory {
+        external_uses: [ExternalReservation::Name("one".parse().unwrap())].into(),
+        ..NodeInventory::default()
     };
     for node in 0..3 {
         let mut cluster = Cluster::new(3);
@@ -50,7 +50,7 @@ fn a_service_is_placed_on_a_node_where_its_container_name_is_free() {
             "no start was attempted on the node where the name is taken"
         );
         // The container does not move back when the name becomes free.
-        cluster.set_resources(node, LocalResources::default());
+        cluster.set_resources(node, NodeInventory::default());
         cluster.advance(20_000);
         assert_eq!(cluster.running(), running);
     }
@@ -164,7 +164,7 @@ fn a_built_image_runs_only_on_nodes_that_have_it() {
     // Now another node also has the image, but running containers do not move there.
     for node in [1, 2] {
         let images = [format!("image:{}", "a".repeat(16))].into();
-        cluster.set_resources(node, LocalResources { images, ..LocalResources::default() });
+        cluster.set_resources(node, NodeInventory { images, ..NodeInventory::default() });
     }
     cluster.advance(1_000);
     deploy(&mut cluster, 2, "a");
@@ -203,8 +203,8 @@ fn placed_on(node: &str) -> Value {
     json!({"x-fizz": {"placement": {"nodes": [node]}}})
 }
 
-fn network_mount(path: &str) -> LocalResources {
-    LocalResources { network_mounts: [path.to_owned()].into(), ..LocalResources::default() }
+fn network_mount(path: &str) -> NodeInventory {
+    NodeInventory { network_mounts: [path.to_owned()].into(), ..NodeInventory::default() }
 }
 
 #[test]
@@ -245,7 +245,7 @@ fn services_on_different_nodes_stay_with_their_data_once_nodes_publish_it() {
     assert_eq!(cluster.running(), [0, 1], "{}", cluster.describe());
     let starts = cluster.start_count();
     for node in [1, 0] {
-        cluster.set_resources(node, LocalResources::default());
+        cluster.set_resources(node, NodeInventory::default());
         cluster.advance(20_000);
         assert_eq!(cluster.running(), [0, 1], "{}", cluster.describe());
     }
@@ -293,7 +293,7 @@ fn a_service_starts_where_its_new_external_volume_is() {
         let mut cluster = Cluster::new(3);
         cluster.advance(15_000);
         // The nodes listed their volumes before this one was created.
-        (0..3).for_each(|other| cluster.set_resources(other, LocalResources::default()));
+        (0..3).for_each(|other| cluster.set_resources(other, NodeInventory::default()));
         let mount = json!([{"type": "volume", "source": "old", "target": "/data"}]);
         let model = json!({"name": "shop", "services": db(json!({"volumes": mount})),
                            "networks": {"default": {"name": "shop_default"}},

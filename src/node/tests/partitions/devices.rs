@@ -5,7 +5,7 @@ use serde_json::json;
 use super::cluster::Cluster;
 use crate::{
     model::{Device, NVIDIA_GPU},
-    node::LocalResources,
+    node::NodeInventory,
     scheduler::NodeDevices,
     state::EncodingVersion,
 };
@@ -14,7 +14,7 @@ fn set_gpus(cluster: &mut Cluster, index: usize, count: usize) {
     let gpu =
         |index: usize| Device { kind: NVIDIA_GPU.into(), name: index.to_string(), aliases: vec![] };
     let devices = NodeDevices { devices: (0..count).map(gpu).collect(), ..NodeDevices::default() };
-    cluster.set_resources(index, LocalResources { devices, ..LocalResources::default() });
+    cluster.set_resources(index, NodeInventory { devices, ..NodeInventory::default() });
     cluster.advance(5_000);
 }
 
