@@ -257,10 +257,24 @@ stop() {
         kill "$beside" 2>/dev/null || true
         wait "$beside" || true
     fi
+    if [[ -n $running ]]; then
+        kill -- "-$running" 2>/dev/null || true
+        wait "$running" || true
+        remove_labs
+    fi
     # It exits with the status that it finds.
     set +e
     (exit "$status")
     finish
+}
+
+# Labs outlive the process that made them. Those of the tests have its id in their names.
+remove_labs() {
+    local lab
+    for lab in /run/fizz-lab/e2e-*; do
+        [[ $lab =~ /e2e-([a-z]+-)?([0-9]+)- && ! -d /proc/${BASH_REMATCH[2]} ]] || continue
+        target/debug/fizz lab down --name "${lab##*/}" || true
+    done
 }
 
 # count PASSED FAILED: adds to the sum.
