@@ -48,7 +48,7 @@ impl Blobs {
     /// Never fails, as a node must start and run its containers while its disk is full or read-only.
     pub(super) fn open(directory: &Path) -> Self {
         if let Err(why) = prepare(directory) {
-            warn!(%why, "the node may be unable to store images; repair its disk, and restart the daemon");
+            warn!(%why, "the node may be unable to store images until its disk is repaired");
         }
         let (pins, next_partial) = (Pins::default(), AtomicU64::new(0));
         Self { directory: directory.to_owned(), pins, next_partial }
@@ -93,6 +93,10 @@ impl Blobs {
     }
 
     pub(in crate::registry) fn create(&self) -> Result<BlobWriter, RegistryError> {
+        // The disk may have refused the folders at the start.
+        if !self.directory.join(PARTIAL).is_dir() {
+            create_folders(&self.directory)?;
+        }
         let path = self.temporary();
         let file = File::create_new(&path.0).map_err(RegistryError::file("create", &path.0))?;
         Ok(BlobWriter { path, file: Arc::new(file), hasher: Hasher::new(), size: 0 })
@@ -242,22 +246,24 @@ impl Staged {
 
 /// Creates the missing folders, and removes the files of interrupted transfers.
 fn prepare(directory: &Path) -> Result<(), RegistryError> {
-    for path in [BLOBS, DIFF_IDS, PARTIAL].map(|folder| directory.join(folder)) {
-        let created = DirBuilder::new().recursive(true).mode(0o700).create(&path);
-        created.map_err(RegistryError::file("create", &path))?;
-    }
+    create_folders(directory)?;
     // The folder stays, as a full disk would have no space for a new one.
     let partial = directory.join(PARTIAL);
     fs::read_dir(&partial)
         .and_then(|mut entries| entries.try_for_each(|entry| fs::remove_file(entry?.path())))
-        .map_err(RegistryError::file("empty", &partial))?;
+        .map_err(RegistryError::file("empty", &partial))
+}
+
+/// Creates the missing folders, that of partial files last.
+fn create_folders(directory: &Path) -> Result<(), RegistryError> {
+    for path in [BLOBS, DIFF_IDS, PARTIAL].map(|folder| directory.join(folder)) {
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(&path);
+        created.map_err(RegistryError::file("create", &path))?;
+    }
     fs::set_permissions(directory, Permissions::from_mode(0o700))
         .map_err(RegistryError::file("protect", directory))?;
     synchronise(directory)?;
-    if let Some(parent) = directory.parent().filter(|parent| parent.is_dir()) {
-        synchronise(parent)?;
-    }
-    Ok(())
+    directory.parent().filter(|parent| parent.is_dir()).map_or(Ok(()), synchronise)
 }
 
 fn read_document(path: &Path) -> io::Result<Option<Vec<u8>>> {

@@ -114,6 +114,22 @@ async fn a_store_that_cannot_be_cleaned_up_opens_with_its_images() {
     assert!(restarted.image(&image).await.unwrap().unwrap().is_complete);
 }
 
+#[test]
+fn a_store_that_could_not_create_its_folders_takes_blobs_once_it_can() {
+    let test_store = TestStore::new();
+    let obstacle = test_store.directory.join("blobs");
+    for folder in ["blobs", "partial"] {
+        fs::remove_dir(test_store.directory.join(folder)).unwrap();
+    }
+    fs::write(&obstacle, "").unwrap();
+    let store = Store::open(&test_store.directory).unwrap();
+    assert!(store.blobs.put(b"a layer").is_err());
+
+    fs::remove_file(&obstacle).unwrap();
+    let pin = store.blobs.put(b"a layer").unwrap();
+    assert_eq!(store.blobs.size(pin.digest()).unwrap(), Some(7));
+}
+
 #[tokio::test]
 async fn the_catalog_keeps_its_format_and_a_newer_one_is_refused() {
     let store = TestStore::new();
