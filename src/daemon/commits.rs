@@ -55,19 +55,19 @@ pub(super) struct Commits<T> {
     metrics: Arc<Metrics>,
     /// The updates for the next commit.
     updates: Vec<StateUpdate>,
-    /// The number of groups of updates so far. The groups are numbered from 1.
-    group_count: u64,
-    /// The commit that runs, and the last group that it includes.
+    /// The number of batches of updates so far. The batches are numbered from 1.
+    batch_count: u64,
+    /// The commit that runs, and the last batch that it includes.
     running_commit: Option<(u64, Commit)>,
-    /// The deferred actions, each with the last group that must be durable before it.
+    /// The deferred actions, each with the last batch that must be durable before it.
     deferred: VecDeque<(u64, T)>,
     outage: Option<Outage>,
     /// An outage that is suspended for removals, and until when.
     suspended: Option<(FailedWrite, Instant)>,
-    /// The last group that is durable.
-    last_durable_group: u64,
-    /// The last group whose updates were visible in the view before they were durable.
-    last_early_read_group: u64,
+    /// The last batch that is durable.
+    last_durable_batch: u64,
+    /// The last batch whose updates were visible in the view before they were durable.
+    last_early_read_batch: u64,
 }
 
 /// An outage of the disk: writes fail.
@@ -101,13 +101,13 @@ impl<T> Commits<T> {
             store,
             metrics,
             updates: vec![],
-            group_count: 0,
+            batch_count: 0,
             running_commit: None,
             deferred: VecDeque::new(),
             outage: None,
             suspended: None,
-            last_durable_group: 0,
-            last_early_read_group: 0,
+            last_durable_batch: 0,
+            last_early_read_batch: 0,
         }
     }
 
@@ -136,9 +136,9 @@ impl<T> Commits<T> {
         }
     }
 
-    /// Adds a group of updates to the next commit.
+    /// Adds a batch of updates to the next commit.
     pub(super) fn persist(&mut self, updates: Vec<StateUpdate>) {
-        self.group_count += 1;
+        self.batch_count += 1;
         self.updates.extend(updates);
     }
 
@@ -147,7 +147,7 @@ impl<T> Commits<T> {
         if self.outage.is_some() || (self.updates.is_empty() && self.running_commit.is_none()) {
             return Some(action);
         }
-        self.deferred.push_back((self.group_count, action));
+        self.deferred.push_back((self.batch_count, action));
         None
     }
 
@@ -203,10 +203,10 @@ impl<T> Commits<T> {
                 Err(panic) => Err(FailedWrite::new(&store.io_error("write", &panic), 0)),
             }
         };
-        self.running_commit = Some((self.group_count, Box::pin(commit)));
+        self.running_commit = Some((self.batch_count, Box::pin(commit)));
     }
 
-    /// Waits for the running commit, and returns the last group that is durable after it. Pending while there is none.
+    /// Waits for the running commit, and returns the last batch that is durable after it. Pending while there is none.
     /// An error means that an outage has begun, and that all updates that are not durable yet are lost.
     pub(super) async fn wait_for_commit(&mut self) -> Result<u64, FailedWrite> {
         loop {
@@ -221,21 +221,21 @@ impl<T> Commits<T> {
                 self.set_outage(failed);
                 continue;
             }
-            let Some((last_group, commit)) = &mut self.running_commit else {
+            let Some((last_batch, commit)) = &mut self.running_commit else {
                 return std::future::pending().await;
             };
-            let (last_group, result) = (*last_group, commit.await);
+            let (last_batch, result) = (*last_batch, commit.await);
             self.running_commit = None;
             match (result, &mut self.outage) {
                 (Ok(()), outage) => {
                     if let Some(outage) = outage.take() {
                         self.end_outage(outage);
                     }
-                    if self.last_early_read_group <= last_group {
+                    if self.last_early_read_batch <= last_batch {
                         self.store.set_uncommitted_view(false);
                     }
-                    self.last_durable_group = last_group;
-                    return Ok(last_group);
+                    self.last_durable_batch = last_batch;
+                    return Ok(last_batch);
                 }
                 (Err(failed), None) => {
                     // The outage lasts until the write that began the suspended outage fits, too.
@@ -249,7 +249,7 @@ impl<T> Commits<T> {
                         if outage.has_pending_removal { Duration::ZERO } else { RETRY_INTERVAL };
                     outage.retry_at = Instant::now() + pause;
                     if std::mem::take(&mut outage.is_removal_attempt) {
-                        return Ok(self.last_durable_group);
+                        return Ok(self.last_durable_batch);
                     }
                 }
             }
@@ -257,7 +257,7 @@ impl<T> Commits<T> {
     }
 
     fn end_outage(&mut self, outage: Outage) {
-        self.last_early_read_group = self.group_count;
+        self.last_early_read_batch = self.batch_count;
         if outage.is_removal_attempt {
             self.suspended = Some((outage.failed, Instant::now() + RETRY_INTERVAL));
         } else {
@@ -265,9 +265,9 @@ impl<T> Commits<T> {
         }
     }
 
-    /// Removes and returns the actions that were deferred until this group is durable.
-    pub(super) fn take_due(&mut self, last_group: u64) -> Vec<T> {
-        let count = self.deferred.partition_point(|(group, _)| *group <= last_group);
+    /// Removes and returns the actions that were deferred until this batch is durable.
+    pub(super) fn take_due(&mut self, last_batch: u64) -> Vec<T> {
+        let count = self.deferred.partition_point(|(batch, _)| *batch <= last_batch);
         self.deferred.drain(..count).map(|(_, action)| action).collect()
     }
 

@@ -150,7 +150,7 @@ impl Node {
         for event in deferred {
             needs_reconcile |= self.apply_event(event, now);
         }
-        // A step with thousands of writes has already taken long. It leaves reconciling to the next, which is due at once.
+        // A step with thousands of writes has already taken long. The next step is due at once, and reconciles.
         if needs_reconcile && self.store.cluster.may_write() && !self.store.outbox.is_full() {
             self.reconcile_due(now);
         }

@@ -1,4 +1,4 @@
-//! Gives this node's containers their overlay addresses and published ports (see [`super::overlay`]).
+//! Gives this node's containers their overlay addresses and published ports (see [`crate::node::host::overlay`]).
 
 use std::{collections::BTreeSet, net::Ipv4Addr, ops::Range, sync::Arc};
 

@@ -1,7 +1,7 @@
 //! Singletons: services that must never run twice.
 //!
 //! Three rules ensure this. A node runs a singleton's container only while it is certainly part of a quorum (see
-//! [`super::quorum`]), and stops it otherwise. A container that starts on a new node waits until every node that may
+//! [`quorum`]), and stops it otherwise. A container that starts on a new node waits until every node that may
 //! still run another one has had time to notice that it must stop it. And if the nodes are connected, the old container
 //! stops before the new one starts.
 

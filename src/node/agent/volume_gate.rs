@@ -1,5 +1,4 @@
-//! The effect of a volume's record on services: they are placed on its owner, and run only where and while the record
-//! allows it.
+//! Lets this node's containers run only while the records of their volumes allow it.
 
 use std::collections::BTreeSet;
 

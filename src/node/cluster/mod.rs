@@ -68,9 +68,9 @@ struct Member {
     channel: Channel,
     /// The states of the other members, with the times of the last changes.
     member_states: BTreeMap<NodeId, (NodeState, WallTime)>,
-    /// The groups of updates that are not durable yet. For each: its number, the state's digest after it, and whether
+    /// The batches of updates that are not durable yet. For each: its number, the state's digest after it, and whether
     /// the state is safe for garbage collection.
-    pending_groups: VecDeque<(u64, Digest, bool)>,
+    pending_batches: VecDeque<(u64, Digest, bool)>,
     /// The events that wait until the node may write.
     deferred_events: Vec<Event>,
     /// The epochs of the cluster's keys that the daemon is unwrapping.
@@ -101,7 +101,7 @@ impl Cluster {
             gossip,
             channel: Channel::new(me, config.incarnation, config.keys),
             member_states: BTreeMap::new(),
-            pending_groups: VecDeque::new(),
+            pending_batches: VecDeque::new(),
             deferred_events: vec![],
             keys_being_unwrapped: BTreeSet::new(),
             started_at: now.moment,
@@ -218,20 +218,20 @@ impl Cluster {
         }))
     }
 
-    /// Adds a group of updates that is about to be made durable. `state` includes it.
-    pub(super) fn add_pending_batch(&mut self, group: u64, state: &ClusterState) {
+    /// Adds a batch of updates that is about to be made durable. `state` includes it.
+    pub(super) fn add_pending_batch(&mut self, batch: u64, state: &ClusterState) {
         if let Some(member) = &mut self.0 {
-            member.pending_groups.push_back((group, state.digest(), state.is_gc_safe()));
+            member.pending_batches.push_back((batch, state.digest(), state.is_gc_safe()));
         }
     }
 
     /// Notes that the write batches up to the sequence number `durable_seq` are durable.
     pub(super) fn mark_durable(&mut self, durable_seq: u64) {
         let Some(member) = &mut self.0 else { return };
-        while let Some((group, digest, is_gc_safe)) = member.pending_groups.front().copied()
-            && group <= durable_seq
+        while let Some((batch, digest, is_gc_safe)) = member.pending_batches.front().copied()
+            && batch <= durable_seq
         {
-            member.pending_groups.pop_front();
+            member.pending_batches.pop_front();
             member.gossip.set_durable_digest(digest, is_gc_safe);
         }
     }

@@ -1,4 +1,4 @@
-//! Users' requests about deployed services: down, start, stop, restart, kill, remove, scale and run. They change the
+//! Users' requests about deployed services: down, start, stop, restart, kill, remove and scale. They change the
 //! services' intent, and reconciling carries it out.
 
 use std::{

@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// Marks init containers as completed if all replicas of their service run the planned template already. For a
-/// global service, [`Self::initialized_nodes`] determines this for each node.
+/// global service, `placement::inputs::initialized_nodes` determines this for each node.
 pub(super) fn skip_completed_init_containers(
     store: &Store,
     project: &ProjectSpec,

@@ -1,4 +1,4 @@
-//! Deployments: plans the changes for a model, and writes them to the state.
+//! Deploys a model: checks it, and decides the change of each service. [`super::decision`] writes the result.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

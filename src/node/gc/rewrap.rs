@@ -17,8 +17,8 @@ use crate::{
 const REWRAPPED_BYTES_MAX: usize = 1 << 20;
 
 impl GarbageCollector {
-    /// Wraps secrets that have an older cluster key or lock with the newest ones. A user's concurrent change of a secret
-    /// wins over this.
+    /// Wraps secrets that have an older cluster key or lock with the newest ones. A user's concurrent change of a
+    /// secret wins over this.
     ///
     /// The first member in the ring does it at once. The others follow after a grace period, as the first one may be
     /// locked, or may never have had the older key.

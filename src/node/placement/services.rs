@@ -1,4 +1,5 @@
-//! Assigns the replicas of services to nodes, from this node's view of the cluster.
+//! Assigns the replicas of services to nodes, from this node's view of the cluster, and explains the result. Also
+//! chooses a project's coordinator, and the node for a one-off container.
 
 use std::{
     borrow::Cow,

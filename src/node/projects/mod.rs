@@ -344,7 +344,8 @@ impl Projects {
         }
     }
 
-    /// Whether a service is a singleton: two containers of it must never run at once. Standby copies of its data make it one. A global service is never one.
+    /// Whether a service is a singleton: two containers of it must never run at once. Standby copies of its data make
+    /// it one. A global service is never one.
     pub(super) fn is_singleton(&self, key: &ServiceKey) -> bool {
         let partition = self.rules_of(key).and_then(|rules| rules.partition());
         let is_global = self.spec_of(key).is_some_and(|service| service.deploy.mode.is_global());

@@ -232,6 +232,6 @@ pub struct RunRequest {
     pub no_deps: bool,
     /// Remove the container when it has exited.
     pub remove: bool,
-    /// Wait for [`Request::StartAttached`] before the start, so that a client can attach first.
+    /// Wait for [`super::Request::StartAttached`] before the start, so that a client can attach first.
     pub waits_for_attach: bool,
 }

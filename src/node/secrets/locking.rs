@@ -1,4 +1,4 @@
-//! Locks the cluster's secrets, and opens them once this node has the lock's key.
+//! The request that locks the cluster's secrets, or removes their lock.
 //!
 //! While secrets are locked, the key that opens them is on no disk. A node that starts fetches it from another member.
 //! If no member has it, users must enter enough shares of it.

@@ -1,5 +1,5 @@
-//! Keeps secrets wrapped with the newest cluster key and the current lock. Removed nodes may have an older key, and
-//! people the shares of an older lock.
+//! Wraps secrets with the newest cluster key and the current lock, and finds those with older ones. Removed nodes may
+//! have an older key, and people the shares of an older lock.
 
 use crate::{
     node::{Refusal, store::Store},

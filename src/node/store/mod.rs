@@ -122,7 +122,7 @@ impl Store {
 
     /// Returns the effects of this step, the writes first.
     pub(super) fn flush(&mut self) -> Vec<Effect> {
-        if let Some(group) = self.outbox.write_batch_seq() {
+        if let Some(batch) = self.outbox.write_batch_seq() {
             if !self.cluster.is_joined() {
                 // Without other members, tombstones are not needed.
                 let update = self.state_mut().collect_tombstones(&BTreeMap::new());
@@ -130,7 +130,7 @@ impl Store {
                     self.outbox.persist(update);
                 }
             }
-            self.cluster.add_pending_batch(group, &self.state);
+            self.cluster.add_pending_batch(batch, &self.state);
         }
         self.outbox.flush()
     }

@@ -22,8 +22,8 @@ pub(in crate::node) struct Outbox {
     /// The nodes whose records this node has written since the membership was last updated.
     written_nodes: BTreeSet<NodeId>,
     effects: Vec<Effect>,
-    /// The number of groups of updates since the start. The updates of one step are a group.
-    group_count: u64,
+    /// The number of batches of updates since the start. The updates of one step are a batch.
+    batch_count: u64,
 }
 
 impl Outbox {
@@ -84,9 +84,9 @@ impl Outbox {
         WRITES_MAX < self.write_count
     }
 
-    /// The number of this step's group of updates. `None` if it has no updates.
+    /// The number of this step's batch of updates. `None` if it has no updates.
     pub(in crate::node) fn write_batch_seq(&self) -> Option<u64> {
-        (!self.updates.is_empty()).then_some(self.group_count + 1)
+        (!self.updates.is_empty()).then_some(self.batch_count + 1)
     }
 
     /// Returns the step's effects and empties the outbox.
@@ -95,7 +95,7 @@ impl Outbox {
         if self.updates.is_empty() {
             return effects;
         }
-        self.group_count += 1;
+        self.batch_count += 1;
         self.write_count = 0;
         let mut ordered_effects = vec![Effect::Persist(std::mem::take(&mut self.updates))];
         ordered_effects.extend(effects);
@@ -108,15 +108,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn updates_come_first_and_are_counted_by_group() {
+    fn updates_come_first_and_are_counted_by_batch() {
         let mut outbox = Outbox::default();
         outbox.push(Effect::LeftCluster);
         assert_eq!((outbox.write_batch_seq(), outbox.flush()), (None, vec![Effect::LeftCluster]));
-        for group in 1..=2 {
+        for batch in 1..=2 {
             outbox.push(Effect::LeftCluster);
             outbox.persist(StateUpdate::default());
             outbox.persist(StateUpdate::default());
-            assert_eq!(outbox.write_batch_seq(), Some(group));
+            assert_eq!(outbox.write_batch_seq(), Some(batch));
             let updates = vec![StateUpdate::default(), StateUpdate::default()];
             assert_eq!(outbox.flush(), [Effect::Persist(updates), Effect::LeftCluster]);
         }
