@@ -20,7 +20,7 @@ pub mod access;
 pub mod node;
 
 // Layers with input and output.
-mod early_response;
+pub mod early_response;
 pub mod runtime;
 pub mod storage;
 pub mod network;
