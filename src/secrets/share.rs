@@ -103,7 +103,6 @@ impl FromStr for Share {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::prelude::*;
 
     fn shares() -> Vec<Share> {
         let random = [Key::new([2; 32]), Key::new([3; 32])];
@@ -135,16 +134,21 @@ mod tests {
         }
     }
 
-    proptest! {
-        #[test]
-        fn a_changed_character_is_detected(share in 0..5_usize, index in 11..90_usize, digit in 0..32_u8) {
-            let text = shares()[share].text();
-            let digit = char::from(b"abcdefghijklmnopqrstuvwxyz234567"[usize::from(digit)]);
-            let index = index.min(text.len() - 1);
-            let damaged = format!("{}{digit}{}", &text[..index], &text[index + 1..]);
-            if damaged != *text {
-                prop_assert!(matches!(damaged.parse::<Share>(), Err(ShareError::Text(_))), "{}", damaged);
+    #[test]
+    fn every_changed_character_is_detected() {
+        let mut count = 0;
+        for text in shares().iter().map(Share::text) {
+            for index in "fizz-share-".len()..text.len() {
+                for digit in ('a'..='z').chain('2'..='7') {
+                    let damaged = format!("{}{digit}{}", &text[..index], &text[index + 1..]);
+                    if damaged != *text {
+                        let result = damaged.parse::<Share>();
+                        assert!(matches!(result, Err(ShareError::Text(_))), "{damaged}");
+                        count += 1;
+                    }
+                }
             }
         }
+        assert_eq!(count, 5 * 79 * 31);
     }
 }
