@@ -5,6 +5,8 @@
 
 #[path = "api/access.rs"]
 mod access;
+#[path = "api/access_routes.rs"]
+mod access_routes;
 #[path = "api/backups.rs"]
 mod backups;
 #[path = "api/client.rs"]

@@ -19,6 +19,15 @@ use crate::{
 
 /// Finds a container by its id, its name, or an unambiguous prefix of its id.
 pub(super) fn container(view: &View, text: &str) -> ApiResult<Arc<ContainerRecord>> {
+    visible_container(view, text, &ProjectSelector::all())
+}
+
+/// Finds a container of these projects. The errors name no container of another project either.
+fn visible_container(
+    view: &View,
+    text: &str,
+    projects: &ProjectSelector,
+) -> ApiResult<Arc<ContainerRecord>> {
     let candidate = |container: &Arc<ContainerRecord>| {
         let ids = [
             Some(container.id.to_string()),
@@ -26,7 +35,9 @@ pub(super) fn container(view: &View, text: &str) -> ApiResult<Arc<ContainerRecor
         ];
         (ids.into_iter().flatten().collect(), container.name.to_string(), Arc::clone(container))
     };
-    find_one("container", text, view.state.containers().map(candidate))
+    let visible =
+        view.state.containers().filter(|container| projects.includes(&container.service.project));
+    find_one("container", text, visible.map(candidate))
 }
 
 /// Finds a node by its id, its name, or an unambiguous prefix of its id.
@@ -174,7 +185,7 @@ impl Filter {
             filter.services.insert(parse_service(service)?);
         }
         if let Some(text) = container.filter(|text| !text.is_empty()) {
-            filter.container = Some(self::container(view, text)?.id);
+            filter.container = Some(visible_container(view, text, &app.projects)?.id);
         }
         filter.check_services(view)?;
         Ok(filter)
@@ -203,9 +214,10 @@ impl Filter {
         if !self.project_exists(view) {
             return Ok(());
         }
+        let containers = view.state.containers().map(|container| &container.service);
         let known: BTreeSet<&ServiceName> = (view.state.services_of(project))
             .map(|(key, _)| &key.service)
-            .chain(view.state.containers().map(|container| &container.service.service))
+            .chain(containers.filter(|key| key.project == *project).map(|key| &key.service))
             .collect();
         match self.services.iter().find(|service| !known.contains(service)) {
             Some(service) => {

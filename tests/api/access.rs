@@ -1,8 +1,10 @@
-//! Remote clients with access tokens: what each role may request, for every route as the table of routes says. Connections are
-//! not encrypted here; `tests/e2e/cluster` tests them with TLS.
+//! Remote clients with access tokens: what they may see and change. Connections are not encrypted here;
+//! `tests/e2e/cluster` tests them with TLS.
 
+use bytes::Bytes;
 use fizz::{api::Limits, model::AccessToken};
-use hyper::{Method, StatusCode};
+use http_body_util::Full;
+use hyper::{Method, Request, StatusCode};
 use serde_json::{Value, json};
 
 use crate::{
@@ -11,7 +13,7 @@ use crate::{
 };
 
 /// A node with the projects `shop` and `blog`.
-async fn deploy_two_projects() -> Harness {
+pub(crate) async fn deploy_two_projects() -> Harness {
     let harness = Harness::new();
     for project in ["shop", "blog"] {
         harness.deploy(project, json!({"web": {"image": "web"}})).await;
@@ -20,7 +22,7 @@ async fn deploy_two_projects() -> Harness {
 }
 
 /// Creates a token for the given projects, or for all if there are none.
-async fn create_token(harness: &Harness, role: &str, projects: &[&str]) -> String {
+pub(crate) async fn create_token(harness: &Harness, role: &str, projects: &[&str]) -> String {
     let name = format!("{role}-{}", projects.len());
     create_grant(
         harness,
@@ -52,15 +54,25 @@ async fn send_with_token(
     path: &str,
     body: Value,
 ) -> HttpResponse {
+    harness.send_remote(request_with_token(token, method, path, body)).await
+}
+
+/// A request with this token, and with this body unless it is null.
+pub(crate) fn request_with_token(
+    token: &str,
+    method: &str,
+    path: &str,
+    body: Value,
+) -> Request<Full<Bytes>> {
     let body = Some(body).filter(|body| !body.is_null());
     let mut request = request(method.to_uppercase().parse().unwrap(), path, body);
     let value = format!("Bearer {token}").parse().unwrap();
     request.headers_mut().insert("authorization", value);
-    harness.send_remote(request).await
+    request
 }
 
 /// Every operation of the OpenAPI document: method, path, and the role and the scope that it needs.
-fn operations() -> Vec<(String, String, String, String)> {
+pub(crate) fn operations() -> Vec<(String, String, String, String)> {
     let document = serde_json::to_value(fizz::api::document()).unwrap();
     let paths = document["paths"].as_object().unwrap().iter();
     let operations = paths.flat_map(|(path, item)| {
@@ -74,67 +86,6 @@ fn operations() -> Vec<(String, String, String, String)> {
     operations.collect()
 }
 
-/// Path and body of a request for a route, about this project.
-fn example_request(path: &str, scope: &str, project: &str) -> (String, Value) {
-    let path = path.replace("{project}", project).replace("{service}", "none");
-    let path = path.replace("{id}", &format!("{project}-web-1")).replace("{name}", "none");
-    match scope {
-        "model" => (path, json!({"model": {"name": project, "services": {}}, "dry_run": true})),
-        "filtered" => (format!("{path}?project={project}"), Value::Null),
-        _ => (path, Value::Null),
-    }
-}
-
-#[tokio::test]
-async fn every_route_accepts_exactly_the_roles_and_projects_of_its_table() {
-    const ROLES: [&str; 3] = ["read", "deploy", "admin"];
-    const PROJECTS: [&[&str]; 2] = [&[], &["shop"]];
-    let level = |role: &str| ROLES.iter().position(|listed| *listed == role).unwrap();
-    let harness = deploy_two_projects().await;
-    let operations = operations();
-    assert!(60 < operations.len(), "{}", operations.len());
-    for role in ROLES {
-        for projects in PROJECTS {
-            if role == "admin" && !projects.is_empty() {
-                continue;
-            }
-            let token = create_token(&harness, role, projects).await;
-            for (method, path, needed_role, scope) in &operations {
-                // These take long, affect the requests that follow, or break off as there is no container runtime.
-                let is_slow = ["/v1/events", "/v1/doctor"].contains(&path.as_str())
-                    || ["/wait", "/stats"].iter().any(|end| path.ends_with(end));
-                let is_limited = !projects.is_empty();
-                for project in ["shop", "blog"] {
-                    let is_allowed = level(needed_role) <= level(role)
-                        && !(is_limited && scope == "cluster")
-                        && (!is_limited
-                            || project == "shop"
-                            || ["common", "container"].contains(&scope.as_str()));
-                    let removes = method == "delete" && scope != "filtered";
-                    if is_allowed && (is_slow || removes) {
-                        continue;
-                    }
-                    let (example, body) = example_request(path, scope, project);
-                    let response = send_with_token(&harness, &token, method, &example, body).await;
-                    let description =
-                        format!("{role} of {projects:?}: {method} {example}: {}", response.status);
-                    if !is_allowed {
-                        let problem = response.expect_problem(403, "denied");
-                        assert!(
-                            problem.detail.contains("access token"),
-                            "{description}: {problem:?}"
-                        );
-                    } else if is_limited && scope == "container" && project == "blog" {
-                        response.expect_problem(404, "not-found");
-                    } else {
-                        assert!(![401, 403].contains(&response.status.as_u16()), "{description}");
-                    }
-                }
-            }
-        }
-    }
-}
-
 #[tokio::test]
 async fn responses_contain_nothing_of_projects_outside_a_tokens_grant() {
     let harness = deploy_two_projects().await;
@@ -144,7 +95,8 @@ async fn responses_contain_nothing_of_projects_outside_a_tokens_grant() {
     );
     let mut paths_with_projects = 0;
     for (method, path, _, scope) in operations() {
-        // These responses are streams: of events, or from the container runtime, which does not exist here.
+        // These responses are streams: of events, or from the container runtime, which does not exist here. Other
+        // tests have them, also in `tests/e2e/cluster/access.rs`.
         let is_stream = ["/v1/events", "/v1/logs", "/v1/stats"].contains(&path.as_str());
         if scope != "filtered" || method != "get" || is_stream {
             continue;
@@ -167,6 +119,42 @@ async fn responses_contain_nothing_of_projects_outside_a_tokens_grant() {
     let own_container =
         send_with_token(&harness, &limited, "get", "/v1/containers/shop-web-1", Value::Null).await;
     assert_eq!(own_container.status, 200);
+}
+
+#[tokio::test]
+async fn logs_contain_nothing_of_projects_outside_a_tokens_grant() {
+    let harness = Harness::new();
+    for project in ["shop", "blog"] {
+        harness.deploy(project, json!({"web": {"image": "web", "scale": 2}})).await;
+    }
+    for projects in [&[][..], &["shop"]] {
+        let token = create_token(&harness, "read", projects).await;
+        // Without a container runtime, a warning stands for each container's lines.
+        for path in ["/v1/logs", "/v1/logs?service=web"] {
+            let response = send_with_token(&harness, &token, "get", path, Value::Null).await;
+            let text = String::from_utf8_lossy(&response.body);
+            assert!(text.contains("shop-web-1"), "{path}: {text}");
+            assert_eq!(text.contains("blog"), projects.is_empty(), "{path}: {text}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn errors_reveal_no_container_or_service_outside_a_tokens_grant() {
+    let harness = Harness::new();
+    harness.deploy("shop", json!({"web": {"image": "web"}})).await;
+    harness.deploy("blog", json!({"ledger": {"image": "web"}})).await;
+    let token = create_token(&harness, "read", &["shop"]).await;
+    let misspelled = harness.get("/v1/logs?container=blog-ledger-2").await;
+    assert!(String::from_utf8_lossy(&misspelled.body).contains("blog-ledger-1"));
+    for query in
+        ["container=blog-ledger-2", "container=blog-ledger-1", "project=shop&service=ledger"]
+    {
+        let path = format!("/v1/logs?{query}");
+        let response = send_with_token(&harness, &token, "get", &path, Value::Null).await;
+        let problem = format!("{:?}", response.expect_problem(404, "not-found"));
+        assert!(query.ends_with("-1") || !problem.contains("blog-ledger-1"), "{problem}");
+    }
 }
 
 /// The reason for which a token is refused.

@@ -40,7 +40,7 @@ use tokio::{
 
 use crate::{
     client::{Client, HttpResponse, TIMEOUT, exchange},
-    no_cluster::{NoCluster, doctor, images, pull_times},
+    no_cluster::{NoCluster, images, pull_times},
 };
 
 const NODE_ID: NodeId = NodeId(7);
@@ -108,7 +108,7 @@ impl Harness {
             authority: Arc::new(Authority::new(&[5; 32])),
             clock: Arc::new(|| Now { moment: Moment(2_000_000), wall: WallTime(2_000_000) }),
             metrics: Arc::clone(&metrics),
-            doctor: Arc::new(doctor(&directory)),
+            doctor: Arc::new(NoCluster),
             ingress: Arc::new(NoCluster),
             http: Arc::new(NoCluster),
             acme: Arc::new(NoCluster),

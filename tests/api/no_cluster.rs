@@ -6,14 +6,11 @@ use age::x25519;
 use bytes::Bytes;
 use fizz::{
     api::{
-        Acme, BinaryInfo, Cluster, DiskSpace, Host, HostStatus, Http, Ingress, LockStatus,
+        Acme, BinaryInfo, Cluster, DiskSpace, Doctor, Host, HostStatus, Http, Ingress, LockStatus,
         MemberStream, NewToken, TokenStatus, wire,
     },
     certificates::acme::Registration,
-    daemon::{
-        args::DaemonArgs, clock::Clock, config::Config, doctor::Doctor, pull_times::PullTimes,
-        store::Store,
-    },
+    daemon::{clock::Clock, pull_times::PullTimes, store::Store},
     gossip::Epoch,
     model::{BlobDigest, ClusterId, Millis, NodeId, TokenId},
     node::Refusal,
@@ -26,17 +23,6 @@ use zeroize::Zeroizing;
 /// The interfaces that the API needs from the daemon, for a node that is in no cluster: every operation on a cluster is
 /// refused. `tests/e2e/cluster` tests them with real clusters.
 pub(crate) struct NoCluster;
-
-/// Checks of this machine, for a daemon with its state in this directory and no container runtime.
-pub(crate) fn doctor(directory: &Path) -> Doctor {
-    let args = DaemonArgs {
-        config: Some("/dev/null".into()),
-        data_dir: Some(directory.to_owned()),
-        runtime_socket: Some(directory.join("no-docker")),
-        ..DaemonArgs::default()
-    };
-    Doctor::without_daemon(Config::load(&args).unwrap())
-}
 
 /// The times of image pulls, stored in this directory.
 pub(crate) fn pull_times(directory: &Path) -> PullTimes {
@@ -92,6 +78,19 @@ impl Acme for NoCluster {
 
     fn register(&self, _: Registration) -> BoxFuture<'_, Result<wire::AcmeAccount, Refusal>> {
         async { Err(Refusal::Conflict("no authority is reached from here".to_owned())) }.boxed()
+    }
+}
+
+/// The real checks query this machine's resolvers. `tests/e2e/doctor` runs them in namespaces.
+impl Doctor for NoCluster {
+    fn examine(&self) -> BoxFuture<'_, wire::Examination> {
+        let (by, version) = (wire::Examiner::Daemon, env!("CARGO_PKG_VERSION").to_owned());
+        async move { wire::Examination { node: None, id: None, by, version, checks: vec![] } }
+            .boxed()
+    }
+
+    fn check_peer(&self, _: NodeId) -> BoxFuture<'_, Result<wire::PeerCheck, String>> {
+        async { Err("this node is in no cluster".to_owned()) }.boxed()
     }
 }
 

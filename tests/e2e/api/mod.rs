@@ -31,7 +31,7 @@ use fizz::{
     secrets::LockKeys,
     state::{Change, ClusterState, ContainerRecord, NodeRecord, OneOff, SealedSecret, WriterId},
 };
-use no_cluster::{NoCluster, doctor, pull_times};
+use no_cluster::{NoCluster, pull_times};
 use tokio::{
     net::UnixListener,
     sync::{mpsc, watch},
@@ -92,7 +92,7 @@ impl TestApi {
             authority: Arc::new(Authority::new(&[5; 32])),
             clock: Arc::new(|| Now { moment: Moment(1), wall: WallTime(1) }),
             metrics: Arc::new(Metrics::new()),
-            doctor: Arc::new(doctor(&directory)),
+            doctor: Arc::new(NoCluster),
             ingress: Arc::new(NoCluster),
             http: Arc::new(NoCluster),
             acme: Arc::new(NoCluster),
