@@ -23,6 +23,8 @@ mod operation_counts;
 mod slow_runtime;
 #[path = "sim/guarantees.rs"]
 mod guarantees;
+#[path = "sim/key_rotations.rs"]
+mod key_rotations;
 #[path = "sim/large.rs"]
 mod large;
 #[path = "sim/write_history.rs"]
@@ -71,6 +73,7 @@ use std::{
 
 use counters::{Counters, REQUIRED, WORKLOAD_REQUIRED};
 use fizz::model::Random;
+use key_rotations::{CONCURRENT_ROTATIONS, SECRETS_CHECKED};
 use regressions::{REGRESSIONS, WORKLOAD_REGRESSIONS};
 use simulation::Simulation;
 
@@ -201,6 +204,10 @@ fn members_converge_after_faults_and_keep_acknowledged_writes() {
     if must_cover_all_faults(&seeds, SEEDS) {
         assert_eq!(counters.missing(REQUIRED), Vec::<&str>::new(), "these never happened");
     }
+    if SEEDS_FOR_ALL_FAULTS <= seeds.len() {
+        let missing = counters.missing(&[CONCURRENT_ROTATIONS, SECRETS_CHECKED]);
+        assert_eq!(missing, Vec::<&str>::new(), "these never happened");
+    }
 }
 
 #[test]
@@ -215,6 +222,21 @@ fn services_converge_after_faults() {
         let missing = counters.missing(WORKLOAD_REQUIRED);
         assert_eq!(missing, Vec::<&str>::new(), "these never happened");
     }
+}
+
+#[test]
+fn secrets_survive_rotations_on_both_sides_of_a_partition_and_a_removed_node_opens_none() {
+    let log = std::env::var("FIZZ_SIM_LOG").is_ok();
+    let seeds = seeds("FIZZ_SIM_ROTATION_SEEDS", &[0, 1, 2, 3]);
+    let (failed, counters) = run_seeds(&seeds, log, "both_sides", |seed, log| {
+        let result = run_scenario(5, seed, log, Simulation::run_concurrent_rotations);
+        let missing = result.counters.missing(&[CONCURRENT_ROTATIONS, SECRETS_CHECKED]);
+        let missing = (!missing.is_empty()).then(|| format!("these never happened: {missing:?}"));
+        SeedResult { failure: result.failure.or(missing), ..result }
+    });
+    let report = format!("\n{:>12} seeds\n{}", seeds.len(), counters.report());
+    std::io::stderr().write_all(report.as_bytes()).unwrap();
+    assert_eq!(failed, Vec::<String>::new());
 }
 
 /// The seeds of a short run of the scenarios with volumes.

@@ -22,7 +22,7 @@ use crate::{
 
 const CHECK_INTERVAL: u64 = 100 * MILLI;
 
-/// Checks that a member can unwrap each secret, with keys that all members have and no removed node has.
+/// Checks that a member can unwrap each secret.
 fn check_secrets(view: &View) -> Result<(), String> {
     let secrets = view.state.secrets().iter();
     let failures = secrets.filter(|(path, _)| !matches!(path, SecretPath::ClusterKey(..)));
@@ -125,6 +125,8 @@ impl Simulation {
             let result = self.history.check_values(&state);
             self.expect_ok(result, index);
             let result = check_secrets(&view).and_then(|()| check_locks(&view));
+            self.expect_ok(result, index);
+            let result = self.check_removed_nodes(&view);
             self.expect_ok(result, index);
             self.check_ended_run(&view);
         }

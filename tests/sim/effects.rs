@@ -70,6 +70,10 @@ impl Simulation {
             if let Purpose::Write { key } = &pending.purpose {
                 pending.write =
                     writes.iter().rev().find(|write| users::changes_key(write, key)).cloned();
+            } else if let Purpose::Remove { node, .. } = pending.purpose {
+                let key = format!("node {}", self.machines[node].id);
+                pending.write =
+                    writes.iter().find(|write| users::changes_key(write, &key)).cloned();
             }
         }
     }

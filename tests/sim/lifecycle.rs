@@ -85,7 +85,12 @@ impl Simulation {
                     self.rejoin_upgraded(newcomer, index);
                 }
             }
-            Purpose::Remove { node, leaves } if is_ok => self.remove_member(node, leaves),
+            Purpose::Remove { node, leaves } if is_ok => {
+                if let Some((write, epoch)) = pending.write.zip(pending.new_key) {
+                    self.record_removal(node, &write, epoch);
+                }
+                self.remove_member(node, leaves);
+            }
             Purpose::Remove { .. } | Purpose::Other => {}
         }
     }
@@ -190,6 +195,7 @@ impl Simulation {
         machine.backup = None;
         machine.containers.clear();
         machine.membership = Membership::Outside;
+        self.keep_removed_keys(index);
         self.log_message(|| format!("n{index} has left"));
     }
 

@@ -330,6 +330,11 @@ impl Simulation {
         else {
             return;
         };
+        self.request_removal(remover, node, leaves);
+    }
+
+    /// Asks a member to remove another. The key is rotated, unless that one leaves by itself.
+    pub(crate) fn request_removal(&mut self, remover: usize, node: usize, leaves: bool) {
         let id = self.machines[node].id;
         let rotation =
             if leaves { None } else { self.new_rotation(remover, Some(id)).map(Box::new) };
@@ -365,7 +370,7 @@ impl Simulation {
         let sealed = SealedSecret { ciphertext: key.to_vec(), fingerprint: [0; 16] };
         let wrapped: BTreeMap<_, _> = others.map(|id| (id, sealed.clone())).collect();
         machine.disk.keys.add(epoch, Key::new(key));
-        self.counters.count("rotations");
+        self.record_rotation(index, epoch);
         Some(KeyRotation { epoch, key: Key::new(key), wrapped })
     }
 

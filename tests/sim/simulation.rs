@@ -13,6 +13,7 @@ use crate::{
     counters::Counters,
     deployment_checks::DeploymentChecks,
     events::{CapturedDatagram, DatagramKind, SimEvent, handling_machine},
+    key_rotations::RemovedNode,
     machine::{Machine, Membership},
     network::Network,
     queue::{MILLI, Micros, Queue},
@@ -46,6 +47,8 @@ pub(crate) struct Simulation {
     pub(crate) actions: ActionPlan,
     /// Whether a member has left or was removed from the cluster.
     pub(crate) has_removed_members: bool,
+    /// The members that were removed with a rotation of the key.
+    pub(crate) removed_nodes: Vec<RemovedNode>,
     /// Whether all faults have ended.
     pub(crate) faults_ended: bool,
     /// The deployments, in a scenario that has any.
@@ -83,6 +86,7 @@ impl Simulation {
             lock_keys: vec![],
             actions: ActionPlan::default(),
             has_removed_members: false,
+            removed_nodes: vec![],
             faults_ended: false,
             workload: None,
             volumes: None,

@@ -36,7 +36,7 @@ pub(crate) struct PendingRequest {
 }
 
 /// A secret of random bytes.
-fn random_secret(random: &mut Random, bytes: usize) -> SealedSecret {
+pub(crate) fn random_secret(random: &mut Random, bytes: usize) -> SealedSecret {
     // Age files begin like this. Secrets that are wrapped with the cluster's keys begin differently.
     let random = (0..bytes.div_ceil(8)).flat_map(|_| random.next_u64().to_be_bytes());
     let ciphertext = b"age-".iter().copied().chain(random).collect();

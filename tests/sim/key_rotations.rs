@@ -1,0 +1,136 @@
+//! Rotations of the cluster's key: on both sides of a partition, and with the removal of a member, whose keys must then
+//! open no secret.
+
+use std::collections::BTreeSet;
+
+use fizz::{
+    gossip::{Epoch, Keyring},
+    node::{NAMED_SECRETS, Request, View},
+    secrets::{self, WrappingKeys},
+    state::{Change, Dot, SecretPath, Write},
+};
+
+use crate::{
+    events::SimEvent,
+    machine::NEWEST_ENCODING,
+    queue::SECOND,
+    simulation::Simulation,
+    users::{self, Purpose},
+};
+
+pub(crate) const CONCURRENT_ROTATIONS: &str = "rotations on both sides of a partition";
+pub(crate) const SECRETS_CHECKED: &str = "secrets that a removed node cannot open";
+
+/// A member that was removed with a rotation.
+pub(crate) struct RemovedNode {
+    index: usize,
+    /// The write that removed it.
+    removal: Dot,
+    /// The keys on its machine's disk when its node ended; `None` while it runs.
+    keys: Option<Keyring>,
+    /// The epochs that members created who knew of the removal.
+    later_epochs: BTreeSet<Epoch>,
+}
+
+impl Simulation {
+    /// Records that a member has created an epoch.
+    pub(crate) fn record_rotation(&mut self, index: usize, epoch: Epoch) {
+        self.counters.count("rotations");
+        let mut unreachable = self
+            .machines
+            .iter()
+            .filter(|other| other.is_member() && !self.network.connects(index, other.index));
+        if unreachable.any(|other| other.disk.keys.newest().number() == epoch.number()) {
+            self.counters.count(CONCURRENT_ROTATIONS);
+        }
+        let Some(run) = &self.machines[index].run else { return };
+        for removed in &mut self.removed_nodes {
+            if run.node.state().has_seen(removed.removal) {
+                removed.later_epochs.insert(epoch);
+            }
+        }
+    }
+
+    /// Records that a write has removed a member, with a rotation to this epoch.
+    pub(crate) fn record_removal(&mut self, index: usize, write: &Write, epoch: Epoch) {
+        // The machine may have joined again since the request.
+        let writer = self.machines[index].disk.writer;
+        if matches!(&write.change, Change::Node(_, Some(record)) if record.writer == writer) {
+            let (removal, later_epochs) = (write.dot, BTreeSet::from([epoch]));
+            self.removed_nodes.push(RemovedNode { index, removal, keys: None, later_epochs });
+        }
+    }
+
+    /// Keeps the keys of a removed node that ends.
+    pub(crate) fn keep_removed_keys(&mut self, index: usize) {
+        for removed in self.removed_nodes.iter_mut().filter(|removed| removed.index == index) {
+            removed.keys.get_or_insert_with(|| self.machines[index].disk.keys.clone());
+        }
+    }
+
+    /// Checks that no removed node opens a secret of a member, even with the keys of all locks.
+    pub(crate) fn check_removed_nodes(&mut self, view: &View) -> Result<(), String> {
+        // While a member has the first release, secrets are not wrapped.
+        let can_wrap = view.state.supports(NAMED_SECRETS).is_ok();
+        let Some(cluster) = view.cluster.as_ref().filter(|_| can_wrap) else { return Ok(()) };
+        let newest = cluster.keys.newest();
+        for RemovedNode { index, keys, later_epochs, .. } in &self.removed_nodes {
+            let keys = keys.as_ref().ok_or_else(|| format!("the removed n{index} still runs"))?;
+            // A member that did not know of the removal gave its new key to the removed node, too
+            // (`docs/protocol/keys.md`, "Rotation").
+            if keys.contains(newest) && !later_epochs.contains(&newest) {
+                self.counters.count("removed nodes that have the key of a concurrent rotation");
+                continue;
+            }
+            let keys = WrappingKeys { cluster: keys, locks: &view.lock_keys };
+            let secrets = view.state.secrets().iter();
+            for (path, sealed) in
+                secrets.filter(|(path, _)| !matches!(path, SecretPath::ClusterKey(..)))
+            {
+                if secrets::unwrap_secret(keys, sealed).is_ok() {
+                    return Err(format!("the removed n{index} opens {path:?}"));
+                }
+                self.counters.count(SECRETS_CHECKED);
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs a scenario of five members. n0 removes n4, which is on the other side of a partition, where n2 rotates the
+    /// key. Both sides write a secret. After the partition, the key is rotated once more.
+    pub(crate) fn run_concurrent_rotations(&mut self) {
+        self.machines.iter_mut().for_each(|machine| machine.encoding_max = NEWEST_ENCODING);
+        self.bootstrap();
+        for newcomer in 1..5 {
+            self.advance(SECOND);
+            self.join(newcomer, 0);
+        }
+        self.queue.schedule(self.queue.now, SimEvent::CheckMembers);
+        self.put_secret(0, "before");
+        self.await_convergence();
+        for (left, right) in
+            [0, 1].into_iter().flat_map(|left| (2..5).map(move |right| (left, right)))
+        {
+            self.network.blocked.extend([(left, right), (right, left)]);
+        }
+        self.rotate_key(2);
+        self.advance(SECOND);
+        self.request_removal(0, 4, false);
+        self.advance(SECOND);
+        self.put_secret(1, "left");
+        self.put_secret(3, "right");
+        self.advance(10 * SECOND);
+        self.heal_partitions();
+        self.await_convergence();
+        self.rotate_key(3);
+        self.advance(SECOND);
+        self.await_convergence();
+    }
+
+    fn put_secret(&mut self, index: usize, name: &str) {
+        let path = SecretPath::Registry(name.to_owned());
+        let key = format!("secret {path:?}");
+        let request = Request::PutSecret(path, Some(users::random_secret(&mut self.random, 32)));
+        self.send_request(index, request, Purpose::Write { key });
+    }
+}
