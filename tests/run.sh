@@ -54,6 +54,8 @@ DEEP=(
     cluster::images::copies_outlive cluster::images::each_engine cluster::images::an_image_is_pushed
     # scheduler::tests::devices and the node's tests have the rules, runtime::cdi and its users the specs.
     cluster::devices::
+    # The API's tests filter logs and lists by project, and unit tests have members that hang.
+    cluster::access::logs_and_stats cluster::locked_secrets::a_restarted_node
     # daemon::disk::a_full_disk takes the same way.
     daemon::disk::a_disk_that_became_read_only
     # runtime:: is what an engine must do for Fizz, and runs on each of them.
@@ -204,7 +206,7 @@ other_engines() {
         tests "e2e on $engine" "${TIMED[@]}" FIZZ_E2E_RUNTIME=$engine "$e2e" "${TIMES[@]}" "${only[@]}"
         # Apart from the others, which restart the test process on containerd and would leave these labs behind.
         [[ -z $all ]] || tests "labs on $engine" "${TIMED[@]}" FIZZ_E2E_RUNTIME=$engine "$e2e" "${TIMES[@]}" \
-            cluster::devices:: cluster::network_volumes::
+            cluster::devices:: cluster::network_volumes:: cluster::locked_secrets::locked_secrets
     done
 }
 

@@ -121,6 +121,15 @@ impl Nodes {
         }
     }
 
+    /// The engine's description of a container.
+    pub(crate) fn inspect_container(&self, node: &str, id: &str) -> String {
+        let mut inspect = match self.engine {
+            EngineKind::Docker | EngineKind::Podman => self.docker(node, &["inspect", id]),
+            EngineKind::Containerd => self.ctr(node, &["containers", "info", id]),
+        };
+        output_lines(&mut inspect).join("\n")
+    }
+
     /// The network namespace of a service's only container on a node.
     pub(crate) fn open_container_netns(&self, node: &str, service: &str) -> File {
         let id = self.running_containers(node, service).pop().unwrap();

@@ -217,7 +217,12 @@ impl Machine {
 }
 
 /// Sends an HTTP request on a new connection. Returns the body as JSON, or the error.
-fn request(socket: &Path, method: &str, path: &str, body: Option<&Value>) -> Result<Value, String> {
+pub(crate) fn request(
+    socket: &Path,
+    method: &str,
+    path: &str,
+    body: Option<&Value>,
+) -> Result<Value, String> {
     let body = body.map(Value::to_string).unwrap_or_default();
     let head = format!(
         "{method} {path} HTTP/1.1\r\nHost: fizz\r\nConnection: close\r\nContent-Type: application/json\r\n\

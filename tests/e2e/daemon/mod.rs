@@ -1,6 +1,7 @@
 //! A daemon or a container engine that is killed: containers keep running, no change is lost, and no container is created
 //! twice.
 
+mod core_dump;
 mod disk;
 pub(crate) mod machine;
 

@@ -42,11 +42,14 @@ services:
     command: ["sh", "-c", "echo quokka-body from $$HOSTNAME > /index.html; echo quokka-output; exec httpd -f -p 80 -h /"]
     environment: {QUOKKA_NAME: quokka-value}
     configs: [quokka-config]
+    secrets: [quokka-secret]
     ports: ["8080:80"]
     cap_add: [NET_RAW]
     deploy: {replicas: 5, placement: {max_replicas_per_node: 1}}
 configs:
   quokka-config: {content: quokka-content}
+secrets:
+  quokka-secret: {external: true}
 "#;
 
 #[test]
@@ -56,7 +59,13 @@ fn five_nodes_reach_each_other_encrypt_their_traffic_and_agree_after_a_partition
     expect_plaintext_is_captured(&nodes);
     let capture = Capture::start(&nodes);
     let token = form_cluster(&nodes);
+    nodes.run_with_input("a", &["secret", "create", "quokka-secret"], "quokka-password");
     deploy(&nodes, "a", SHOP);
+    for node in NODES {
+        let value =
+            nodes.retry_exec_in_service(node, "quokka-web", "cat /run/secrets/quokka-secret");
+        assert_eq!(value, "quokka-password", "on {node}");
+    }
     expect_all_replicas_reachable(&nodes);
     expect_ports_and_logs_on_every_node(&nodes);
     let frames = capture.stop();
