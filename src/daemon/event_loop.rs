@@ -355,6 +355,7 @@ impl EventLoop {
                     members.wrap_key(epoch, node, recipient);
                 }
             }
+            Effect::RotateKey => self.members.iter().for_each(|members| members.rotate_key()),
             Effect::FetchLockKey(lock) => {
                 if let Some(members) = &self.members {
                     members.fetch_lock_key(lock);

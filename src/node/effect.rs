@@ -119,6 +119,8 @@ pub enum Effect {
     /// Wrap a key of the cluster for a member that lacks it, with this age recipient. The result is stored by
     /// [`super::Request::PutSecret`].
     WrapKey(Epoch, NodeId, String),
+    /// Create the next key of the cluster, and pass it to [`super::Request::Rotate`].
+    RotateKey,
     /// Fetch the key of this lock of the cluster's secrets from another member. Answered by [`super::Event::LockKey`].
     FetchLockKey(LockId),
     /// Open the vault of the cluster's secrets with this identity.

@@ -47,6 +47,7 @@ pub use deployments::{
 };
 pub use effect::{Activity, ApiEvent, Effect, EventSubject, Fetch, Launch, OpenVault};
 pub use event::{Event, Failure, IngressHealth, Observation, ProbeResult, Underlay};
+pub use gc::exposed_key::is_key_exposed;
 pub use host::{
     advertised_resources::NodeInventory,
     container_runtime::{NO_RUNTIME, RuntimeStatus},

@@ -287,6 +287,7 @@ impl SimulatedNode {
             | Effect::UnwrapKey(..)
             | Effect::ReattachOverlay { .. }
             | Effect::WrapKey(..)
+            | Effect::RotateKey
             | Effect::FetchLockKey(_)
             | Effect::OpenVault(_)
             | Effect::LeftCluster => None,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fizz::{
     gossip::Keyring,
     model::{NodeId, NodeState},
-    node::{NAMED_SECRETS, View},
+    node::{NAMED_SECRETS, View, is_key_exposed},
     secrets,
     state::{ClusterState, SecretPath, VersionVector},
 };
@@ -317,6 +317,9 @@ impl Simulation {
             }
             if cluster.keys.newest() != newest || has_unneeded_keys(&cluster.keys, state) {
                 return Some(format!("n{index} has {:?}, the newest is {newest:?}", cluster.keys));
+            }
+            if is_key_exposed(state, newest) {
+                return Some(format!("a node that has left has {newest:?}"));
             }
             let empty = VersionVector::default();
             let remaining_changes =

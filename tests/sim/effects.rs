@@ -181,6 +181,10 @@ impl Simulation {
                 let path = SecretPath::ClusterKey(epoch.0, node);
                 self.send_request(index, Request::PutSecret(path, Some(sealed)), Purpose::Other);
             }
+            Effect::RotateKey => {
+                self.counters.count("rotations of a key that a removed node has");
+                self.rotate_key(index);
+            }
             Effect::FetchLockKey(lock) => self.fetch_lock_key(index, run_id, lock),
             Effect::OpenVault(_) => {}
             Effect::ReattachOverlay { .. } => self.counters.count("containers reattached"),

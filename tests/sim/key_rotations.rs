@@ -20,6 +20,7 @@ use crate::{
 
 pub(crate) const CONCURRENT_ROTATIONS: &str = "rotations on both sides of a partition";
 pub(crate) const SECRETS_CHECKED: &str = "secrets that a removed node cannot open";
+const KEYS_EXPOSED: &str = "removed nodes that have the newest key";
 
 /// A member that was removed with a rotation.
 pub(crate) struct RemovedNode {
@@ -76,10 +77,10 @@ impl Simulation {
         let newest = cluster.keys.newest();
         for RemovedNode { index, keys, later_epochs, .. } in &self.removed_nodes {
             let keys = keys.as_ref().ok_or_else(|| format!("the removed n{index} still runs"))?;
-            // A member that did not know of the removal gave its new key to the removed node, too
-            // (`docs/protocol/keys.md`, "Rotation").
+            // A member that did not know of the removal gave its new key to the removed node, too, and the state does
+            // not show that (`docs/protocol/keys.md`, "Rotation").
             if keys.contains(newest) && !later_epochs.contains(&newest) {
-                self.counters.count("removed nodes that have the key of a concurrent rotation");
+                self.counters.count(KEYS_EXPOSED);
                 continue;
             }
             let keys = WrappingKeys { cluster: keys, locks: &view.lock_keys };
@@ -97,7 +98,7 @@ impl Simulation {
     }
 
     /// Runs a scenario of five members. n0 removes n4, which is on the other side of a partition, where n2 rotates the
-    /// key. Both sides write a secret. After the partition, the key is rotated once more.
+    /// key. Both sides write a secret.
     pub(crate) fn run_concurrent_rotations(&mut self) {
         self.machines.iter_mut().for_each(|machine| machine.encoding_max = NEWEST_ENCODING);
         self.bootstrap();
@@ -122,9 +123,9 @@ impl Simulation {
         self.advance(10 * SECOND);
         self.heal_partitions();
         self.await_convergence();
-        self.rotate_key(3);
-        self.advance(SECOND);
-        self.await_convergence();
+        if self.counters.missing(&[KEYS_EXPOSED]).is_empty() {
+            self.fail("the removed node has the newest key".to_owned());
+        }
     }
 
     fn put_secret(&mut self, index: usize, name: &str) {

@@ -67,6 +67,7 @@ pub(crate) fn apply(containers: &mut Containers, effect: Effect, now: WallTime) 
         | Effect::UnwrapKey(..)
         | Effect::ReattachOverlay { .. }
         | Effect::WrapKey(..)
+        | Effect::RotateKey
         | Effect::FetchLockKey(_)
         | Effect::OpenVault(_)
         | Effect::LeftCluster => None,

@@ -79,6 +79,7 @@ impl Simulation {
             | Effect::UnwrapKey(..)
             | Effect::ReattachOverlay { .. }
             | Effect::WrapKey(..)
+            | Effect::RotateKey
             | Effect::FetchLockKey(_)
             | Effect::OpenVault(_)
             | Effect::LeftCluster => return,

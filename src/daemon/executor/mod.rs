@@ -180,6 +180,7 @@ impl Executor {
             | Effect::Fetch(_)
             | Effect::UnwrapKey(..)
             | Effect::WrapKey(..)
+            | Effect::RotateKey
             | Effect::FetchLockKey(_)
             | Effect::OpenVault(_)
             | Effect::LeftCluster => {}

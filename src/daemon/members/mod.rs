@@ -25,7 +25,7 @@ use tokio::{
     net::{TcpListener, TcpSocket, TcpStream, UdpSocket},
     sync::{Semaphore, mpsc},
 };
-use tracing::{debug, error, warn};
+use tracing::{debug, error, info, warn};
 
 pub(super) use cluster_admin::ClusterAdmin;
 pub(super) use context::MemberContext;
@@ -37,7 +37,7 @@ use super::{
     tasks::Tasks,
 };
 use crate::{
-    api::MemberStream,
+    api::{Cluster, MemberStream},
     gossip::{Epoch, PACKET_BYTES_MAX, SEAL_BYTES},
     model::{LockId, NodeId},
     node::{Event, Fetch, OpenVault},
@@ -201,6 +201,19 @@ impl MemberClient {
         self.requests.spawn("vault", async move {
             if let Err(error) = context.admin.open_vault(opened).await {
                 error!(error, "the vault of the cluster's secrets was not opened");
+            }
+        });
+    }
+
+    /// Rotates the cluster's key, which a removed node has. If that fails, the node asks again.
+    pub(super) fn rotate_key(&self) {
+        let context = self.context.clone();
+        self.requests.spawn("rotate", async move {
+            match context.admin.rotate().await {
+                Ok(epoch) => info!(%epoch, "rotated the cluster's key, as a removed node had it"),
+                Err(error) => {
+                    warn!(%error, "can't rotate the cluster's key, which a removed node has")
+                }
             }
         });
     }

@@ -26,6 +26,7 @@ impl GarbageCollector {
         collect_tombstones(store);
         delete_left_nodes(store, now);
         store.outbox.extend(store.cluster.wrap_missing_keys(&store.state));
+        self.rotate_exposed_key(store, now);
         self.rewrite_orphaned_writes(store, now);
         self.delete_containers_of_unknown_nodes(store, agent, now);
         self.delete_services_without_deployment(store, now);

@@ -25,6 +25,8 @@ pub(super) struct GcTimers {
     pub(super) absent_members: GracePeriod,
     /// For secrets that the first member in the ring does not wrap with the newest key.
     pub(super) stale_secrets: GracePeriod,
+    /// For a cluster key that a removed node has.
+    pub(super) exposed_key: GracePeriod,
 }
 
 /// The grace period of a condition that may still end by itself. It has the time when the condition was first seen.

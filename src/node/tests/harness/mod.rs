@@ -189,6 +189,7 @@ impl Harness {
             | Effect::UnwrapKey(..)
             | Effect::ReattachOverlay { .. }
             | Effect::WrapKey(..)
+            | Effect::RotateKey
             | Effect::FetchLockKey(_)
             | Effect::OpenVault(_)
             | Effect::LeftCluster => unreachable!("the node is in no cluster"),

@@ -507,6 +507,7 @@ impl Cluster {
             Effect::LeftCluster => self.machines[index].api_events.push("left".to_owned()),
             Effect::UnwrapKey(..)
             | Effect::WrapKey(..)
+            | Effect::RotateKey
             | Effect::FetchLockKey(_)
             | Effect::OpenVault(_) => unreachable!(),
             Effect::Launch(launch) | Effect::Start(launch) | Effect::ReconnectNetworks(launch) => {
