@@ -1,4 +1,4 @@
-//! Requests during updates, scaling and draining: none fails.
+//! Requests during updates, rotations of secrets, scaling and draining: none fails.
 #![allow(clippy::print_stdout, reason = "the test also measures")]
 
 use std::{
@@ -9,6 +9,8 @@ use std::{
     thread::{self, ScopedJoinHandle},
     time::Duration,
 };
+
+use tokio::time::Instant;
 
 use super::{NODES, deploy, ingress::start_with_client};
 use crate::{
@@ -59,12 +61,14 @@ fn request_until_done(
     in_netns(netns, || {
         let mut failures = vec![];
         while !state.is_done.load(Ordering::Relaxed) {
+            let sent = Instant::now();
             match http_get(address, page) {
                 Ok(body) if body.ends_with("one\n") || body.ends_with("two\n") => {
                     state.responses.fetch_add(1, Ordering::Relaxed);
                 }
                 Ok(body) => failures.push(format!("{page} at {address}: {body:?}")),
-                Err(error) => failures.push(format!("{page} at {address}: {error}")),
+                Err(error) => failures
+                    .push(format!("{page} at {address} after {:.1?}: {error}", sent.elapsed())),
             }
             thread::sleep(PAUSE);
         }
@@ -117,21 +121,19 @@ pub(super) fn responses_min() -> usize {
     std::env::var("FIZZ_E2E_ANSWERS").map_or(0, |count| count.parse().unwrap())
 }
 
+/// Whether the fast page has this version through every node.
+fn all_answer(nodes: &Nodes, version: &str) -> bool {
+    NODES.iter().all(|node| {
+        let url = format!("http://{}:8080/cgi-bin/quick", nodes.ip(node));
+        nodes.shell("d", &format!("curl -gsS -m 5 {url} || true")) == version
+    })
+}
+
 #[test]
 fn no_request_fails_while_replicas_are_updated_and_removed_and_a_node_is_drained() {
     let nodes = start_with_client(EngineKind::from_env());
     deploy(&nodes, "a", BUSY);
-    let all_answer = |version: &str| {
-        let answers = |node| {
-            let url = format!(
-                "http://{}:8080/cgi-bin/quick",
-                nodes.lab_status(node)["address"].as_str().unwrap()
-            );
-            nodes.shell("d", &format!("curl -gsS -m 5 {url} || true")) == version
-        };
-        NODES.iter().all(|node| answers(node))
-    };
-    nodes.wait_until("all nodes forward to the service", || all_answer("one"));
+    nodes.wait_until("all nodes forward to the service", || all_answer(&nodes, "one"));
     let mut version = "one";
     expect_no_failures_while(&nodes, 8080, |responses| {
         loop {
@@ -142,11 +144,47 @@ fn no_request_fails_while_replicas_are_updated_and_removed_and_a_node_is_drained
             }
         }
     });
-    assert!(all_answer(version));
+    assert!(all_answer(&nodes, version));
     expect_no_failures_while(&nodes, 8080, |_| {
         drop(nodes.run("b", &["-p", "busy", "scale", "web=2"]))
     });
     expect_no_failures_while(&nodes, 8080, |_| drop(nodes.run("a", &["drain", "c"])));
+}
+
+#[test]
+fn no_request_fails_while_a_secret_is_rotated() {
+    let nodes = start_with_client(EngineKind::from_env());
+    nodes.run_with_input("a", &["secret", "create", "version"], "one\n");
+    let compose = BUSY
+        .replace("environment: {VERSION: one}", "secrets: [version]")
+        .replace("echo $$VERSION", "cat /run/secrets/version");
+    deploy(&nodes, "a", &format!("{compose}secrets: {{version: {{external: true}}}}\n"));
+    let replicas = || -> Vec<(&str, String)> {
+        let on_node =
+            |node| nodes.running_containers(node, "web").into_iter().map(move |id| (node, id));
+        NODES.into_iter().flat_map(on_node).collect()
+    };
+    nodes.wait_until("all nodes forward to the service", || all_answer(&nodes, "one"));
+    expect_no_failures_while(&nodes, 8080, |responses| {
+        for (rotation, value) in (1..).zip(["two", "one"].into_iter().cycle()) {
+            let before = replicas();
+            nodes.run_with_input("b", &["secret", "rotate", "version"], &format!("{value}\n"));
+            let is_rotated = |replica: &(&str, String)| {
+                let mounted =
+                    nodes.exec_in_container(replica.0, &replica.1, "cat /run/secrets/version");
+                !before.contains(replica) && mounted.as_deref() == Some(value)
+            };
+            nodes.wait_until("three new replicas have the new value", || {
+                let after = replicas();
+                after.len() == 3 && after.iter().all(is_rotated)
+            });
+            assert!(all_answer(&nodes, value));
+            if responses_min() <= responses.load(Ordering::Relaxed) {
+                println!("{rotation} rotations, each of all 3 replicas");
+                break;
+            }
+        }
+    });
 }
 
 /// A service whose response is larger than the buffers on the way to a client.
