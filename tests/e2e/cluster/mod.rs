@@ -11,6 +11,7 @@ mod forwarded_commands;
 mod health;
 mod http;
 mod images;
+mod key_rotation;
 mod locked_secrets;
 mod meshed;
 mod network_volumes;
