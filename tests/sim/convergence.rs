@@ -346,7 +346,10 @@ impl Simulation {
 /// to wrap secrets. Those secrets then keep their key until that node is upgraded.
 fn has_unneeded_keys(keys: &Keyring, state: &ClusterState) -> bool {
     let can_rewrap = state.supports(NAMED_SECRETS).is_ok();
-    let in_use = state.secrets().iter().filter_map(|(_, sealed)| secrets::epoch_of(sealed));
+    // The simulator's copies of a cluster key are its random bytes, which may look like a wrapped secret.
+    let stored =
+        state.secrets().iter().filter(|(path, _)| !matches!(path, SecretPath::ClusterKey(..)));
+    let in_use = stored.filter_map(|(_, sealed)| secrets::epoch_of(sealed));
     let oldest_needed = in_use.filter(|_| !can_rewrap).min().unwrap_or(keys.newest());
     keys.iter().any(|(epoch, _)| epoch < oldest_needed)
 }

@@ -87,9 +87,11 @@ fn assert_formats_match_docker_compose(stack: &Stack) {
         .expect_failure()
         .stderr_contains(&["no field `.Size`", "there are ID"]);
     assert!(stdout(&["ls", "--format", "{{.Name}} {{.Status}}"]).contains("listed running(1)\n"));
+    // The name is the engine's, and Podman's has the registry.
+    let repository = if is_podman() { "docker.io/library/busybox" } else { "busybox" };
     assert_eq!(
         stdout(&["images", "--format", "{{.ContainerName}} {{.Repository}}"]).lines().next(),
-        Some("listed-web-1 busybox")
+        Some(format!("listed-web-1 {repository}").as_str())
     );
     let images: Value = serde_json::from_str(&stdout(&["images", "--format", "json"])).unwrap();
     assert_eq!(images[0]["ContainerName"], "listed-web-1");
