@@ -28,6 +28,7 @@ mod render;
 mod responder;
 mod rights;
 mod rollouts;
+mod route_map;
 mod routes;
 mod server;
 mod table;

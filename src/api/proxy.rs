@@ -78,7 +78,7 @@ async fn find_target(app: &App, view: &View, parts: &mut Parts) -> Option<ProxyT
     let route = parts.extensions.get::<MatchedPath>()?.as_str().to_owned();
     let params = RawPathParams::from_request_parts(parts, &()).await.ok()?;
     let id = params.iter().find(|(name, _)| *name == "id").map(|(_, value)| value)?;
-    match app.responders.get(&route, &parts.method) {
+    match app.responders.get(&route, &parts.method)? {
         Responder::Any => None,
         Responder::Named => {
             let (node, record) = lookup::node(view, id).ok()?;

@@ -1,8 +1,8 @@
 //! The right that each route requires of a remote client, and where a request names its project.
 
-use axum::http::Method;
 use serde_json::json;
 
+use super::route_map::RouteMap;
 use crate::model::AccessRole;
 
 /// What a route requires of a client's access token.
@@ -70,20 +70,4 @@ impl RouteScope {
 }
 
 /// The rights of all routes.
-#[derive(Debug, Default)]
-pub(super) struct Rights(Vec<(&'static str, Method, Right)>);
-
-impl Rights {
-    /// Adds the right that a route requires.
-    pub(super) fn add(&mut self, path: &'static str, method: Method, right: Right) {
-        self.0.push((path, method, right));
-    }
-
-    /// The right that a route requires. A route for GET also answers HEAD.
-    pub(super) fn get(&self, path: &str, method: &Method) -> Option<Right> {
-        let method = if method == Method::HEAD { &Method::GET } else { method };
-        let found =
-            self.0.iter().find(|(route, route_method, _)| *route == path && route_method == method);
-        found.map(|(_, _, right)| *right)
-    }
-}
+pub(super) type Rights = RouteMap<Right>;

@@ -1,0 +1,28 @@
+//! A value for each route.
+
+use axum::http::Method;
+
+/// Values by the path and the method of their routes.
+#[derive(Debug)]
+pub(super) struct RouteMap<T>(Vec<(&'static str, Method, T)>);
+
+impl<T> Default for RouteMap<T> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+impl<T: Copy> RouteMap<T> {
+    /// Adds the value of a route.
+    pub(super) fn add(&mut self, path: &'static str, method: Method, value: T) {
+        self.0.push((path, method, value));
+    }
+
+    /// The value of a route. A route for GET also answers HEAD.
+    pub(super) fn get(&self, path: &str, method: &Method) -> Option<T> {
+        let method = if method == Method::HEAD { &Method::GET } else { method };
+        let found =
+            self.0.iter().find(|(route, route_method, _)| *route == path && route_method == method);
+        found.map(|(_, _, value)| *value)
+    }
+}
