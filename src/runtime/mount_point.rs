@@ -29,6 +29,12 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_link_into_a_mount_is_no_mount_point() {
+        assert!(is_mount_point(Path::new("/proc")).unwrap());
+        assert!(!is_mount_point(Path::new("/proc/self")).unwrap());
+    }
+
+    #[test]
     fn a_bind_mount_within_one_file_system_is_a_mount_point() {
         let path = std::env::temp_dir().join(format!("fizz-mount-point-{}", std::process::id()));
         assert!(!is_mount_point(&path).unwrap());
