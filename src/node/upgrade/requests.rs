@@ -140,7 +140,7 @@ pub fn planned_upgrade(
     Ok(UpgradeRecord { started, binary, bytes, version, signature, stage, nodes })
 }
 
-/// The start time of an upgrade. It is later than that of the previous one, whatever the clock says.
+/// The start time of an upgrade. It is later than that of the previous one, even if the clock was set back.
 fn next_start_time(previous: Option<WallTime>, now: Now) -> WallTime {
     previous.map_or(now.wall, |previous| now.wall.max(WallTime(previous.0 + 1)))
 }
