@@ -131,8 +131,18 @@ pub(super) async fn fetch_lists<T: DeserializeOwned>(
     nodes: impl IntoIterator<Item = NodeId>,
     path: &str,
 ) -> (Vec<(NodeId, Vec<T>)>, Vec<String>) {
+    fetch_lists_with(app, nodes, path, &HeaderMap::new()).await
+}
+
+/// Like [`fetch_lists`], with additional headers in each request.
+pub(super) async fn fetch_lists_with<T: DeserializeOwned>(
+    app: &App,
+    nodes: impl IntoIterator<Item = NodeId>,
+    path: &str,
+    headers: &HeaderMap,
+) -> (Vec<(NodeId, Vec<T>)>, Vec<String>) {
     let requests = nodes.into_iter().map(|node| async move {
-        let list = timeout(LIST_TIMEOUT, fetch_list(app, node, path)).await;
+        let list = timeout(LIST_TIMEOUT, fetch_list(app, node, path, headers)).await;
         let timed_out = || Err(format!("no answer within {} s", LIST_TIMEOUT.as_secs()));
         (node, list.unwrap_or_else(|_| timed_out()))
     });
@@ -147,8 +157,16 @@ pub(super) async fn fetch_lists<T: DeserializeOwned>(
     (lists, warnings)
 }
 
-async fn fetch_list<T: DeserializeOwned>(app: &App, node: NodeId, path: &str) -> Result<T, String> {
-    let body = http_body_util::Limited::new(request_body(app, node, path).await?, LIST_BYTES_MAX);
+async fn fetch_list<T: DeserializeOwned>(
+    app: &App,
+    node: NodeId,
+    path: &str,
+    headers: &HeaderMap,
+) -> Result<T, String> {
+    let mut request = build_request(app, "GET", path)?;
+    request.headers_mut().extend(headers.clone());
+    let body =
+        http_body_util::Limited::new(request_body(app, node, request).await?, LIST_BYTES_MAX);
     let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
     serde_json::from_slice(&body).map_err(|why| format!("its answer is not understood: {why}"))
 }
@@ -164,10 +182,13 @@ fn build_request(app: &App, method: &str, path: &str) -> Result<Request<Body>, S
     Ok(request)
 }
 
-/// Sends a `GET` request to a member, and returns the response's body.
-async fn request_body(app: &App, node: NodeId, path: &str) -> Result<StreamingBody, String> {
+/// Sends a request to a member, and returns the response's body.
+async fn request_body(
+    app: &App,
+    node: NodeId,
+    request: Request<Body>,
+) -> Result<StreamingBody, String> {
     let stream = member::dial(app, node).await?;
-    let request = build_request(app, "GET", path)?;
     let (response, connection) =
         member::exchange(stream, request, member::member_lost(app, node), None).await?;
     let (head, body) = response.into_parts();
@@ -224,7 +245,8 @@ pub(super) fn request_lines<T: DeserializeOwned + Send + 'static>(
 ) -> BoxStream<'static, Result<T, String>> {
     let app = app.clone();
     let response = stream::once(async move {
-        let body = match request_body(&app, node, &path).await {
+        let body = async { request_body(&app, node, build_request(&app, "GET", &path)?).await };
+        let body = match body.await {
             Ok(body) => body,
             Err(why) => return stream::once(async { Err(why) }).boxed(),
         };

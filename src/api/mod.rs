@@ -7,6 +7,7 @@
 //! [forwarded](proxy) to that node. A request for data that several nodes have is sent to all of them ([fan_out]).
 
 mod app;
+mod awaited_writes;
 pub mod backend;
 mod confinement;
 mod connection;

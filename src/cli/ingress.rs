@@ -149,11 +149,19 @@ pub(super) async fn warn_of_port_conflicts(
         return Ok(());
     }
     let route = Route::new(&["ingress"]);
-    let (mut nodes, _): (Vec<NodeIngress>, _) = invocation.client.get_with_warnings(&route).await?;
+    let (mut nodes, unanswered): (Vec<NodeIngress>, Vec<String>) =
+        invocation.client.get_with_warnings(&route).await?;
     nodes
         .iter_mut()
         .for_each(|ingress| ingress.ports.retain(|port| belongs_to(port, &plan.project)));
     port_conflicts(&nodes).for_each(|text| invocation.output.warn(&text));
+    if nodes.iter().any(|ingress| !ingress.ports.is_empty()) {
+        for text in unanswered {
+            invocation
+                .output
+                .warn(&format!("published ports were not checked for conflicts: {text}"));
+        }
+    }
     Ok(())
 }
 

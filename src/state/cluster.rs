@@ -420,6 +420,12 @@ impl ClusterState {
         self.collections.containers.get(&id)
     }
 
+    /// The write of a container's record.
+    #[must_use]
+    pub fn container_write(&self, id: ContainerId) -> Option<Dot> {
+        self.collections.containers.dot(&id)
+    }
+
     /// Whether an address is allocated to a container.
     #[must_use]
     pub fn is_allocated(&self, allocation: &IpAllocation) -> bool {

@@ -5,7 +5,10 @@
 
 use std::sync::Arc;
 
-use super::dotted_map::{DottedMap, Sibling};
+use super::{
+    clock::Dot,
+    dotted_map::{DottedMap, Sibling},
+};
 
 /// An observed-remove set.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,9 +43,19 @@ impl<K: Ord + Clone, V> OrSet<K, V> {
     pub fn get(&self, key: &K) -> Option<&Arc<V>> {
         latest(self.0.siblings_of(key))
     }
+
+    /// The dot of the latest element of a key.
+    #[must_use]
+    pub fn dot(&self, key: &K) -> Option<Dot> {
+        latest_add(self.0.siblings_of(key)).map(|sibling| sibling.dot)
+    }
 }
 
 fn latest<V>(siblings: &[Sibling<V>]) -> Option<&Arc<V>> {
+    latest_add(siblings)?.value.as_ref()
+}
+
+fn latest_add<V>(siblings: &[Sibling<V>]) -> Option<&Sibling<V>> {
     let adds = siblings.iter().filter(|sibling| sibling.value.is_some());
-    adds.max_by_key(|sibling| (sibling.stamp, sibling.dot))?.value.as_ref()
+    adds.max_by_key(|sibling| (sibling.stamp, sibling.dot))
 }

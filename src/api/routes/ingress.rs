@@ -2,21 +2,36 @@
 
 use axum::{Json, extract::State, http::HeaderMap};
 
-use crate::api::{
-    app::App,
-    fan_out::{self, Scope},
-    problem::ApiResult,
-    wire,
+use crate::{
+    api::{
+        app::App,
+        awaited_writes,
+        fan_out::{self, Scope},
+        problem::ApiResult,
+        wire,
+    },
+    state::{ClusterState, VersionVector},
 };
 
 pub(super) async fn list(
     State(app): State<App>,
     scope: Scope,
+    headers: HeaderMap,
 ) -> ApiResult<(HeaderMap, Json<Vec<wire::NodeIngress>>)> {
-    let nodes = scope.members(&app.backend.view());
+    if scope == Scope::Node {
+        awaited_writes::wait(&app, &headers).await;
+    }
+    let view = app.backend.view();
+    // A member that has not heard of a replica yet would list neither its port nor a program that has the port.
+    let after = awaited_writes::headers(&replica_writes(&view.state));
     let (local_ports, (remote_lists, warnings)) = tokio::join!(
         app.backend.ingress.status(),
-        fan_out::fetch_lists::<wire::NodeIngress>(&app, nodes, "/v1/ingress"),
+        fan_out::fetch_lists_with::<wire::NodeIngress>(
+            &app,
+            scope.members(&view),
+            "/v1/ingress",
+            &after
+        ),
     );
     let mut all = vec![local_ports];
     all.extend(remote_lists.into_iter().flat_map(|(_, list)| list));
@@ -26,4 +41,10 @@ pub(super) async fn list(
     }
     all.sort_by(|a, b| (&a.node_name, &a.node).cmp(&(&b.node_name, &b.node)));
     Ok((fan_out::warning_headers(&warnings), Json(all)))
+}
+
+/// The writes of the containers that publish ports.
+fn replica_writes(state: &ClusterState) -> VersionVector {
+    let replicas = state.containers().filter(|container| !container.ports.is_empty());
+    replicas.filter_map(|container| state.container_write(container.id)).collect()
 }

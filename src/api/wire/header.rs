@@ -1,5 +1,8 @@
 //! The API's own HTTP headers.
 
+/// Between members: the writes that the member waits for before it answers, as `WRITER:SEQUENCE,...`.
+pub const AFTER: &str = "fizz-after";
+
 /// With `POST /v1/images/build`: the credentials for base images, as a JSON list of
 /// [`super::RegistryCredentials`] in base64.
 pub const CREDENTIALS: &str = "fizz-credentials";
