@@ -300,14 +300,30 @@ impl Maps {
         if backends.is_empty() {
             return Ok(());
         }
+        let has_backend = |flow: &Flow| backends.contains(&flow.backend);
         let keys: Vec<FlowKey> = self
             .flows
             .iter()
             .filter_map(Result::ok)
-            .filter(|(key, flow)| backends.contains(&flow.backend) && is_selected(key))
+            .filter(|(key, flow)| has_backend(flow) && is_selected(key))
             .map(|(key, _)| key)
             .collect();
-        remove_entries("flows", &mut self.flows, keys.into_iter())
+        self.remove_flows_if(keys, has_backend)
+    }
+
+    /// Removes the flows of these keys that are still obsolete. A scan of the map takes long, and meanwhile a new
+    /// connection may get a key. Without its flow, its packets could reach another replica and disturb connections there.
+    fn remove_flows_if(
+        &mut self,
+        keys: Vec<FlowKey>,
+        is_obsolete: impl Fn(&Flow) -> bool,
+    ) -> Result<(), IngressError> {
+        for key in keys {
+            if self.flows.get(&key, 0).is_ok_and(|flow| is_obsolete(&flow)) {
+                ignore_missing("flows", self.flows.remove(&key))?;
+            }
+        }
+        Ok(())
     }
 
     /// Those of `backends` that the programs have ejected, and the reason.
@@ -363,7 +379,7 @@ impl Maps {
                 ended.push(key);
             }
         }
-        remove_entries("flows", &mut self.flows, ended.into_iter())
+        self.remove_flows_if(ended, is_idle)
     }
 
     /// The number of open connections of each backend.
