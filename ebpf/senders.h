@@ -6,8 +6,8 @@
 #include "flows.h"
 
 /* Stores that the replies to `client_port` are sent to the node with the gateway `sender`. If the client's port was
- * translated, they are translated back. */
-static inline void record_sender(struct scratch *scratch, __be32 sender, __u32 index, __be16 client_port)
+ * translated, they are translated back. `state`: that of the connection before the current packet. */
+static inline void record_sender(struct scratch *scratch, __be32 sender, __u32 index, __be16 client_port, __u8 state)
 {
 	const struct flow_key *original = &scratch->packet.flow;
 	struct flow *reply_flow = &scratch->reply_flow;
@@ -24,8 +24,9 @@ static inline void record_sender(struct scratch *scratch, __be32 sender, __u32 i
 	}
 	reply_flow->backend = index;
 	reply_flow->next_hop = sender;
-	reply_flow->state = OPEN;
+	reply_flow->state = state;
 	reply_flow->last_seen_ns = bpf_ktime_get_ns();
+	update_flow(reply_flow, &scratch->packet, reply_flow->last_seen_ns);
 	bpf_map_update_elem(&flows, &scratch->key, reply_flow, BPF_ANY);
 }
 
@@ -63,7 +64,7 @@ __noinline int snat_client_port(struct __sk_buff *skb, __u32 sender, __u32 index
 		existing = bpf_map_lookup_elem(&flows, &scratch->key);
 		if (existing && occupies_ports(existing))
 			continue;
-		record_sender(scratch, sender, index, snat_flow->from_port);
+		record_sender(scratch, sender, index, snat_flow->from_port, OPEN);
 		build_snat_key(scratch, sender);
 		bpf_map_update_elem(&flows, &scratch->key, snat_flow, BPF_ANY);
 		return translate(skb, snat_flow);
@@ -86,9 +87,10 @@ __noinline int track_sender(struct __sk_buff *skb, __u32 sender, __u32 index)
 	reverse(&packet->flow, &scratch->key);
 	scratch->key.direction = REPLY;
 	reply_flow = bpf_map_lookup_elem(&flows, &scratch->key);
-	if (reply_flow && reply_flow->next_hop == sender) {
+	/* A reply flow that translates belongs to another connection, whose port was translated to this one. */
+	if (reply_flow && reply_flow->next_hop == sender && !reply_flow->to_port) {
 		if (reply_flow->state >= CLOSING && is_syn(packet))
-			record_sender(scratch, sender, index, packet->flow.from_port);
+			record_sender(scratch, sender, index, packet->flow.from_port, OPEN);
 		else
 			update_flow(reply_flow, packet, now);
 		return 0;
@@ -99,14 +101,15 @@ __noinline int track_sender(struct __sk_buff *skb, __u32 sender, __u32 index)
 	build_snat_key(scratch, sender);
 	snat_flow = bpf_map_lookup_elem(&flows, &scratch->key);
 	if (snat_flow && (snat_flow->state < CLOSING || !is_syn(packet))) {
-		/* The reply flow may have been evicted from the map, or be that of an earlier connection. */
-		if (is_syn(packet) || now - snat_flow->last_seen_ns > SECOND_NS)
-			record_sender(scratch, sender, index, snat_flow->from_port);
+		/* The reply flow may have been evicted from the map, or be that of an earlier connection. It must end with
+		 * this one, or it would occupy its port for ever. */
+		if (packet->flags & (TCP_SYN | TCP_FIN | TCP_RST) || now - snat_flow->last_seen_ns > SECOND_NS)
+			record_sender(scratch, sender, index, snat_flow->from_port, snat_flow->state);
 		update_flow(snat_flow, packet, now);
 		return translate(skb, snat_flow);
 	}
 	if (is_port_taken)
 		return snat_client_port(skb, sender, index);
-	record_sender(scratch, sender, index, packet->flow.from_port);
+	record_sender(scratch, sender, index, packet->flow.from_port, OPEN);
 	return 0;
 }

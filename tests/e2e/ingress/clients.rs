@@ -97,6 +97,33 @@ async fn a_source_port_can_be_used_again_by_another_host_while_a_connection_clos
 }
 
 #[tokio::test]
+async fn a_client_can_use_the_source_port_that_another_of_its_connections_was_translated_to() {
+    let testbed = IngressTestbed::new(3).await;
+    let active = [backend(2, 81)].into();
+    testbed.publish_pool(&Pool { active, ..Pool::default() }, ANSWER_TIMEOUT);
+    let listener = run_in(testbed.container(2), || TcpListener::bind("[::]:81").unwrap());
+    for family in [0, 1] {
+        let (mut port, mut connections) = (40_041, vec![]);
+        for host in [1, 3, 3] {
+            let client = connect_from(&testbed, port, published_addresses(host)[family]).await;
+            let (server, peer) = listener.accept().unwrap();
+            server.set_read_timeout(Some(ANSWER_TIMEOUT)).unwrap();
+            connections.push((client, server));
+            // The second connection's port is translated, and the third one comes from that port.
+            port = peer.port();
+        }
+        for (number, (client, server)) in (1..).zip(&mut connections) {
+            let mut received = [0];
+            client.write_all(&[number]).unwrap();
+            server.read_exact(&mut received).unwrap();
+            server.write_all(&received).unwrap();
+            client.read_exact(&mut received).unwrap();
+            assert_eq!(received, [number]);
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_client_with_session_affinity_reaches_one_replica_by_every_host() {
     let testbed = IngressTestbed::new(3).await;
     let active = [1, 2, 3].map(|id| backend(id, CONTAINER_PORT)).into();
