@@ -111,7 +111,13 @@ pub(super) fn remove_node(
     }
     // This is checked first: if the rotation failed later, the removed member would keep a valid key.
     rotation.as_ref().map_or(Ok(()), |rotation| store.cluster.check_next_epoch(rotation.epoch))?;
-    let record = NodeRecord { state: NodeState::Left, state_since: now.wall, ..(*current).clone() };
+    let epoch = rotation.as_ref().map_or(store.cluster.key_epoch(), |rotation| rotation.epoch);
+    let record = NodeRecord {
+        state: NodeState::Left,
+        state_since: now.wall,
+        key_epoch: epoch.0,
+        ..(*current).clone()
+    };
     store.write(Change::Node(node, Some(Arc::new(record))), now);
     if membership_state.is_none() {
         // Otherwise the change of its membership state reports this.
@@ -152,6 +158,10 @@ pub(super) fn rotate_cluster_key(
         store.write(Change::Secret(path, None), now);
     }
     for (node, sealed) in wrapped {
+        // A node may have been removed since the daemon encrypted the key for it.
+        if !store.state.is_admitted(node) {
+            continue;
+        }
         let path = SecretPath::ClusterKey(epoch.0, node);
         store.write(Change::Secret(path, Some(Arc::new(sealed))), now);
     }

@@ -37,7 +37,7 @@ pub use certificates::{
     needs::{CertificateNeed, CertificateSource, Issuer, ORDER_TIME_MAX},
     requests::CERTIFICATES,
 };
-pub use cluster::{ClusterConfig, MeshConfig};
+pub use cluster::{ClusterConfig, MeshConfig, keys::is_key_replicated};
 pub use cluster_images::{
     CLUSTER_IMAGES, images_to_replicate, retained_images, retained_templates,
 };
@@ -47,7 +47,6 @@ pub use deployments::{
 };
 pub use effect::{Activity, ApiEvent, Effect, EventSubject, Fetch, Launch, OpenVault};
 pub use event::{Event, Failure, IngressHealth, Observation, ProbeResult, Underlay};
-pub use gc::exposed_key::is_key_exposed;
 pub use host::{
     advertised_resources::NodeInventory,
     container_runtime::{NO_RUNTIME, RuntimeStatus},

@@ -308,6 +308,12 @@ impl ClusterState {
                 .any(|sibling| sibling.value.as_deref().is_some_and(has_left_state))
     }
 
+    /// Whether a node was admitted and has not left.
+    #[must_use]
+    pub fn is_admitted(&self, node: NodeId) -> bool {
+        self.nodes().get(&node).is_some() && !self.has_left(node)
+    }
+
     /// The tombstones of node records that were not collected yet.
     pub fn node_tombstones(&self) -> impl Iterator<Item = Dot> + '_ {
         let siblings = self.nodes().0.iter().flat_map(|(_, siblings)| siblings);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fizz::{
     gossip::Keyring,
     model::{NodeId, NodeState},
-    node::{NAMED_SECRETS, View, is_key_exposed},
+    node::{NAMED_SECRETS, View},
     secrets,
     state::{ClusterState, SecretPath, VersionVector},
 };
@@ -48,6 +48,7 @@ impl Simulation {
                 return self.fail(format!("n{index} has lost writes that it had seen"));
             }
             let view = run.view.clone();
+            self.record_witness(&view);
             let result = self.history.check_content(&view);
             self.expect_ok(result, index);
             let secrets = state.secrets();
@@ -172,6 +173,11 @@ impl Simulation {
             self.log_message(|| {
                 format!("    seen {:?} gaps {}", view.state.version_vector(), view.state.has_gaps())
             });
+            for (path, sealed) in view.state.secrets().iter() {
+                let (wrapping, dot) =
+                    (secrets::wrapping_of(sealed), view.state.secrets().dot(path));
+                self.log_message(|| format!("    {path:?} has {wrapping:?}, by {dot:?}"));
+            }
             let empty = VersionVector::default();
             let removals = view.state.delta_since(&empty).filter(|write| !key_of(&write.change).1);
             let removals: Vec<_> = removals.map(|removal| (removal.dot, removal.past)).collect();
@@ -317,9 +323,6 @@ impl Simulation {
             }
             if cluster.keys.newest() != newest || has_unneeded_keys(&cluster.keys, state) {
                 return Some(format!("n{index} has {:?}, the newest is {newest:?}", cluster.keys));
-            }
-            if is_key_exposed(state, newest) {
-                return Some(format!("a node that has left has {newest:?}"));
             }
             let empty = VersionVector::default();
             let remaining_changes =

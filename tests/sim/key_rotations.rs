@@ -7,7 +7,7 @@ use fizz::{
     gossip::{Epoch, Keyring},
     node::{NAMED_SECRETS, Request, View},
     secrets::{self, WrappingKeys},
-    state::{Change, Dot, SecretPath, Write},
+    state::{Change, ClusterState, Dot, SecretPath, Write, WriterId},
 };
 
 use crate::{
@@ -20,17 +20,16 @@ use crate::{
 
 pub(crate) const CONCURRENT_ROTATIONS: &str = "rotations on both sides of a partition";
 pub(crate) const SECRETS_CHECKED: &str = "secrets that a removed node cannot open";
-const KEYS_EXPOSED: &str = "removed nodes that have the newest key";
 
 /// A member that was removed with a rotation.
 pub(crate) struct RemovedNode {
     index: usize,
     /// The write that removed it.
     removal: Dot,
+    /// The writers that have seen that write.
+    witnesses: BTreeSet<WriterId>,
     /// The keys on its machine's disk when its node ended; `None` while it runs.
     keys: Option<Keyring>,
-    /// The epochs that members created who knew of the removal.
-    later_epochs: BTreeSet<Epoch>,
 }
 
 impl Simulation {
@@ -44,21 +43,22 @@ impl Simulation {
         if unreachable.any(|other| other.disk.keys.newest().number() == epoch.number()) {
             self.counters.count(CONCURRENT_ROTATIONS);
         }
-        let Some(run) = &self.machines[index].run else { return };
-        for removed in &mut self.removed_nodes {
-            if run.node.state().has_seen(removed.removal) {
-                removed.later_epochs.insert(epoch);
-            }
-        }
     }
 
-    /// Records that a write has removed a member, with a rotation to this epoch.
-    pub(crate) fn record_removal(&mut self, index: usize, write: &Write, epoch: Epoch) {
+    /// Records that a write has removed a member, with a rotation.
+    pub(crate) fn record_removal(&mut self, index: usize, write: &Write) {
         // The machine may have joined again since the request.
         let writer = self.machines[index].disk.writer;
         if matches!(&write.change, Change::Node(_, Some(record)) if record.writer == writer) {
-            let (removal, later_epochs) = (write.dot, BTreeSet::from([epoch]));
-            self.removed_nodes.push(RemovedNode { index, removal, keys: None, later_epochs });
+            let (removal, witnesses) = (write.dot, BTreeSet::new());
+            self.removed_nodes.push(RemovedNode { index, removal, witnesses, keys: None });
+        }
+    }
+
+    /// Records which removals a member has seen.
+    pub(crate) fn record_witness(&mut self, state: &ClusterState) {
+        for removed in self.removed_nodes.iter_mut().filter(|node| state.has_seen(node.removal)) {
+            removed.witnesses.insert(state.writer_id());
         }
     }
 
@@ -75,13 +75,14 @@ impl Simulation {
         let can_wrap = view.state.supports(NAMED_SECRETS).is_ok();
         let Some(cluster) = view.cluster.as_ref().filter(|_| can_wrap) else { return Ok(()) };
         let newest = cluster.keys.newest();
-        for RemovedNode { index, keys, later_epochs, .. } in &self.removed_nodes {
-            let keys = keys.as_ref().ok_or_else(|| format!("the removed n{index} still runs"))?;
-            // A member that did not know of the removal gave its new key to the removed node, too, and the state does
-            // not show that (`docs/protocol/keys.md`, "Rotation").
-            if keys.contains(newest) && !later_epochs.contains(&newest) {
-                self.counters.count(KEYS_EXPOSED);
+        for RemovedNode { index, keys, witnesses, .. } in &self.removed_nodes {
+            // A removal is lost if all nodes that have seen it leave before they pass it on.
+            if !view.state.nodes().iter().any(|(_, node)| witnesses.contains(&node.writer)) {
                 continue;
+            }
+            let keys = keys.as_ref().ok_or_else(|| format!("the removed n{index} still runs"))?;
+            if keys.contains(newest) {
+                return Err(format!("the removed n{index} has the newest key, {newest:?}"));
             }
             let keys = WrappingKeys { cluster: keys, locks: &view.lock_keys };
             let secrets = view.state.secrets().iter();
@@ -123,9 +124,6 @@ impl Simulation {
         self.advance(10 * SECOND);
         self.heal_partitions();
         self.await_convergence();
-        if self.counters.missing(&[KEYS_EXPOSED]).is_empty() {
-            self.fail("the removed node has the newest key".to_owned());
-        }
     }
 
     fn put_secret(&mut self, index: usize, name: &str) {

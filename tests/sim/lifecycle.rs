@@ -86,8 +86,8 @@ impl Simulation {
                 }
             }
             Purpose::Remove { node, leaves } if is_ok => {
-                if let Some((write, epoch)) = pending.write.zip(pending.new_key) {
-                    self.record_removal(node, &write, epoch);
+                if let Some(write) = pending.write.filter(|_| pending.new_key.is_some()) {
+                    self.record_removal(node, &write);
                 }
                 self.remove_member(node, leaves);
             }

@@ -33,6 +33,7 @@ pub(crate) const REGRESSIONS: &[(u64, &str)] = &[
     (277, "the simulator kept the key of a refused rotation, which the daemon removes"),
     (305, "the simulator expected secrets to get a new key while a member could not unwrap any"),
     (325, "a secret kept an old key that the first member in the ring did not have"),
+    (148, "the record of the lock was wrapped again with a key that only a removed member had"),
     (380, "old keys were never forgotten after another member had written a node's record"),
 ];
 

@@ -4,6 +4,7 @@
 //! [`Gossip`] is the protocol; [`Channel`] encrypts and decrypts its packets.
 
 mod channel;
+pub(super) mod keys;
 pub(super) mod quorum;
 
 use std::{
@@ -14,10 +15,9 @@ use std::{
 
 use super::{ClusterView, Effect, Event, Fetch, LastContact, MemberStatus, Refusal};
 use crate::{
-    gossip::{Epoch, Gossip, Input, Key, Keyring, KnownSender, Output, Packet},
+    gossip::{Epoch, Gossip, Input, Keyring, KnownSender, Output, Packet},
     model::{CLOCK_ERROR_MAX, Millis, Moment, NodeId, NodeState, Now, PublicKey, WallTime},
-    secrets,
-    state::{ClusterState, Digest, NodeRecord, SecretPath, VersionVector, WriterId},
+    state::{ClusterState, Digest, VersionVector, WriterId},
     swim::{self, Incarnation, Swim},
     topology::AddressPlan,
 };
@@ -438,104 +438,6 @@ impl Cluster {
             contacts: member.channel.contacts.iter().map(contact).collect(),
             epochs: member.channel.peers.iter().filter_map(epoch).collect(),
         })
-    }
-}
-
-/// The cluster's keys.
-impl Cluster {
-    /// The epoch of the newest key.
-    pub(super) fn key_epoch(&self) -> Epoch {
-        self.0.as_ref().map_or(Epoch(0), |member| member.channel.keys.newest())
-    }
-
-    /// Refuses a key that does not follow the newest one.
-    pub(super) fn check_next_epoch(&self, epoch: Epoch) -> Result<(), Refusal> {
-        let newest = self.key_epoch();
-        if epoch.number() == newest.number() + 1 {
-            return Ok(());
-        }
-        Err(Refusal::Conflict(format!(
-            "the cluster's key is number {newest} meanwhile, and {epoch} was to follow: try again"
-        )))
-    }
-
-    /// Adds a key of the cluster.
-    pub(super) fn add_key(&mut self, epoch: Epoch, key: Key) {
-        if let Some(member) = &mut self.0 {
-            member.channel.keys.add(epoch, key);
-        }
-    }
-
-    /// The effect that unwraps a key of the cluster that was wrapped for this node, if this node lacks it.
-    pub(super) fn unwrap_key(&mut self, epoch: Epoch, state: &ClusterState) -> Option<Effect> {
-        let member = self.0.as_mut()?;
-        let sealed = state.secrets().get(&SecretPath::ClusterKey(epoch.0, member.me))?;
-        let is_new =
-            !member.channel.keys.contains(epoch) && member.keys_being_unwrapped.insert(epoch);
-        is_new.then(|| Effect::UnwrapKey(epoch, sealed.clone()))
-    }
-
-    /// Adds a key that was unwrapped and is on disk. `None`: it could not be unwrapped.
-    pub(super) fn key_unwrapped(&mut self, epoch: Epoch, key: Option<Key>) {
-        let Some(member) = &mut self.0 else { return };
-        match key {
-            Some(key) => member.channel.keys.add(epoch, key),
-            // If another member wraps the key again, this node tries again.
-            None => drop(member.keys_being_unwrapped.remove(&epoch)),
-        }
-    }
-
-    /// The cluster's keys; `None` on a node without a cluster.
-    pub(super) fn keys(&self) -> Option<&Keyring> {
-        self.0.as_ref().map(|member| &member.channel.keys)
-    }
-
-    /// Forgets the keys that no member uses any more and that wrap no secret.
-    pub(super) fn forget_old_keys(&mut self, state: &ClusterState) {
-        let Some(member) = &mut self.0 else { return };
-        let keys = &mut member.channel.keys;
-        if keys.iter().count() <= 1 {
-            return;
-        }
-        let members = || state.nodes().iter().filter(|(id, _)| !state.has_left(**id));
-        let member_epochs: BTreeSet<Epoch> =
-            members().map(|(_, node)| Epoch(node.key_epoch)).collect();
-        // A member with a key that this node lacks may in turn lack newer keys of this node.
-        let all_known = member_epochs.iter().all(|epoch| keys.contains(*epoch));
-        // A member writes its record once it has a key. So when this node has all writes up to that record, no secret
-        // can arrive any more that the member wrapped with an older key.
-        let is_complete = |(id, node): (&NodeId, &Arc<NodeRecord>)| {
-            let dot = state.nodes().dot(id).filter(|dot| dot.writer == node.writer);
-            dot.is_some_and(|dot| state.version_vector().contains(dot))
-        };
-        let secret_epochs =
-            state.secrets().iter().filter_map(|(_, sealed)| secrets::epoch_of(sealed));
-        let oldest = member_epochs.first().copied().into_iter().chain(secret_epochs).min();
-        if let Some(oldest) = oldest.filter(|_| all_known && members().all(is_complete)) {
-            keys.forget_before(oldest);
-        }
-    }
-
-    /// The effects that wrap the newest key for nodes that joined during its rotation: they received the old key, and
-    /// the new one was not wrapped for them. The first member in the ring that has the new key does this.
-    pub(super) fn wrap_missing_keys(&self, state: &ClusterState) -> Vec<Effect> {
-        let Some(member) = &self.0 else { return vec![] };
-        let newest = member.channel.keys.newest();
-        let lacks = |node: &NodeRecord| Epoch(node.key_epoch) < newest;
-        let nodes = state.nodes();
-        let mut ring = member.gossip.membership().ring().iter();
-        let first_with_key = ring.find(|id| nodes.get(*id).is_some_and(|node| !lacks(node)));
-        if first_with_key != Some(&member.me) {
-            return vec![];
-        }
-        let is_wrapped =
-            |id: NodeId| state.secrets().get(&SecretPath::ClusterKey(newest.0, id)).is_some();
-        let nodes_without_key = nodes
-            .iter()
-            .filter(|(id, node)| lacks(node) && !is_wrapped(**id) && !state.has_left(**id));
-        nodes_without_key
-            .map(|(id, node)| Effect::WrapKey(newest, *id, node.age_recipient.clone()))
-            .collect()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::GarbageCollector;
+use super::{GarbageCollector, exposed_key::is_key_exposed_to};
 use crate::{
     model::{ContainerId, Millis, NodeId, NodeState, ServiceKey, WallTime},
     node::{Now, agent::Agent, store::Store},
@@ -117,8 +117,8 @@ fn collect_tombstones(store: &mut Store) {
     }
 }
 
-/// Deletes the records of members that have left, once all others know that, and old records from a backup. The
-/// first member in the ring does this.
+/// Deletes the records of members that have left, once all others know that and the cluster's key is not exposed to
+/// them, and old records from a backup. The first member in the ring does this.
 fn delete_left_nodes(store: &mut Store, now: Now) {
     if !store.cluster.is_first_in_ring() {
         return;
@@ -130,7 +130,11 @@ fn delete_left_nodes(store: &mut Store, now: Now) {
     };
     let expired =
         store.state.nodes().iter().filter(|(_, node)| is_expired(node)).map(|(id, _)| *id);
-    let departed = store.cluster.departures_known_to_all(&store.state);
+    let mut departed = store.cluster.departures_known_to_all(&store.state);
+    departed.retain(|id| {
+        store.cluster.has_acknowledged_rotations(&store.state)
+            && !is_key_exposed_to(&store.state, store.cluster.key_epoch(), *id)
+    });
     let obsolete: Vec<NodeId> = expired.chain(departed).collect();
     for id in obsolete {
         store.write(Change::Node(id, None), now);

@@ -1,7 +1,7 @@
 //! Garbage collection of the replicated state.
 
 mod collect;
-pub(super) mod exposed_key;
+mod exposed_key;
 mod rewrap;
 mod timers;
 

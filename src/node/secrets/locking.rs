@@ -8,7 +8,9 @@ use std::sync::Arc;
 use super::wrapping::check_unlocked;
 use crate::{
     model::LockId,
-    node::{LockRequest, Now, Refusal, Response, gc::GarbageCollector, store::Store},
+    node::{
+        LockRequest, Now, Refusal, Response, gc::GarbageCollector, is_key_replicated, store::Store,
+    },
     secrets::{LockContent, WrappingKeys, lock_records, next_lock_id},
     state::{Change, EncodingVersion, Feature, SecretPath},
 };
@@ -30,6 +32,12 @@ pub(in crate::node) fn lock_secrets(
     let cluster_keys = store.cluster.keys().ok_or_else(|| {
         conflict(&"this node is in no cluster: make one with `fizz init`, also for one node")
     })?;
+    if !is_key_replicated(&store.state, store.me, cluster_keys.newest()) {
+        return Err(conflict(
+            &"no other node has the cluster's new key yet, so the secrets would be lost with this node: \
+              try again once another node is alive, or remove dead ones with `fizz node rm`",
+        ));
+    }
     let earlier_locks: Vec<LockId> = lock_records(&store.state).map(|(lock, _)| lock).collect();
     let lock = next_lock_id(earlier_locks.last().copied(), &request.key);
     let content = LockContent::new(&request.identity, store.secrets_lock.keys());

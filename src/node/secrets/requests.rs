@@ -26,6 +26,12 @@ pub(in crate::node) fn put_secret(
     if sealed.is_some() && is_wrapped_by_keys(&path) {
         check_unlocked(store)?;
     }
+    // The node may have been removed while the daemon encrypted the key for it.
+    if let SecretPath::ClusterKey(_, node) = path
+        && !store.state.is_admitted(node)
+    {
+        return Err(Refusal::NotFound { what: "node", name: node.to_string() });
+    }
     if let SecretPath::Named(scope, name) = &path {
         store
             .state

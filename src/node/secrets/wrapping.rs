@@ -2,7 +2,7 @@
 //! have an older key, and people the shares of an older lock.
 
 use crate::{
-    node::{Refusal, store::Store},
+    node::{Refusal, is_key_replicated, store::Store},
     secrets::{self, VaultError, Wrapping, WrappingKeys},
     state::{EncodingVersion, Feature, SealedSecret, SecretPath},
 };
@@ -28,9 +28,12 @@ pub(in crate::node) fn wrap_secret(
 }
 
 /// The keys that secrets are wrapped again with; `None` while this node is locked, or a member cannot unwrap secrets.
+/// Also `None` while no other member has the newest key, as the secrets would be lost with this node.
 pub(in crate::node) fn wrapping_keys(store: &Store) -> Option<WrappingKeys<'_>> {
     let (cluster, locks) = (store.cluster.keys()?, store.secrets_lock.keys());
-    let can_wrap = !locks.is_locked() && store.state.supports(NAMED_SECRETS).is_ok();
+    let can_wrap = !locks.is_locked()
+        && store.state.supports(NAMED_SECRETS).is_ok()
+        && is_key_replicated(&store.state, store.me, cluster.newest());
     can_wrap.then_some(WrappingKeys { cluster, locks })
 }
 

@@ -134,6 +134,39 @@ fn secrets_get_the_newest_key_and_damaged_ones_stay_as_they_are() {
     assert_eq!(state_after(10), first, "nothing more is written");
 }
 
+#[test]
+fn secrets_keep_their_key_until_another_member_has_the_new_one() {
+    let epoch_of_secret = |other_epoch| {
+        let mut now = Now { moment: Moment(1_000), wall: WallTime(1_000_000) };
+        let mut state = ClusterState::new(WriterId(1));
+        let keys = WrappingKeys { cluster: &keyring(1..=1), locks: &LockKeys::default() };
+        let path = SecretPath::Registry("a".to_owned());
+        let changes = vec![
+            Change::Node(ME, Some(Arc::new(record("here", 1, 2)))),
+            Change::Node(OTHER, Some(Arc::new(record("there", 2, other_epoch)))),
+            Change::Secret(
+                path.clone(),
+                Some(Arc::new(secrets::rewrap(keys, None, sealed("one")))),
+            ),
+        ];
+        assert!(!state.write_batch(changes, now.wall).is_empty());
+        let config = ClusterConfig {
+            keys: keyring(1..=2),
+            incarnation: 2,
+            config: Config::lan(),
+            mesh: None,
+        };
+        let mut node = Node::new(ME, record("here", 1, 2), state, 1).with_cluster(config, now);
+        for _ in 0..600 {
+            now.moment.0 += 100;
+            drop(node.handle(Event::Tick, now));
+        }
+        secrets::epoch_of(node.state().secrets().get(&path).unwrap())
+    };
+    assert_eq!(epoch_of_secret(1), Some(Epoch(1)));
+    assert_eq!(epoch_of_secret(2), Some(Epoch(2)));
+}
+
 /// The epochs of the keys that a node has.
 fn epochs(node: &Node) -> Vec<u32> {
     node.view().cluster.unwrap().keys.iter().map(|(epoch, _)| epoch.0).collect()

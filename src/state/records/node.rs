@@ -30,7 +30,7 @@ pub struct NodeRecord {
     pub admission: Option<Admission>,
     /// The age recipient for which other members encrypt the cluster's keys.
     pub age_recipient: String,
-    /// The epoch of the newest cluster key that it has.
+    /// The epoch of the newest cluster key that it has. Once it has left: the cluster's epoch after its departure.
     pub key_epoch: u32,
     /// The version of Fizz that it runs, with the newest encoding version that it reads: see
     /// [`EncodingVersion::announced_version`](crate::state::EncodingVersion::announced_version).

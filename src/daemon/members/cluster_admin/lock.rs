@@ -16,11 +16,11 @@ use crate::{
     daemon::{shared_vault::OpenError, tasks},
     gossip::Key,
     model::LockId,
-    node::{LockRequest, OpenVault, Refusal, Request, Response},
+    node::{LockRequest, OpenVault, Refusal, Request, Response, is_key_replicated},
     secrets::{self, SHARES, Share, THRESHOLD},
 };
 
-/// The maximum time to wait until the vault is open with the key of a lock, or until other members have that key.
+/// The maximum time to wait until the vault is open with the key of a lock, or until other members have a key.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl ClusterAdmin {
@@ -97,12 +97,24 @@ impl ClusterAdmin {
     async fn change_lock(&self, key: Key, is_locked: bool) -> Result<LockId, Refusal> {
         self.require_cluster()?;
         let vault = self.vault.get().map_err(|error| Refusal::Conflict(error.to_string()))?;
+        self.wait_until_key_replicated().await;
         let request = LockRequest { key, is_locked, identity: vault.identity() };
         let answer = self.execute(Request::LockSecrets(Box::new(request))).await?;
         let Response::SecretsLocked(lock) = answer else {
             return Err(Refusal::Conflict(format!("this is no lock: {answer:?}")));
         };
         Ok(lock)
+    }
+
+    /// Waits until another member has the cluster's newest key, as it does soon after a rotation.
+    async fn wait_until_key_replicated(&self) {
+        let replicated = async {
+            while !is_key_replicated(&self.state(), self.identity.id(), self.keys().newest()) {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        // Otherwise the node refuses the lock, and says why.
+        let _ = timeout(OPEN_TIMEOUT, replicated).await;
     }
 
     /// Adds the share of one person. Unlocks the secrets once there are [`THRESHOLD`] shares.

@@ -145,8 +145,7 @@ impl ClusterAdmin {
 
     /// Whether a node is a member.
     pub(super) fn is_member(&self, node: NodeId) -> bool {
-        let state = self.state();
-        state.nodes().get(&node).is_some() && !state.has_left(node)
+        self.state().is_admitted(node)
     }
 
     /// The key for a stream that another node opens. A node that is no member yet must know a secret of the newest
