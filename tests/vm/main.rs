@@ -1,6 +1,6 @@
 //! Fizz as it is installed: three virtual machines with Debian's kernel, systemd, Docker, Podman and containerd, the
 //! kernel's WireGuard between them, and the unit of `packaging/`. `sudo tests/vm/run.sh cluster` runs it as one long
-//! test, and `sudo tests/vm/run.sh package` runs another on one machine.
+//! test, and `package` and `swap` run others on one machine.
 //!
 //! Cargo runs it only by name (`test = false`), as it needs root, a disk that the script creates, and minutes.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
@@ -9,6 +9,7 @@ mod cluster;
 mod lan;
 mod machine;
 mod package;
+mod swap;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,10 +30,10 @@ const CAPABILITIES: u64 = 0b1111_1111 | 1 << 10 | 1 << 12 | 1 << 13 | 1 << 18 | 
 
 fn main() {
     let mut progress = Progress { start: Instant::now(), step_start: Instant::now() };
-    if std::env::args().nth(1).as_deref() == Some("package") {
-        package::test_package(&mut progress);
-    } else {
-        test_cluster(&mut progress);
+    match std::env::args().nth(1).as_deref() {
+        Some("package") => package::test_package(&mut progress),
+        Some("swap") => swap::test_swap(&mut progress),
+        _ => test_cluster(&mut progress),
     }
     progress.finish();
 }

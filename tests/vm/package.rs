@@ -7,7 +7,7 @@ use crate::{
     machine::Machine,
 };
 
-const INSTALL: &str = "dpkg -i /mnt/share/fizz.deb </dev/null";
+pub(crate) const INSTALL: &str = "dpkg -i /mnt/share/fizz.deb </dev/null";
 const CONFIG: &str = "/etc/fizz/config.yaml";
 
 /// Sends requests to a container until a file exists, and prints whether each was answered.

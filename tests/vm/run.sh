@@ -6,6 +6,7 @@
 #   sudo tests/vm/run.sh cluster    three machines with systemd and all runtimes, from the installation to the loss of
 #                                   a machine (tests/vm/main.rs); docs/benchmarks.md has the duration
 #   sudo tests/vm/run.sh package    installs, upgrades and purges the Debian package on one machine (tests/vm/package.rs)
+#   sudo tests/vm/run.sh swap       searches the swap of one such machine for a secret (tests/vm/swap.rs)
 #
 # Downloads and images are kept in the user's cache, and nothing is installed outside of it.
 set -euo pipefail
@@ -32,7 +33,7 @@ running=
 
 main() {
     local binary kernel test=
-    [[ ${1:-} != cluster && ${1:-} != package ]] || test=$1
+    [[ ! ${1:-} =~ ^(cluster|package|swap)$ ]] || test=$1
     need_root
     if [[ -n $test ]]; then
         need_disk "$DISK_GIB"
@@ -47,7 +48,7 @@ main() {
 
     if [[ -n $test ]]; then
         binary=${FIZZ_VM_BINARY:-$(build vm)}
-        [[ $test != package ]] || share_package
+        [[ $test == cluster ]] || share_package
         run_test "$binary" "$test"
     else
         binary=${FIZZ_E2E_BINARY:-$(build e2e)}
