@@ -41,7 +41,9 @@ DEEP=(
     # ingress::faults:: has the same crashes and hangs on one node, cluster::meshed::ingress:: the way between nodes.
     cluster::meshed::failures:: cluster::meshed::draining::
     # Three nodes do the same: cluster::replicas:: parts them, mesh:: listens to what is between them.
-    cluster::meshed::five_nodes::
+    cluster::meshed::five_nodes:: cluster::replicas::five_nodes
+    # Another test orders ten certificates in the same way.
+    cluster::http::orders::a_hundred
     # The simulator parts clusters; cluster::meshed::a_daemon_that_restarts has the names of one node that is away.
     cluster::meshed::disconnected_node::
     # cluster::stateful_services:: drains nodes, too; the simulator has rebalances and roll-backs.

@@ -24,7 +24,7 @@ impl WebCluster {
         let names: Vec<String> =
             (b'a'..b'a' + count).map(|letter| char::from(letter).into()).collect();
         nodes.load_busybox(&names);
-        let web = Self { nodes, file: TempFile::new(&format!("web-{count}.yaml")) };
+        let web = Self { file: TempFile::new(&format!("{}.yaml", nodes.name)), nodes };
         web.write("1", "touch /ok");
         web.nodes.run("a", &["-f", &web.file.0, "up", "--wait"]);
         web
@@ -226,17 +226,27 @@ fn replicas_survive_the_loss_of_a_node_and_are_updated_without_downtime() {
 
 #[test]
 fn both_sides_of_a_partition_run_all_replicas_and_duplicates_are_removed_afterwards() {
-    let web = WebCluster::new(5);
-    let nodes = ["a", "b", "c", "d", "e"];
+    expect_replicas_on_both_sides(&["a"], &["b", "c"]);
+}
+
+#[test]
+fn five_nodes_run_all_replicas_on_both_sides_of_a_partition() {
+    expect_replicas_on_both_sides(&["a", "b"], &["c", "d", "e"]);
+}
+
+/// Partitions a cluster into these sides. Expects all replicas on each side, and each replica once after the partition.
+fn expect_replicas_on_both_sides(left: &[&str], right: &[&str]) {
+    let nodes = [left, right].concat();
+    let web = WebCluster::new(nodes.len().try_into().unwrap());
     web.wait_for_even_distribution(&nodes);
-    web.nodes.lab("partition", &["a,b/c,d,e"]);
-    web.wait_for_five_replicas("a", &["a", "b"]);
-    web.wait_for_five_replicas("e", &["c", "d", "e"]);
+    web.nodes.lab("partition", &[&format!("{}/{}", left.join(","), right.join(","))]);
+    web.wait_for_five_replicas(left[0], left);
+    web.wait_for_five_replicas(right[0], right);
     web.nodes.lab("heal", &[]);
-    let exact = web.wait_for_five_replicas("a", &nodes);
+    let exact = web.wait_for_five_replicas(left[0], &nodes);
     sleep(Duration::from_secs(2));
     assert_eq!(
-        web.wait_for_five_replicas("d", &nodes),
+        web.wait_for_five_replicas(right[1], &nodes),
         exact,
         "replicas still moved after the partition had healed"
     );

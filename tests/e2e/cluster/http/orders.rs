@@ -24,8 +24,17 @@ fn deploy_routes(nodes: &Nodes, hosts: &[String]) {
 
 #[test]
 fn five_nodes_order_each_certificate_once_and_all_serve_it() {
+    expect_one_order_per_name(10);
+}
+
+#[test]
+fn a_hundred_names_get_one_order_each() {
+    expect_one_order_per_name(100);
+}
+
+/// Deploys routes for this many names on five nodes. Expects one order for each, and one more for a renewal.
+fn expect_one_order_per_name(count: usize) {
     const NODES: [&str; 5] = ["a", "b", "c", "d", "e"];
-    let count = if std::env::var_os("FIZZ_TEST_ALL").is_some() { 100 } else { 10 };
     let nodes = Nodes::cluster(5, "none");
     let (pebble, addresses) = (Pebble::start(&nodes, "e"), NODES.map(|node| nodes.ip(node)));
     let hosts: Vec<String> = (0..count).map(|number| format!("www{number}.site.test")).collect();
