@@ -156,7 +156,10 @@ impl Simulation {
             match task.action {
                 VolumeAction::Precopy { to, .. } => drop(self.receiver(index, to, volume)?),
                 VolumeAction::LastPass { to, .. } => {
-                    if self.volumes().latest.last().is_some_and(|write| start < *write) {
+                    // Another node may write meanwhile: one that has taken over, which this node does not know yet.
+                    let content = self.volumes().disks[index].live.get(volume);
+                    if content.and_then(|writes| writes.last()).is_some_and(|write| start < *write)
+                    {
                         self.fail(format!(
                             "n{index}: a container has written during the last pass"
                         ));
