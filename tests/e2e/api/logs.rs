@@ -37,7 +37,8 @@ async fn logs_of_several_containers_are_ordered_by_time() {
     // A container writes its next line only after the lines before have arrived.
     let (mut names, mut ids) = (Vec::new(), Vec::new());
     for service in ["a", "b"] {
-        let wait = "until [ $go ]; do sleep 0.05; done";
+        // Podman's times are in whole seconds, so a container's lines must be a second apart.
+        let wait = "sleep 1; until [ $go ]; do sleep 0.05; done";
         let script =
             format!("trap go=1 USR1; echo {service}1; {wait}; echo {service}2 >&2; sleep 60");
         let command = command_line(&["sh", "-c", &script]);
