@@ -102,13 +102,13 @@ impl Observer {
         &self,
         has_connected: &mut bool,
     ) -> Result<std::convert::Infallible, Disconnected> {
-        let runtime_and_resources = self.query_runtime().await?;
+        let runtime = self.query_version().await?;
+        let inventory = self.query_inventory().await?;
         let mut stream = self.runtime.events(self.node);
         let mut pending = BTreeMap::new();
         // A runtime counts as available only once it has listed its containers.
         let listed = self.list_containers(&mut stream, &mut pending).await?;
-        let runtime = runtime_and_resources.0.clone();
-        self.report_runtime(runtime_and_resources).await?;
+        self.report_runtime(&runtime, inventory).await?;
         self.send(listed).await?;
         info!(%runtime, "the container runtime answers");
         *has_connected = true;
@@ -134,7 +134,7 @@ impl Observer {
                         let listed = self.list_containers(&mut stream, &mut pending).await?;
                         self.send(listed).await?;
                     } else {
-                        self.report_runtime(self.query_runtime().await?).await?;
+                        self.report_runtime(&runtime, self.query_inventory().await?).await?;
                         next_check = Instant::now() + CHECK_INTERVAL;
                     }
                 }
@@ -142,25 +142,31 @@ impl Observer {
         }
     }
 
-    /// Asks for the runtime's name and version, and for the local resources, as there are no events for these.
-    async fn query_runtime(&self) -> Result<(Arc<str>, NodeInventory), Disconnected> {
+    /// Asks for the runtime's name and version. Once for each connection is enough, as an upgrade of the runtime ends its
+    /// events. Podman starts several programs to answer, which takes long on a busy machine.
+    async fn query_version(&self) -> Result<Arc<str>, Disconnected> {
         let info =
             timeout(ANSWER_TIMEOUT, self.runtime.info()).await.map_err(|_| timeout_error())??;
         // A node without a runtime has no version of one either.
-        let runtime: Arc<str> = format!("{} {}", info.name, info.version).trim_end().into();
+        Ok(format!("{} {}", info.name, info.version).trim_end().into())
+    }
+
+    /// Asks for the local resources, as there are no events for these.
+    async fn query_inventory(&self) -> Result<NodeInventory, Disconnected> {
         let resources = timeout(ANSWER_TIMEOUT, self.inspector.runtime_resources())
             .await
             .map_err(|_| timeout_error())??;
-        Ok((runtime, self.inspector.with_paths_and_images(resources).await))
+        Ok(self.inspector.with_paths_and_images(resources).await)
     }
 
     /// Reports the runtime and the local resources to the node.
     async fn report_runtime(
         &self,
-        (runtime, resources): (Arc<str>, NodeInventory),
+        runtime: &Arc<str>,
+        inventory: NodeInventory,
     ) -> Result<(), Disconnected> {
-        self.send(Event::RuntimeFound(runtime)).await?;
-        self.send(Event::NodeInventory(resources)).await
+        self.send(Event::RuntimeFound(runtime.clone())).await?;
+        self.send(Event::NodeInventory(inventory)).await
     }
 
     /// Lists all containers. Repeats it if there were changes meanwhile, which the list may or may not have.
