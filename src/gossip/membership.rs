@@ -45,7 +45,7 @@ impl Gossip {
     ) {
         let me = self.me;
         for &id in nodes.iter().filter(|id| **id != me) {
-            let record = state.nodes().get(&id).filter(|_| !state.has_left(id));
+            let record = state.member(id);
             // Acknowledgements from before a member's restart, or under another writer id, are dropped: its data
             // directory may have been restored. It sends new ones.
             let writer = record.map(|node| (node.writer, Incarnation(node.incarnation)));

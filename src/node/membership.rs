@@ -75,8 +75,7 @@ pub(super) fn readmit(
     now: Now,
 ) -> Result<Response, Refusal> {
     let not_found = || Refusal::NotFound { what: "node", name: node.to_string() };
-    let current = store.state.nodes().get(&node).filter(|_| !store.state.has_left(node));
-    let mut record = NodeRecord::clone(current.ok_or_else(not_found)?);
+    let mut record = NodeRecord::clone(store.state.member(node).ok_or_else(not_found)?);
     record.writer = writer;
     if record.is_member() {
         // As the record says that it is alive again, the cluster returns to an encoding version that it can read.
@@ -96,8 +95,7 @@ pub(super) fn remove_node(
     now: Now,
 ) -> Result<Response, Refusal> {
     let not_found = || Refusal::NotFound { what: "node", name: node.to_string() };
-    let current = store.state.nodes().get(&node).filter(|_| !store.state.has_left(node));
-    let current = current.cloned().ok_or_else(not_found)?;
+    let current = store.state.member(node).cloned().ok_or_else(not_found)?;
     if node == store.me {
         let reason = "a node does not remove itself: use `fizz leave`";
         return Err(Refusal::Conflict(reason.to_owned()));

@@ -205,7 +205,7 @@ impl ClusterState {
     /// Updates the newest encoding version that a node reads, if this is the key of a node.
     pub(super) fn update_member_encoding_version(&mut self, record_key: &RecordKey) {
         let RecordKey::Node(id) = record_key else { return };
-        let record = self.nodes().get(id).filter(|_| !self.has_left(*id));
+        let record = self.member(*id);
         let encoding_version_max = record
             .filter(|node| node.limits_encoding_version())
             .map(|node| node.encoding_version_max());
@@ -308,10 +308,16 @@ impl ClusterState {
                 .any(|sibling| sibling.value.as_deref().is_some_and(has_left_state))
     }
 
+    /// The record of a node that was admitted and has not left.
+    #[must_use]
+    pub fn member(&self, node: NodeId) -> Option<&Arc<NodeRecord>> {
+        self.nodes().get(&node).filter(|_| !self.has_left(node))
+    }
+
     /// Whether a node was admitted and has not left.
     #[must_use]
     pub fn is_admitted(&self, node: NodeId) -> bool {
-        self.nodes().get(&node).is_some() && !self.has_left(node)
+        self.member(node).is_some()
     }
 
     /// The tombstones of node records that were not collected yet.

@@ -300,7 +300,7 @@ impl Cluster {
         let (me, mut departed) = (member.me, vec![]);
         for &id in nodes.iter().filter(|node| **node != me) {
             let record = state.nodes().get(&id);
-            let admitted = record.filter(|_| !state.has_left(id));
+            let admitted = state.member(id);
             member.channel.update_peer(id, admitted.map(|node| &**node));
             if !record.is_some_and(|node| node.is_member())
                 && let Some((state, _)) = member.member_states.remove(&id)

@@ -131,9 +131,10 @@ fn delete_left_nodes(store: &mut Store, now: Now) {
     let expired =
         store.state.nodes().iter().filter(|(_, node)| is_expired(node)).map(|(id, _)| *id);
     let mut departed = store.cluster.departures_known_to_all(&store.state);
+    let is_rotation_done =
+        !departed.is_empty() && store.cluster.has_acknowledged_rotations(&store.state);
     departed.retain(|id| {
-        store.cluster.has_acknowledged_rotations(&store.state)
-            && !is_key_exposed_to(&store.state, store.cluster.key_epoch(), *id)
+        is_rotation_done && !is_key_exposed_to(&store.state, store.cluster.key_epoch(), *id)
     });
     let obsolete: Vec<NodeId> = expired.chain(departed).collect();
     for id in obsolete {

@@ -122,7 +122,7 @@ impl View {
     /// Whether a member works. `None` for a node that is no member.
     #[must_use]
     pub fn readiness(&self, node: NodeId) -> Option<UpgradeReadiness> {
-        self.state.nodes().get(&node).filter(|_| !self.state.has_left(node))?;
+        self.state.member(node)?;
         let member = self.cluster.as_ref().and_then(|cluster| cluster.members.get(&node));
         let is_alive =
             node == self.me || member.is_some_and(|member| member.state == NodeState::Alive);

@@ -203,8 +203,7 @@ pub(super) fn update_volumes(
 
 /// Whether a member says that it has data of this name, regardless of its owner.
 pub(super) fn advertises(store: &Store, node: NodeId, name: &str) -> bool {
-    let record = store.state.nodes().get(&node).filter(|_| !store.state.has_left(node));
-    record.is_some_and(|record| record.local_resources.contains(name))
+    store.state.member(node).is_some_and(|record| record.local_resources.contains(name))
 }
 
 /// The volumes of a group that have files, if this node owns the group and this is its first volume. The records of a
