@@ -204,8 +204,11 @@ other_engines() {
         only=(runtime::lifecycle:: runtime::networks:: runtime::sessions::)
         [[ -z $all ]] || only=(runtime::)
         [[ $engine != podman ]] || only+=(daemon::a_secret)
-        [[ -z $all || $engine != podman ]] || only+=(api:: daemon:: stacks::)
+        [[ -z $all || $engine != podman ]] || only+=(api:: daemon:: stacks:: --skip stacks::examples::)
         tests "e2e on $engine" "${TIMED[@]}" FIZZ_E2E_RUNTIME=$engine "$e2e" "${TIMES[@]}" "${only[@]}"
+        # Podman starts several programs for each health check, and the checks of one example keep two cores busy.
+        [[ -z $all || $engine != podman ]] || tests "examples on $engine" "${TIMED[@]}" FIZZ_E2E_RUNTIME=$engine \
+            "$e2e" "${TIMES[@]}" --test-threads 1 stacks::examples::
         # Apart from the others, which restart the test process on containerd and would leave these labs behind.
         [[ -z $all ]] || tests "labs on $engine" "${TIMED[@]}" FIZZ_E2E_RUNTIME=$engine "$e2e" "${TIMES[@]}" \
             cluster::devices:: cluster::network_volumes:: cluster::locked_secrets::locked_secrets
