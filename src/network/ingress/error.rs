@@ -2,6 +2,8 @@
 
 use std::{io, path::PathBuf};
 
+use aya::maps::MapError;
+
 /// Why the eBPF programs or their maps could not be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum IngressError {
@@ -45,7 +47,7 @@ pub enum IngressError {
         /// The map's name.
         map: &'static str,
         /// The kernel's error.
-        error: aya::maps::MapError,
+        error: MapError,
     },
     /// A map is full.
     #[error("{items}: there is room for {max}, and {needed} are wanted")]
@@ -63,4 +65,25 @@ pub enum IngressError {
     /// Network namespaces have no cookies, by which the programs distinguish the host from its containers.
     #[error("this kernel gives network namespaces no cookies, which Linux has since 5.14")]
     NoCookies,
+}
+
+/// Adds the map's name to an error.
+pub(super) fn map_error(map: &'static str) -> impl Fn(MapError) -> IngressError {
+    move |error| IngressError::Map { map, error }
+}
+
+/// Treats the removal of a missing entry as a success.
+pub(super) fn ignore_missing(
+    map: &'static str,
+    result: Result<(), MapError>,
+) -> Result<(), IngressError> {
+    match result {
+        Err(MapError::KeyNotFound) => Ok(()),
+        Err(MapError::SyscallError(error))
+            if error.io_error.kind() == std::io::ErrorKind::NotFound =>
+        {
+            Ok(())
+        }
+        result => result.map_err(map_error(map)),
+    }
 }

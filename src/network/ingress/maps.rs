@@ -6,22 +6,20 @@
 use std::{
     borrow::BorrowMut,
     collections::{BTreeMap, BTreeSet},
-    time::Duration,
 };
 
 use aya::{
     Ebpf, Pod,
     maps::{Array, HashMap, LpmTrie, Map, MapData, MapError, lpm_trie::Key},
 };
-use nix::time::{ClockId, clock_gettime};
 
 use super::{
-    IngressError,
     desired_maps::DesiredMaps,
+    error::{IngressError, ignore_missing, map_error},
+    flows::Flows,
     layout::{
-        Address, Backend, BackendCounters, BackendKey, BackendState, CLOSED_STATES, DRAINING, Flow,
-        FlowKey, Frontend, FrontendKey, HEALTHY, OPEN_STATES, ORIGINAL, Pool, REPLY, Range,
-        SOURCE_RANGES, Settings, Table, TableKey,
+        Address, Backend, BackendCounters, BackendKey, BackendState, DRAINING, Frontend,
+        FrontendKey, HEALTHY, Pool, Range, SOURCE_RANGES, Settings, Table, TableKey,
     },
 };
 use crate::{model::spec::Protocol, topology::MAGLEV_TABLE_SIZE};
@@ -33,14 +31,6 @@ pub(super) const BACKENDS_MAX: usize = 65_536;
 /// Up to this number of backends, each is looked up by its key. For more, the whole map is read, for which the kernel
 /// iterates over all its buckets.
 const KEY_LOOKUPS_MAX: usize = 256;
-
-/// How long a closed connection, or an idle UDP flow, is kept after its last packet. The same as conntrack's
-/// (`nf_conntrack_tcp_timeout_time_wait`, `nf_conntrack_udp_timeout_stream`).
-const ENDED_FLOW_TTL: Duration = Duration::from_secs(120);
-
-/// How long a UDP client counts as connected after its last datagram. The same as conntrack's
-/// (`nf_conntrack_udp_timeout`).
-const UDP_FLOW_TTL: Duration = Duration::from_secs(30);
 
 /// The maps that the daemon reads and writes. If a field's name differs from its map's, its comment starts with the map's.
 pub(super) struct Maps {
@@ -58,7 +48,7 @@ pub(super) struct Maps {
     /// `outs`: the backends that the programs have ejected, and the reason.
     ejected: HashMap<MapData, u32, u32>,
     counts: Array<MapData, BackendCounters>,
-    flows: HashMap<MapData, FlowKey, Flow>,
+    pub(super) flows: Flows,
     /// `locals`: the node's own addresses.
     local_addresses: HashMap<MapData, Address, u32>,
     /// `peers`: the gateways of all nodes.
@@ -85,7 +75,7 @@ impl Maps {
             states: take_map(loaded, "states")?,
             ejected: take_map(loaded, "outs")?,
             counts: take_map(loaded, "counts")?,
-            flows: take_map(loaded, "flows")?,
+            flows: Flows(take_map(loaded, "flows")?),
             local_addresses: take_map(loaded, "locals")?,
             gateways: take_map(loaded, "peers")?,
             container_by_link: take_map(loaded, "ends")?,
@@ -264,9 +254,9 @@ impl Maps {
         )?;
         let backends: BTreeSet<u32> = removed_entries(&old.backends, &new.backends).collect();
         // The backend's index may be reused.
-        self.remove_flows(&backends, |_| true)?;
+        self.flows.remove_of_backends(&backends, |_| true)?;
         // Source ranges are checked at the start of a flow, and UDP flows do not end.
-        self.remove_flows(&newly_restricted(old, new), |key| {
+        self.flows.remove_of_backends(&newly_restricted(old, new), |key| {
             key.protocol == Protocol::Udp.number()
         })?;
         remove_entries("outs", &mut self.ejected, backends.into_iter())?;
@@ -290,40 +280,6 @@ impl Maps {
             &mut self.container_by_netns,
             removed_entries(&old.container_by_netns, &new.container_by_netns),
         )
-    }
-
-    fn remove_flows(
-        &mut self,
-        backends: &BTreeSet<u32>,
-        is_selected: impl Fn(&FlowKey) -> bool,
-    ) -> Result<(), IngressError> {
-        if backends.is_empty() {
-            return Ok(());
-        }
-        let has_backend = |flow: &Flow| backends.contains(&flow.backend);
-        let keys: Vec<FlowKey> = self
-            .flows
-            .iter()
-            .filter_map(Result::ok)
-            .filter(|(key, flow)| has_backend(flow) && is_selected(key))
-            .map(|(key, _)| key)
-            .collect();
-        self.remove_flows_if(keys, has_backend)
-    }
-
-    /// Removes the flows of these keys that are still obsolete. A scan of the map takes long, and meanwhile a new
-    /// connection may get a key. Without its flow, its packets could reach another replica and disturb connections there.
-    fn remove_flows_if(
-        &mut self,
-        keys: Vec<FlowKey>,
-        is_obsolete: impl Fn(&Flow) -> bool,
-    ) -> Result<(), IngressError> {
-        for key in keys {
-            if self.flows.get(&key, 0).is_ok_and(|flow| is_obsolete(&flow)) {
-                ignore_missing("flows", self.flows.remove(&key))?;
-            }
-        }
-        Ok(())
     }
 
     /// Those of `backends` that the programs have ejected, and the reason.
@@ -353,50 +309,6 @@ impl Maps {
     /// The counters of a backend.
     pub(super) fn counts(&self, index: u32) -> Result<BackendCounters, IngressError> {
         self.counts.get(&index, 0).map_err(map_error("counts"))
-    }
-
-    /// Removes flows that ended a while ago, so that they do not displace idle ones.
-    pub(super) fn remove_ended_flows(&mut self) -> Result<(), IngressError> {
-        let now = now();
-        let is_idle = |flow: &Flow| ENDED_FLOW_TTL < idle_time(flow, now);
-        let has_ended = |key: &FlowKey, flow: &Flow| {
-            CLOSED_STATES.contains(&flow.state) || key.protocol == Protocol::Udp.number()
-        };
-        let mut ended = vec![];
-        for (key, flow) in self.flows.iter().filter_map(Result::ok) {
-            if !is_idle(&flow) || !has_ended(&key, &flow) {
-                continue;
-            }
-            if key.direction != REPLY {
-                let reply = reply_key(&key, &flow);
-                // The reply direction may still be active.
-                if self.flows.get(&reply, 0).is_ok_and(|flow| !is_idle(&flow)) {
-                    continue;
-                }
-                ended.extend([key, reply]);
-            } else if flow.next_hop != 0 {
-                // The connection entered by another node, and only its reply direction is stored here.
-                ended.push(key);
-            }
-        }
-        self.remove_flows_if(ended, is_idle)
-    }
-
-    /// The number of open connections of each backend.
-    pub(super) fn open_connections(&self) -> BTreeMap<u32, u64> {
-        let now = now();
-        let is_active = |key: &FlowKey, flow: &Flow| {
-            key.protocol != Protocol::Udp.number() || idle_time(flow, now) < UDP_FLOW_TTL
-        };
-        let is_open = |(key, flow): &(FlowKey, Flow)| {
-            key.direction == ORIGINAL && OPEN_STATES.contains(&flow.state) && is_active(key, flow)
-        };
-        let mut open_connections: BTreeMap<u32, u64> = BTreeMap::new();
-        // A flow that disappears while the map is read is skipped.
-        for (_, flow) in self.flows.iter().filter_map(Result::ok).filter(is_open) {
-            *open_connections.entry(flow.backend).or_default() += 1;
-        }
-        open_connections
     }
 
     /// The number of dropped packets, by reason.
@@ -438,10 +350,6 @@ fn take_map<T: TryFrom<Map, Error = MapError>>(
     let loaded_map =
         loaded.take_map(map).ok_or_else(|| MapError::InvalidName { name: map.to_owned() });
     loaded_map.and_then(T::try_from).map_err(map_error(map))
-}
-
-fn map_error(map: &'static str) -> impl Fn(MapError) -> IngressError {
-    move |error| IngressError::Map { map, error }
 }
 
 fn collect_entries<K: Ord, V>(
@@ -487,38 +395,4 @@ fn remove_entries<K: Pod, V: Pod>(
         ignore_missing(name, map.remove(&key))?;
     }
     Ok(())
-}
-
-/// The flow key of a connection's reply direction.
-fn reply_key(key: &FlowKey, flow: &Flow) -> FlowKey {
-    FlowKey {
-        from: flow.to,
-        to: flow.from,
-        from_port: flow.to_port,
-        to_port: flow.from_port,
-        direction: REPLY,
-        ..*key
-    }
-}
-
-/// The time by the clock that the eBPF programs use.
-fn now() -> Duration {
-    clock_gettime(ClockId::CLOCK_MONOTONIC).map(Duration::from).unwrap_or_default()
-}
-
-/// The time since the last packet of a flow.
-fn idle_time(flow: &Flow, now: Duration) -> Duration {
-    now.saturating_sub(Duration::from_nanos(flow.last_seen_ns))
-}
-
-fn ignore_missing(map: &'static str, result: Result<(), MapError>) -> Result<(), IngressError> {
-    match result {
-        Err(MapError::KeyNotFound) => Ok(()),
-        Err(MapError::SyscallError(error))
-            if error.io_error.kind() == std::io::ErrorKind::NotFound =>
-        {
-            Ok(())
-        }
-        result => result.map_err(map_error(map)),
-    }
 }

@@ -8,6 +8,7 @@ mod error;
 mod map_contents;
 mod desired_maps;
 mod layout;
+mod flows;
 mod maps;
 mod id_allocator;
 mod programs;
@@ -168,7 +169,7 @@ impl Ingress {
         if self.contents.current().backend_by_address.is_empty() {
             return Ok(all_stats);
         }
-        let open_connections = self.maps.open_connections();
+        let open_connections = self.maps.flows.open_connections();
         for (key, index) in &self.contents.current().backend_by_address {
             let Some(protocol) = Protocol::from_number(key.protocol) else { continue };
             let address =
@@ -190,7 +191,7 @@ impl Ingress {
 
     /// Removes flows that ended a while ago.
     pub fn remove_ended_flows(&mut self) -> Result<(), IngressError> {
-        self.maps.remove_ended_flows()
+        self.maps.flows.remove_ended()
     }
 
     /// The number of dropped packets, by reason.
