@@ -7,7 +7,7 @@ use std::{
 
 use age::x25519;
 use rand_core::{OsRng, RngCore};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use zeroize::Zeroizing;
 
 use super::ClusterAdmin;
@@ -97,24 +97,15 @@ impl ClusterAdmin {
     async fn change_lock(&self, key: Key, is_locked: bool) -> Result<LockId, Refusal> {
         self.require_cluster()?;
         let vault = self.vault.get().map_err(|error| Refusal::Conflict(error.to_string()))?;
-        self.wait_until_key_replicated().await;
+        // Another member has the newest key soon after a rotation. Otherwise the node refuses the lock, and says why.
+        wait_until(|| is_key_replicated(&self.state(), self.identity.id(), self.keys().newest()))
+            .await;
         let request = LockRequest { key, is_locked, identity: vault.identity() };
         let answer = self.execute(Request::LockSecrets(Box::new(request))).await?;
         let Response::SecretsLocked(lock) = answer else {
             return Err(Refusal::Conflict(format!("this is no lock: {answer:?}")));
         };
         Ok(lock)
-    }
-
-    /// Waits until another member has the cluster's newest key, as it does soon after a rotation.
-    async fn wait_until_key_replicated(&self) {
-        let replicated = async {
-            while !is_key_replicated(&self.state(), self.identity.id(), self.keys().newest()) {
-                sleep(Duration::from_millis(10)).await;
-            }
-        };
-        // Otherwise the node refuses the lock, and says why.
-        let _ = timeout(OPEN_TIMEOUT, replicated).await;
     }
 
     /// Adds the share of one person. Unlocks the secrets once there are [`THRESHOLD`] shares.
@@ -153,20 +144,18 @@ impl ClusterAdmin {
                     "the {THRESHOLD} shares do not open the secrets, so one of them is forged ({error}): begin again"
                 ))
             })?;
-            self.wait_until_open().await;
+            // The vault opens soon after the node has the key. Otherwise the response says that it is not open.
+            wait_until(|| self.current_lock_status().is_open).await;
         }
         Ok(self.current_lock_status())
     }
+}
 
-    /// Waits until this node can open the secrets, as it does soon after it has the key of the lock.
-    async fn wait_until_open(&self) {
-        let opened = async {
-            while !self.current_lock_status().is_open {
-                sleep(Duration::from_millis(10)).await;
-            }
-        };
-        // Otherwise the response says that they are not open.
-        let _ = timeout(OPEN_TIMEOUT, opened).await;
+/// Waits until a condition holds, for at most [`OPEN_TIMEOUT`].
+async fn wait_until(condition: impl Fn() -> bool + Send) {
+    let deadline = Instant::now() + OPEN_TIMEOUT;
+    while !condition() && Instant::now() < deadline {
+        sleep(Duration::from_millis(10)).await;
     }
 }
 
