@@ -311,7 +311,7 @@ impl Drain<'_> {
             let explanation =
                 explanations.get(&(container.project.as_str(), container.service.as_str()));
             let reason = match container.one_off {
-                true => Some("it is of `fizz run`, and goes when it ends".to_owned()),
+                true => Some("it was started by `fizz run`, and stays until it exits".to_owned()),
                 false => explanation.and_then(|explanation| {
                     explain::unmovable_reason(explanation, &self.node.id, container.slot)
                 }),

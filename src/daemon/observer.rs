@@ -30,7 +30,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// After this time all containers are listed a second time, for changes before the event stream had started.
 const SECOND_LIST_DELAY: Duration = Duration::from_secs(2);
 
-/// How often the list is repeated if containers change meanwhile.
+/// The maximum number of attempts to list containers while they keep changing.
 const LIST_ATTEMPTS_MAX: u32 = 4;
 
 /// The shortest and the longest delay before the next attempt to reach the runtime. It doubles with each attempt.
@@ -43,7 +43,7 @@ pub(super) struct Observer {
     pub(super) node: NodeId,
     /// The runtime.
     pub(super) runtime: Arc<dyn Runtime>,
-    /// Inspects containers and local resources.
+    /// Inspects containers and the node's inventory.
     pub(super) inspector: Arc<ContainerInspector>,
     /// Where events for the node are sent.
     pub(super) events: mpsc::Sender<Event>,
@@ -151,7 +151,7 @@ impl Observer {
         Ok(format!("{} {}", info.name, info.version).trim_end().into())
     }
 
-    /// Asks for the local resources, as there are no events for these.
+    /// Asks for the node's volumes, images, devices and taken ports, as there are no events for these.
     async fn query_inventory(&self) -> Result<NodeInventory, Disconnected> {
         let resources = timeout(ANSWER_TIMEOUT, self.inspector.runtime_resources())
             .await
@@ -159,7 +159,7 @@ impl Observer {
         Ok(self.inspector.with_paths_and_images(resources).await)
     }
 
-    /// Reports the runtime and the local resources to the node.
+    /// Reports the runtime and the inventory to the node.
     async fn report_runtime(
         &self,
         runtime: &Arc<str>,

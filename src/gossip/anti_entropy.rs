@@ -24,7 +24,7 @@ const IDLE_EXCHANGE_INTERVAL: Millis = Millis(100);
 impl Gossip {
     /// The state that a peer's packets are compared with.
     pub(super) fn local_state<'a>(&self, state: &'a ClusterState) -> LocalState<'a> {
-        LocalState { state, is_gc_safe: self.is_gc_safe }
+        LocalState { state, allows_tombstone_gc: self.allows_tombstone_gc }
     }
 
     /// Compares an ack's digest. If it differs from this member's digest, an exchange starts, unless the last one was
@@ -43,7 +43,7 @@ impl Gossip {
             self.note_peer_vector(
                 peer,
                 state.version_vector_shared(),
-                ack_payload.is_gc_safe,
+                ack_payload.allows_tombstone_gc,
                 state,
             );
         } else if peer_digest != self.durable_digest {
@@ -82,8 +82,8 @@ impl Gossip {
         state: &mut Arc<ClusterState>,
         now: Now,
     ) -> Option<UndeliveredWrites> {
-        if let Some((peer_vector, is_gc_safe)) = output.peer_vector {
-            self.note_peer_vector(peer, Arc::new(peer_vector), is_gc_safe, state);
+        if let Some((peer_vector, allows_tombstone_gc)) = output.peer_vector {
+            self.note_peer_vector(peer, Arc::new(peer_vector), allows_tombstone_gc, state);
         }
         let (mut is_incomplete, mut undelivered) = (false, UndeliveredWrites::default());
         for bytes in &output.writes {
@@ -112,11 +112,11 @@ impl Gossip {
         &mut self,
         peer: NodeId,
         peer_vector: Arc<VersionVector>,
-        is_gc_safe: bool,
+        allows_tombstone_gc: bool,
         state: &ClusterState,
     ) {
         self.check_for_restored_backup(peer_vector.last_sequence(state.writer_id()));
-        if is_gc_safe {
+        if allows_tombstone_gc {
             let known = self.acknowledged_vectors.entry(peer).or_default();
             // While no member writes, all vectors are the same and shared.
             if !Arc::ptr_eq(known, &peer_vector) {

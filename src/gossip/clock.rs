@@ -27,7 +27,7 @@ impl Clock {
     /// The peer read its clock at some time during the round trip. So an ack that is processed late does not make
     /// either clock look wrong.
     #[must_use]
-    pub fn min_offset_from(self, received: u64, round_trip: u64) -> i64 {
+    pub fn offset_beyond_round_trip(self, received: u64, round_trip: u64) -> i64 {
         let offset = self.offset_from(received);
         let behind = offset.saturating_add_unsigned(round_trip).min(0);
         if 0 < offset { offset } else { behind }
@@ -48,7 +48,8 @@ mod tests {
             (sent - 700, sent + 5_000, -700),
             (sent + 5_700, sent + 5_000, 700),
         ] {
-            let offset = Clock::from_millis(read).min_offset_from(processed, processed - sent);
+            let offset =
+                Clock::from_millis(read).offset_beyond_round_trip(processed, processed - sent);
             assert_eq!(offset, error, "read at {read}, processed at {processed}");
         }
     }

@@ -87,7 +87,7 @@ pub(super) struct LocalState<'a> {
     /// The replicated state.
     pub(super) state: &'a ClusterState,
     /// Whether others may use this state's version vector to collect tombstones.
-    pub(super) is_gc_safe: bool,
+    pub(super) allows_tombstone_gc: bool,
 }
 
 /// An exchange with one peer.
@@ -188,7 +188,7 @@ impl Exchanges {
         };
         let vector =
             exchange.initial_vector.with_buckets_replaced(versions.buckets, &versions.vector);
-        let peer_vector = (!needs_stream).then(|| (vector.clone(), versions.is_gc_safe));
+        let peer_vector = (!needs_stream).then(|| (vector.clone(), versions.allows_tombstone_gc));
         if needs_stream || versions.buckets == BucketSet(0) {
             self.active.remove(&exchange_id);
             // If too many entries differ, both sides fetch by stream. If none differs, the exchange has ended.
@@ -226,7 +226,7 @@ impl Exchanges {
         let Some(versions) = versions else { return output };
         let vector =
             exchange.initial_vector.with_buckets_replaced(versions.buckets, &versions.vector);
-        output.peer_vector = Some((vector.clone(), versions.is_gc_safe));
+        output.peer_vector = Some((vector.clone(), versions.allows_tombstone_gc));
         if exchange_id.initiator == Initiator::Peer {
             output.packets = packets_for_peer(exchange_id, &vector, versions.buckets, local);
         }
@@ -304,7 +304,7 @@ fn packets_for_peer(
     buckets: BucketSet,
     local: LocalState<'_>,
 ) -> Vec<Packet> {
-    let LocalState { state, is_gc_safe } = local;
+    let LocalState { state, allows_tombstone_gc } = local;
     // The peer of an exchange sends its writes back to the initiator.
     let (number, to_initiator) = (exchange_id.number, exchange_id.initiator == Initiator::Peer);
     let use_stream = || vec![Packet::UseStream { number }];
@@ -333,7 +333,7 @@ fn packets_for_peer(
     }
     let packet_count = u16::try_from(batches.len()).unwrap_or(u16::MAX);
     // Only the first packet has the versions.
-    let mut versions = Some(BucketVersions { buckets, vector, is_gc_safe });
+    let mut versions = Some(BucketVersions { buckets, vector, allows_tombstone_gc });
     let packet = |(writes, index)| Packet::Writes {
         number,
         to_initiator,
@@ -357,7 +357,10 @@ fn versions_of(
     local: LocalState<'_>,
     buckets: impl Iterator<Item = usize>,
 ) -> (BucketVersions, bool) {
-    let mut versions = BucketVersions { is_gc_safe: local.is_gc_safe, ..BucketVersions::default() };
+    let mut versions = BucketVersions {
+        allows_tombstone_gc: local.allows_tombstone_gc,
+        ..BucketVersions::default()
+    };
     for bucket in buckets {
         let buckets = versions.buckets.with(bucket);
         let vector = local.state.version_vector().restricted_to(buckets);

@@ -30,7 +30,7 @@ impl Gossip {
     pub(super) fn update_clock_offset(&mut self, peer: NodeId, clock: Clock, now: Now) {
         let Some(ping_sent_at) = self.swim.last_acked_ping(peer) else { return };
         let round_trip = now.moment - ping_sent_at;
-        let offset = clock.min_offset_from(now.wall.0, round_trip.0);
+        let offset = clock.offset_beyond_round_trip(now.wall.0, round_trip.0);
         if offset != 0 || round_trip <= CLOCK_ERROR_MAX {
             self.clock_offsets.insert(peer, offset);
         }
@@ -45,7 +45,7 @@ impl Gossip {
     ) {
         let me = self.me;
         for &id in nodes.iter().filter(|id| **id != me) {
-            let record = state.member(id);
+            let record = state.admitted_node(id);
             // Acknowledgements from before a member's restart, or under another writer id, are dropped: its data
             // directory may have been restored. It sends new ones.
             let writer = record.map(|node| (node.writer, Incarnation(node.incarnation)));
@@ -97,7 +97,7 @@ impl Gossip {
     fn ack_payload(&self, now: Now) -> AckPayload {
         AckPayload {
             digest: self.durable_digest,
-            is_gc_safe: self.is_gc_safe,
+            allows_tombstone_gc: self.allows_tombstone_gc,
             clock: Clock::from_millis(now.wall.0),
         }
     }

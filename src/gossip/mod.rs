@@ -88,7 +88,7 @@ pub struct Gossip {
     /// The digest of the durable state.
     durable_digest: Digest,
     /// Whether others may use this member's version vector to collect tombstones.
-    is_gc_safe: bool,
+    allows_tombstone_gc: bool,
     /// When the last new write of another member arrived.
     last_change_at: Moment,
     /// When this member last started an exchange.
@@ -127,7 +127,7 @@ impl Gossip {
             writers: BTreeMap::new(),
             clock_offsets: BTreeMap::new(),
             durable_digest: state.digest(),
-            is_gc_safe: false,
+            allows_tombstone_gc: false,
             last_change_at: now.moment,
             last_exchange_at: None,
             started_at: now.moment,
@@ -181,8 +181,8 @@ impl Gossip {
     }
 
     /// Sets the digest of the durable state, and whether others may use its version vector to collect tombstones.
-    pub fn set_durable_digest(&mut self, digest: Digest, is_gc_safe: bool) {
-        (self.durable_digest, self.is_gc_safe) = (digest, is_gc_safe);
+    pub fn set_durable_digest(&mut self, digest: Digest, allows_tombstone_gc: bool) {
+        (self.durable_digest, self.allows_tombstone_gc) = (digest, allows_tombstone_gc);
     }
 
     /// Whether this member may write.

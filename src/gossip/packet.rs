@@ -80,7 +80,7 @@ pub struct AckPayload {
     /// The digest of the sender's durable version vector.
     pub digest: Digest,
     /// Whether the receiver may use the sender's version vector to collect tombstones.
-    pub is_gc_safe: bool,
+    pub allows_tombstone_gc: bool,
     /// The sender's wall clock.
     pub clock: Clock,
 }
@@ -108,7 +108,7 @@ pub struct BucketVersions {
     /// The version vector, restricted to these buckets.
     pub vector: VersionVector,
     /// Whether the receiver may use the sender's version vector to collect tombstones.
-    pub is_gc_safe: bool,
+    pub allows_tombstone_gc: bool,
 }
 
 impl Packet {
@@ -119,7 +119,7 @@ impl Packet {
         match self {
             Self::Swim(message, ack_payload) => Self::Swim(
                 message,
-                ack_payload.map(|payload| AckPayload { is_gc_safe: false, ..payload }),
+                ack_payload.map(|payload| AckPayload { allows_tombstone_gc: false, ..payload }),
             ),
             Self::Broadcast(range, BroadcastPayload { updates, writes, mut announcements }) => {
                 announcements.extend(writes.iter().filter_map(|write| decode_dot(write)));
@@ -128,7 +128,7 @@ impl Packet {
             Self::CompareReply { number, versions, needs_stream, last_seen_of_receiver } => {
                 Self::CompareReply {
                     number,
-                    versions: BucketVersions { is_gc_safe: false, ..versions },
+                    versions: BucketVersions { allows_tombstone_gc: false, ..versions },
                     needs_stream,
                     last_seen_of_receiver,
                 }

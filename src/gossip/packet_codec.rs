@@ -83,8 +83,9 @@ impl From<&Packet> for PacketForm {
                         )
                     }
                     MessageKind::Ack { probe_number, incarnation } => {
-                        let ack_payload = ack_payload
-                            .map(|payload| (payload.clock.0, payload.digest, payload.is_gc_safe));
+                        let ack_payload = ack_payload.map(|payload| {
+                            (payload.clock.0, payload.digest, payload.allows_tombstone_gc)
+                        });
                         Self::Ack(probe_number, incarnation.0, ack_payload, updates)
                     }
                     MessageKind::PingReq { probe_number, target } => {
@@ -147,10 +148,8 @@ impl From<PacketForm> for Packet {
             }
             PacketForm::Ack(probe_number, incarnation, ack_payload, forms) => {
                 let kind = MessageKind::Ack { probe_number, incarnation: Incarnation(incarnation) };
-                let ack_payload = ack_payload.map(|(clock, digest, is_gc_safe)| AckPayload {
-                    digest,
-                    is_gc_safe,
-                    clock: Clock(clock),
+                let ack_payload = ack_payload.map(|(clock, digest, allows_tombstone_gc)| {
+                    AckPayload { digest, allows_tombstone_gc, clock: Clock(clock) }
                 });
                 Self::Swim(Message { kind, updates: updates(forms) }, ack_payload)
             }
@@ -258,14 +257,14 @@ struct BucketVersionsForm([u8; 8], Vec<DotForm>, bool);
 impl From<&BucketVersions> for BucketVersionsForm {
     fn from(versions: &BucketVersions) -> Self {
         let vector = versions.vector.iter().map(DotForm::from).collect();
-        Self(versions.buckets.0.to_be_bytes(), vector, versions.is_gc_safe)
+        Self(versions.buckets.0.to_be_bytes(), vector, versions.allows_tombstone_gc)
     }
 }
 
 impl From<BucketVersionsForm> for BucketVersions {
-    fn from(BucketVersionsForm(buckets, vector, is_gc_safe): BucketVersionsForm) -> Self {
+    fn from(BucketVersionsForm(buckets, vector, allows_tombstone_gc): BucketVersionsForm) -> Self {
         let buckets = BucketSet(u64::from_be_bytes(buckets));
-        Self { buckets, vector: vector.into_iter().map(Dot::from).collect(), is_gc_safe }
+        Self { buckets, vector: vector.into_iter().map(Dot::from).collect(), allows_tombstone_gc }
     }
 }
 
@@ -296,12 +295,13 @@ mod tests {
             suspected_incarnation: Some(Incarnation(6)),
         };
         let ack = MessageKind::Ack { probe_number: 700, incarnation: Incarnation(1 << 30) };
-        let ack_payload = AckPayload { digest: [9; 16], is_gc_safe: true, clock: Clock([1, 2, 3]) };
+        let ack_payload =
+            AckPayload { digest: [9; 16], allows_tombstone_gc: true, clock: Clock([1, 2, 3]) };
         let dot = Dot { writer: WriterId(5), sequence: 300 };
         let versions = BucketVersions {
             buckets: BucketSet(1),
             vector: VersionVector::from_iter([dot]),
-            is_gc_safe: true,
+            allows_tombstone_gc: true,
         };
         let writes = vec![vec![0xaa, 0xbb]];
         let payload = BroadcastPayload {

@@ -59,11 +59,11 @@ pub(super) fn admit(
 /// restored backup is found by its name, as it may be another machine.
 fn earlier_settings(store: &Store, node: NodeId, name: &NodeName) -> NodeSettings {
     let nodes = store.state.nodes();
-    if let Some(record) = nodes.get(&node).filter(|node| !node.is_from_backup()) {
-        // The node was drained before it left.
+    if let Some(record) = nodes.get(&node).filter(|node| !node.is_backup_placeholder()) {
+        // The availability is reset, as it is still that of the drain before the node left.
         return NodeSettings { availability: Availability::Open, ..record.settings.clone() };
     }
-    let mut saved = nodes.iter().map(|(_, node)| node).filter(|node| node.is_from_backup());
+    let mut saved = nodes.iter().map(|(_, node)| node).filter(|node| node.is_backup_placeholder());
     saved.find(|node| node.name == *name).map(|node| node.settings.clone()).unwrap_or_default()
 }
 
@@ -75,7 +75,7 @@ pub(super) fn readmit(
     now: Now,
 ) -> Result<Response, Refusal> {
     let not_found = || Refusal::NotFound { what: "node", name: node.to_string() };
-    let mut record = NodeRecord::clone(store.state.member(node).ok_or_else(not_found)?);
+    let mut record = NodeRecord::clone(store.state.admitted_node(node).ok_or_else(not_found)?);
     record.writer = writer;
     if record.is_member() {
         // As the record says that it is alive again, the cluster returns to an encoding version that it can read.
@@ -95,7 +95,7 @@ pub(super) fn remove_node(
     now: Now,
 ) -> Result<Response, Refusal> {
     let not_found = || Refusal::NotFound { what: "node", name: node.to_string() };
-    let current = store.state.member(node).cloned().ok_or_else(not_found)?;
+    let current = store.state.admitted_node(node).cloned().ok_or_else(not_found)?;
     if node == store.me {
         let reason = "a node does not remove itself: use `fizz leave`";
         return Err(Refusal::Conflict(reason.to_owned()));

@@ -62,7 +62,7 @@ pub use request::{
         RotateSecretRequest, RunRequest, ServiceVerb,
     },
     upgrade::{UpgradeRequest, UpgradeStart, UpgradeVerb},
-    volume::{VolumeAction, VolumeRequest, VolumeTask, retained_volume_name},
+    volume::{VolumeAction, VolumeRequest, VolumeTask, former_owner_copy_name},
 };
 pub use response::{
     DataLocation, DeploymentPlan, PlacementExplanation, PlannedAction, PlannedService,
@@ -180,7 +180,7 @@ impl Node {
                 store.cluster.key_unwrapped(epoch, key);
                 store.apply_lock_records();
             }
-            // A key that does not open its lock is fetched again.
+            // A wrong key for the lock on the secrets is discarded and fetched again.
             Event::LockKey(lock, key) => drop(self.accept_lock_key(lock, key)),
             Event::Underlay(underlay) => underlay_changed(store, *underlay),
             Event::ProbeMembers(nodes) => {
@@ -232,7 +232,7 @@ impl Node {
     fn reconcile_due(&mut self, now: Now) {
         let Self { store, agent, volumes, .. } = self;
         store.decode_due_projects(now);
-        store.advertise_external_uses(now);
+        store.advertise_taken_ports_and_names(now);
         agent.handle_timers(store, now);
         store.update_members(now);
         agent.update_addresses(store, now);
@@ -261,7 +261,7 @@ impl Node {
         &self.store.state
     }
 
-    /// The placements of a project from this node's last reconcile pass, for comparison.
+    /// The placements of a project from this node's last reconcile pass. The simulator checks that all nodes agree.
     #[must_use]
     pub fn placements(&self, project: &ProjectName) -> Option<&Placements> {
         self.store.projects.placements(project)

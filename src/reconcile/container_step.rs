@@ -79,7 +79,7 @@ pub(super) struct ReplicaContext<'a> {
     /// What a start waits for, if anything.
     pub(super) blocked: Option<&'a Arc<str>>,
     /// The same, but only if the wait will end without help. Nothing else delays a restart by the restart policy.
-    pub(super) transient_blocker: Option<&'a Arc<str>>,
+    pub(super) restart_waits_for: Option<&'a Arc<str>>,
     /// What must be created first, if anything.
     pub(super) missing_dependency: Option<&'a Arc<str>>,
     /// Whether dependents that must stop first are still running.
@@ -138,7 +138,7 @@ pub(super) fn next_step(
             // After a reboot all containers have stopped and start in dependency order again.
             let blocked = match cause {
                 StartReason::Wanted => ctx.blocked,
-                StartReason::RestartPolicy => ctx.transient_blocker,
+                StartReason::RestartPolicy => ctx.restart_waits_for,
             };
             Some(match gate_reason.as_ref().or(blocked) {
                 Some(reason) => Step::Wait(id, reason.clone()),

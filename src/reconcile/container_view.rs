@@ -50,16 +50,15 @@ impl ContainerView<'_> {
 
     /// Whether it was created from this template and need not be replaced.
     pub(super) fn is_current(&self, template: &Template, restart: RestartSpec) -> bool {
-        self.matches_template(template) && self.is_usable(restart)
+        self.matches_template(template) && !self.must_be_replaced(restart)
     }
 
-    /// Whether it need not be replaced: its liveness check has not failed for good, and the containers whose namespaces
-    /// it shares still exist.
-    pub(super) fn is_usable(&self, restart: RestartSpec) -> bool {
+    /// Whether its liveness check has failed for good, or a container whose namespaces it shares no longer exists.
+    pub(super) fn must_be_replaced(&self, restart: RestartSpec) -> bool {
         // A completed job does not need its namespaces any more.
         let has_lost_namespaces = self.shared_namespaces == SharedNamespaces::Gone
             && !(self.is_job && self.is_completed());
-        !needs_replacement(self.record, restart) && !has_lost_namespaces
+        needs_replacement(self.record, restart) || has_lost_namespaces
     }
 
     /// Whether it has carried out all start and restart requests, so that its state reflects the current definition and
@@ -69,9 +68,9 @@ impl ContainerView<'_> {
         // A container that is still running after a stop request is marked as having carried out a start request only
         // once it has ended. Nothing waits for that.
         let has_ignored_stop = self.record.stopped_on_request && self.record.state.is_up();
-        let has_applied_starts =
-            has_completed || has_ignored_stop || self.record.has_applied_starts(service);
-        has_applied_starts && service.restart_requests <= self.record.applied_restarts
+        let has_handled_start_requests =
+            has_completed || has_ignored_stop || self.record.has_handled_start_requests(service);
+        has_handled_start_requests && service.restart_requests <= self.record.applied_restarts
     }
 
     /// Whether it runs and must stop for a restart request, or for the restart of a dependency.

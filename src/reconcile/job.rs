@@ -170,7 +170,7 @@ fn steps_to_run(
     let candidates = containers.iter().filter(|container| {
         container.record.node == assignment.node
             && is_up_to_date(container)
-            && (has_finished(container) || container.is_usable(context.restart))
+            && (has_finished(container) || !container.must_be_replaced(context.restart))
     });
     // A finished container has precedence over one that another node started before it knew the result.
     let current =

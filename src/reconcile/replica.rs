@@ -65,8 +65,8 @@ fn steps_to_keep_stopped(
     if current.record.runtime_id.is_none() {
         let create =
             create_step(current.record.id, false, StartReason::Wanted, ctx.missing_dependency);
-        let is_requested =
-            !current.record.state.has_ended() || !current.record.has_applied_starts(service);
+        let is_requested = !current.record.state.has_ended()
+            || !current.record.has_handled_start_requests(service);
         return if is_local && is_requested && !current.busy { vec![create] } else { vec![] };
     }
     let others = local_containers(containers, ctx)
@@ -96,7 +96,7 @@ impl<'i, 'a> ReplicaContainers<'i, 'a> {
     ) -> Self {
         let may_be_current = |container: &&ContainerView<'_>| {
             container.record.node == assignment.node
-                && container.is_usable(ctx.restart)
+                && !container.must_be_replaced(ctx.restart)
                 && has_target_template(container, service, ctx)
         };
         // A container from another template may still fail after it has become healthy.
@@ -176,8 +176,9 @@ fn record_step(
     let is_in_backoff = containers
         .iter()
         .any(|container| container.backing_off && has_target_template(container, service, ctx));
-    let is_vacant =
-        containers.iter().all(|container| !container.alive || !container.is_usable(ctx.restart));
+    let is_vacant = containers
+        .iter()
+        .all(|container| !container.alive || container.must_be_replaced(ctx.restart));
     let may_create =
         assignment.node == ctx.me && !is_in_backoff && (ctx.update.may_surge || is_vacant);
     let template_version = match (ctx.update.may_update, &service.previous) {
@@ -217,10 +218,10 @@ fn old_container_step(
     let may_start = all_stopped && (current.record.node == ctx.me || ctx.singleton_gate.is_none());
     let may_continue = container.record.state.has_ended()
         && !container.record.is_withdrawn()
-        && container.is_usable(ctx.restart);
+        && !container.must_be_replaced(ctx.restart);
     // Until the new container may start, the old one is kept running, and restarted if it ends.
     if is_waiting && may_start && may_continue {
-        let unblocked = ReplicaContext { blocked: None, transient_blocker: None, ..ctx };
+        let unblocked = ReplicaContext { blocked: None, restart_waits_for: None, ..ctx };
         return next_step(container, service, unblocked);
     }
     // The old container serves until the new one can.
@@ -229,7 +230,7 @@ fn old_container_step(
     } else {
         // The new container may still fail, so the old one stays until the monitor period is over.
         let is_replaced = current.is_serving() && ctx.update.monitor <= current.time_in_state;
-        is_replaced || current.is_done(ctx.restart) || !container.is_usable(ctx.restart)
+        is_replaced || current.is_done(ctx.restart) || container.must_be_replaced(ctx.restart)
     };
     let is_created = current.record.runtime_id.is_some();
     let is_removable = is_created && (may_stop || !container.alive);

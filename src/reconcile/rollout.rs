@@ -408,7 +408,7 @@ fn replica_status(
             .iter()
             .any(|container| container.alive && container.record.node != assignment.node);
         let is_on_new_node = containers.iter().any(|container| {
-            container.record.node == assignment.node && container.is_usable(restart)
+            container.record.node == assignment.node && !container.must_be_replaced(restart)
         });
         return match (is_running, runs_on_old_node && is_on_new_node) {
             (false, _) => ReplicaStatus::Missing,

@@ -144,7 +144,7 @@ fn steps(
         let replica_context = ReplicaContext {
             me,
             blocked: blocked.map(|blocked| &blocked.waiting),
-            transient_blocker: blocked
+            restart_waits_for: blocked
                 .filter(|blocked| !blocked.is_permanent)
                 .map(|blocked| &blocked.waiting),
             missing_dependency: service_context.missing_dependency.as_ref(),

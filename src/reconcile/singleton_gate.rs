@@ -17,7 +17,7 @@ pub struct SingletonGate {
     pub blocks_new: Option<Arc<str>>,
     /// How long a new container's record must exist before the container starts, so that all nodes have seen the
     /// record.
-    pub announce_time: Millis,
+    pub record_age_min: Millis,
     /// The time until the next reconcile pass, if nothing happens before.
     pub wake: Option<Millis>,
     /// Whether this node stops its singletons until other nodes answer again.
@@ -31,7 +31,7 @@ impl SingletonGate {
             return self.blocks_all.clone();
         }
         let announcement = || {
-            (container.time_in_state < self.announce_time)
+            (container.time_in_state < self.record_age_min)
                 .then(|| "all nodes to have heard of it".into())
         };
         self.blocks_new.clone().or_else(announcement)
@@ -43,7 +43,7 @@ impl SingletonGate {
             .iter()
             .filter(|container| container.record.node == me && !container.lease_held);
         let remaining = new_containers
-            .map(|container| self.announce_time - container.time_in_state)
+            .map(|container| self.record_age_min - container.time_in_state)
             .filter(|millis| *millis != Millis(0));
         remaining.chain(self.wake).min()
     }

@@ -201,7 +201,7 @@ impl<'a> PlacementContext<'a> {
             rules.waits_for_dead_nodes() || node.schedulability != Schedulability::Dead
         };
         rules
-            .data_affinities()
+            .local_volumes_and_paths()
             .find_map(|resource| self.missing_resource(resource, index, is_considered))
     }
 

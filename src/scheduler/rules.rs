@@ -200,14 +200,14 @@ impl PlacementRules {
     }
 
     /// The volumes and paths that bind the service to the nodes that have them.
-    pub fn data_affinities(&self) -> impl Iterator<Item = &String> {
+    pub fn local_volumes_and_paths(&self) -> impl Iterator<Item = &String> {
         self.volumes.iter().chain(&self.external_volumes).chain(&self.paths)
     }
 
     /// Whether any local volume or path binds the service to a node.
     #[must_use]
     pub fn has_local_data(&self) -> bool {
-        self.data_affinities().next().is_some()
+        self.local_volumes_and_paths().next().is_some()
     }
 
     /// Whether the service's containers write to a local volume.

@@ -159,7 +159,7 @@ impl ClusterState {
             }
             let (outcome, writer) = (self.collections.merge_outcome(&write), write.dot.writer);
             if !self.context.has_room_for(write.dot, &outcome) {
-                // The cloud may have dots of this call that the vector can cover already.
+                // Superseded writes that arrived out of order take space until the vector covers them, which it may by now.
                 self.context.advance(writer, &mut update);
             }
             if !self.context.has_room_for(write.dot, &outcome) {
@@ -205,7 +205,7 @@ impl ClusterState {
     /// Updates the newest encoding version that a node reads, if this is the key of a node.
     pub(super) fn update_member_encoding_version(&mut self, record_key: &RecordKey) {
         let RecordKey::Node(id) = record_key else { return };
-        let record = self.member(*id);
+        let record = self.admitted_node(*id);
         let encoding_version_max = record
             .filter(|node| node.limits_encoding_version())
             .map(|node| node.encoding_version_max());
@@ -261,8 +261,8 @@ impl ClusterState {
         self.member_encoding_versions.newest_common().min(self.encoding_version_max)
     }
 
-    /// The encoding version for writes that are sent to a member. It is never newer than the member reads, even if
-    /// others no longer write what a dead member can read.
+    /// The encoding version for writes that are sent to a member. It is never newer than that member can read, even if
+    /// the member is dead and the others write a newer version.
     #[must_use]
     pub fn encoding_version_for(&self, member: NodeId) -> EncodingVersion {
         self.nodes()
@@ -271,7 +271,7 @@ impl ClusterState {
             .min(self.encoding_version())
     }
 
-    /// The members because of which the others write an older encoding version than they read.
+    /// The members that hold the cluster at an older encoding version.
     pub fn outdated_members(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.member_encoding_versions.outdated_members()
     }
@@ -297,8 +297,8 @@ impl ClusterState {
         self.nodes().get(&id).map_or_else(|| id.to_string(), |node| node.name.to_string())
     }
 
-    /// Whether a node has left or was removed. This is also true if the node wrote its record at the same time. Then it
-    /// must join again.
+    /// Whether a node has left or was removed. A removal wins over the node's own concurrent write, and the node must
+    /// then join again.
     #[must_use]
     pub fn has_left(&self, node: NodeId) -> bool {
         let nodes = self.nodes();
@@ -310,14 +310,14 @@ impl ClusterState {
 
     /// The record of a node that was admitted and has not left.
     #[must_use]
-    pub fn member(&self, node: NodeId) -> Option<&Arc<NodeRecord>> {
+    pub fn admitted_node(&self, node: NodeId) -> Option<&Arc<NodeRecord>> {
         self.nodes().get(&node).filter(|_| !self.has_left(node))
     }
 
     /// Whether a node was admitted and has not left.
     #[must_use]
     pub fn is_admitted(&self, node: NodeId) -> bool {
-        self.member(node).is_some()
+        self.admitted_node(node).is_some()
     }
 
     /// The tombstones of node records that were not collected yet.

@@ -196,7 +196,7 @@ impl ClusterState {
     /// Whether other members may use the version vector to collect tombstones (see
     /// [`acknowledgement`](Self::acknowledgement)).
     #[must_use]
-    pub fn is_gc_safe(&self) -> bool {
+    pub fn allows_tombstone_gc(&self) -> bool {
         self.acknowledgement(|writer| self.is_known_writer(writer)).is_some()
     }
 

@@ -226,19 +226,16 @@ impl LockedVolume<'_> {
         self.blocking("install the copy of", move || copies::rename_durably(&data, &path)).await
     }
 
-    /// Renames the data to `retained_volume_name`, or to that with a number if it is taken. Nothing is kept of a volume without
+    /// Renames the data to `new_name`, or to that with a number if it is taken. Nothing is kept of a volume without
     /// files.
-    pub async fn set_aside(&self, retained_volume_name: &str) -> Result<(), String> {
+    pub async fn set_aside(&self, new_name: &str) -> Result<(), String> {
         if is_path(&self.name) {
-            return self
-                .rename_files(self.name.clone().into(), retained_volume_name, BTreeMap::new())
-                .await;
+            return self.rename_files(self.name.clone().into(), new_name, BTreeMap::new()).await;
         }
         let Some(volume) = self.store.volume(&self.name).await? else { return Ok(()) };
         if volume.options.is_empty() {
             let path = PathBuf::from(volume.mountpoint);
-            self.rename_files(path.clone(), retained_volume_name, project_label(&volume.labels))
-                .await?;
+            self.rename_files(path.clone(), new_name, project_label(&volume.labels)).await?;
             // Runtimes expect the directory of a volume that they remove.
             self.blocking("set aside", move || std::fs::create_dir_all(path)).await?;
         }
@@ -248,16 +245,15 @@ impl LockedVolume<'_> {
     async fn rename_files(
         &self,
         path: PathBuf,
-        retained_volume_name: &str,
+        new_name: &str,
         labels: BTreeMap<String, String>,
     ) -> Result<(), String> {
         let source = path.clone();
         if self.blocking("read", move || copies::is_vacant(&source)).await? {
             return Ok(());
         }
-        let numbered =
-            (2..=KEPT_NAMES_MAX).map(|number| format!("{retained_volume_name}-{number}"));
-        for name in [retained_volume_name.to_owned()].into_iter().chain(numbered) {
+        let numbered = (2..=KEPT_NAMES_MAX).map(|number| format!("{new_name}-{number}"));
+        for name in [new_name.to_owned()].into_iter().chain(numbered) {
             let (source, kept) = (path.clone(), self.store.ensure(&name, labels.clone()).await?);
             let rename = move || match copies::rename_durably(&source, &kept) {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
@@ -267,7 +263,7 @@ impl LockedVolume<'_> {
                 return Ok(());
             }
         }
-        Err(format!("can't set aside `{}`: `{retained_volume_name}` is taken", self.name))
+        Err(format!("can't set aside `{}`: `{new_name}` is taken", self.name))
     }
 
     /// Removes all received copies.

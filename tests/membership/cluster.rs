@@ -70,7 +70,11 @@ impl Cluster {
             seed,
             boots: 0,
             incarnations: vec![None; count],
-            ack_payload: AckPayload { digest: [7; 16], is_gc_safe: true, clock: Clock([1, 2, 3]) },
+            ack_payload: AckPayload {
+                digest: [7; 16],
+                allows_tombstone_gc: true,
+                clock: Clock([1, 2, 3]),
+            },
         };
         (0..count).for_each(|node| cluster.boot(node));
         cluster.changes.clear();

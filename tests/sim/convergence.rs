@@ -318,7 +318,7 @@ impl Simulation {
                     state.encoding_version()
                 ));
             }
-            if !state.is_gc_safe() {
+            if !state.allows_tombstone_gc() {
                 return Some(format!("n{index} has writes that cannot be garbage-collected"));
             }
             if cluster.keys.newest() != newest || has_unneeded_keys(&cluster.keys, state) {

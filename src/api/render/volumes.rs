@@ -3,7 +3,7 @@
 use super::super::wire;
 use crate::{
     model::{Millis, NodeId, ServiceKey, spec::MountKind},
-    node::{View, retained_volume_name},
+    node::{View, former_owner_copy_name},
     scheduler::{ExternalReservation, NodeDevices, is_image},
     state::{ContainerRecord, MovePhase, VolumeMove, VolumeRecord},
 };
@@ -120,7 +120,7 @@ fn volume_move(view: &View, record: &VolumeRecord, moving: &VolumeMove) -> wire:
         total_bytes: moving.progress.total_bytes,
         volumes: record.group.clone(),
         services: services.map(service).collect(),
-        kept_as: kept.map(|name| retained_volume_name(name, record.since)).collect(),
+        kept_as: kept.map(|name| former_owner_copy_name(name, record.since)).collect(),
         set_aside: is_current && record.group.iter().all(is_set_aside),
     }
 }

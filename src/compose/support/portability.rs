@@ -73,8 +73,8 @@ pub fn check_engine_socket(root: &Node, problems: &mut Problems) {
     });
     warn_once(mounts, problems, |others| {
         format!(
-            "shows the containers of one node only{others}, and not where others reach them: give a proxy fixed upstreams by \
-             name, such as `http://web:80`, and run what looks after each node by `deploy.mode: global`"
+            "shows the containers of one node only{others}, at addresses that other nodes can't reach: give a proxy fixed \
+             upstreams by name, such as `http://web:80`, and run what looks after each node by `deploy.mode: global`"
         )
     });
 }

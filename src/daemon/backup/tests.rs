@@ -263,8 +263,8 @@ fn the_founder_keeps_its_labels_and_the_other_nodes_may_join() {
             (founder.name.as_str(), founder.settings.labels["disk"].as_str()),
             (name, label)
         );
-        assert!(founder.is_member() && !founder.is_from_backup());
-        let others = restored.nodes().iter().filter(|(_, node)| node.is_from_backup());
+        assert!(founder.is_member() && !founder.is_backup_placeholder());
+        let others = restored.nodes().iter().filter(|(_, node)| node.is_backup_placeholder());
         let others: Vec<_> = others
             .map(|(id, node)| (*id, restored.has_left(*id), node.settings.availability))
             .collect();

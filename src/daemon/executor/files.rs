@@ -169,6 +169,7 @@ impl MountFiles {
             let spec = launch.project.secrets.get(key).cloned().unwrap_or_default();
             let (path, sealed) = secret_of_container(&view.state, &launch.service, key, &spec)
                 .map_err(permanent_failure)?;
+            // A secret has two layers of encryption: the cluster's key outside, the vault's age identity inside.
             let opened = view.unwrap_secret(sealed).and_then(|sealed| vault.open(&path, &sealed));
             let bytes =
                 opened.map_err(|error| secret_failure(&format!("secret `{key}`"), &error))?;
@@ -276,7 +277,7 @@ fn ensure_secrets_tmpfs(directory: &Path) -> Result<(), String> {
     if mount_namespace("self") != mount_namespace("1") {
         warn!(
             path = %directory.display(),
-            "fizz has mounts of its own: a runtime that does not share them will not find secrets"
+            "fizz runs in its own mount namespace: a runtime outside it will not find secrets"
         );
     }
     Ok(())

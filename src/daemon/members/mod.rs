@@ -284,30 +284,30 @@ async fn serve(
     };
     let result = match prelude.purpose {
         Purpose::Join => join::introduce(&context, secure_stream, &peer, &prelude).await,
-        Purpose::Sync if admin.is_member(peer.id) => {
+        Purpose::Sync if admin.is_admitted(peer.id) => {
             sync::serve(&context, secure_stream, &peer).await
         }
-        Purpose::Api if admin.is_member(peer.id) => {
+        Purpose::Api if admin.is_admitted(peer.id) => {
             let stream: MemberStream = Box::new(secure_stream);
             api.send((stream, peer.id)).await.map_err(|_| "the daemon is stopping".to_owned())
         }
-        Purpose::WithdrawEndpoint if admin.is_member(peer.id) => {
+        Purpose::WithdrawEndpoint if admin.is_admitted(peer.id) => {
             endpoint_withdrawal::serve(&context, secure_stream).await
         }
-        Purpose::Binary if admin.is_member(peer.id) => {
+        Purpose::Binary if admin.is_admitted(peer.id) => {
             binary_transfer::serve(&context, secure_stream).await
         }
-        Purpose::ConfirmOrder if admin.is_member(peer.id) => {
+        Purpose::ConfirmOrder if admin.is_admitted(peer.id) => {
             order_confirmation::serve(&context, secure_stream).await
         }
-        Purpose::Images if admin.is_member(peer.id) => {
+        Purpose::Images if admin.is_admitted(peer.id) => {
             context.images.registry().serve_peer(Box::new(secure_stream)).await;
             Ok(())
         }
-        Purpose::LockKey if admin.is_member(peer.id) => {
+        Purpose::LockKey if admin.is_admitted(peer.id) => {
             lock_key::serve(&context, secure_stream).await
         }
-        Purpose::Volume if admin.is_member(peer.id) => {
+        Purpose::Volume if admin.is_admitted(peer.id) => {
             volume_transfer::serve(&context, secure_stream, peer.id).await
         }
         Purpose::Sync

@@ -20,7 +20,7 @@ use crate::{
     api::wire::VolumeRestored,
     daemon::tasks,
     model::spec::VolumeSpec,
-    node::{BackupSource, Request, VolumeRequest, retained_volume_name},
+    node::{BackupSource, Request, VolumeRequest, former_owner_copy_name},
     runtime::{is_mount_point, labels},
     storage::restic::{Restic, Snapshot, written_files},
 };
@@ -47,7 +47,7 @@ pub(super) async fn restore(
     let snapshot = select(&snapshots, from, id)?;
     // No copy for another node is made of the data meanwhile.
     let _lock = context.members.volumes.lock(target.as_str()).await;
-    let suffix = retained_volume_name("", context.clock.now().wall);
+    let suffix = former_owner_copy_name("", context.clock.now().wall);
     let restore = Restore { context, restic, snapshot, target, suffix };
     restore.refuse_users().await?;
     let existing = Data::find(&*context.runtime, target).await?;

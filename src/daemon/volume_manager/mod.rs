@@ -17,7 +17,7 @@ use super::{clock::Clock, members::MemberContext, pauses::Pauses, tasks::Tasks};
 use crate::{
     api::Backend,
     model::WallTime,
-    node::{Request, View, VolumeAction, VolumeRequest, VolumeTask, retained_volume_name},
+    node::{Request, View, VolumeAction, VolumeRequest, VolumeTask, former_owner_copy_name},
     runtime::Runtime,
     storage::LockedVolume,
 };
@@ -164,7 +164,7 @@ impl VolumeManager {
             }
             VolumeAction::SetAside { since } => {
                 self.for_each_volume(task, |volume| async move {
-                    let kept = retained_volume_name(volume.name(), since);
+                    let kept = former_owner_copy_name(volume.name(), since);
                     info!(
                         volume = volume.name(),
                         kept, "another node owns this data now: it is set aside"

@@ -31,7 +31,7 @@ pub(super) struct TestCluster {
     /// The number of fetches by stream.
     pub(super) fetches: usize,
     pub(super) has_streams: bool,
-    pub(super) is_gc_safe: bool,
+    pub(super) allows_tombstone_gc: bool,
 }
 
 pub(super) fn broadcast_writes(packet: &Packet) -> usize {
@@ -109,7 +109,7 @@ impl TestCluster {
             sent_packets: vec![],
             fetches: 0,
             has_streams: true,
-            is_gc_safe: true,
+            allows_tombstone_gc: true,
         };
         cluster.run_for(2_000);
         assert!((0..count).all(|index| cluster.is_ready(index)));
@@ -202,7 +202,7 @@ impl TestCluster {
         let now = self.now;
         let member = &mut self.members[index];
         let outputs = member.gossip.handle(input, &mut member.state, now);
-        member.gossip.set_durable_digest(member.state.digest(), self.is_gc_safe);
+        member.gossip.set_durable_digest(member.state.digest(), self.allows_tombstone_gc);
         let sender = member.id;
         for output in outputs {
             match output {

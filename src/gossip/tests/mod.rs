@@ -183,7 +183,7 @@ fn acknowledgements_from_before_a_restore_do_not_count() {
 #[test]
 fn a_member_whose_vector_is_not_gc_safe_still_exchanges_state() {
     let mut cluster = TestCluster::new(2);
-    cluster.is_gc_safe = false;
+    cluster.allows_tombstone_gc = false;
     cluster.lose_packets(IS_BROADCAST);
     cluster.write(0, "a", 16);
     cluster.run_for(4_000);
@@ -192,7 +192,7 @@ fn a_member_whose_vector_is_not_gc_safe_still_exchanges_state() {
         !cluster.has_acknowledged(0, 1, "a"),
         "its vector must not be used to collect tombstones"
     );
-    cluster.is_gc_safe = true;
+    cluster.allows_tombstone_gc = true;
     cluster.write(0, "b", 16);
     cluster.run_for(4_000);
     assert!(cluster.has_acknowledged(0, 1, "b"));

@@ -216,7 +216,7 @@ impl Agent {
                     && has_verdict(local_container)
             };
             container.node == store.me
-                && service.is_some_and(|service| !container.has_applied_starts(service))
+                && service.is_some_and(|service| !container.has_handled_start_requests(service))
                 && container.state.is_up()
                 && !container.stopped_on_request
                 && self.containers.get(&container.id).is_some_and(is_running)

@@ -17,7 +17,7 @@ use crate::{
             self, FAILOVER_DELAY, LEASE, PROBE_INTERVAL, QuorumChange, SETTLE_TIME, STOP_GRACE,
         },
         store::Store,
-        volumes::standby_specs::has_standby_role,
+        volumes::standby_specs::takes_part_in_failover,
     },
     reconcile::SingletonGate,
 };
@@ -34,7 +34,7 @@ impl Agent {
             .iter()
             .flat_map(|project| singleton_containers(store, project))
             .collect();
-        if (singleton_containers.is_empty() && !has_standby_role(store))
+        if (singleton_containers.is_empty() && !takes_part_in_failover(store))
             || !store.cluster.is_joined()
         {
             return self.quorum.stop_tracking();
@@ -105,7 +105,7 @@ impl Agent {
         if other_members(store).next().is_none() {
             return Some(SingletonGate::default());
         }
-        let mut gate = SingletonGate { announce_time: SETTLE_TIME, ..SingletonGate::default() };
+        let mut gate = SingletonGate { record_age_min: SETTLE_TIME, ..SingletonGate::default() };
         gate.is_closed = self.quorum.is_lost(now.moment);
         let start_delay = self.quorum.start_delay(now.moment);
         if start_delay != Some(Millis(0)) {
@@ -116,7 +116,7 @@ impl Agent {
         }
         let startup_delay = (started_at + LEASE) - now.moment;
         if startup_delay != Millis(0) {
-            let reason = "this node to know how the others are";
+            let reason = "this node to learn which members are alive";
             (gate.blocks_new, gate.wake) = (Some(reason.into()), Some(startup_delay));
             return Some(gate);
         }
@@ -149,7 +149,7 @@ impl Agent {
             Some(NodeState::Dead) => {
                 let since = membership.state_since(node)?.max(self.quorum.held_since()?);
                 let remaining = (since + FAILOVER_DELAY) - now.moment;
-                let reason = format!("{name}, which is dead, to have stopped it for certain");
+                let reason = format!("the failover delay of the dead node {name} to pass");
                 (remaining != Millis(0)).then(|| (reason.into(), Some(remaining)))
             }
             Some(

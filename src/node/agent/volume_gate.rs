@@ -84,7 +84,7 @@ impl Agent {
 
 /// Whether a living node other than this one has the data in its place, so that nothing here is needed any more.
 pub(super) fn has_moved_away(store: &Store, record: &VolumeRecord) -> bool {
-    record.owner != store.me && record.pending_copy.is_none() && is_owner_alive(store, record)
+    record.owner != store.me && record.copy_to_install.is_none() && is_owner_alive(store, record)
 }
 
 /// Records that a job has completed, if its container is removed because its data has moved away. Otherwise the job

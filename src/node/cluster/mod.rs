@@ -95,7 +95,7 @@ impl Cluster {
     ) -> Self {
         let incarnation = Incarnation(config.incarnation);
         let mut gossip = Gossip::new(me, incarnation, config.config, state, seed, now);
-        gossip.set_durable_digest(state.digest(), state.is_gc_safe());
+        gossip.set_durable_digest(state.digest(), state.allows_tombstone_gc());
         Self(Some(Box::new(Member {
             me,
             gossip,
@@ -221,18 +221,19 @@ impl Cluster {
     /// Adds a batch of updates that is about to be made durable. `state` includes it.
     pub(super) fn add_pending_batch(&mut self, batch: u64, state: &ClusterState) {
         if let Some(member) = &mut self.0 {
-            member.pending_batches.push_back((batch, state.digest(), state.is_gc_safe()));
+            member.pending_batches.push_back((batch, state.digest(), state.allows_tombstone_gc()));
         }
     }
 
     /// Notes that the write batches up to the sequence number `durable_seq` are durable.
     pub(super) fn mark_durable(&mut self, durable_seq: u64) {
         let Some(member) = &mut self.0 else { return };
-        while let Some((batch, digest, is_gc_safe)) = member.pending_batches.front().copied()
+        while let Some((batch, digest, allows_tombstone_gc)) =
+            member.pending_batches.front().copied()
             && batch <= durable_seq
         {
             member.pending_batches.pop_front();
-            member.gossip.set_durable_digest(digest, is_gc_safe);
+            member.gossip.set_durable_digest(digest, allows_tombstone_gc);
         }
     }
 
@@ -263,7 +264,7 @@ impl Cluster {
     }
 
     /// The time of day according to the other members' clocks, or to this node's clock if theirs are not known.
-    pub(super) fn time_of_day(&self, now: Now) -> WallTime {
+    pub(super) fn cluster_time(&self, now: Now) -> WallTime {
         match self.clock_error_ms() {
             Some(error) => WallTime(now.wall.0.saturating_add_signed(error.saturating_neg())),
             None => now.wall,
@@ -300,7 +301,7 @@ impl Cluster {
         let (me, mut departed) = (member.me, vec![]);
         for &id in nodes.iter().filter(|node| **node != me) {
             let record = state.nodes().get(&id);
-            let admitted = state.member(id);
+            let admitted = state.admitted_node(id);
             member.channel.update_peer(id, admitted.map(|node| &**node));
             if !record.is_some_and(|node| node.is_member())
                 && let Some((state, _)) = member.member_states.remove(&id)
@@ -385,7 +386,7 @@ impl Cluster {
         let Some(member) = &self.0 else { return BTreeMap::new() };
         let other_members = state.nodes().iter();
         let other_members =
-            other_members.filter(|(id, node)| **id != member.me && !node.is_from_backup());
+            other_members.filter(|(id, node)| **id != member.me && !node.is_backup_placeholder());
         let version_vector =
             |id| member.gossip.acknowledged_vector(id).cloned().unwrap_or_default();
         other_members.map(|(id, node)| (node.writer, version_vector(*id))).collect()
@@ -396,7 +397,7 @@ impl Cluster {
         let Some(member) = &self.0 else { return vec![] };
         let other_members = state.nodes().iter();
         let other_members =
-            other_members.filter(|(id, node)| **id != member.me && !node.is_from_backup());
+            other_members.filter(|(id, node)| **id != member.me && !node.is_backup_placeholder());
         let other_members = other_members.map(|(id, _)| *id);
         let (departed, remaining): (Vec<NodeId>, Vec<NodeId>) =
             other_members.partition(|node| state.has_left(*node));

@@ -105,7 +105,7 @@ pub(in crate::node) fn apply_verb(
         let names: Vec<ServiceName> = scale.keys().cloned().collect();
         return scale_services(store, project, &names, scale, now);
     }
-    let time = store.cluster.time_of_day(now);
+    let time = store.cluster.cluster_time(now);
     for key in checked_keys(store, &verb, project, services)? {
         let intent = store.state.services().get(&key).map(|service| service.intent);
         if matches!(intent, Some(Intent::DeleteService { .. })) {
@@ -200,7 +200,7 @@ fn scale_services(
         }
     }
     refuse_conflicts(store, project, &keys, scale)?;
-    let time = store.cluster.time_of_day(now);
+    let time = store.cluster.cluster_time(now);
     for key in keys {
         let replicas = scale.get(&key.service).copied().unwrap_or(1);
         if replicas != 0 {

@@ -16,7 +16,7 @@ pub(in crate::node) fn next_cron_check(
     now: Now,
 ) -> Option<Moment> {
     let parsed = store.projects.get(project)?;
-    let time = store.cluster.time_of_day(now);
+    let time = store.cluster.cluster_time(now);
     let delays = store.state.services_of(project).filter_map(|(key, record)| {
         let cron = parsed.spec.services.get(&key.service)?.extension.cron.as_ref()?;
         let is_enabled = record.intent == Intent::Run && record.replicas != 0;
@@ -45,7 +45,7 @@ pub(in crate::node) fn scheduled_after(
             == Some(cron);
     let unchanged =
         enabled.and_then(|service| service.scheduled_after).filter(|_| is_same_schedule);
-    Some(unchanged.unwrap_or_else(|| ScheduledTime::from_time(store.cluster.time_of_day(now))))
+    Some(unchanged.unwrap_or_else(|| ScheduledTime::from_time(store.cluster.cluster_time(now))))
 }
 
 /// Makes a suspended service follow its schedule from `time` on, so that it does not catch up on earlier runs.

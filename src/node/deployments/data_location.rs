@@ -110,7 +110,7 @@ fn data_node(
     let affinities = group
         .iter()
         .filter_map(|service| parsed.rules.get(service))
-        .flat_map(PlacementRules::data_affinities);
+        .flat_map(PlacementRules::local_volumes_and_paths);
     let advertised =
         affinities.flat_map(|resource| store.node_cache.nodes_with_resource(resource)).next();
     let current = store.projects.get(&parsed.spec.name);
@@ -138,11 +138,15 @@ fn volumes_without_image(
     image: NodeId,
 ) -> Option<DataLocation> {
     let nodes: Vec<NodeId> = rules
-        .data_affinities()
+        .local_volumes_and_paths()
         .flat_map(|resource| store.node_cache.nodes_with_resource(resource))
         .collect();
     let node = nodes.first().copied().filter(|_| !nodes.contains(&image))?;
-    Some(DataLocation { node, paths: rules.data_affinities().cloned().collect(), is_new: false })
+    Some(DataLocation {
+        node,
+        paths: rules.local_volumes_and_paths().cloned().collect(),
+        is_new: false,
+    })
 }
 
 /// The node that has a service's built image. If no node advertises it, this is the current node, provided that the
@@ -241,7 +245,7 @@ pub(super) fn choose_nodes_for_new_volumes(
     };
     let has_data = |service: &ServiceName| {
         let mut data =
-            parsed.rules.get(service).into_iter().flat_map(PlacementRules::data_affinities);
+            parsed.rules.get(service).into_iter().flat_map(PlacementRules::local_volumes_and_paths);
         store.containers.of_service(&key(service)).next().is_some()
             || data.any(|resource| {
                 external_volumes.contains(resource)

@@ -89,12 +89,12 @@ impl GarbageCollector {
         if !self.timers.absent_members.has_expired(!absent.is_empty(), ring_position, now.moment) {
             return;
         }
-        let time_of_day = store.cluster.time_of_day(now);
+        let cluster_time = store.cluster.cluster_time(now);
         for id in absent {
             let Some(record) = store.state.nodes().get(&id) else { continue };
-            if let Some(state) = recorded_absence(record, time_of_day) {
+            if let Some(state) = recorded_absence(record, cluster_time) {
                 let record =
-                    NodeRecord { state, state_since: time_of_day, ..NodeRecord::clone(record) };
+                    NodeRecord { state, state_since: cluster_time, ..NodeRecord::clone(record) };
                 store.write_derived(Change::Node(id, Some(Arc::new(record))), now);
             }
         }
@@ -117,16 +117,16 @@ fn collect_tombstones(store: &mut Store) {
     }
 }
 
-/// Deletes the records of members that have left, once all others know that and the cluster's key is not exposed to
-/// them, and old records from a backup. The first member in the ring does this.
+/// Deletes a departed member's record once all members know that it left and it cannot know the cluster's key. Also
+/// deletes expired placeholders from a backup. The live member with the lowest id does this.
 fn delete_left_nodes(store: &mut Store, now: Now) {
     if !store.cluster.is_first_in_ring() {
         return;
     }
-    let time_of_day = store.cluster.time_of_day(now);
+    let cluster_time = store.cluster.cluster_time(now);
     let is_expired = |node: &NodeRecord| {
-        node.is_from_backup()
-            && node.state_since.0.saturating_add(BACKUP_RECORD_MAX.0) <= time_of_day.0
+        node.is_backup_placeholder()
+            && node.state_since.0.saturating_add(BACKUP_RECORD_MAX.0) <= cluster_time.0
     };
     let expired =
         store.state.nodes().iter().filter(|(_, node)| is_expired(node)).map(|(id, _)| *id);
@@ -143,8 +143,8 @@ fn delete_left_nodes(store: &mut Store, now: Now) {
 }
 
 /// The new state for the record of an absent node, if it must change.
-fn recorded_absence(record: &NodeRecord, time_of_day: WallTime) -> Option<NodeState> {
-    let is_expired = record.state_since.0.saturating_add(ABSENCE_MAX.0) <= time_of_day.0;
+fn recorded_absence(record: &NodeRecord, cluster_time: WallTime) -> Option<NodeState> {
+    let is_expired = record.state_since.0.saturating_add(ABSENCE_MAX.0) <= cluster_time.0;
     match record.state {
         NodeState::Alive => Some(NodeState::Unreachable),
         NodeState::Unreachable => is_expired.then_some(NodeState::Dead),

@@ -31,7 +31,7 @@ pub(super) fn is_key_exposed_to(state: &ClusterState, epoch: Epoch, node: NodeId
         state.nodes().get(&node).into_iter().chain(conflicts).map(AsRef::as_ref)
     };
     let is_departure =
-        |record: &&NodeRecord| record.state == NodeState::Left && !record.is_from_backup();
+        |record: &&NodeRecord| record.state == NodeState::Left && !record.is_backup_placeholder();
     let departure_epochs = records().filter(is_departure).map(|record| Epoch(record.key_epoch));
     let Some(departure_epoch) = departure_epochs.max() else { return false };
     let copy_stamp = state.secrets().stamp(&SecretPath::ClusterKey(epoch.0, node));

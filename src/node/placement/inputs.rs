@@ -111,8 +111,8 @@ pub(super) fn job_runs(
 ) -> Option<JobRuns> {
     let spec = store.projects.spec_of(key).filter(|service| service.deploy.mode.is_job())?;
     let containers = store.containers.of_service(key);
-    let time_of_day = store.cluster.time_of_day(now);
-    reconcile::job_runs(service, spec, containers.map(AsRef::as_ref), time_of_day)
+    let cluster_time = store.cluster.cluster_time(now);
+    reconcile::job_runs(service, spec, containers.map(AsRef::as_ref), cluster_time)
 }
 
 pub(super) fn placement_inputs(
@@ -236,7 +236,7 @@ pub(in crate::node) fn binding_volumes<'a>(
                 || parsed.has_standby(service)
                 || is_owner_alive(store, record)
         };
-        let volumes = rules.data_affinities().filter_map(|name| store.state.volume(name));
+        let volumes = rules.local_volumes_and_paths().filter_map(|name| store.state.volume(name));
         records.extend(volumes.filter(binds));
     }
     records

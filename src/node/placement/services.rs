@@ -272,7 +272,8 @@ pub(in crate::node) fn place_one_off(store: &Store, key: &ServiceKey, now: Now) 
     let assignments = || group.iter().flat_map(|service| placements.assignments(service));
     // A node that has data or an image that these services need and this node lacks.
     let affinities = group.iter().filter_map(|service| parsed.rules.get(service));
-    let mut affinities = affinities.flat_map(|rules| rules.data_affinities().chain(rules.image()));
+    let mut affinities =
+        affinities.flat_map(|rules| rules.local_volumes_and_paths().chain(rules.image()));
     let data_node = affinities.find_map(|resource| {
         let nodes = || store.node_cache.nodes_with_resource(resource);
         if nodes().any(|node| node == store.me) { None } else { nodes().next() }

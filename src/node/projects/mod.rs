@@ -194,7 +194,10 @@ impl Projects {
     /// Whether a service needs a resource: the data at a path, a volume, or an image.
     pub(super) fn is_needed(&self, resource: &str) -> bool {
         let needs = |rules: &PlacementRules| {
-            rules.data_affinities().chain(rules.image()).any(|affinity| affinity == resource)
+            rules
+                .local_volumes_and_paths()
+                .chain(rules.image())
+                .any(|affinity| affinity == resource)
         };
         self.rules().any(needs)
     }
@@ -210,7 +213,7 @@ impl Projects {
         let has_devices = resources.iter().any(|resource| NodeDevices::is_resource(resource));
         let is_affected = move |rules: &PlacementRules| {
             rules
-                .data_affinities()
+                .local_volumes_and_paths()
                 .chain(rules.image())
                 .any(|affinity| resources.contains(affinity))
                 || (has_devices && !rules.resource_claim().devices.is_empty())

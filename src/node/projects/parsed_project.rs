@@ -173,8 +173,9 @@ impl ParsedProject {
         if volumes.is_empty() {
             return BTreeSet::new();
         }
-        let has_standby =
-            |rules: &PlacementRules| rules.data_affinities().any(|name| volumes.contains(name));
+        let has_standby = |rules: &PlacementRules| {
+            rules.local_volumes_and_paths().any(|name| volumes.contains(name))
+        };
         let groups = self.colocation_groups(|_, _| true);
         let groups = groups.iter().filter(|group| {
             group.iter().filter_map(|service| self.rules.get(service)).any(has_standby)

@@ -85,7 +85,7 @@ pub enum VolumeAction {
         /// The time of the copy.
         copy: WallTime,
     },
-    /// Rename data that another node owns now to its [`retained_volume_name`].
+    /// Rename data that another node owns now to its [`former_owner_copy_name`].
     SetAside {
         /// When the other node got it.
         since: WallTime,
@@ -99,7 +99,7 @@ pub enum VolumeAction {
 
 /// The name or path under which a former owner keeps its data: `shop_data.before-20260102T132300Z`.
 #[must_use]
-pub fn retained_volume_name(volume: &str, since: WallTime) -> String {
+pub fn former_owner_copy_name(volume: &str, since: WallTime) -> String {
     let time = i64::try_from(since.0).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     format!("{volume}.before-{}", time.unwrap_or(Timestamp::MAX).strftime("%Y%m%dT%H%M%SZ"))
 }

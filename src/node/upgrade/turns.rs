@@ -25,7 +25,7 @@ pub enum UpgradeReadiness {
 /// The next step of an upgrade.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UpgradeStep {
-    /// This node may begin, or has begun.
+    /// The given node may begin, or has begun.
     Node(NodeId),
     /// No further node begins.
     Blocked(UpgradeBlocker),
@@ -40,9 +40,9 @@ pub enum UpgradeBlocker {
     Paused,
     /// A user has aborted the upgrade.
     Aborted,
-    /// The upgrade of this node has failed, and it runs its previous binary again. With the reason.
+    /// The upgrade of the given node has failed, and it runs its previous binary again. With the reason.
     Failed(NodeId, Arc<str>),
-    /// This node is not ready.
+    /// The given node is not ready.
     NotReady(NodeId),
 }
 
@@ -122,7 +122,7 @@ impl View {
     /// Whether a member works. `None` for a node that is no member.
     #[must_use]
     pub fn readiness(&self, node: NodeId) -> Option<UpgradeReadiness> {
-        self.state.member(node)?;
+        self.state.admitted_node(node)?;
         let member = self.cluster.as_ref().and_then(|cluster| cluster.members.get(&node));
         let is_alive =
             node == self.me || member.is_some_and(|member| member.state == NodeState::Alive);

@@ -1,4 +1,4 @@
-//! Volume groups: volumes, data paths and services that must be on one node, and so change it together.
+//! Volume groups: volumes, writable bind mounts and services that must be on one node, and so change it together.
 
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
@@ -40,8 +40,10 @@ pub(in crate::node) fn volume_group(store: &Store, volume: &str, node: NodeId) -
     for (project, parsed) in store.projects.iter() {
         for services in colocation_groups(store, project, parsed).iter() {
             let rules = services.iter().filter_map(|service| parsed.rules.get(service));
-            let data: Vec<&String> =
-                rules.flat_map(PlacementRules::data_affinities).filter(is_on_node).collect();
+            let data: Vec<&String> = rules
+                .flat_map(PlacementRules::local_volumes_and_paths)
+                .filter(is_on_node)
+                .collect();
             candidates.extend((!data.is_empty()).then(|| (project, services.clone(), data)));
         }
     }
@@ -76,7 +78,7 @@ pub(super) fn global_user_of(store: &Store, volume: &str) -> Option<ServiceKey> 
         let mut globals = parsed.spec.services.values().filter(|spec| spec.deploy.mode.is_global());
         let user = globals.find(|spec| {
             let rules = parsed.rules.get(&spec.name);
-            rules.is_some_and(|rules| rules.data_affinities().any(|name| name == volume))
+            rules.is_some_and(|rules| rules.local_volumes_and_paths().any(|name| name == volume))
         });
         user.map(|spec| ServiceKey { project: project.clone(), service: spec.name.clone() })
     })
@@ -139,7 +141,7 @@ pub(super) fn check_destination(
     let (mut table, name) = (store.node_cache.nodes().clone(), store.state.node_name(to));
     let mut destination = table.get(to).cloned().ok_or_else(|| format!("{name} is no member"))?;
     if destination.schedulability == Schedulability::Unreachable {
-        // A suspicion is soon refuted or confirmed.
+        // A suspected node counts as schedulable, as the suspicion is soon refuted or confirmed.
         destination.schedulability = Schedulability::Schedulable;
     }
     if destination.schedulability != Schedulability::Schedulable {
@@ -152,7 +154,7 @@ pub(super) fn check_destination(
     table.set(to, Some(destination));
     if let Some(mut source) = table.get(from).cloned() {
         source.local_resources.retain(|resource| !group.volumes.contains(resource));
-        // Without a runtime it keeps none of its containers.
+        // Pretend that the source has no runtime, so that the scheduler keeps no container there.
         source.runtime = RuntimeAvailability::Unavailable;
         table.set(from, Some(source));
     }
@@ -203,7 +205,7 @@ pub(super) fn update_volumes(
 
 /// Whether a member says that it has data of this name, regardless of its owner.
 pub(super) fn advertises(store: &Store, node: NodeId, name: &str) -> bool {
-    store.state.member(node).is_some_and(|record| record.local_resources.contains(name))
+    store.state.admitted_node(node).is_some_and(|record| record.local_resources.contains(name))
 }
 
 /// The volumes of a group that have files, if this node owns the group and this is its first volume. The records of a
@@ -219,7 +221,7 @@ pub(super) fn volumes_with_files(
     let mut with_files = vec![];
     for volume in &record.group {
         let other = store.state.volume(volume)?;
-        if (other.owner, other.pending_copy) != (record.owner, record.pending_copy) {
+        if (other.owner, other.copy_to_install) != (record.owner, record.copy_to_install) {
             return None;
         }
         with_files.extend(other.has_files.then(|| volume.clone()));

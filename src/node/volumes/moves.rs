@@ -185,7 +185,7 @@ pub(super) fn install_finished(
         }
         // A standby copy is tried again while its previous owner is dead.
         match (&result, if is_move { previous_owner } else { living }) {
-            (Ok(()), _) => record.pending_copy = None,
+            (Ok(()), _) => record.copy_to_install = None,
             (Err(_), Some(node)) => record.hand_over(node, None, now.wall),
             (Err(_), None) => {}
         }

@@ -12,7 +12,7 @@ use super::{
         VolumeGroup, advertises, check_destination, global_user_of, records_for, update_volumes,
         volume_group, volumes_with_files, write_volumes,
     },
-    standby_specs::{STANDBY, has_standby_role, standby_spec_of, standby_specs},
+    standby_specs::{STANDBY, standby_spec_of, standby_specs, takes_part_in_failover},
 };
 use crate::{
     model::{NodeId, NodeState, WallTime, spec::StandbySpec},
@@ -34,7 +34,7 @@ impl VolumeController {
         agent: &Agent,
         now: Now,
     ) {
-        let is_needed = standby_specs(store).next().is_some() || has_standby_role(store);
+        let is_needed = standby_specs(store).next().is_some() || takes_part_in_failover(store);
         let is_ready = store.cluster.is_joined()
             && store.host.runtime.is_up()
             && store.projects.dirty().next().is_none();
@@ -196,7 +196,7 @@ fn take_over(store: &mut Store, agent: &Agent, volume: &str, record: &VolumeReco
     let mut holders = common_holders(records.iter().map(|record| &***record));
     holders.retain(|node, _| is_alive(*node));
     // A node sets its data aside only after the new owner has installed the copy. Until then it has the newest.
-    let uninstalled = records.iter().all(|record| record.pending_copy.is_some());
+    let uninstalled = records.iter().all(|record| record.copy_to_install.is_some());
     let previous = record
         .previous_owner
         .filter(|node| uninstalled && is_alive(*node) && advertises(store, *node, volume));

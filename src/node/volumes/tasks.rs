@@ -128,7 +128,7 @@ fn group_task(
     record: &VolumeRecord,
 ) -> Option<VolumeTask> {
     let with_files = volumes_with_files(store, name, record)?;
-    let action = match (record.pending_copy, record.outgoing_move()) {
+    let action = match (record.copy_to_install, record.outgoing_move()) {
         (Some(copy), _) => VolumeAction::Install { copy },
         (None, Some(moving)) if moving.phase == MovePhase::Precopy => {
             VolumeAction::Precopy { to: moving.to, started: moving.started }
@@ -144,7 +144,7 @@ fn group_task(
 
 /// The task that removes what this node no longer needs of a volume. Nothing is touched while the owner is dead.
 fn cleanup_task(store: &Store, name: &str, record: &VolumeRecord) -> Option<VolumeTask> {
-    if !is_owner_alive(store, record) || record.pending_copy.is_some() {
+    if !is_owner_alive(store, record) || record.copy_to_install.is_some() {
         return None;
     }
     let action = if record.owner != store.me && advertises(store, store.me, name) {

@@ -102,11 +102,11 @@ impl<'a> Search<'a> {
             let (node, method) = if let Some(next) = queue.pop_front() {
                 next
             } else if let Some(node) = busy.pop() {
-                (node, Method::Insist)
+                (node, Method::GetNoReferral)
             } else if let Some(node) = self.probe(&mut unprobed, offset).await {
                 (node, Method::Get)
             } else {
-                (last.pop()?, Method::Insist)
+                (last.pop()?, Method::GetNoReferral)
             };
             if self.excluded.contains(&node) {
                 continue;
@@ -117,7 +117,7 @@ impl<'a> Search<'a> {
                     lock(self.holders).insert(node);
                     return Some(Source { node, stream, size });
                 }
-                Ok((Reply::Referral(receivers), _)) if method != Method::Insist => {
+                Ok((Reply::Referral(receivers), _)) if method != Method::GetNoReferral => {
                     busy.push(node);
                     // In front, so that the search descends the tree, and in this node's own order, which balances it.
                     for next in nodes.iter().rev().filter(|node| receivers.contains(node)) {

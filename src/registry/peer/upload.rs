@@ -142,7 +142,7 @@ impl Uploads {
         let others = receivers.range(key(NodeId(0))..=key(NodeId(u128::MAX)));
         let others: Vec<NodeId> =
             others.map(|((_, node), _)| *node).filter(|node| *node != request.from).collect();
-        if others.len() >= FANOUT && request.method != Method::Insist {
+        if others.len() >= FANOUT && request.method != Method::GetNoReferral {
             return Err(others);
         }
         receivers.insert(key(request.from), None);

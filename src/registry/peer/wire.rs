@@ -57,7 +57,7 @@ pub(super) enum Method {
     /// Like `Get`, after a referral: the node's own download may have only just started, so it waits for it.
     GetReferred = 2,
     /// Asks for the bytes, as the referrals led nowhere.
-    Insist = 3,
+    GetNoReferral = 3,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,7 +91,7 @@ impl Request {
             (VERSION, 0) => Method::Probe,
             (VERSION, 1) => Method::Get,
             (VERSION, 2) => Method::GetReferred,
-            (VERSION, 3) => Method::Insist,
+            (VERSION, 3) => Method::GetNoReferral,
             _ => return Err(io::Error::other("the request is of an unknown kind")),
         };
         let from = NodeId(stream.read_u128().await?);

@@ -200,7 +200,7 @@ async fn read_image(
             layers: document.layers,
         });
     }
-    Err(CallError::Other(format!("{} is a list of lists of lists", image.name)))
+    Err(CallError::Other(format!("the image indexes of {} are nested too deeply", image.name)))
 }
 
 /// The digest of the manifest for a platform. Without a platform, only manifests in the store are considered.

@@ -163,7 +163,7 @@ impl Pull<'_> {
             digest = Some(found.digest.clone());
             indexes.push(manifest);
         }
-        Err(self.failed("it is a list of lists of lists".to_owned()))
+        Err(self.failed("its image indexes are nested too deeply".to_owned()))
     }
 
     /// Reads a manifest or an index from containerd's store, if its digest is known and it is there, or else downloads
@@ -212,7 +212,7 @@ impl Pull<'_> {
         }
         if !blob.urls.is_empty() {
             return Err(self.failed(format!(
-                "layer {} may not be passed on, and is at {} only",
+                "layer {} is non-distributable, and is available only at {}",
                 blob.digest, blob.urls[0]
             )));
         }

@@ -113,7 +113,7 @@ impl ContainerRecord {
 
     /// Whether all start requests of its service were applied to it.
     #[must_use]
-    pub fn has_applied_starts(&self, service: &ServiceRecord) -> bool {
+    pub fn has_handled_start_requests(&self, service: &ServiceRecord) -> bool {
         service.start_requests <= u64::from(self.applied_starts)
     }
 

@@ -93,7 +93,7 @@ impl NodeRecord {
     /// Whether it is a node of another cluster, from whose backup this cluster was restored. It was never a member of
     /// this one.
     #[must_use]
-    pub fn is_from_backup(&self) -> bool {
+    pub fn is_backup_placeholder(&self) -> bool {
         self.state == NodeState::Left && self.writer == WriterId::default()
     }
 

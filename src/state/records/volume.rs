@@ -24,7 +24,7 @@ pub struct VolumeRecord {
     /// names a path or a tmpfs.
     pub has_files: bool,
     /// The time of the copy that the owner must install before any container may use the data.
-    pub pending_copy: Option<WallTime>,
+    pub copy_to_install: Option<WallTime>,
     /// The last requested move.
     pub last_move: Option<VolumeMove>,
     /// The nodes that keep standby copies, each with the time of its last complete one.
@@ -102,7 +102,7 @@ impl VolumeRecord {
             previous_owner: None,
             group: vec![],
             has_files: true,
-            pending_copy: None,
+            copy_to_install: None,
             last_move: None,
             standby: BTreeMap::new(),
             standby_failure: None,
@@ -122,7 +122,7 @@ impl VolumeRecord {
     /// Whether no move and no installation is in progress.
     #[must_use]
     pub fn is_settled(&self) -> bool {
-        self.outgoing_move().is_none() && self.pending_copy.is_none()
+        self.outgoing_move().is_none() && self.copy_to_install.is_none()
     }
 
     /// Whether containers on a node may use the data now.
@@ -130,7 +130,7 @@ impl VolumeRecord {
     pub fn is_usable_on(&self, node: NodeId) -> bool {
         let is_frozen =
             self.outgoing_move().is_some_and(|moving| moving.phase == MovePhase::LastPass);
-        self.owner == node && self.pending_copy.is_none() && !is_frozen
+        self.owner == node && self.copy_to_install.is_none() && !is_frozen
     }
 
     /// Whether the owner sends copies to a node.
@@ -143,7 +143,7 @@ impl VolumeRecord {
     /// Gives the data to a node, which must first install its copy of this time, if there is one.
     pub fn hand_over(&mut self, to: NodeId, copy: Option<WallTime>, now: WallTime) {
         (self.previous_owner, self.owner, self.since) = (Some(self.owner), to, now);
-        (self.pending_copy, self.restored_from) = (copy, None);
+        (self.copy_to_install, self.restored_from) = (copy, None);
         self.standby.remove(&to);
     }
 }

@@ -137,7 +137,7 @@ fn find_unique_data(
         for service in project.services.values().filter(|service| !service.deploy.mode.is_global())
         {
             let rules = PlacementRules::from_spec(service, project);
-            let unique = rules.data_affinities().filter(|resource| {
+            let unique = rules.local_volumes_and_paths().filter(|resource| {
                 record.local_resources.contains(*resource) && !is_elsewhere(resource)
             });
             let (project, service) = (&project.name, &service.name);

@@ -143,8 +143,8 @@ impl ClusterAdmin {
         keys.cloned().or_else(stored).unwrap_or_else(|| Keyring::new(Epoch(0), Key::default()))
     }
 
-    /// Whether a node is a member.
-    pub(super) fn is_member(&self, node: NodeId) -> bool {
+    /// Whether a node was admitted and has not left.
+    pub(super) fn is_admitted(&self, node: NodeId) -> bool {
         self.state().is_admitted(node)
     }
 
