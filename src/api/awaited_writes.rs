@@ -1,16 +1,19 @@
 //! Read-your-writes consistency between members: a request names writes, and is answered once they have arrived.
 //!
-//! A request by stream may overtake gossip. The member would then describe a state that the client knows to be over.
+//! A forwarded request may arrive before the gossiped writes, and its response would then be stale.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use axum::http::{HeaderMap, HeaderValue};
-use tokio::time::timeout;
+use tokio::{sync::watch, time::timeout};
 
-use super::{app::App, wire};
-use crate::state::{Dot, VersionVector, WriterId};
+use super::wire;
+use crate::{
+    node::View,
+    state::{Dot, VersionVector, WriterId},
+};
 
-/// How long a member waits for the writes before it answers without them. It is less than a list may take.
+/// How long a member waits for the writes before it answers without them. It is less than the timeout of a list request.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The headers of a request that waits for these writes, and for all earlier ones of their writers.
@@ -24,8 +27,8 @@ pub(super) fn headers(writes: &VersionVector) -> HeaderMap {
 }
 
 /// Waits until this node has the writes that a request names.
-pub(super) async fn wait(app: &App, headers: &HeaderMap) {
-    let (writes, mut views) = (parse(headers), app.backend.view.clone());
+pub(super) async fn wait(mut views: watch::Receiver<Arc<View>>, headers: &HeaderMap) {
+    let writes = parse(headers);
     let arrived =
         async { views.wait_for(|view| view.state.version_vector().covers(&writes)).await.is_ok() };
     // An answer from an older state is better than none.
@@ -43,7 +46,53 @@ fn parse(headers: &HeaderMap) -> VersionVector {
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::Instant;
+
     use super::*;
+    use crate::{
+        model::{NodeId, NodeState, WallTime},
+        node::Node,
+        state::{Change, ClusterState, NodeRecord},
+    };
+
+    /// A node's view before and after a write of another member.
+    fn views_around_a_write() -> (Arc<View>, Arc<View>) {
+        let record =
+            NodeRecord::without_machine_facts("a".parse().unwrap(), NodeState::Alive, WallTime(0));
+        let before = Node::new(NodeId(1), record.clone(), ClusterState::new(WriterId(1)), 1).view();
+        let mut state = ClusterState::new(WriterId(2));
+        assert!(
+            !state.write(Change::Node(NodeId(2), Some(Arc::new(record))), WallTime(1)).is_empty()
+        );
+        let after = View { state: Arc::new(state), ..before.clone() };
+        (Arc::new(before), Arc::new(after))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_is_answered_once_its_writes_have_arrived() {
+        let (before, after) = views_around_a_write();
+        let headers = headers(after.state.version_vector());
+        let (sender, views) = watch::channel(before);
+        let (started, delay) = (Instant::now(), Duration::from_secs(1));
+        let gossip = async {
+            tokio::time::sleep(delay).await;
+            sender.send_replace(after);
+        };
+        let answered = async {
+            wait(views, &headers).await;
+            started.elapsed()
+        };
+        assert_eq!(tokio::join!(gossip, answered).1, delay);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_is_answered_without_writes_that_never_arrive() {
+        let (before, after) = views_around_a_write();
+        let (_sender, views) = watch::channel(before);
+        let started = Instant::now();
+        wait(views, &headers(after.state.version_vector())).await;
+        assert_eq!(started.elapsed(), WAIT_MAX);
+    }
 
     #[test]
     fn a_member_reads_the_writes_that_a_request_names() {

@@ -19,7 +19,7 @@ pub(super) async fn list(
     headers: HeaderMap,
 ) -> ApiResult<(HeaderMap, Json<Vec<wire::NodeIngress>>)> {
     if scope == Scope::Node {
-        awaited_writes::wait(&app, &headers).await;
+        awaited_writes::wait(app.backend.view.clone(), &headers).await;
     }
     let view = app.backend.view();
     // A member that has not heard of a replica yet would list neither its port nor a program that has the port.

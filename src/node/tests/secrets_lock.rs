@@ -45,6 +45,11 @@ fn open_vault(is_locked: bool) -> Effect {
     Effect::OpenVault(OpenVault { identity: Zeroizing::new(IDENTITY.to_owned()), is_locked })
 }
 
+fn lock_request(key: u8, is_locked: bool) -> Request {
+    let identity = Zeroizing::new(IDENTITY.to_owned());
+    Request::LockSecrets(Box::new(LockRequest { key: Key::new([key; 32]), is_locked, identity }))
+}
+
 impl Daemon {
     /// A daemon that starts with the state from its disk, and its effects in the first 20 s.
     fn start(state: ClusterState) -> (Self, Vec<Effect>) {
@@ -90,9 +95,7 @@ impl Daemon {
     }
 
     fn lock(&mut self, key: u8, is_locked: bool) -> (LockId, Vec<Effect>) {
-        let identity = Zeroizing::new(IDENTITY.to_owned());
-        let request = LockRequest { key: Key::new([key; 32]), is_locked, identity };
-        let (response, effects) = self.request(Request::LockSecrets(Box::new(request)));
+        let (response, effects) = self.request(lock_request(key, is_locked));
         let Ok(Response::SecretsLocked(lock)) = response else { panic!("{response:?}") };
         (lock, effects)
     }
@@ -171,4 +174,22 @@ fn secrets_whose_lock_was_removed_open_on_every_restarted_node() {
         "{effects:?}"
     );
     assert_eq!(restarted.secret(), Ok(sealed("one")));
+}
+
+#[test]
+fn a_lock_is_refused_until_another_member_has_the_newest_key() {
+    let lock_with_peer_at = |key_epoch: u32| {
+        let peer =
+            NodeRecord { name: "b".parse().unwrap(), writer: WriterId(2), key_epoch, ..record() };
+        let mut state = ClusterState::clone(Daemon::new_cluster().node.state());
+        let peer = Change::Node(NodeId(2 << 96), Some(Arc::new(peer)));
+        assert!(!state.write(peer, WallTime(1_000_000)).is_empty());
+        let mut daemon = Daemon::start(state).0;
+        let (response, _) = daemon.request(lock_request(7, true));
+        assert_eq!(current_lock(daemon.node.state()).is_some(), response.is_ok());
+        response
+    };
+    let refusal = lock_with_peer_at(0).unwrap_err().to_string();
+    assert!(refusal.contains("no other node has the cluster's new key"), "{refusal}");
+    lock_with_peer_at(1).unwrap();
 }
