@@ -314,6 +314,12 @@ impl ClusterState {
         self.nodes().get(&node).filter(|_| !self.has_left(node))
     }
 
+    /// The nodes that have joined and have not left, dead ones too.
+    pub fn members(&self) -> impl Iterator<Item = (NodeId, &NodeRecord)> {
+        let nodes = self.nodes().iter().map(|(id, node)| (*id, &**node));
+        nodes.filter(|(id, node)| node.is_member() && !self.has_left(*id))
+    }
+
     /// Whether a node was admitted and has not left.
     #[must_use]
     pub fn is_admitted(&self, node: NodeId) -> bool {

@@ -226,11 +226,7 @@ fn singleton_containers<'a>(
 
 /// The other members that have joined and not left, including dead ones.
 fn other_members(store: &Store) -> impl Iterator<Item = NodeId> + '_ {
-    let nodes =
-        store.state.nodes().iter().filter(|(id, node)| {
-            **id != store.me && node.is_member() && !store.state.has_left(**id)
-        });
-    nodes.map(|(id, _)| *id)
+    store.state.members().map(|(id, _)| id).filter(|id| *id != store.me)
 }
 
 fn notify_quorum(store: &mut Store, state: &str) {

@@ -129,8 +129,7 @@ impl Cluster {
 /// Whether the key of an epoch outlasts the loss of the node `me`: another member has it, or there is no other member.
 #[must_use]
 pub fn is_key_replicated(state: &ClusterState, me: NodeId, epoch: Epoch) -> bool {
-    let nodes = state.nodes().iter();
-    let others = nodes.filter(|(id, node)| **id != me && node.is_member() && !state.has_left(**id));
+    let others = state.members().filter(|(id, _)| *id != me);
     let mut epochs = others.map(|(_, node)| Epoch(node.key_epoch)).peekable();
     epochs.peek().is_none() || epochs.any(|other| other == epoch)
 }

@@ -15,11 +15,8 @@ pub(super) fn overlay_obstacle(store: &Store) -> Option<String> {
     if store.host.address_allocator.is_none() {
         return Some("`network.driver` is `bridge` here, so that there is no mesh".to_owned());
     }
-    let mut members =
-        store.state.nodes().iter().filter(|(id, node)| {
-            **id != store.me && node.is_member() && !store.state.has_left(**id)
-        });
-    let (_, unmeshed) = members.find(|(_, node)| node.mesh.is_none())?;
+    let (_, unmeshed) =
+        store.state.members().find(|(id, node)| *id != store.me && node.mesh.is_none())?;
     Some(format!(
         "node `{}` is not in the mesh yet: its log says why, or `network.driver` is `bridge` there",
         unmeshed.name
