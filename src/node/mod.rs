@@ -81,6 +81,7 @@ pub use upgrade::{
 };
 pub use view::{CheckResult, ClusterView, LastContact, MemberStatus, Traffic, View};
 pub use volumes::backups::{BackupSource, ConfiguredBackup};
+pub use volumes::standby_specs::standby_warning;
 
 use crate::{
     gossip::Input,

@@ -35,7 +35,7 @@ use crate::{
     },
     node::{
         DeployRequest, DownRequest, FieldError, ParsedModel, RemovedImages, Request,
-        Response as NodeResponse, pin_secret_versions,
+        Response as NodeResponse, pin_secret_versions, standby_warning,
     },
     state::{SealedSecret, SecretPath},
 };
@@ -108,10 +108,11 @@ pub(super) async fn deploy(
         let errors = preflight::check(&app, spec, &planned).await;
         planned.errors.extend(errors);
     }
-    let warnings = match spec.filter(|_| violations.is_empty()) {
+    let mut warnings = match spec.filter(|_| violations.is_empty()) {
         Some(spec) => http_checks::warnings(&app, spec).await,
         None => vec![],
     };
+    warnings.extend(spec.and_then(|spec| standby_warning(state, spec)));
     planned.errors.extend(violations);
     let version = planned.version;
     let mut plan = render::plan(&app.backend.view(), project.to_string(), *planned);

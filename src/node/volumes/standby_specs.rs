@@ -3,7 +3,7 @@
 use crate::{
     model::spec::{DeployMode, MountKind, ProjectSpec, StandbySpec, is_node_local_volume},
     node::{FieldError, store::Store},
-    state::{EncodingVersion, Feature},
+    state::{ClusterState, EncodingVersion, Feature},
 };
 
 /// Older releases ignore `x-fizz.standby`, and would run its services outside a quorum.
@@ -27,6 +27,22 @@ pub(in crate::node) fn standby_errors(store: &Store, project: &ProjectSpec) -> V
         Some(FieldError::new(&["volumes", key, "x-fizz", "standby"], message))
     });
     errors.collect()
+}
+
+/// A warning for the standby copies of a project in a cluster that is too small for a failover.
+#[must_use]
+pub fn standby_warning(state: &ClusterState, project: &ProjectSpec) -> Option<FieldError> {
+    let (key, _) = project.volumes.iter().find(|(_, volume)| volume.extension.standby.is_some())?;
+    let consequence = match state.members().count() {
+        0 | 1 => "no other node can keep a copy",
+        2 => {
+            "with two nodes no copy takes over, and the volume's services stop when either node is gone"
+        }
+        _ => return None,
+    };
+    let message =
+        format!("{consequence}; standby copies need three nodes: add some with `fizz join`");
+    Some(FieldError::new(&["volumes", key, "x-fizz", "standby"], message))
 }
 
 /// The volumes of all projects that are to have standby copies.
@@ -57,4 +73,46 @@ pub(in crate::node) fn takes_part_in_failover(store: &Store) -> bool {
         record.standby.contains_key(&store.me)
             || ((record.owner == store.me || may_take_back) && has_standby())
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::{
+        model::{NodeId, NodeState, WallTime},
+        node::ParsedModel,
+        state::{Change, NodeRecord, WriterId},
+    };
+
+    /// The warning for a volume in a cluster whose nodes are in these states.
+    fn warning(volume: &Value, nodes: &[NodeState]) -> Option<String> {
+        let model = json!({"name": "shop", "services": {"db": {"image": "db"}}, "volumes": {"data": volume}});
+        let mut state = ClusterState::new(WriterId(1));
+        for (id, node_state) in (1..).zip(nodes) {
+            let name = format!("n{id}").parse().unwrap();
+            let record = NodeRecord::without_machine_facts(name, *node_state, WallTime(0));
+            assert!(
+                !state
+                    .write(Change::Node(NodeId(id), Some(Arc::new(record))), WallTime(1))
+                    .is_empty()
+            );
+        }
+        let warning = standby_warning(&state, &ParsedModel::parse(&model).unwrap().project)?;
+        assert_eq!(warning.path, ["volumes", "data", "x-fizz", "standby"]);
+        Some(warning.message)
+    }
+
+    #[test]
+    fn standby_copies_get_a_warning_with_fewer_than_three_members() {
+        use NodeState::{Alive, Dead, Left};
+        let standby = json!({"name": "shop_data", "x-fizz": {"standby": {"copies": 1}}});
+        assert!(warning(&standby, &[Alive]).unwrap().contains("no other node"));
+        assert!(warning(&standby, &[Alive, Alive, Left]).unwrap().contains("with two nodes"));
+        assert_eq!(warning(&standby, &[Alive, Alive, Dead]), None);
+        assert_eq!(warning(&json!({"name": "shop_data"}), &[Alive]), None);
+    }
 }
