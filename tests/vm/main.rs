@@ -137,7 +137,7 @@ fn check_unit(machine: &Machine) {
         "cat >/run/restrictions <<'SCRIPT'\n{script}\nSCRIPT\n
          sed -e 's|^ExecStart=.*|ExecStart=/bin/bash /run/restrictions|; s|^Type=.*|Type=oneshot|; /^Restart=/d' \
              -e 's|^\\(State\\|Configuration\\|Runtime\\)Directory=.*|\\1Directory=restrictions|' \
-             /etc/systemd/system/fizz.service >/run/systemd/system/restrictions.service
+             $(systemctl show -P FragmentPath fizz) >/run/systemd/system/restrictions.service
          systemctl daemon-reload; systemctl start restrictions || {{ journalctl -u restrictions -o cat; exit 1; }}"
     ));
 }

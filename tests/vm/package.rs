@@ -2,7 +2,7 @@
 //! restarts containers nor interrupts requests to them.
 
 use crate::{
-    Progress,
+    Progress, check_unit,
     cluster::{Cluster, text, wait_until},
     machine::Machine,
 };
@@ -26,6 +26,9 @@ pub(crate) fn test_package(progress: &mut Progress) {
     machine.shell("systemctl is-enabled fizz && getent group fizz");
     assert_eq!(machine.shell("stat -c %G /run/fizz/fizz.sock"), "fizz");
     progress.step("the package is installed, and the daemon runs");
+
+    check_unit(machine);
+    progress.step("the unit restricts the daemon");
 
     machine.shell("/mnt/share/examples/images/build.sh");
     machine.fizz("up -f examples/hello/compose.yaml --wait");
