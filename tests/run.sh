@@ -97,12 +97,7 @@ main() {
     }
     count 1 0
     e2e=$PWD/$(binaries | grep '/e2e-')
-    # End-to-end tests wait for engines and containers for much of their time, and the rest only computes.
-    begin_beside other_tests
-    end_to_end
-    [[ -n $all ]] || other_engines
-    end_beside
-    [[ -z $all ]] || deep_end_to_end
+    if [[ -n $all ]]; then full_run; else short_run; fi
 
     echo
     slowest
@@ -110,13 +105,35 @@ main() {
     awk '{ passed += $1; failed += $2 } END { print passed " passed, " failed " failed"; exit failed != 0 }' "$work/counts"
 }
 
-# All but the end-to-end tests.
+# End-to-end tests wait for engines and containers for much of their time, and the rest only computes.
+short_run() {
+    begin_beside other_tests other_builds
+    end_to_end
+    other_engines
+    end_beside
+}
+
+# So many seeds are worth the time that an optimising compiler takes. That build comes last, as each build replaces
+# target/debug/fizz: so the daemons of the end-to-end tests are optimised, too.
+full_run() {
+    begin_beside other_tests
+    other_builds
+    check "optimised build" simulator --no-run
+    end_beside
+
+    begin_beside deep_checks
+    end_to_end
+    deep_end_to_end
+    end_beside
+}
+
+# The test binaries but that of the end-to-end tests, and the licences.
 other_tests() {
     local binary name
     while read -r binary; do
         name=$(basename "$binary" | sed 's/-[0-9a-f]*$//')
         if [[ $name == sim && -n $all ]]; then
-            tests "$name" simulator
+            continue
         elif [[ $name == fizz ]]; then
             # Some give files away, and fill a small disk of their own.
             tests "$name" "${TIMED[@]}" "$PWD/$binary" "${TIMES[@]}" "${skipped[@]}"
@@ -124,10 +141,16 @@ other_tests() {
             tests "$name" as_user "${TIMED[@]}" "$PWD/$binary" "${TIMES[@]}" "${skipped[@]}"
         fi
     done < <(binaries | grep -v '/e2e-')
+    check "licences" licences
+}
+
+other_builds() {
     tests "docs and doctests" documents
     check "benches" measures
-    check "licences" licences
-    [[ -n $all ]] || return 0
+}
+
+# What only --all checks. The simulator is last: it has no deadlines, and takes the time that other tests leave.
+deep_checks() {
     check "bans and sources" cargo_deny
     check "vagrant" vagrantfile
     check "packages" tests/packages.sh
@@ -136,6 +159,7 @@ other_tests() {
         tests "compose corpus" as_user python3 "$CORPUS/check.py" --messages require \
             "$PWD/target/debug/fizz config --format json {args}"
     fi
+    tests "sim" simulator
 }
 
 # The test binaries that were built.
@@ -150,9 +174,8 @@ at_full_depth() {
     export FIZZ_SIM_VOLUME_SEEDS="${FIZZ_SIM_VOLUME_SEEDS:-0..200}"
 }
 
-# So many seeds are worth the time that an optimising compiler takes.
 simulator() {
-    as_user cargo test --locked --config profile.dev.package.fizz.opt-level=1 --test sim
+    as_user cargo test --locked --config profile.dev.package.fizz.opt-level=1 --test sim "$@"
 }
 
 # Clippy compiles the crate itself: one pass over it gives the lints and the binaries. What it makes is less optimised
@@ -215,7 +238,7 @@ other_engines() {
     done
 }
 
-# What needs the whole machine: the tests with the most nodes, and Podman, which starts a program for each call.
+# What needs most of the machine: the tests with the most nodes, and Podman, which starts a program for each call.
 deep_end_to_end() {
     local -x RUST_TEST_THREADS
     RUST_TEST_THREADS=$(nproc)
@@ -235,14 +258,14 @@ slowest() {
     echo
 }
 
-# begin_beside COMMAND...: runs steps beside others, which go first.
+# begin_beside FUNCTION...: runs their steps, one after the other, beside other steps, which go first.
 begin_beside() {
     set -m
     (
         running=''
         trap '[[ -z $running ]] || kill -- "-$running"; exit 130' TERM
         renice -n 10 "$BASHPID" >/dev/null
-        "$@"
+        for steps in "$@"; do "$steps"; done
     ) >"$work/beside" 2>&1 &
     set +m
     beside=$!
