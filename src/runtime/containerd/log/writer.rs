@@ -38,7 +38,7 @@ const READ_BYTES: usize = 16 * 1024;
 /// The argument by which the program reads from the pipes in the container's directory, instead of inherited files.
 const FROM_PIPES: &str = "beside";
 
-/// Writes a container's log until its output ends. `arguments` follow the hidden one.
+/// Writes a container's log until its output ends. `arguments` follow [`WRITE_LOG_ARGUMENT`].
 #[must_use]
 pub(in super::super) fn write_log(arguments: &[String]) -> ExitCode {
     let Some(directory) = arguments.first().map(PathBuf::from) else { return ExitCode::from(2) };
@@ -79,7 +79,7 @@ fn run(directory: &Path, from_pipes: bool) -> io::Result<()> {
     let settings = serde_json::from_slice(&fs::read(directory.join(SETTINGS_FILE))?)?;
     let lock = File::open(directory.join(LOCK_FILE))?;
     let _lock = Flock::lock(lock, FlockArg::LockShared).map_err(|(_, error)| error)?;
-    // Standard input stays open for further sessions, unless it ends with the first one.
+    // Holds standard input open, so that a session that detaches sends no EOF, unless `stdin_once` is set.
     let is_shared = !directory.join(STDIN_ONCE_FILE).exists();
     let _stdin = is_shared.then(|| {
         let mut options = OpenOptions::new();
@@ -106,7 +106,8 @@ fn run(directory: &Path, from_pipes: bool) -> io::Result<()> {
 /// A file that this process has inherited, by its descriptor.
 fn inherited_file(number: RawFd) -> io::Result<File> {
     if !Path::new(&format!("/proc/self/fd/{number}")).exists() {
-        let why = format!("file {number} is not there: this is started by containerd only");
+        let why =
+            format!("file descriptor {number} is not open; only containerd may start this command");
         return Err(io::Error::other(why));
     }
     // SAFETY: the descriptor is open, as was just checked. Nothing else in this process owns it: it was inherited, and
@@ -151,7 +152,7 @@ struct Log {
 impl Log {
     fn open(directory: &Path, settings: LogSettings) -> io::Result<Self> {
         let path = directory.join(LOG_FILE);
-        let file = OpenOptions::new().create(true).append(true).mode(0o640).open(&path)?;
+        let file = open_for_appending(&path)?;
         let bytes = file.metadata()?.len();
         Ok(Self { path, file, bytes, settings })
     }
@@ -177,7 +178,19 @@ impl Log {
         Ok(())
     }
 
+    /// Starts a new file. After a failure, such as a full disk, the next write tries again.
     fn rotate(&mut self) -> io::Result<()> {
+        // An earlier attempt may have moved the files already. Moving them again would delete one more.
+        if self.path.exists() {
+            self.shift_files()?;
+        }
+        self.file = open_for_appending(&self.path)?;
+        self.bytes = 0;
+        Ok(())
+    }
+
+    /// Gives each file the next number, and deletes the oldest one.
+    fn shift_files(&self) -> io::Result<()> {
         let path_of = |number: u32| match number {
             0 => self.path.clone(),
             number => self.path.with_extension(number.to_string()),
@@ -191,10 +204,12 @@ impl Log {
         if last == 0 {
             fs::remove_file(&self.path)?;
         }
-        self.file = OpenOptions::new().create(true).append(true).mode(0o640).open(&self.path)?;
-        self.bytes = 0;
         Ok(())
     }
+}
+
+fn open_for_appending(path: &Path) -> io::Result<File> {
+    OpenOptions::new().create(true).append(true).mode(0o640).open(path)
 }
 
 #[cfg(test)]
@@ -215,5 +230,23 @@ mod tests {
         assert!(["log", "log.1", "log.2"].iter().all(|text| read(text).len() <= 200));
         assert!(!directory.join("log.3").exists());
         fs::remove_dir_all(&directory).unwrap();
+    }
+
+    #[test]
+    fn a_rotation_that_could_not_create_the_new_file_is_finished_by_the_next_write() {
+        for (files_max, kept) in [(1, None), (3, Some("log.1"))] {
+            let directory =
+                std::env::temp_dir().join(format!("fizz-rotation-{}", std::process::id()));
+            fs::create_dir_all(&directory).unwrap();
+            let settings = LogSettings { is_kept: true, bytes_max: Some(1), files_max };
+            let mut log = Log::open(&directory, settings).unwrap();
+            log.write(StreamKind::Stdout, b"before\n").unwrap();
+            log.shift_files().unwrap();
+            log.write(StreamKind::Stdout, b"after\n").unwrap();
+            let read = |name: &str| fs::read_to_string(directory.join(name)).unwrap();
+            assert!(read("log").contains("after"));
+            assert!(kept.is_none_or(|name| read(name).contains("before")));
+            fs::remove_dir_all(&directory).unwrap();
+        }
     }
 }
