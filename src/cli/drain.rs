@@ -33,6 +33,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval of queries why containers remain on the node.
 const EXPLAIN_INTERVAL: Duration = Duration::from_secs(3);
 
+/// How long the queried node may take to hear that the node is draining.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// `fizz drain`.
 #[derive(Args, Debug)]
 pub(super) struct DrainArgs {
@@ -96,22 +99,19 @@ pub(super) async fn drain(invocation: &Invocation, args: DrainArgs) -> Result<()
         rows: BTreeMap::new(),
         last_query: None,
         unmovable: BTreeSet::new(),
+        stoppable_services: BTreeSet::new(),
         stop_unmovable: args.stop,
         stopped_services: BTreeSet::new(),
     };
     let timeout = args.timeout.map_or(Duration::MAX, Duration::from_secs);
     let drained = tokio::time::timeout(timeout, drain.wait()).await;
     drain.screen.finish();
+    let start_commands: Vec<String> = drain.stopped_services.iter().map(start_command).collect();
+    if !start_commands.is_empty() {
+        output.note(&format!("Stopped until you start it again: {}", start_commands.join(", ")));
+    }
     match drained {
         Ok(Ok(())) => {
-            let start_commands: Vec<String> =
-                drain.stopped_services.iter().map(start_command).collect();
-            if !start_commands.is_empty() {
-                output.note(&format!(
-                    "Stopped until you start it again: {}",
-                    start_commands.join(", ")
-                ));
-            }
             if drain.unmovable.is_empty() {
                 output.note(&format!(
                     "Node `{0}` is drained; `fizz uncordon {0}` gives it containers again.",
@@ -158,7 +158,9 @@ struct Drain<'a> {
     last_query: Option<Instant>,
     /// The ids of the containers that could not move to another node at that time.
     unmovable: BTreeSet<String>,
-    /// Whether the services of these containers are to be stopped (`--stop`).
+    /// The services of these containers that `--stop` would stop.
+    stoppable_services: BTreeSet<(String, String)>,
+    /// Whether these services are to be stopped (`--stop`).
     stop_unmovable: bool,
     /// The services that were stopped, each with its project.
     stopped_services: BTreeSet<(String, String)>,
@@ -168,15 +170,23 @@ impl Drain<'_> {
     /// Waits until all containers that can move have moved. Fails if somebody ends the drain.
     async fn wait(&mut self) -> Result<(), CliError> {
         let (mut shutdown, mut has_started) = (ShutdownSignals::new()?, false);
+        let start_deadline = Instant::now() + START_TIMEOUT;
         loop {
             let client = &self.invocation.client;
             let node: Node = client.get(&Route::new(&["nodes", &self.node.id])).await?;
-            // The node that answers may receive the new availability later than the drained node.
+            // The queried node may not have heard of the drain yet.
             let is_draining = node.availability == NodeAvailability::Draining;
             has_started |= is_draining;
             if has_started && !is_draining {
                 return Err(CliError::Failed(format!(
                     "node `{}` is {} now: somebody ended the drain",
+                    node.name, node.availability
+                )));
+            }
+            if !has_started && start_deadline <= Instant::now() {
+                return Err(CliError::Failed(format!(
+                    "node `{0}` is still {1}: somebody ended the drain at once, or that node can't be reached\n  \
+                     hint: `fizz nodes` shows its state, `fizz drain {0}` tries again",
                     node.name, node.availability
                 )));
             }
@@ -194,16 +204,17 @@ impl Drain<'_> {
             {
                 let previous = std::mem::take(&mut self.unmovable);
                 self.unmovable = self.find_unmovable(&remaining).await?;
+                self.stoppable_services =
+                    stoppable_services(&containers, &self.unmovable, &node.id);
                 self.last_query = Some(Instant::now());
                 // The result must be the same twice in a row, as a container may be unable to move for a moment only.
                 let all_unmovable = remaining.iter().all(|container| {
-                    let service = (container.project.clone(), container.service.clone());
                     self.unmovable.contains(&container.id)
-                        && !self.stopped_services.contains(&service)
+                        && !self.stopped_services.contains(&service_key(container))
                 });
                 if all_unmovable
                     && previous == self.unmovable
-                    && !(self.stop_unmovable && self.stop_unmovable_services(&containers).await?)
+                    && !(self.stop_unmovable && self.stop_services().await?)
                 {
                     return Ok(());
                 }
@@ -241,25 +252,10 @@ impl Drain<'_> {
         }
     }
 
-    /// Stops the services of unmovable containers, unless they also run on other nodes. Returns whether it stopped any.
-    async fn stop_unmovable_services(
-        &mut self,
-        containers: &[Container],
-    ) -> Result<bool, CliError> {
-        let service_key =
-            |container: &Container| (container.project.clone(), container.service.clone());
-        let unmovable_services = containers
-            .iter()
-            .filter(|container| self.unmovable.contains(&container.id) && !container.one_off);
-        let unmovable_services: BTreeSet<(String, String)> =
-            unmovable_services.map(service_key).collect();
-        let other_containers = containers.iter().filter(|container| {
-            container.node != self.node.id && containers::is_running(container)
-        });
-        let running_elsewhere: BTreeSet<(String, String)> =
-            other_containers.map(service_key).collect();
+    /// Stops the services that `--stop` is for. Returns whether it stopped any.
+    async fn stop_services(&mut self) -> Result<bool, CliError> {
         let mut has_stopped = false;
-        for service in unmovable_services.difference(&running_elsewhere) {
+        for service in &self.stoppable_services {
             if self.stopped_services.insert(service.clone()) {
                 let action = ServiceAction {
                     action: ServiceVerb::Stop,
@@ -278,7 +274,7 @@ impl Drain<'_> {
         let names = self.unmovable.iter().filter_map(|id| self.rows.get(id));
         let names: Vec<&str> = names.map(|row| row.name.as_str()).collect();
         let (names, node) = (names.join(", "), &self.node.name);
-        let stop_hint = match self.stop_unmovable {
+        let stop_hint = match self.stop_unmovable || self.stoppable_services.is_empty() {
             true => String::new(),
             false => format!("`fizz drain --stop {node}` stops it for maintenance, "),
         };
@@ -328,6 +324,27 @@ impl Drain<'_> {
     }
 }
 
+/// The project and the service of a container.
+fn service_key(container: &Container) -> (String, String) {
+    (container.project.clone(), container.service.clone())
+}
+
+/// The services with a replica among the `unmovable` containers of a node, except those that also run on other nodes.
+fn stoppable_services(
+    containers: &[Container],
+    unmovable: &BTreeSet<String>,
+    node: &str,
+) -> BTreeSet<(String, String)> {
+    let elsewhere = containers
+        .iter()
+        .filter(|container| container.node != node && containers::is_running(container));
+    let elsewhere: BTreeSet<(String, String)> = elsewhere.map(service_key).collect();
+    let replicas = containers
+        .iter()
+        .filter(|container| unmovable.contains(&container.id) && !container.one_off);
+    replicas.map(service_key).filter(|service| !elsewhere.contains(service)).collect()
+}
+
 /// Whether a drain must wait for a container: it is on the node, and runs or is about to run.
 fn is_remaining(container: &Container, node: &str) -> bool {
     let is_pending = container.state == ContainerState::Pending;
@@ -351,5 +368,18 @@ mod tests {
         assert!(!waits_for("failed", json!({})));
         assert!(!waits_for("running", json!({"node": "other"})));
         assert!(!waits_for("running", json!({"node_state": "dead"})));
+    }
+
+    #[test]
+    fn only_services_that_run_nowhere_else_are_stopped() {
+        let containers = [
+            container("db", 1, "running", json!({"id": "db"})),
+            container("web", 1, "running", json!({"id": "web"})),
+            container("web", 2, "running", json!({"id": "other", "node": "other"})),
+            container("task", 1, "running", json!({"id": "task", "one_off": true})),
+        ];
+        let unmovable = ["db", "web", "task"].map(str::to_owned).into();
+        let services = stoppable_services(&containers, &unmovable, "n");
+        assert_eq!(services, [service_key(&containers[0])].into());
     }
 }
