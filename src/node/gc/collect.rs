@@ -1,10 +1,13 @@
 //! Periodic garbage collection: tombstones, members that have left, old keys, and records without an owner.
+//!
+//! The *ring* is the list of members that are not dead, sorted by id. Its first member does the work that only one must
+//! do. Where any member may do it, each waits longer than the one before it in the ring.
 
 use std::sync::Arc;
 
 use super::{GarbageCollector, exposed_key::is_key_exposed_to};
 use crate::{
-    model::{ContainerId, Millis, NodeId, NodeState, ServiceKey, WallTime},
+    model::{Millis, NodeId, NodeState, WallTime},
     node::{Now, agent::Agent, store::Store},
     state::{Change, Dot, NodeRecord},
 };
@@ -59,13 +62,14 @@ impl GarbageCollector {
         let nodes = store.state.nodes();
         let ownerless =
             store.state.containers().filter(|container| nodes.get(&container.node).is_none());
-        let ownerless: Vec<ContainerId> = ownerless.map(|container| container.id).collect();
-        if self.timers.ownerless_containers.has_expired(!ownerless.is_empty(), 0, now.moment) {
-            agent.delete_container_records(store, &ownerless, now);
+        let ownerless = ownerless.map(|container| container.id);
+        let expired = self.timers.ownerless_containers.expired(ownerless, now.moment);
+        if !expired.is_empty() {
+            agent.delete_container_records(store, &expired, now);
         }
     }
 
-    /// Deletes the services and containers of removed projects. They exist if a node has changed them before it
+    /// Deletes the services of removed projects. They exist if a node has changed them before it
     /// received the removal. The services of a new project may arrive before its deployment, so this waits for a while.
     fn delete_services_without_deployment(&mut self, store: &mut Store, now: Now) {
         if !store.cluster.is_first_in_ring() {
@@ -74,9 +78,9 @@ impl GarbageCollector {
         let deployments = store.state.deployments();
         let services = store.state.services().iter().map(|(key, _)| key);
         let undeployed = services.filter(|service| deployments.get(&service.project).is_none());
-        let undeployed: Vec<ServiceKey> = undeployed.cloned().collect();
-        if self.timers.undeployed_services.has_expired(!undeployed.is_empty(), 0, now.moment) {
-            store.delete_service_records(undeployed, now);
+        let expired = self.timers.undeployed_services.expired(undeployed.cloned(), now.moment);
+        if !expired.is_empty() {
+            store.delete_service_records(expired, now);
         }
     }
 
@@ -107,7 +111,7 @@ fn collect_tombstones(store: &mut Store) {
         return;
     }
     let acknowledged = store.cluster.acknowledged_by_others(&store.state);
-    // A member that does not know yet that a node's record was deleted may still have received writes of that node.
+    // Every member must have seen every deletion of a node first: one that has not may still hold that node's writes.
     let is_known_to_all = |dot: Dot| acknowledged.values().all(|vector| vector.contains(dot));
     if store.state.node_tombstones().all(is_known_to_all) {
         let update = store.state_mut().collect_tombstones(&acknowledged);
@@ -117,8 +121,8 @@ fn collect_tombstones(store: &mut Store) {
     }
 }
 
-/// Deletes a departed member's record once all members know that it left and it cannot know the cluster's key. Also
-/// deletes expired placeholders from a backup. The live member with the lowest id does this.
+/// Deletes a departed member's record once all members know that it left, and the cluster uses a key that it never had.
+/// Also deletes expired placeholders from a backup.
 fn delete_left_nodes(store: &mut Store, now: Now) {
     if !store.cluster.is_first_in_ring() {
         return;

@@ -1,7 +1,9 @@
 //! The timers of a member's garbage collection: the time of the last run, and grace periods for records without an
 //! owner.
 
-use crate::model::{Millis, Moment};
+use std::collections::BTreeMap;
+
+use crate::model::{ContainerId, Millis, Moment, ServiceKey};
 
 /// The time between two runs.
 const INTERVAL: Millis = Millis(1_000);
@@ -18,9 +20,9 @@ pub(super) struct GcTimers {
     /// For out-of-order writes of writers that are gone.
     pub(super) orphaned_writes: GracePeriod,
     /// For containers of unknown nodes.
-    pub(super) ownerless_containers: GracePeriod,
+    pub(super) ownerless_containers: GracePeriods<ContainerId>,
     /// For services of removed projects.
-    pub(super) undeployed_services: GracePeriod,
+    pub(super) undeployed_services: GracePeriods<ServiceKey>,
     /// For absent members that keep the cluster at an older encoding version.
     pub(super) absent_members: GracePeriod,
     /// For secrets that the first member in the ring does not wrap with the newest key.
@@ -32,6 +34,10 @@ pub(super) struct GcTimers {
 /// The grace period of a condition that may still end by itself. It has the time when the condition was first seen.
 #[derive(Debug, Default)]
 pub(super) struct GracePeriod(Option<Moment>);
+
+/// A grace period for each record without an owner. It has the times when they were first seen so.
+#[derive(Debug)]
+pub(super) struct GracePeriods<K>(BTreeMap<K, Moment>);
 
 impl GcTimers {
     /// The timers of a member that has just started.
@@ -67,6 +73,25 @@ impl GracePeriod {
     }
 }
 
+impl<K> Default for GracePeriods<K> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<K: Clone + Ord> GracePeriods<K> {
+    /// Updates which records have no owner, and returns those whose grace period has expired.
+    pub(super) fn expired(&mut self, ownerless: impl Iterator<Item = K>, now: Moment) -> Vec<K> {
+        let with_time = |key: K| {
+            let since = self.0.get(&key).copied().unwrap_or(now);
+            (key, since)
+        };
+        self.0 = ownerless.map(with_time).collect();
+        let expired = self.0.iter().filter(|(_, since)| **since + GRACE_PERIOD <= now);
+        expired.map(|(key, _)| key.clone()).collect()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -84,5 +109,15 @@ mod tests {
             !second.has_expired(true, 1, Moment(12_000))
                 && second.has_expired(true, 1, Moment(24_000))
         );
+    }
+
+    #[test]
+    fn each_record_gets_its_whole_grace_period() {
+        let mut periods = GracePeriods::default();
+        let mut expired =
+            |keys: &[u8], millis| periods.expired(keys.iter().copied(), Moment(millis));
+        assert!(expired(&[1, 3], 0).is_empty() && expired(&[1, 2], 9_000).is_empty());
+        assert_eq!(expired(&[1, 2, 3], 10_000), [1]);
+        assert_eq!(expired(&[2, 3], 19_000), [2]);
     }
 }
