@@ -27,7 +27,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the runtime may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// After this time all containers are listed a second time, for changes before the event stream had started.
+/// After this time all containers are listed a second time, to catch changes made before the event stream was live.
 const SECOND_LIST_DELAY: Duration = Duration::from_secs(2);
 
 /// The maximum number of attempts to list containers while they keep changing.
@@ -142,12 +142,12 @@ impl Observer {
         }
     }
 
-    /// Asks for the runtime's name and version. Once for each connection is enough, as an upgrade of the runtime ends its
-    /// events. Podman starts several programs to answer, which takes long on a busy machine.
+    /// Asks for the runtime's name and version. Once for each connection is enough, as upgrading the runtime closes its
+    /// event stream. Podman starts several programs to answer, which takes long on a busy machine.
     async fn query_version(&self) -> Result<Arc<str>, Disconnected> {
         let info =
             timeout(ANSWER_TIMEOUT, self.runtime.info()).await.map_err(|_| timeout_error())??;
-        // A node without a runtime has no version of one either.
+        // Without a runtime the version is empty, which leaves a trailing space.
         Ok(format!("{} {}", info.name, info.version).trim_end().into())
     }
 
@@ -179,7 +179,7 @@ impl Observer {
             let mut changed = false;
             let mut inspection =
                 pin!(timeout(ANSWER_TIMEOUT, self.inspector.inspect_all(self.node)));
-            let (listed, health) = loop {
+            let (listed, image_health_checks) = loop {
                 tokio::select! {
                     answer = &mut inspection => break answer.map_err(|_| timeout_error())??,
                     event = stream.next() => {
@@ -190,12 +190,12 @@ impl Observer {
             };
             if !changed {
                 debug!(containers = listed.len(), "the containers were listed");
-                return Ok(Event::ContainersListed(listed, health));
+                return Ok(Event::ContainersListed(listed, image_health_checks));
             }
         }
         // Containers change all the time. Later events correct this list.
-        let (listed, health) = self.inspector.inspect_all(self.node).await?;
-        Ok(Event::ContainersListed(listed, health))
+        let (listed, image_health_checks) = self.inspector.inspect_all(self.node).await?;
+        Ok(Event::ContainersListed(listed, image_health_checks))
     }
 
     async fn send(&self, event: Event) -> Result<(), Disconnected> {

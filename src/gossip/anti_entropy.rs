@@ -17,8 +17,8 @@ use crate::{
     state::{ClusterState, CodecError, VersionVector},
 };
 
-/// The shorter interval between exchanges that applies if no new write arrived for that long: writes that are still
-/// missing were lost.
+/// If no write has arrived for this long and the digests still differ, writes were lost. Exchanges then run at this
+/// shorter interval.
 const IDLE_EXCHANGE_INTERVAL: Millis = Millis(100);
 
 impl Gossip {
@@ -54,7 +54,7 @@ impl Gossip {
                 && self
                     .last_exchange_at
                     .is_none_or(|moment| IDLE_EXCHANGE_INTERVAL <= elapsed(moment));
-            if self.is_ready() && (is_due || has_lost_writes) {
+            if self.has_synced() && (is_due || has_lost_writes) {
                 self.start_exchange(peer, state, now);
             }
         }
@@ -67,14 +67,14 @@ impl Gossip {
     }
 
     pub(super) fn start_exchange(&mut self, peer: NodeId, state: &ClusterState, now: Now) {
-        let has_restarted = !self.is_ready();
+        let has_restarted = !self.has_synced();
         let packet = self.exchanges.start(peer, has_restarted, state, now.moment);
         self.last_exchange_at = Some(now.moment);
         self.outputs.push(Output::Send(peer, packet));
     }
 
     /// Applies the output of an exchange. Returns the writes that were not applied at once; `None` if a write was
-    /// deferred or could not be decoded.
+    /// dropped, so that a later exchange must bring it again.
     pub(super) fn apply_exchange_output(
         &mut self,
         peer: NodeId,
@@ -98,7 +98,7 @@ impl Gossip {
             }
         }
         self.deliver_ready_writes(state, now);
-        // The packets may claim writes that have just arrived, so they wait until those are durable.
+        // The packets may acknowledge writes that are not on disk yet, so they are sent once those are.
         self.outputs
             .extend(output.packets.into_iter().map(|packet| Output::SendDurable(peer, packet)));
         if output.needs_fetch {
@@ -133,6 +133,7 @@ impl Gossip {
     pub(super) fn send_membership(&mut self, receiver: NodeId) {
         let updates = self.swim.membership_updates();
         for payload in fragment(BroadcastPayload { updates, ..BroadcastPayload::default() }) {
+            // With an empty range, the receiver forwards it to nobody.
             let packet = Packet::Broadcast(RingRange::empty(), payload);
             self.outputs.push(Output::Send(receiver, packet));
         }

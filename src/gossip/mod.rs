@@ -187,7 +187,7 @@ impl Gossip {
 
     /// Whether this member may write.
     #[must_use]
-    pub fn is_ready(&self) -> bool {
+    pub fn has_synced(&self) -> bool {
         self.startup_phase == StartupPhase::Ready
     }
 
@@ -291,7 +291,7 @@ impl Gossip {
         }
         let may_compare =
             self.last_exchange_at.is_none_or(|moment| EXCHANGE_INTERVAL <= now.moment - moment);
-        if is_pending_member && may_compare && self.is_ready() {
+        if is_pending_member && may_compare && self.has_synced() {
             self.start_exchange(sender, state, now);
         }
         if let Some(ack_payload) = ack_payload.filter(|_| is_ack) {

@@ -20,7 +20,7 @@ const STARTUP_MAX: Millis = Millis(3_000);
 impl Gossip {
     /// Starts exchanges until the member is ready. It becomes ready without them if no other member answers in time.
     pub(super) fn advance_startup(&mut self, state: &ClusterState, now: Now) {
-        if self.is_ready() || self.has_left {
+        if self.has_synced() || self.has_left {
             return;
         }
         let is_rejoining = self.startup_phase == StartupPhase::Rejoining;
@@ -69,7 +69,7 @@ impl Gossip {
     }
 
     pub(super) fn become_ready(&mut self) {
-        if !self.is_ready() {
+        if !self.has_synced() {
             self.startup_phase = StartupPhase::Ready;
             self.outputs.push(Output::Ready);
         }

@@ -137,6 +137,7 @@ impl Node {
 
     /// Handles one event, and returns what the daemon is to do.
     pub fn handle(&mut self, event: Event, now: Now) -> Vec<Effect> {
+        // After a start, a member defers writes until it has synced with its peers.
         if event.leads_to_writes() && !self.store.cluster.may_write() {
             self.store.outbox.extend(self.store.cluster.defer(event));
             return self.take_effects(now);
@@ -151,7 +152,7 @@ impl Node {
         for event in deferred {
             needs_reconcile |= self.apply_event(event, now);
         }
-        // A step with thousands of writes has already taken long. The next step is due at once, and reconciles.
+        // A step that has made thousands of writes leaves reconciling to the next one, which is due at once.
         if needs_reconcile && self.store.cluster.may_write() && !self.store.outbox.is_full() {
             self.reconcile_due(now);
         }
@@ -181,7 +182,7 @@ impl Node {
                 store.cluster.key_unwrapped(epoch, key);
                 store.apply_lock_records();
             }
-            // A wrong key for the lock on the secrets is discarded and fetched again.
+            // The key of `fizz secret lock`, which is held in memory only. A wrong one is discarded and fetched again.
             Event::LockKey(lock, key) => drop(self.accept_lock_key(lock, key)),
             Event::Underlay(underlay) => underlay_changed(store, *underlay),
             Event::ProbeMembers(nodes) => {
@@ -205,8 +206,8 @@ impl Node {
                 self.store.outbox.push(Effect::Reply(id, response));
             }
             Event::RuntimeFound(version) => store.host.runtime.found(&version),
-            Event::ContainersListed(list, checks) => {
-                agent.containers_listed(store, list, &checks, now)
+            Event::ContainersListed(list, image_health_checks) => {
+                agent.containers_listed(store, list, &image_health_checks, now)
             }
             Event::NodeInventory(resources) => store.inventory_listed(resources),
             Event::RuntimeLost(reason) => runtime_lost(store, reason, now),

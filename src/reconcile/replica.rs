@@ -99,7 +99,7 @@ impl<'i, 'a> ReplicaContainers<'i, 'a> {
                 && !container.must_be_replaced(ctx.restart)
                 && has_target_template(container, service, ctx)
         };
-        // A container from another template may still fail after it has become healthy.
+        // A replacement from another template counts only after the monitor period: it may still fail.
         let supersedes = |other: &ContainerView<'_>, container: &ContainerView<'_>| {
             let is_proven = other.record.template_hash == container.record.template_hash
                 || ctx.update.monitor <= other.time_in_state;

@@ -329,7 +329,7 @@ fn stuck_reason(view: &ServiceView<'_>, blocked: Option<&Blocked>) -> Option<Arc
     if let Some(reason) = view
         .singleton_gate
         .as_ref()
-        .filter(|gate| gate.is_closed)
+        .filter(|gate| gate.is_quorum_lost)
         .and_then(|gate| gate.blocks_all.as_ref())
     {
         return Some(format!("waits for {reason}").into());

@@ -14,14 +14,14 @@ pub struct SingletonGate {
     /// The reason why no singleton may start, if there is one.
     pub blocks_all: Option<Arc<str>>,
     /// The reason why containers that have not run on this node yet may not start: another node may still run them.
-    pub blocks_new: Option<Arc<str>>,
+    pub first_start_waits_for: Option<Arc<str>>,
     /// How long a new container's record must exist before the container starts, so that all nodes have seen the
     /// record.
     pub record_age_min: Millis,
     /// The time until the next reconcile pass, if nothing happens before.
     pub wake: Option<Millis>,
     /// Whether this node stops its singletons until other nodes answer again.
-    pub is_closed: bool,
+    pub is_quorum_lost: bool,
 }
 
 impl SingletonGate {
@@ -34,7 +34,7 @@ impl SingletonGate {
             (container.time_in_state < self.record_age_min)
                 .then(|| "all nodes to have heard of it".into())
         };
-        self.blocks_new.clone().or_else(announcement)
+        self.first_start_waits_for.clone().or_else(announcement)
     }
 
     /// The time until the next reconcile pass for this node's containers, if nothing happens before.

@@ -3,9 +3,9 @@
 //! A new node does not cause moves by itself. Moves are computed only on a user's request, and as few as possible. They
 //! are computed in two stages:
 //!
-//! 1. If a service has more replicas on a node, or for a label value, than its share, the surplus moves.
+//! 1. If a node, or the nodes that share a label value, run more than their share of a service, the surplus moves.
 //! 2. A node with less than half of its total share takes replicas from nodes that exceed their shares, first those for
-//!    which it has the highest scores. Smaller differences come from hashing and remain.
+//!    which it has the highest rendezvous-hash scores. Smaller differences come from hashing and remain.
 
 use std::{
     cmp::Reverse,
@@ -29,7 +29,7 @@ use crate::model::{NodeId, ServiceKey, Slot, WallTime};
 pub struct Move {
     /// The slot's service.
     pub service: ServiceKey,
-    /// The slot.
+    /// The replica's number, as in `web-1`.
     pub slot: Slot,
     /// The current node.
     pub from: NodeId,
@@ -72,7 +72,7 @@ struct Rebalancer<'a> {
 struct BalancedGroup<'a> {
     requests: Vec<PlacementRequest<'a>>,
     colocated: bool,
-    /// The requested nodes of each service, including the moves so far.
+    /// For each service, the nodes that users chose for its slots, including the moves so far.
     requested_nodes: Vec<BTreeMap<Slot, NodeId>>,
     /// The slots that may move: each slot by itself, or all slots of a colocated group together.
     movable: Vec<MovableGroup>,
@@ -190,8 +190,7 @@ impl<'a> Rebalancer<'a> {
         self.add_shares(&eligible, placed);
     }
 
-    /// Whether the slots on a node may move. Only replicas that may stay where they run are rebalanced, as the
-    /// scheduler moves the others anyway.
+    /// Whether the slots on a node may move. Replicas that the scheduler is about to move anyway do not.
     fn is_movable(&self, node: usize, reason: PlacementReason) -> bool {
         reason == PlacementReason::Kept
             && self.node_table.entries()[node].node_info.schedulability
@@ -271,7 +270,7 @@ impl<'a> Rebalancer<'a> {
     fn fill_underloaded_nodes(&mut self) {
         for to in 0..self.loads.len() {
             let share = self.shares[to] / SHARE_UNIT;
-            if share <= self.loads[to] * 2 || self.loads[to] == share {
+            if share <= self.loads[to] * 2 {
                 continue;
             }
             let mut candidates: Vec<(Reverse<Gain>, usize, MovableGroup)> = Vec::new();

@@ -60,7 +60,7 @@ impl ClusterState {
         Self { writer, ..Self::default() }
     }
 
-    /// The same state in a release whose newest encoding version is this one.
+    /// Sets the newest encoding version that this state can read, as an older release has it.
     #[must_use]
     pub fn with_encoding_version_max(self, encoding_version_max: EncodingVersion) -> Self {
         Self { encoding_version_max, ..self }
@@ -83,8 +83,8 @@ impl ClusterState {
         self.write_batch(vec![change], now)
     }
 
-    /// Writes several changes as one update, with one stamp. If two batches are written concurrently, one of them wins
-    /// for every key that both change.
+    /// Writes several changes as one update, with one stamp. If two batches are written concurrently, the same batch
+    /// wins on all keys that both change.
     pub fn write_batch(&mut self, changes: Vec<Change>, now: WallTime) -> StateUpdate {
         let mut update = self.new_update();
         self.write_into(changes, now, &mut update);
@@ -158,11 +158,11 @@ impl ClusterState {
                 continue;
             }
             let (outcome, writer) = (self.collections.merge_outcome(&write), write.dot.writer);
-            if !self.context.has_room_for(write.dot, &outcome) {
-                // Superseded writes that arrived out of order take space until the vector covers them, which it may by now.
+            if !self.context.cloud_has_space_for(write.dot, &outcome) {
+                // The dot cloud has the superseded writes that the vector does not cover. Advancing it may free some.
                 self.context.advance(writer, &mut update);
             }
-            if !self.context.has_room_for(write.dot, &outcome) {
+            if !self.context.cloud_has_space_for(write.dot, &outcome) {
                 all_applied = false;
                 continue;
             }
@@ -482,7 +482,7 @@ impl ClusterState {
         self.context.restore_cloud(dot);
     }
 
-    pub(super) fn restore_collected(&mut self, collection: Collection, dot: Dot) {
+    pub(super) fn restore_gc_watermark(&mut self, collection: Collection, dot: Dot) {
         self.collections.note_collected(collection, &VersionVector::from_iter([dot]));
     }
 

@@ -98,7 +98,7 @@ pub fn decode_row(state: &mut ClusterState, key: &[u8], value: &[u8]) -> Result<
         }
         RowKey::Collected(collection, writer) => {
             let dot = keys::decode_dot(writer, wire::decode_all(value)?)?;
-            state.restore_collected(keys::collection_from_number(collection)?, dot);
+            state.restore_gc_watermark(keys::collection_from_number(collection)?, dot);
         }
         RowKey::Write(record_key, writer, sequence) => {
             let write: Write = wire::decode_body(

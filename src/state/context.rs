@@ -74,7 +74,7 @@ impl Context {
     }
 
     /// Whether the cloud has room for the dots that the merge of a write adds to it.
-    pub(super) fn has_room_for(&self, dot: Dot, outcome: &MergeOutcome) -> bool {
+    pub(super) fn cloud_has_space_for(&self, dot: Dot, outcome: &MergeOutcome) -> bool {
         let is_next = dot.sequence == self.seen.last_sequence(dot.writer) + 1;
         let added = usize::from(!outcome.is_live && !is_next);
         let superseded = outcome.superseded.iter().filter(|dot| !self.seen.contains(**dot)).count();

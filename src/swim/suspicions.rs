@@ -8,7 +8,7 @@ use super::{
 };
 use crate::model::{Millis, Moment, NodeId, NodeState, Now};
 
-/// How much longer than the watchers the other members wait before they probe the suspected member, too.
+/// Members that are not watchers wait this many times `dead_after` before they probe the suspected member, too.
 const OTHERS_WAIT_FACTOR: u64 = 2;
 
 /// The time between the timeouts of two watchers, so that usually only the first declares the member dead.
@@ -182,8 +182,7 @@ impl Swim {
         self.set_state(node, NodeState::Unreachable, now);
     }
 
-    /// Extends the deadline of an unreachable member that has answered this one, so that this one does not declare it
-    /// dead.
+    /// Postpones declaring an unreachable member dead, because it has just answered.
     fn extend_dead_deadline(&mut self, node: NodeId, now: Now) {
         let timeout = self.scaled_by_health(self.config.dead_after);
         self.suspicions.change(node, |suspicion| {

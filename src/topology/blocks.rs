@@ -2,7 +2,7 @@
 //!
 //! There is no central allocator. A node claims a free block in its own record, waits until the claim has had time to
 //! reach the other nodes, and then uses the block. During a partition, two nodes may claim the same block. Then the older
-//! claim wins, and of two claims of the same age that of the lower node id. The node that loses the block gives its
+//! claim wins; a tie goes to the lower node id. The node that loses the block gives its
 //! containers new addresses.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,7 +34,7 @@ pub struct Blocks {
 }
 
 impl Blocks {
-    /// Assigns the blocks by the claims. Claims to other networks than the plan's blocks, and those beyond a node's limit,
+    /// Assigns the blocks by the claims. Claims to subnets that are not blocks of the plan, and those beyond a node's limit,
     /// are ignored, so that a faulty member cannot claim the whole overlay.
     #[must_use]
     pub fn from_claims(plan: &AddressPlan, claims: impl IntoIterator<Item = BlockClaim>) -> Self {

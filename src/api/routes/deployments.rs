@@ -103,7 +103,7 @@ pub(super) async fn deploy(
     let NodeResponse::Planned(mut planned) = response? else {
         return Err(ApiError::Internal("the node did not tell its plan".into()));
     };
-    // A client learns nothing more about resources that its project may not use.
+    // After violations the preflight is skipped: its errors would reveal resources outside the project.
     if let Some(spec) = spec.filter(|_| dry_run && has_runtime && violations.is_empty()) {
         let errors = preflight::check(&app, spec, &planned).await;
         planned.errors.extend(errors);

@@ -112,7 +112,7 @@ impl TestCluster {
             allows_tombstone_gc: true,
         };
         cluster.run_for(2_000);
-        assert!((0..count).all(|index| cluster.is_ready(index)));
+        assert!((0..count).all(|index| cluster.has_synced(index)));
         cluster.sent_packets.clear();
         cluster
     }
@@ -279,8 +279,8 @@ impl TestCluster {
             .all(|member| !member.state.has_gaps() && member.state.digest() == digest)
     }
 
-    pub(super) fn is_ready(&self, index: usize) -> bool {
-        self.members[index].gossip.is_ready()
+    pub(super) fn has_synced(&self, index: usize) -> bool {
+        self.members[index].gossip.has_synced()
     }
 
     pub(super) fn state(&self, index: usize) -> ClusterState {

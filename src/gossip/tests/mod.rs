@@ -115,7 +115,7 @@ fn nodes_that_start_together_are_ready_at_once() {
     cluster.run_for(3_000);
     cluster.restart_all();
     cluster.run_for(500);
-    assert!((0..3).all(|index| cluster.is_ready(index)));
+    assert!((0..3).all(|index| cluster.has_synced(index)));
 }
 
 #[test]
@@ -128,15 +128,15 @@ fn a_member_restored_from_a_backup_writes_nothing_before_its_first_exchange() {
     let restored_writer = cluster.state(0).writer_id();
     cluster.has_streams = false;
     cluster.run_for(8_000);
-    assert!(!cluster.is_ready(0), "however long it takes");
+    assert!(!cluster.has_synced(0), "however long it takes");
     assert_ne!(cluster.state(0).writer_id(), restored_writer);
     // It must still join again after a restart.
     cluster.restart_all();
     cluster.run_for(8_000);
-    assert!(!cluster.is_ready(0));
+    assert!(!cluster.has_synced(0));
     cluster.has_streams = true;
     cluster.run_for(2_000);
-    assert!(cluster.is_ready(0) && cluster.has_converged() && cluster.all_have("a"));
+    assert!(cluster.has_synced(0) && cluster.has_converged() && cluster.all_have("a"));
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn a_restored_member_is_detected_by_writes_that_arrived_out_of_order() {
         let restored_writer = backup.writer_id();
         cluster.restore_backup(0, backup);
         cluster.run_for(4_000);
-        assert!(cluster.is_ready(0));
+        assert!(cluster.has_synced(0));
         assert_ne!(cluster.state(0).writer_id(), restored_writer, "overwritten: {is_overwritten}");
     }
 }
@@ -176,7 +176,7 @@ fn acknowledgements_from_before_a_restore_do_not_count() {
     cluster.run_for(4_000);
     cluster.write_incarnation(0);
     cluster.run_for(4_000);
-    assert!(cluster.is_ready(0) && cluster.has_converged());
+    assert!(cluster.has_synced(0) && cluster.has_converged());
     assert_eq!(cluster.last_acknowledged_write(1, 0), 2);
 }
 

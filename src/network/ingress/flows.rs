@@ -20,9 +20,9 @@ const ENDED_FLOW_TTL: Duration = Duration::from_secs(120);
 
 /// How long a UDP client counts as connected after its last datagram. The same as conntrack's
 /// (`nf_conntrack_udp_timeout`).
-const UDP_FLOW_TTL: Duration = Duration::from_secs(30);
+const UDP_ACTIVE_WINDOW: Duration = Duration::from_secs(30);
 
-/// The map `flows`: an entry for each direction of a connection.
+/// The LRU map `flows`: an entry for each direction of a connection.
 pub(super) struct Flows(pub(super) HashMap<MapData, FlowKey, Flow>);
 
 impl Flows {
@@ -46,7 +46,7 @@ impl Flows {
         self.remove_if(keys, has_backend)
     }
 
-    /// Removes flows that ended a while ago, so that they do not displace idle ones.
+    /// Removes flows that ended a while ago, so that the map does not evict idle ones for them.
     pub(super) fn remove_ended(&mut self) -> Result<(), IngressError> {
         let now = now();
         let is_idle = |flow: &Flow| ENDED_FLOW_TTL < idle_time(flow, now);
@@ -77,7 +77,7 @@ impl Flows {
     pub(super) fn open_connections(&self) -> BTreeMap<u32, u64> {
         let now = now();
         let is_active = |key: &FlowKey, flow: &Flow| {
-            key.protocol != Protocol::Udp.number() || idle_time(flow, now) < UDP_FLOW_TTL
+            key.protocol != Protocol::Udp.number() || idle_time(flow, now) < UDP_ACTIVE_WINDOW
         };
         let is_open = |(key, flow): &(FlowKey, Flow)| {
             key.direction == ORIGINAL && OPEN_STATES.contains(&flow.state) && is_active(key, flow)
@@ -90,8 +90,8 @@ impl Flows {
         open_connections
     }
 
-    /// Removes the flows of these keys that are still obsolete. A scan of the map takes long, and meanwhile a new
-    /// connection may get a key. Without its flow, its packets could reach another replica and disturb connections there.
+    /// Checks each key again before it removes its flow. A new connection may have reused the key during the scan, and
+    /// its packets would then be sent to another replica.
     fn remove_if(
         &mut self,
         keys: Vec<FlowKey>,

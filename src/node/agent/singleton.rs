@@ -1,9 +1,9 @@
 //! Singletons: services that must never run twice.
 //!
 //! Three rules ensure this. A node runs a singleton's container only while it is certainly part of a quorum (see
-//! [`quorum`]), and stops it otherwise. A container that starts on a new node waits until every node that may
-//! still run another one has had time to notice that it must stop it. And if the nodes are connected, the old container
-//! stops before the new one starts.
+//! [`quorum`]), and stops it otherwise. An ack of a ping proves the quorum for the time of a [`LEASE`]. A container
+//! that starts on a new node waits until any node that might still run the old one has had time to notice its lost quorum
+//! and stop it. And if the nodes are connected, the old container stops before the new one starts.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use crate::{
     node::{
         Effect, EventSubject, Now,
         cluster::quorum::{
-            self, FAILOVER_DELAY, LEASE, PROBE_INTERVAL, QuorumChange, SETTLE_TIME, STOP_GRACE,
+            self, FAILOVER_DELAY, LEASE, PROBE_INTERVAL, PROPAGATION_TIME, QuorumChange, STOP_GRACE,
         },
         store::Store,
-        volumes::standby_specs::takes_part_in_failover,
+        volumes::standby_specs::takes_part_in_volume_failover,
     },
     reconcile::SingletonGate,
 };
@@ -26,7 +26,7 @@ use crate::{
 const WAITS_FOR_QUORUM: &str = "more than half of the nodes to answer, as it must not run twice";
 
 impl Agent {
-    /// Updates whether this node is part of a quorum, while it has a singleton.
+    /// Tracks the quorum, sends the pings for it, and stops singletons once it is lost.
     pub(in crate::node) fn check_quorum(&mut self, store: &mut Store, now: Now) {
         let singleton_containers: Vec<ContainerId> = store
             .projects
@@ -34,7 +34,7 @@ impl Agent {
             .iter()
             .flat_map(|project| singleton_containers(store, project))
             .collect();
-        if (singleton_containers.is_empty() && !takes_part_in_failover(store))
+        if (singleton_containers.is_empty() && !takes_part_in_volume_failover(store))
             || !store.cluster.is_joined()
         {
             return self.quorum.stop_tracking();
@@ -105,8 +105,9 @@ impl Agent {
         if other_members(store).next().is_none() {
             return Some(SingletonGate::default());
         }
-        let mut gate = SingletonGate { record_age_min: SETTLE_TIME, ..SingletonGate::default() };
-        gate.is_closed = self.quorum.is_lost(now.moment);
+        let mut gate =
+            SingletonGate { record_age_min: PROPAGATION_TIME, ..SingletonGate::default() };
+        gate.is_quorum_lost = self.quorum.is_lost(now.moment);
         let start_delay = self.quorum.start_delay(now.moment);
         if start_delay != Some(Millis(0)) {
             gate.blocks_all = Some(WAITS_FOR_QUORUM.into());
@@ -117,13 +118,13 @@ impl Agent {
         let startup_delay = (started_at + LEASE) - now.moment;
         if startup_delay != Millis(0) {
             let reason = "this node to learn which members are alive";
-            (gate.blocks_new, gate.wake) = (Some(reason.into()), Some(startup_delay));
+            (gate.first_start_waits_for, gate.wake) = (Some(reason.into()), Some(startup_delay));
             return Some(gate);
         }
         let mut blockers =
             other_members(store).filter_map(|node| self.replacement_blocker(store, node, now));
         if let Some((reason, wake)) = blockers.next() {
-            (gate.blocks_new, gate.wake) = (Some(reason), wake);
+            (gate.first_start_waits_for, gate.wake) = (Some(reason), wake);
         }
         Some(gate)
     }

@@ -22,7 +22,7 @@ use crate::{
     topology::AddressPlan,
 };
 use channel::Channel;
-use quorum::SETTLE_TIME;
+use quorum::PROPAGATION_TIME;
 
 /// The maximum time that this node waits for the state of a member that was dead and is alive again.
 const CATCH_UP_MAX: Millis = Millis::from_secs(15);
@@ -116,13 +116,13 @@ impl Cluster {
     }
 
     /// Whether the node is in a cluster and has compared its state with the other members'.
-    pub(super) fn is_ready(&self) -> bool {
-        self.0.as_ref().is_some_and(|member| member.gossip.is_ready())
+    pub(super) fn has_synced(&self) -> bool {
+        self.0.as_ref().is_some_and(|member| member.gossip.has_synced())
     }
 
     /// Whether this node may write: it is in no cluster, or has compared its state with the other members'.
     pub(super) fn may_write(&self) -> bool {
-        !self.is_joined() || self.is_ready()
+        !self.is_joined() || self.has_synced()
     }
 
     /// When this node was started as a member.
@@ -254,7 +254,7 @@ impl Cluster {
 
     /// Takes the events that were deferred, once the node may write.
     pub(super) fn take_deferred_events(&mut self) -> Vec<Event> {
-        let member = self.0.as_mut().filter(|member| member.gossip.is_ready());
+        let member = self.0.as_mut().filter(|member| member.gossip.has_synced());
         member.map(|member| std::mem::take(&mut member.deferred_events)).unwrap_or_default()
     }
 
@@ -352,10 +352,10 @@ impl Cluster {
 
     /// Notes that this node has received a member's whole state. The other members of its side of a partition hardly
     /// have more, but this node may learn a little later that they are alive. So it waits for all of them only
-    /// [`SETTLE_TIME`] longer. Returns whether this shortens the wait.
+    /// [`PROPAGATION_TIME`] longer. Returns whether this shortens the wait.
     pub(super) fn note_caught_up_with(&mut self, id: NodeId, now: Moment) -> bool {
         let Some(member) = &mut self.0 else { return false };
-        let settled_at = now + SETTLE_TIME;
+        let settled_at = now + PROPAGATION_TIME;
         if member.returning_members.get(&id).is_none_or(|until| *until <= settled_at) {
             return false;
         }
@@ -430,7 +430,7 @@ impl Cluster {
         Some(ClusterView {
             members: member.member_states.iter().map(member_status).collect(),
             keys: member.channel.keys.clone(),
-            ready: member.gossip.is_ready(),
+            ready: member.gossip.has_synced(),
             local_health_score: membership.local_health_score(),
             clock_error_ms: member.gossip.clock_error(),
             last_in_sync: member.last_in_sync,

@@ -21,7 +21,7 @@ const ABSENCE_MAX: Millis = Millis::from_secs(30 * 24 * 3_600);
 impl GarbageCollector {
     /// Runs the garbage collection if it is due.
     pub(in crate::node) fn run_gc(&mut self, store: &mut Store, agent: &mut Agent, now: Now) {
-        if !store.cluster.is_ready() || !self.timers.is_due(now.moment) {
+        if !store.cluster.has_synced() || !self.timers.is_due(now.moment) {
             return;
         }
         store.cluster.forget_old_keys(&store.state);

@@ -12,7 +12,7 @@ use super::{
         VolumeGroup, advertises, check_destination, global_user_of, records_for, update_volumes,
         volume_group, volumes_with_files, write_volumes,
     },
-    standby_specs::{STANDBY, standby_spec_of, standby_specs, takes_part_in_failover},
+    standby_specs::{STANDBY, standby_spec_of, standby_specs, takes_part_in_volume_failover},
 };
 use crate::{
     model::{NodeId, NodeState, WallTime, spec::StandbySpec},
@@ -34,7 +34,8 @@ impl VolumeController {
         agent: &Agent,
         now: Now,
     ) {
-        let is_needed = standby_specs(store).next().is_some() || takes_part_in_failover(store);
+        let is_needed =
+            standby_specs(store).next().is_some() || takes_part_in_volume_failover(store);
         let is_ready = store.cluster.is_joined()
             && store.host.runtime.is_up()
             && store.projects.dirty().next().is_none();

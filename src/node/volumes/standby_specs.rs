@@ -63,7 +63,7 @@ pub(super) fn standby_spec_of(store: &Store, volumes: &[String]) -> Option<Stand
 }
 
 /// Whether this node may have to begin a term, so that it must know whether it is part of a quorum.
-pub(in crate::node) fn takes_part_in_failover(store: &Store) -> bool {
+pub(in crate::node) fn takes_part_in_volume_failover(store: &Store) -> bool {
     store.state.volumes().any(|(_, record)| {
         let may_take_back = record.previous_owner == Some(store.me) && !record.is_settled();
         // An owner without holders counts, too: if it lost track of its quorum after a takeover, its containers
