@@ -1,8 +1,8 @@
 //! The cluster's own certificate authority (RFC 5280). It issues a certificate for the API to each node.
 //!
-//! The authority's key is derived from the key that the cluster's secrets are sealed to, which all members have. So
-//! each member computes the same authority, to the byte, without an exchange. A cluster that is restored from a backup
-//! has the same authority as before.
+//! The authority's key is derived from the age identity (private key) that decrypts the cluster's secrets. All members
+//! share that identity, so each computes the same authority without coordination. A cluster that is restored from a
+//! backup has the same authority as before.
 //!
 //! Keys and signatures are Ed25519 (RFC 8410), whose signatures are deterministic: nothing here needs random numbers.
 
@@ -27,8 +27,8 @@ const AUTHORITY_KEY_ID: &[u8] = &[0x55, 0x1d, 0x23];
 const EXTENDED_KEY_USAGE: &[u8] = &[0x55, 0x1d, 0x25];
 const SERVER_AUTHENTICATION: &[u8] = &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x01];
 
-/// Key usages as bit strings, each after the number of its unused bits: `keyCertSign` and `cRLSign`;
-/// `digitalSignature`.
+/// Key usages as bit strings, whose first byte is the number of unused bits. The authority has `keyCertSign` and
+/// `cRLSign`. A server has `digitalSignature`.
 const CERTIFICATE_SIGNING: &[u8] = &[1, 0b0000_0110];
 const HANDSHAKE_SIGNING: &[u8] = &[7, 0b1000_0000];
 
@@ -36,8 +36,8 @@ const HANDSHAKE_SIGNING: &[u8] = &[7, 0b1000_0000];
 const PRIVATE_KEY_PREFIX: [u8; 16] =
     [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
 
-/// The validity of the authority's own certificate. It does not expire, as its key is replaced only together with the
-/// cluster's. `NO_EXPIRY` is the value that RFC 5280 defines for this.
+/// The validity of the authority's own certificate. It does not expire, as its key never changes. `NO_EXPIRY` is
+/// the value that RFC 5280 defines for this.
 const NOT_BEFORE: &str = "250101000000Z";
 const NO_EXPIRY: &str = "99991231235959Z";
 

@@ -1,4 +1,6 @@
-//! Whether an access token is valid, and whether its grant covers a request.
+//! Authenticates access tokens and authorizes their requests.
+//!
+//! A *grant* is the cluster's record of an access token: its hash, role, projects and expiry.
 
 use std::sync::Arc;
 
@@ -30,7 +32,7 @@ pub enum InvalidToken {
     },
 }
 
-/// A time in whole seconds, which is displayed as RFC 3339 specifies.
+/// Converts a time to whole seconds, for display in RFC 3339 format.
 fn utc(time: WallTime) -> Timestamp {
     let seconds = i64::try_from(time.0 / 1000).unwrap_or(i64::MAX);
     Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX)
@@ -90,7 +92,7 @@ pub enum Denied {
     Cluster(ProjectSelector),
 }
 
-/// Checks whether a valid grant covers a request that needs a role.
+/// Checks that a valid grant has at least the role `needed`, and covers `target`.
 pub fn authorize(
     grant: &GrantRecord,
     needed: AccessRole,

@@ -1,8 +1,9 @@
-//! Confines clients whose access token is not trusted to their projects.
+//! Confines a client to its projects, unless its access token is *trusted* (`fizz access create --trusted`).
 //!
-//! A model that such a client deploys must not reach beyond its project. If a deployed project already does, the client
-//! may neither change it nor run commands in it: whoever can write to the volumes of a privileged container gains the
-//! container's privileges.
+//! A container *reaches beyond* its project if it can access the node or other projects, as with a bind mount or
+//! `privileged`. A confined client must not deploy such a container. If a project already has one, the client may not
+//! deploy to it, roll it back or run commands in it: whoever can write to the volumes of a privileged container gains
+//! the container's privileges.
 
 use std::{collections::BTreeMap, convert::Infallible};
 
@@ -33,12 +34,12 @@ pub(super) enum Trust {
 }
 
 impl Trust {
-    /// The trust in the holder of an access token.
+    /// The trust level of an access token.
     pub(super) fn from_grant(grant: &GrantRecord) -> Self {
         if grant.trusted { Self::Trusted } else { Self::Confined }
     }
 
-    /// Refuses a request of a confined client that reaches beyond a project. `subject` describes the request.
+    /// Fails for a confined client. `subject` describes what the client asked for.
     pub(super) fn require_trusted(self, subject: &str) -> ApiResult<()> {
         match self {
             Self::Trusted => Ok(()),
@@ -68,8 +69,8 @@ pub(super) fn refuse_violations(subject: &str, problems: &Problems) -> ApiResult
     Err(ApiError::LeavesProject { subject: subject.to_owned(), violations })
 }
 
-/// Converts a problem for a plan. A plan's paths have no indices, so a problem of an item becomes one of the whole
-/// list.
+/// Converts a problem to an error of a deployment plan. A plan's paths have no indices, so a problem with a list item
+/// is reported for the whole list.
 pub(super) fn field_error(problem: &Problem) -> FieldError {
     let keys = problem.path.segments().iter().map_while(|segment| match segment {
         PathSegment::Key(key) => Some(key.as_str()),
@@ -123,7 +124,7 @@ pub(super) fn check_deploy(
     problems
 }
 
-/// Refuses to change a project, or to run commands in it, while a container of it reaches the node or other projects.
+/// Fails if any container of the deployed project can access the node or other projects.
 pub(super) fn require_confined_project(
     state: &ClusterState,
     project: &ProjectName,

@@ -1,7 +1,9 @@
 //! Authenticates and authorizes the requests of remote clients by their access tokens, before anything else is done.
 //!
-//! This happens on the node where a request enters the cluster. Requests that this node then sends to other members
-//! name the projects that the client may see.
+//! This happens on the node where a request enters the cluster. When that node forwards the request to other members, a
+//! header lists the projects that the client may see.
+//!
+//! A *grant* is the cluster's record of an access token: its hash, role, projects and expiry.
 
 use axum::{
     body::Body,
@@ -81,7 +83,7 @@ async fn authorize_request(app: &App, mut request: Request) -> ApiResult<(Reques
     request.extensions_mut().insert(grant.projects.clone());
     request.extensions_mut().insert(Trust::from_grant(grant));
     let Some(route) = request.extensions().get::<MatchedPath>() else {
-        // No route has this path, which is no secret.
+        // No route matches. Any authenticated client may learn that.
         return Ok((request, name.clone()));
     };
     let (path, method) = (request.uri().path().to_owned(), request.method());
@@ -169,7 +171,7 @@ async fn container_project(
     if grant.projects.is_all() {
         return project;
     }
-    // The client's lists do not contain other projects' containers either.
+    // Another project's container is reported as not found, so that its existence is not revealed.
     let is_granted = |project: &ProjectName| grant.projects.includes(project);
     project.ok().filter(is_granted).ok_or(ApiError::NotFound { kind: "container", name: id })
 }

@@ -23,7 +23,7 @@ pub(super) enum RouteScope {
     Container,
     /// As `Container`. The client also gets access to whatever processes in the project's containers can reach.
     Processes,
-    /// As `Processes`, by running the command in the body.
+    /// As `Processes`. The body is a command to run, which is checked, too.
     Command,
     /// The project of the model in the body.
     Model,
@@ -36,17 +36,17 @@ pub(super) enum RouteScope {
     Cluster,
 }
 
-/// The right to routes that any token for the project may use.
+/// The right for routes that any token for the project may use.
 pub(super) const fn read(scope: RouteScope) -> Right {
     Right { role: AccessRole::Read, scope }
 }
 
-/// The right to routes that change projects, run commands in their containers, or show their secrets.
+/// The right for routes that change projects, run commands in their containers, or show their secrets.
 pub(super) const fn deploy(scope: RouteScope) -> Right {
     Right { role: AccessRole::Deploy, scope }
 }
 
-/// The right to routes that change the cluster.
+/// The right for routes that change the cluster.
 pub(super) const ADMIN: Right = Right { role: AccessRole::Admin, scope: RouteScope::Cluster };
 
 impl Right {

@@ -1,4 +1,4 @@
-//! `fizz secret`: secrets that are kept in the cluster, for Compose files that call them `external`.
+//! `fizz secret`: secrets that are stored in the cluster. Compose files refer to them as `external`.
 
 use std::{
     io::{self, IsTerminal, Read},
@@ -151,7 +151,7 @@ async fn create(invocation: &Invocation, args: CreateArgs) -> Result<(), CliErro
     invocation.output.line(&made.name)
 }
 
-/// The value, from wherever it is said to be. It is never an argument, which every process could read.
+/// Reads the value from a file, standard input or a prompt. It is never an argument, which every process could read.
 async fn value(invocation: &Invocation, file: Option<&Path>) -> Result<SecretValue, CliError> {
     let file = file.filter(|file| file.as_os_str() != "-");
     if file.is_none() && io::stdin().is_terminal() {
@@ -167,7 +167,7 @@ async fn value(invocation: &Invocation, file: Option<&Path>) -> Result<SecretVal
 }
 
 fn limited(from: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
-    // As long as the longest, so that growing leaves no copy of the value behind.
+    // The full capacity from the start: a vector that grows leaves copies of the value in memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(CONTENT_BYTES_MAX + 1));
     from.take(CONTENT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
     Ok(bytes)
@@ -215,7 +215,7 @@ async fn inspect(invocation: &Invocation, args: &NamesArgs) -> Result<(), CliErr
     invocation.output.json(&found)
 }
 
-/// Removes all that can be removed, and fails if one could not.
+/// Removes each secret. A secret that cannot be removed does not stop the others, but the command fails.
 async fn rm(invocation: &Invocation, args: &NamesArgs) -> Result<(), CliError> {
     let scope = args.scope.text()?;
     let mut failure = None;
@@ -234,7 +234,7 @@ async fn rm(invocation: &Invocation, args: &NamesArgs) -> Result<(), CliError> {
     failure.map_or(Ok(()), Err)
 }
 
-/// Shows what the new value replaces, has it done and waits for it, unless told otherwise.
+/// Shows the plan, rotates the secret unless `--dry-run` is set, and waits for the rollouts unless `--detach` is set.
 async fn rotate(invocation: &Invocation, args: RotateArgs) -> Result<(), CliError> {
     let scope = args.scope.text()?;
     let value = value(invocation, args.file.as_deref()).await?;

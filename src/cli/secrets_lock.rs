@@ -1,4 +1,7 @@
-//! `fizz secret lock`, `unlock` and `shares`: secrets that no node's disk can open.
+//! `fizz secret lock`, `unlock` and `shares`: protect secrets against the theft of a node's disk.
+//!
+//! While secrets are *locked*, decrypting them needs a key that nodes keep in memory only. Users keep Shamir *shares*
+//! of that key, and enter them after an outage of all nodes.
 
 use std::{
     io::{self, IsTerminal},
@@ -112,7 +115,7 @@ pub(super) async fn unlock(invocation: &Invocation, args: &UnlockArgs) -> Result
     Ok(())
 }
 
-/// Shares are never arguments, which every process could read.
+/// Reads shares from a file, standard input or a prompt. They are never arguments, which every process could read.
 async fn read_shares(
     invocation: &Invocation,
     args: &UnlockArgs,

@@ -4,7 +4,7 @@ use std::{fs::File, io::Read, path::Path};
 
 use super::error::CliError;
 
-/// The most bytes of a token or secret.
+/// The maximum number of bytes that are read of a token or secret.
 const TOKEN_BYTES_MAX: u64 = 4096;
 
 /// Reads a token or secret from a file.

@@ -1,5 +1,8 @@
-//! The vault of the cluster's secrets, shared by all components of the daemon. While the secrets are locked, it is
-//! closed until this node has the key of the lock.
+//! The *vault*, which holds the age identity that encrypts and decrypts the cluster's secrets. All components of the
+//! daemon share it.
+//!
+//! While the secrets are locked, the identity is not on disk. The vault is then *closed* until this node gets the
+//! lock's key.
 
 use std::{
     path::Path,
@@ -56,7 +59,7 @@ impl SharedVault {
         self.get()?.open(path, sealed)
     }
 
-    /// Opens the secret that a view has at a path, if it has one.
+    /// Decrypts the secret that is stored at a path. `None` if there is none.
     pub(super) fn open_stored(
         &self,
         view: &View,

@@ -2,8 +2,9 @@
 //!
 //! Secrets have two layers of envelope encryption: they are *sealed* to an age identity, and then *wrapped* with the
 //! cluster's keys. A lock, like Swarm's autolock, adds a key to the outer layer that nodes have in memory only. So the
-//! keys on disk are not enough to decrypt secrets. The record of the lock has the age identity, and is wrapped in the
-//! same way. Removing the lock writes another record, which is wrapped with the cluster's keys alone.
+//! keys on disk are not enough to decrypt secrets. The lock's record in the replicated state holds the age
+//! identity, and is wrapped like a secret. Removing the lock writes another record, which is wrapped with the cluster's
+//! keys alone.
 
 use serde::{Deserialize, Serialize};
 use zeroize::{Zeroize, Zeroizing};
@@ -75,8 +76,8 @@ impl LockContent {
     }
 }
 
-/// The records of all locks, the oldest first. The last one, which is usually the only one, shows whether secrets are
-/// locked.
+/// The records of all locks, the oldest first. There is usually at most one. The last one determines whether secrets
+/// are locked.
 pub fn lock_records(state: &ClusterState) -> impl Iterator<Item = (LockId, &SealedSecret)> {
     state.secrets().iter().filter_map(|(path, sealed)| match path {
         SecretPath::Lock(lock) => Some((*lock, sealed.as_ref())),

@@ -1,4 +1,4 @@
-//! The keys of the locks of the cluster's secrets.
+//! Lock keys. While the cluster's secrets are *locked*, decrypting them also needs a key that is on no disk.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use crate::{
     model::LockId,
 };
 
-/// The maximum number of keys to keep, with those of earlier locks.
+/// The maximum number of keys to keep, including those of earlier locks.
 const KEYS_MAX: usize = 32;
 
 /// The lock keys that this node has, in memory only.

@@ -1,4 +1,5 @@
-//! Shares of a lock's key as text, for the people who keep them.
+//! Shamir shares of the key that locks the cluster's secrets, and their text format. Users keep the shares, like the
+//! unseal keys of HashiCorp Vault.
 
 use std::{fmt, str::FromStr};
 
@@ -18,7 +19,7 @@ pub struct Share {
     pub cluster: ClusterHash,
     /// The lock.
     pub lock: LockId,
-    /// The share's number, from 1 to [`SHARES`](super::SHARES): the point of its values.
+    /// The share's number, from 1 to [`SHARES`](super::SHARES): the point at which the polynomials are evaluated.
     pub number: u8,
     values: Key,
 }

@@ -1,9 +1,11 @@
-//! Seals values with age (C2SP age-encryption.org/v1, X25519 recipients) and opens them again.
+//! Seals (encrypts) and opens (decrypts) values with age (C2SP age-encryption.org/v1, X25519 recipients). A *vault*
+//! holds the age identity for this. It stores no secrets.
 //!
-//! The plaintext has the value with its cluster and its secret path, so that a ciphertext that was stored under another
-//! path does not open. The fingerprint is the HMAC-SHA-256 of the plaintext (computed by the extract step of HKDF, RFC
-//! 5869), with a key that is derived from the identity. It shows that a value has changed, and reveals nothing without
-//! the key.
+//! The plaintext contains the value, the cluster's name and the secret's path. So a ciphertext that is copied to
+//! another path does not open.
+//!
+//! The *fingerprint* is the HMAC-SHA-256 of the plaintext (computed by the extract step of HKDF, RFC 5869), with a key
+//! that is derived from the identity. It shows that a value has changed, and reveals nothing without the key.
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use hkdf::Hkdf;
@@ -29,7 +31,7 @@ const FIELDS_BYTES_MAX: usize = 64;
 const FINGERPRINT_INFO: &[u8] = b"fizz secrets fingerprint v1";
 const AUTHORITY_INFO: &[u8] = b"fizz certificate authority v1";
 
-/// The reason why a value was not sealed or opened. It never has a part of the value.
+/// The reason why a value was not sealed or opened. It never contains any part of the value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VaultError {
     /// The identity is damaged.
@@ -221,7 +223,8 @@ impl Vault {
         }
     }
 
-    /// Fails with [`VaultError::WrongPath`] for the record of a lock, which no vault seals.
+    /// The plaintext for a value at a path. Fails with [`VaultError::WrongPath`] for the record of a lock, which is
+    /// never sealed.
     fn plaintext<'a>(
         &'a self,
         path: &'a SecretPath,
@@ -278,7 +281,7 @@ pub enum StoredVault {
     Locked(Zeroizing<[u8; 32]>),
 }
 
-/// The prefix of the text on disk while secrets are locked. The text of an age identity has another one.
+/// The prefix of the text on disk while secrets are locked. No age identity begins with it.
 const LOCKED_PREFIX: &str = "locked ";
 
 impl StoredVault {

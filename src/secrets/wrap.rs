@@ -1,9 +1,11 @@
 //! Wraps sealed secrets with the cluster's keys, so that a removed node cannot open secrets that are written later.
 //!
 //! A sealed secret is an age file. Its age identity never changes. The file is therefore encrypted again, with
-//! XChaCha20-Poly1305 and the key of an epoch, which changes whenever a node is removed. While secrets are
-//! [locked](super::lock), the lock's key is needed, too. The nonce is derived from key and content, as in synthetic
-//! initialisation vectors (RFC 5297): two nodes that wrap a secret again at the same time write the same bytes.
+//! XChaCha20-Poly1305 and the cluster's key, which is rotated when a node is removed. An *epoch* is a generation of
+//! that key. While secrets are [locked](super::lock), the lock's key is needed, too.
+//!
+//! The nonce is derived from key and content, as in synthetic initialisation vectors (RFC 5297). So two nodes that
+//! rewrap a secret at the same time write the same bytes.
 //!
 //! | Bytes | |
 //! |---|---|
@@ -90,8 +92,8 @@ pub fn epoch_of(sealed: &SealedSecret) -> Option<Epoch> {
     wrapping_of(sealed).map(|wrapping| wrapping.epoch)
 }
 
-/// Wraps a secret with the newest key of the cluster and the key of this lock. Returns it unchanged if it has these
-/// keys or a newer one, or if this node cannot unwrap it.
+/// Wraps a secret with the newest key of the cluster and the key of this lock. Returns it unchanged if it already
+/// has this lock and that key or a newer one, or if this node lacks a key to unwrap or wrap it.
 #[must_use]
 pub fn rewrap(keys: WrappingKeys<'_>, lock: Option<LockId>, sealed: SealedSecret) -> SealedSecret {
     let newest = keys.cluster.newest();

@@ -1,4 +1,4 @@
-//! `/v1/secrets`: secrets that people keep in the cluster. No route tells a value.
+//! `/v1/secrets`: the secrets that `fizz secret create` stores in the cluster. No route returns a value.
 
 use std::collections::BTreeSet;
 
@@ -87,7 +87,7 @@ pub(super) async fn rotate(
     let secret = SecretPath::Named(scope.clone(), name.clone());
     let sealed = seal(&app, &secret, &asked.value)?;
     let deployments = deployments_for_rotation(&view.state, &scope, &name, sealed.version())?;
-    // Dropping a large model takes longer than the node's step may.
+    // Dropping a large model would stall the event loop. These references make this task drop the models instead.
     let models: Vec<_> =
         deployments.iter().map(|deployment| deployment.parsed_model.clone()).collect();
     let event = app.backend.events.last();

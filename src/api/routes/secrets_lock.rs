@@ -1,4 +1,5 @@
-//! `/v1/cluster/lock`: the lock of the cluster's secrets.
+//! `/v1/cluster/lock`: the lock of the cluster's secrets. While they are locked, decrypting them needs a key that is on
+//! no disk. Users keep Shamir shares of that key.
 
 use axum::{Json, extract::State, http::StatusCode};
 

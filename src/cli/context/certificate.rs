@@ -2,7 +2,7 @@
 //!
 //! A node sends its certificate and that of the cluster's certificate authority (CA). The access token has the hash of
 //! the CA's key, so a client needs nothing but the token. A node with a certificate of the user's own
-//! (`api.certificate`) does not send the cluster's CA. Then the CAs apply that this machine trusts, as for any web
+//! (`api.certificate`) does not send the cluster's CA. The client then uses the system's trusted CAs, as for any web
 //! site.
 //!
 //! Which of the two applies depends on the chain that the server sends. A server gains nothing by leaving out the

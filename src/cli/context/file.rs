@@ -10,7 +10,7 @@
 //! current: prod
 //! ```
 //!
-//! The contexts stay a YAML tree, so that a change keeps the keys of a newer release.
+//! The file is kept as a YAML tree, so that rewriting it preserves keys that only a newer release knows.
 
 use serde_json::{Value as Json, json};
 
@@ -113,7 +113,7 @@ impl Contexts {
         }
     }
 
-    /// The names in order, without `default`.
+    /// The names of the contexts, without `default`.
     pub(in crate::cli) fn names(&self) -> impl Iterator<Item = &str> {
         self.entries().into_iter().flatten().map(|(name, _)| name.as_str())
     }

@@ -36,7 +36,7 @@ use crate::cli::{error::CliError, output::Output};
 /// The request that probes whether a daemon answers.
 const PROBE_REQUEST: &[u8] = b"GET /v1/version HTTP/1.1\r\nHost: fizz\r\nConnection: close\r\n\r\n";
 
-/// A daemon that is silent for this long counts as busy: `ssh` would have ended the connection to a dead node earlier.
+/// The timeout of a probe. After it the daemon counts as busy but alive, as `ssh` disconnects from a dead node sooner.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The timeout of a command to the control master.
@@ -134,7 +134,7 @@ impl SshEndpoint {
         })
     }
 
-    /// Has the next connection verify that the daemon answers, as a request failed.
+    /// Records that a request failed, so that the next connection probes the daemon first.
     pub(in crate::cli) fn mark_unverified(&self) {
         self.is_verified.store(false, Ordering::Relaxed);
     }
@@ -299,7 +299,7 @@ impl SshEndpoint {
     /// Ends the control master, and removes the files that it left. A control master that was killed leaves files, too.
     async fn end_control_master(&self) {
         if self.run_ssh(self.files.exit_args()).await == Some(0) {
-            // It removes its control socket last. Until then it could remove that of the next control master.
+            // Waits until the old control master has removed its socket. Otherwise it could remove its successor's.
             let is_gone = async {
                 while self.files.control.exists() {
                     sleep(POLL_INTERVAL).await;

@@ -1,4 +1,4 @@
-//! `fizz context`: named daemons, also on other machines.
+//! `fizz context`. As in Docker, a context names a daemon and says how to reach it: by a socket, by SSH or by TLS.
 
 mod address;
 mod certificate;

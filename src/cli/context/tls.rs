@@ -133,8 +133,8 @@ impl TlsEndpoint {
         }
     }
 
-    /// Opens a connection to the current node, if a node has answered before. It serves to find out why another
-    /// connection ended.
+    /// Opens a connection to the current node, if a node has answered before. The caller uses it to find out why
+    /// another connection ended.
     pub(in crate::cli) async fn reconnect(&self) -> Option<TlsStream<TcpStream>> {
         let node = self.node(self.current.load(Ordering::Relaxed)).ok()?;
         match self.has_answered.load(Ordering::Relaxed) {

@@ -1,7 +1,7 @@
 //! The TLS certificate for remote clients of the API: the user's own, or one that the cluster's authority issues.
 //!
-//! It is read or issued again every hour. So a certificate that was renewed on the disk takes effect without a restart,
-//! and issued certificates can be short-lived.
+//! It is read or issued when a client connects, and then cached for an hour. So a certificate that was renewed on the
+//! disk takes effect without a restart, and issued certificates can be short-lived.
 
 use std::{net::IpAddr, path::Path, sync::Arc};
 

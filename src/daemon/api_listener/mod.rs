@@ -1,8 +1,7 @@
 //! Accepts remote clients of the API, at the TCP address `api.listen` and with TLS 1.3.
 //!
-//! The resources for clients that have not shown an access token yet are bounded: the number of handshakes and the
-//! duration of each, and the number of connections. Most connections of the API remain for the Unix socket and for
-//! other members.
+//! Clients are not authenticated yet at this point. So the number of connections, the number of handshakes and the
+//! duration of a handshake are limited. Most of the API's connections stay free for the Unix socket and other members.
 
 mod certificate;
 

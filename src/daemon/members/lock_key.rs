@@ -56,8 +56,8 @@ impl MemberContext {
     }
 }
 
-/// Asks members in rounds, and returns the first key that one of them gives. A round does not wait for earlier requests,
-/// so a member that hangs delays no other. `members` returns `None` once the key is no longer needed.
+/// Asks members in rounds, and returns the first key received. A round does not wait for earlier requests, so a member
+/// that hangs delays no other. `members` returns `None` once the key is no longer needed.
 async fn ask_members<Response: Future<Output = Result<Key, String>>>(
     members: impl Fn() -> Option<Vec<NodeId>>,
     request: impl Fn(NodeId) -> Response,

@@ -1,4 +1,7 @@
 //! This node's view of the lock on the cluster's secrets: the lock keys that it has, and those that it is fetching.
+//!
+//! While secrets are *locked*, decrypting them also needs the lock's key, which is on no disk. The lock's record in the
+//! replicated state is encrypted with that key, and holds the age identity that decrypts the secrets.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +19,7 @@ pub(in crate::node) struct SecretsLock {
     keys: LockKeys,
     /// The locks whose keys are being fetched.
     fetching: BTreeSet<LockId>,
-    /// The lock whose identity the daemon uses now.
+    /// The newest lock whose age identity was passed to the daemon.
     applied: Option<LockId>,
 }
 
@@ -61,8 +64,8 @@ impl SecretsLock {
         for (lock, record) in lock_records(state) {
             let is_locked = wrapping_of(record).is_some_and(|wrapping| wrapping.lock.is_some());
             let opened = LockContent::open(WrappingKeys { cluster, locks: &self.keys }, record);
-            // After any other error, the record is opened later: the cluster key that it is wrapped with is still being
-            // unwrapped.
+            // Any other error means that this node does not have the record's cluster key yet. A later call opens the
+            // record.
             if matches!(opened, Err(VaultError::Locked)) && self.fetching.insert(lock) {
                 effects.push(Effect::FetchLockKey(lock));
             }

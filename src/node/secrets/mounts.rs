@@ -1,7 +1,10 @@
 //! Secrets that services mount: the value that a container gets, the earlier values that are kept, and rotation.
 //!
-//! A stored model has the version of each of its secrets ([`SECRET_VERSION`]). So a service that is rolled back gets
-//! the earlier value, and replicas that a rollout has not updated yet keep theirs.
+//! A stored model (a project's Compose files in canonical form) pins the version of each of its secrets
+//! ([`SECRET_VERSION`]). So a service that is rolled back gets the earlier value, and replicas that a rollout has not
+//! updated yet keep theirs.
+//!
+//! A *named secret* is one that `fizz secret create` stores. Compose files refer to it as `external`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -44,7 +47,7 @@ pub(in crate::node) fn secret_changes(
     Ok(changes)
 }
 
-/// The changes that store a secret's new value and keep its current one for rollbacks. None if the value does not
+/// The changes that store a secret's new value and keep its current one for rollbacks. Empty if the value does not
 /// change.
 pub(super) fn with_earlier_value(
     store: &Store,
@@ -67,7 +70,7 @@ pub(super) fn with_earlier_value(
     earlier.into_iter().chain([new]).collect()
 }
 
-/// Removes the earlier values of secrets that neither a deployment nor a kept version of one uses.
+/// Removes the earlier values of secrets that no deployment uses, either now or in its history.
 pub(in crate::node) fn drop_unused_secrets(store: &mut Store, now: Now) {
     let paths = store.state.secrets().iter().map(|(path, _)| path);
     let unused = paths.filter(|path| {
@@ -155,8 +158,8 @@ pub fn secret_of_container<'a>(
     Ok((current, sealed.ok_or_else(missing)?))
 }
 
-/// The named secret that a project refers to by `name`. If there are several, which only a partition can cause, this is
-/// the one with the narrowest scope.
+/// The named secret that a project refers to by `name`. If several are available in the project, the one with the
+/// narrowest scope wins.
 pub(super) fn named_secret<'a>(
     state: &'a ClusterState,
     project: &ProjectName,
@@ -301,7 +304,7 @@ pub fn deployments_for_rotation(
     requests.collect()
 }
 
-/// Whether a deployment, or a kept version of one, uses this version of a secret.
+/// Whether a deployment uses this version of a secret, either now or in its history.
 fn is_in_use(state: &ClusterState, version: &str) -> bool {
     let contains = |json: &str| json.contains(version);
     let has_version =

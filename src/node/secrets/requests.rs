@@ -1,4 +1,4 @@
-//! Requests that store, remove and rotate secrets.
+//! Requests that store, remove and rotate secrets. Values arrive *sealed*: the daemon has already encrypted them.
 
 use std::sync::Arc;
 

@@ -1,5 +1,7 @@
-//! Wraps secrets with the newest cluster key and the current lock, and finds those with older ones. Removed nodes may
-//! have an older key, and people the shares of an older lock.
+//! Wraps secrets with the newest cluster key and the current lock, and finds those that have older ones.
+//!
+//! *Wrapping* is the outer layer of a secret's encryption. It must be renewed, because removed nodes may know an older
+//! key, and users may still hold the shares of an older lock.
 
 use crate::{
     node::{Refusal, is_key_replicated, store::Store},
@@ -7,7 +9,7 @@ use crate::{
     state::{EncodingVersion, Feature, SealedSecret, SecretPath},
 };
 
-/// Named secrets, which users create outside projects, and earlier values came with the third encoding version.
+/// The encoding version that introduced named secrets (`fizz secret create`), earlier values of secrets, and wrapping.
 pub const NAMED_SECRETS: Feature = Feature {
     name: "secrets outside projects",
     encoding_version: EncodingVersion(3),
@@ -27,8 +29,8 @@ pub(in crate::node) fn wrap_secret(
     secrets::rewrap(WrappingKeys { cluster, locks }, locks.current_lock(), sealed)
 }
 
-/// The keys that secrets are wrapped again with; `None` while this node is locked, or a member cannot unwrap secrets.
-/// Also `None` while no other member has the newest key, as the secrets would be lost with this node.
+/// The keys to rewrap secrets with. `None` while this node lacks the lock's key, or a member is too old to unwrap
+/// secrets. Also `None` while no other member has the newest key, as the secrets would be lost with this node.
 pub(in crate::node) fn wrapping_keys(store: &Store) -> Option<WrappingKeys<'_>> {
     let (cluster, locks) = (store.cluster.keys()?, store.secrets_lock.keys());
     let can_wrap = !locks.is_locked()
@@ -73,8 +75,8 @@ pub(in crate::node) fn due_wrapping(
     Wrapping { epoch: keys.cluster.newest(), lock }
 }
 
-/// Whether the secret at a path is wrapped with the cluster's keys. Those themselves are wrapped for each member
-/// instead.
+/// Whether the secret at a path is wrapped with the cluster's keys. The cluster's keys themselves are not: they are
+/// encrypted for each member.
 pub(super) fn is_wrapped_by_keys(path: &SecretPath) -> bool {
     match path {
         SecretPath::Project(..)

@@ -1,4 +1,7 @@
 //! Locks the cluster's secrets, and unlocks them with shares of the lock's key.
+//!
+//! While secrets are *locked*, decrypting them also needs the lock's key, which is on no disk. Users keep Shamir shares
+//! of it. The *vault* holds the age identity that decrypts the secrets, and opens once this node has that key.
 
 use std::{
     sync::{Arc, PoisonError},
@@ -72,7 +75,8 @@ impl ClusterAdmin {
         sealed.collect::<Result<_, _>>().map_err(|error| conflict(&error))
     }
 
-    /// Waits until the other members have fetched the key of a new lock. Until then they can't change secrets.
+    /// Waits, for a limited time, until the other members have fetched the key of a new lock. Without it they cannot
+    /// change secrets.
     async fn wait_for_members(&self, lock: LockId) {
         let have_key = async {
             for node in self.alive_peers() {
@@ -93,11 +97,12 @@ impl ClusterAdmin {
         self.change_lock(random_key(), false).await.map(drop)
     }
 
-    /// Encrypts the cluster's secrets with a new key. Returns the id of the new lock.
+    /// Writes a new lock record, which locks the secrets with `key` or, without `is_locked`, removes the lock. Returns
+    /// the record's id.
     async fn change_lock(&self, key: Key, is_locked: bool) -> Result<LockId, Refusal> {
         self.require_cluster()?;
         let vault = self.vault.get().map_err(|error| Refusal::Conflict(error.to_string()))?;
-        // Another member has the newest key soon after a rotation. Otherwise the node refuses the lock, and says why.
+        // After a rotation, the new cluster key must reach another member first. If it does not, the request fails.
         wait_until(|| is_key_replicated(&self.state(), self.identity.id(), self.keys().newest()))
             .await;
         let request = LockRequest { key, is_locked, identity: vault.identity() };
@@ -144,7 +149,7 @@ impl ClusterAdmin {
                     "the {THRESHOLD} shares do not open the secrets, so one of them is forged ({error}): begin again"
                 ))
             })?;
-            // The vault opens soon after the node has the key. Otherwise the response says that it is not open.
+            // The vault opens asynchronously. After a timeout, the returned status shows that it is still closed.
             wait_until(|| self.current_lock_status().is_open).await;
         }
         Ok(self.current_lock_status())
