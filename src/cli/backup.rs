@@ -23,8 +23,8 @@ use crate::api::wire::MakeBackup;
 /// The longest backup that the client accepts.
 pub(super) const BACKUP_BYTES_MAX: usize = 1 << 30;
 
-/// The work factor of scrypt, which is that of `age`: 2^18 steps. Each try of a passphrase takes about a second and 256
-/// MiB.
+/// The work factor of scrypt as a power of two, the same as in `age`. Each guess of a passphrase costs about a second
+/// and 256 MiB.
 const WORK_FACTOR: u8 = 18;
 
 /// The longest file with a passphrase or keys.

@@ -84,7 +84,7 @@ fn read_content(source: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
     Ok(content)
 }
 
-/// An error of a decryption as text for users.
+/// The message for a decryption error.
 fn error_text(error: &DecryptError, by_passphrase: bool) -> String {
     let is_wrong_key =
         matches!(error, DecryptError::DecryptionFailed | DecryptError::KeyDecryptionFailed);

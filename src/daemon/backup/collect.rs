@@ -28,7 +28,7 @@ pub(in crate::daemon) struct Origin {
 }
 
 /// Collects everything that users made in a cluster, with its secrets in plain text. Fails if a secret cannot be
-/// opened, as a backup without it would be incomplete.
+/// decrypted, as a backup without it would be incomplete.
 pub(in crate::daemon) fn collect(
     state: &ClusterState,
     keys: WrappingKeys<'_>,
@@ -70,7 +70,7 @@ pub(in crate::daemon) fn collect(
             SecretPath::AcmeAccount => {
                 acme_account = Some(SecretValue(open_secret("the ACME account".to_owned())?))
             }
-            // A new cluster creates its own keys and tokens, and has no lock.
+            // A new cluster creates its own keys and join tokens, and starts without `fizz secret lock`.
             SecretPath::Token(_) | SecretPath::ClusterKey(..) | SecretPath::Lock(_) => {}
         }
     }
@@ -103,7 +103,7 @@ pub(in crate::daemon) fn collect(
 /// The current and the earlier values of each secret.
 type SecretValues = BTreeMap<MountedSecret, (Option<SecretValue>, Vec<SecretValue>)>;
 
-/// Separates the named secrets from those of projects.
+/// Separates the named secrets (`fizz secret`) from those that projects define in their Compose files.
 fn by_owner(secrets: SecretValues) -> (Vec<SavedSecret>, BTreeMap<ProjectName, ProjectSecrets>) {
     let mut named_secrets = vec![];
     let mut project_secrets: BTreeMap<ProjectName, ProjectSecrets> = BTreeMap::new();

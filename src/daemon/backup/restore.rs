@@ -1,4 +1,6 @@
 //! Creates the state of a new cluster from a backup.
+//!
+//! The *founder* is the node that restores the backup. It is the only member of the new cluster.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,7 +38,7 @@ pub(in crate::daemon) struct Founder {
     pub(in crate::daemon) name: NodeName,
     /// The id of its writes in the replicated state.
     pub(in crate::daemon) writer: WriterId,
-    /// The time of the restoration.
+    /// The time of the restore.
     pub(in crate::daemon) now: WallTime,
 }
 
@@ -92,8 +94,8 @@ fn parse<T: FromStr<Err: Display>>(key: &str, text: &str) -> Result<T, String> {
     text.parse().map_err(|error| format!("{key}: {error}"))
 }
 
-/// The records of the founder and of the other nodes of the backup, which may join later. Also returns the id that the
-/// founder had in the backup's cluster.
+/// The records of the founder and of the backup's other nodes. The others are recorded as having left, which keeps
+/// their settings until they join. Also returns the founder's id in the backup, if the backup has that node.
 fn node_changes(
     backup: &Backup,
     founder: &Founder,
@@ -232,8 +234,8 @@ fn deployment_changes(
     Ok(changes)
 }
 
-/// The record of a service without containers. All of them are created from its template, as after `fizz up` of a new
-/// project.
+/// The record of a restored service. It has no containers yet, so all replicas start from the saved template, as after
+/// the first `fizz up`.
 fn service_record(saved: &SavedService, now: WallTime) -> Result<ServiceRecord, String> {
     let intent = match &saved.intent {
         ServiceIntent::Run => Intent::Run,
@@ -241,7 +243,7 @@ fn service_record(saved: &SavedService, now: WallTime) -> Result<ServiceRecord, 
         ServiceIntent::Remove => Intent::RemoveContainers { volumes: false },
         ServiceIntent::Other(other) => return Err(unknown_value("intent", other)),
     };
-    // A scheduled run has no rollout.
+    // A cron job has no rollout.
     let stage = if saved.cron { Stage::Done } else { Stage::Progressing };
     Ok(ServiceRecord {
         template: template(&saved.template)?,

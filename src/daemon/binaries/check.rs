@@ -60,8 +60,8 @@ impl BinaryStore {
     }
 }
 
-/// Runs a binary with `--version`. The file may be busy: a process that was forked while the file was written has
-/// inherited the open file until it calls exec.
+/// Runs a binary with `--version`. Retries on `ETXTBSY`: a child that was forked while the file was being written
+/// keeps the file open until it calls exec.
 async fn ask_version(binary: &Path) -> io::Result<Output> {
     let mut command = Command::new(binary);
     command.arg("--version").env_clear().stdin(Stdio::null()).kill_on_drop(true);

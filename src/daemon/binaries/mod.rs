@@ -1,8 +1,9 @@
 //! The Fizz binaries that upgrades have stored on this node, and which of them runs instead of the installed one.
 //!
-//! They are in the data directory, named by their SHA-256. Upgrades never change the installed binary, as it belongs to
-//! the package. When the installed binary is started as the daemon, it executes the chosen one. But if the installed
-//! binary was replaced after the choice, the user has installed a newer package, and the choice is deleted.
+//! They are in the data directory, named by their SHA-256. The *installed* binary belongs to the package, and upgrades
+//! never change it. The *chosen* binary is the last one that an upgrade has tested successfully on this node. When the
+//! installed binary starts as the daemon, it executes the chosen one. If the installed binary was replaced since the
+//! choice, by a newer or an older one, it deletes the choice and runs itself.
 
 mod check;
 
@@ -38,8 +39,8 @@ const CHOICE_FILE: &str = "program.json";
 /// How many bytes are read at a time.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// The path of this process's binary. It is first read when the daemon starts, as the kernel's path changes once the
-/// file is replaced.
+/// The path of this process's binary. The daemon reads it at its start, as `/proc/self/exe` shows another path once
+/// the file is replaced.
 static CURRENT_EXE: LazyLock<io::Result<PathBuf>> = LazyLock::new(std::env::current_exe);
 
 /// The binaries in a data directory.
@@ -114,13 +115,13 @@ impl BinaryStore {
         fs::metadata(self.path(binary)).ok().map(|file| file.len())
     }
 
-    /// Opens the file with the first part of a binary, to append to it.
+    /// Opens or creates the partial download of a binary, for appending.
     pub(super) fn partial_file(&self, binary: BlobDigest) -> io::Result<File> {
         self.make_directory()?;
         File::options().create(true).append(true).open(disk::temporary_path(&self.path(binary)))
     }
 
-    /// Stores a completely received partial file as a binary. Removes the file if it has another digest.
+    /// Verifies a finished download and stores it as a binary. Removes the download if its digest is wrong.
     pub(super) fn complete(&self, binary: BlobDigest) -> io::Result<()> {
         let (path, partial_file) = (self.path(binary), disk::temporary_path(&self.path(binary)));
         if digest_of(&partial_file)? != binary {
@@ -159,7 +160,7 @@ impl BinaryStore {
         Ok(binary)
     }
 
-    /// Removes all binaries except for the running one, the chosen one, and `needed`.
+    /// Removes all partial files, and all binaries except for the running one, the chosen one, and `needed`.
     pub(super) fn prune(&self, needed: Option<BlobDigest>) {
         let chosen = self.read_choice().chosen.map(|chosen| chosen.binary);
         let needed = needed.map(|binary| binary.to_string());
@@ -257,7 +258,8 @@ impl BinaryStore {
     }
 }
 
-/// Replaces this process with a binary, which inherits the stored sockets. Returns only if that fails.
+/// Replaces this process with a binary, which inherits the sockets of systemd's file descriptor store. Returns only if
+/// that fails.
 pub(super) fn exec_binary(binary: &Path) -> io::Error {
     let sockets = systemd::inheritable_sockets();
     sockets.pass_to(&mut daemon_command(binary)).exec()
@@ -274,7 +276,7 @@ fn current_exe() -> io::Result<&'static Path> {
     CURRENT_EXE.as_deref().map_err(|error| io::Error::other(error.to_string()))
 }
 
-/// Prints an error, as the log is not started yet.
+/// Prints to standard error, for use before logging has started.
 fn print_error(text: &str) {
     // Standard error may be closed, and then the error cannot be reported.
     let _ = writeln!(io::stderr(), "fizz daemon: {text}");

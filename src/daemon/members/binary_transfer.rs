@@ -1,7 +1,7 @@
 //! Transfers the Fizz binaries of upgrades between members, each in its own stream.
 //!
-//! A member that lacks a binary asks the others in turn for the bytes that it does not have yet. So if a transfer
-//! breaks off, the next member continues it.
+//! A member that lacks a binary asks the others, one at a time, for the missing bytes. So an interrupted transfer
+//! resumes from the next member.
 
 use std::{
     io::{Seek, SeekFrom},
@@ -34,7 +34,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// How long a stream may be idle during a transfer.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How often each member is asked.
+/// How many times each member is asked.
 const ROUNDS: u32 = 3;
 
 /// Requests the bytes of a binary from an offset to its end.

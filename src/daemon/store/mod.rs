@@ -1,7 +1,10 @@
 //! The replicated state on disk: redb, a copy-on-write B-tree that survives a crash at any point.
 //!
-//! One table has the rows of [`state::encode_rows`], another one the data that belongs only to this node. A commit is
-//! synced to disk before it returns, and has the writes of many events.
+//! One table has the rows of [`state::encode_rows`], another the data that belongs only to this node, and a third the
+//! times of image pulls. A commit batches the writes of many events, and is synced to disk before it returns.
+//!
+//! An *incarnation* is one run of the node, from a start to the next stop or restart. The *view* is the snapshot of the
+//! node's state that the API and other tasks read. The *vault* encrypts the cluster's secrets with an age identity.
 
 mod error;
 mod tables;
@@ -36,10 +39,10 @@ use tables::{
 
 const DATABASE_FILE: &str = "state.redb";
 
-/// The complete database of a cluster that the node has joined. It replaces the old database at the next start.
+/// The database that a join or a restore has prepared. It replaces the old database at the next start.
 const JOINED_DATABASE_FILE: &str = "state.redb.joined";
 
-/// The content that replaces `secrets.key` at the same time.
+/// The file that replaces `secrets.key` when the prepared database replaces the old one.
 const JOINED_VAULT_FILE: &str = "secrets.key.joined";
 
 /// The name of a cluster if the configuration has none.
@@ -95,8 +98,8 @@ impl Store {
         Ok((store, state))
     }
 
-    /// Creates the database of a node that has joined a cluster, and stores `vault`, the content of its `secrets.key`.
-    /// Both are used from the next start on.
+    /// Prepares the database of a node that has joined a cluster or restored a backup. `vault` is the content of its
+    /// new `secrets.key`. Both take effect at the next start.
     pub fn create_joined(
         data_dir: &Path,
         credentials: &Credentials,
@@ -150,14 +153,14 @@ impl Store {
         self.write_local(|local| put_credentials(local, credentials))
     }
 
-    /// The identity that secrets are sealed to, if an earlier release has stored it in this database. Now it is in its
-    /// own file, as deleted data may stay in a database file.
+    /// The vault's identity, if an earlier release has stored it in this database. This release keeps it in a file of
+    /// its own, as deleted data may stay in a database file.
     pub fn legacy_identity(&self) -> Result<Option<Zeroizing<String>>, StoreError> {
         let identity = self.optional_local_value(VAULT)?.map(Zeroizing::new);
         Ok(identity.map(|identity| Zeroizing::new(String::from_utf8_lossy(&identity).into_owned())))
     }
 
-    /// Removes that identity.
+    /// Removes the vault's identity from this database.
     pub fn remove_legacy_identity(&self) -> Result<(), StoreError> {
         self.write_local(|local| local.remove(VAULT).map(drop))
     }
@@ -170,16 +173,16 @@ impl Store {
         self.write_local(|local| put_keys(local, &keys))
     }
 
-    /// The number of the incarnation that begins now, which is higher than all earlier ones. It is durable when this
-    /// returns. If it can't be written, the first successful commit includes it. Until then, numbers are unique because
-    /// they are the time of the start in seconds.
+    /// Allocates and stores the number of a new incarnation, which is higher than all earlier ones. If the disk refuses
+    /// the write, the next successful commit stores the number. An unsaved number is not reused either, as each number
+    /// is at least the start time in seconds.
     pub fn next_incarnation(&self, now: WallTime) -> Result<u32, StoreError> {
         let last = self.optional_local_value(INCARNATION)?.and_then(|bytes| bytes.try_into().ok());
         let last = last.map_or(0, u32::from_be_bytes);
         let incarnation = u32::try_from(now.0 / 1000).unwrap_or(0).max(last.saturating_add(1));
         if let Err(error) = self.write_local(|local| put_incarnation(local, incarnation)) {
             warn!(%error, "the start of this daemon was not noted");
-            // So that the next start has another second.
+            // Waits for the next second, so that the next start gets a higher number.
             std::thread::sleep(Duration::from_millis(1_000 - now.0 % 1_000));
             *self.unsaved_incarnation.lock().unwrap_or_else(PoisonError::into_inner) =
                 Some(incarnation);
@@ -237,8 +240,8 @@ impl Store {
         disk::check_free_space(&self.path, bytes).map_err(|why| self.io_error("write", &why))
     }
 
-    /// Whether the node's view has writes that are not durable, because the disk is full, for example. They must not be
-    /// sent to other members.
+    /// Whether the node's view has writes that are not durable, as on a full disk. Such writes must not be sent to
+    /// other members.
     pub(super) fn has_uncommitted_view(&self) -> bool {
         self.has_uncommitted_view.load(Ordering::SeqCst)
     }

@@ -1,4 +1,4 @@
-//! The tables of the database, their writes, and the replacement of a whole database.
+//! The tables of the database, and functions that write to them or replace the whole database.
 
 use std::{io::ErrorKind, path::Path};
 
@@ -29,7 +29,7 @@ pub(super) type LocalTable<'a> = Table<'a, &'static str, &'static [u8]>;
 pub(super) const CLUSTER_ID: &str = "cluster-id";
 /// The cluster's keys, with their epochs.
 pub(super) const KEYS: &str = "keys";
-/// The identity of the vault, as earlier releases have stored it.
+/// The age identity that encrypts secrets. Only earlier releases store it here.
 pub(super) const VAULT: &str = "vault";
 /// The number of the node's last incarnation.
 pub(super) const INCARNATION: &str = "life";

@@ -1,9 +1,9 @@
 //! Upgrades this node when its turn comes in an upgrade of the cluster.
 //!
-//! Each node derives whose turn it is from the upgrade's record ([`View::upgrade_step`]). In its turn, a node fetches
-//! the new binary from another member and checks it. Then its daemon stops, and runs the new binary as a [trial] until
-//! that is ready. Only then does the new binary replace the daemon's process. It also runs instead of the installed
-//! binary from then on ([`BinaryStore`]).
+//! Each node derives whose turn it is from the upgrade's replicated record ([`View::upgrade_step`]). In its turn, a
+//! node fetches the new binary from another member and checks it. Then the daemon stops its node and starts a [trial]:
+//! the new binary runs as a child process until it is ready. Only then does the new binary replace the daemon's
+//! process. Later starts also run it instead of the installed binary ([`BinaryStore`]).
 
 mod step;
 mod trial;
@@ -26,8 +26,8 @@ use crate::{
 use step::{Step, next_step};
 pub(super) use trial::{TrialResult, encoding_version, is_trial, run_trial};
 
-/// How long a report may take to reach the other members. They must know that this node upgrades before its daemon
-/// stops.
+/// How long to wait for a progress report to reach the other members. They must know that this node is upgrading
+/// before its daemon stops.
 const REPORT_PROPAGATION: Duration = Duration::from_secs(1);
 
 /// How long to wait after a report before the record is read again.
@@ -37,7 +37,7 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Candidate {
     pub(super) binary: BlobDigest,
-    /// When the upgrade was started, which identifies it.
+    /// The start time of the upgrade, which serves as its id.
     pub(super) started: WallTime,
 }
 
@@ -60,11 +60,11 @@ impl CandidateSlot {
 pub(super) struct Upgrader {
     /// Sends requests to the node and to other members.
     pub(super) context: MemberContext,
-    /// The node's view.
+    /// The latest snapshot of the node's state.
     pub(super) view: watch::Receiver<Arc<View>>,
     /// The binaries on this node's disk.
     pub(super) binaries: BinaryStore,
-    /// Receives the binary to test, before the node is stopped for it.
+    /// Receives the candidate just before the node stops for its trial.
     pub(super) candidate: CandidateSlot,
 }
 

@@ -29,7 +29,7 @@ pub(super) fn next_step(
     if let Some(failure) = failure.filter(|failure| failure.started == upgrade.started.0) {
         return Step::Report(NodeUpgrade::Failed(failure.why.into()));
     }
-    // The other members must know that this node upgrades before its daemon stops.
+    // The other members must know that this node is upgrading before its daemon stops.
     match upgrade.node_upgrade(me) {
         Some(NodeUpgrade::Upgrading) => Step::StartTrial,
         Some(NodeUpgrade::Waiting | NodeUpgrade::Upgraded | NodeUpgrade::Failed(_)) | None => {

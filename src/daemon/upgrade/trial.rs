@@ -1,8 +1,8 @@
-//! The trial of a new binary: it runs as the daemon, while the old daemon waits until it is ready.
+//! The trial of a new binary: the old daemon runs it as a child process, and waits for it to become ready.
 //!
-//! The old daemon is the parent process and does nothing else during the trial. So it can always continue: if the new
-//! binary does not start, exits or hangs, it is killed, and nobody needs to restart the daemon. The two processes rely
-//! only on what every release has: the arguments, and `/readyz` of the API.
+//! The old daemon does nothing else during the trial. If the child fails to start, exits or hangs, the old daemon
+//! resumes its work, so no service manager has to restart it. The two processes rely only on what every release has:
+//! the command-line arguments, and `/readyz` of the API.
 
 use std::{
     io,
@@ -33,7 +33,7 @@ use crate::{
     state::EncodingVersion,
 };
 
-/// The number of trials of a binary, and how long each may take until the binary is ready.
+/// The most trials of a binary, and how long each trial may take to become ready.
 const TRIALS_MAX: u32 = 2;
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -44,8 +44,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the process may take to stop before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The environment variable that tells a process that it is a trial. Its value is the newest encoding version that the
-/// old daemon reads. The trial writes no newer one, so that the old daemon can still read the disk if the trial fails.
+/// The environment variable that marks a process as a trial. Its value is the newest encoding version (the format of
+/// the state's records) that the old daemon reads. The trial writes no newer one, so that the old daemon can still read
+/// the disk if the trial fails.
 const TRIAL_VARIABLE: &str = "FIZZ_UPGRADE_TRIAL";
 
 /// The result of a trial.
@@ -75,8 +76,8 @@ pub(in crate::daemon) fn encoding_version() -> EncodingVersion {
     })
 }
 
-/// Runs a binary as the daemon until it is ready, at most [`TRIALS_MAX`] times. Its process has ended when this
-/// returns.
+/// Runs a binary as the daemon until it is ready, with at most [`TRIALS_MAX`] attempts. The child process has ended
+/// when this returns, also after a success.
 pub(in crate::daemon) async fn run_trial(
     binary: &Path,
     config: &Config,
@@ -118,7 +119,7 @@ fn start(binary: &Path) -> io::Result<Child> {
         .env_remove("NOTIFY_SOCKET")
         .stdin(Stdio::null())
         .kill_on_drop(true);
-    // SAFETY: prctl(2) is a system call, which may be made between fork and exec.
+    // SAFETY: the closure only makes the system call prctl(2), which is safe between fork and exec.
     unsafe {
         command.pre_exec(|| set_pdeathsig(Signal::SIGKILL).map_err(io::Error::from));
     }

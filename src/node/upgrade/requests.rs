@@ -92,7 +92,7 @@ fn control_upgrade(
     if verb == UpgradeVerb::Resume
         && matches!(turn, UpgradeStep::Blocked(UpgradeBlocker::Failed(..)))
     {
-        // The failures belong to the previous attempt, so a new start time begins another one.
+        // A node stores its failure under the upgrade's start time. A new start time makes it try again.
         upgrade.started = next_start_time(Some(current.started), now);
         for (_, progress) in &mut upgrade.nodes {
             if matches!(progress, NodeUpgrade::Failed(_)) {
@@ -104,7 +104,7 @@ fn control_upgrade(
     Ok(Response::Done)
 }
 
-/// Records the progress of this node. A user's concurrent request wins over this, and the daemon reports again.
+/// Records the progress of this node. A user's concurrent request overwrites the report; the daemon then repeats it.
 fn report_upgrade(store: &mut Store, started: WallTime, progress: NodeUpgrade, now: Now) {
     let current = store.state.upgrade().filter(|upgrade| upgrade.started == started);
     let Some(mut upgrade) = current.map(|current| UpgradeRecord::clone(current)) else {
@@ -124,8 +124,8 @@ fn write_upgrade(store: &mut Store, upgrade: UpgradeRecord, now: Now) {
     }
 }
 
-/// The record of an upgrade that a request to the node `target` starts. It is refused while a member cannot read such
-/// records.
+/// Builds the record of a new upgrade. `target` is the node that received the request. Fails if a member's release is
+/// too old to read upgrade records.
 pub fn planned_upgrade(
     state: &ClusterState,
     target: NodeId,

@@ -2,8 +2,8 @@
 //!
 //! The upgrade's record lists the nodes in order. A node begins once all nodes before it run the new binary, are alive
 //! and have a container runtime that answers. So no two nodes are upgraded at once, and a broken binary affects only
-//! the first node. This holds even if a node has not received the latest progress: it then considers an earlier node as
-//! not upgraded yet, and waits.
+//! the first node. This holds even with a stale record: a node that has it sees an earlier node as not upgraded yet,
+//! and waits.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::{
     state::{ClusterState, NodeRecord, NodeUpgrade, UpgradeRecord, UpgradeStage},
 };
 
-/// Whether a member works, so that the next one may be upgraded.
+/// Whether a member is healthy enough for the upgrade to continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UpgradeReadiness {
     /// The member is alive, and its container runtime answers.
@@ -40,14 +40,14 @@ pub enum UpgradeBlocker {
     Paused,
     /// A user has aborted the upgrade.
     Aborted,
-    /// The upgrade of the given node has failed, and it runs its previous binary again. With the reason.
+    /// The given node has failed to upgrade, for the given reason. It runs its previous binary.
     Failed(NodeId, Arc<str>),
     /// The given node is not ready.
     NotReady(NodeId),
 }
 
-/// The next step of an upgrade. `readiness` is the readiness of a member, and `None` for a node that is no member any
-/// more.
+/// The next step of an upgrade. `readiness` returns `None` for a node that has left the cluster; such nodes are
+/// skipped.
 fn turn(
     upgrade: &UpgradeRecord,
     readiness: impl Fn(NodeId) -> Option<UpgradeReadiness>,
@@ -119,7 +119,7 @@ impl View {
         turn(upgrade, |node| self.readiness(node))
     }
 
-    /// Whether a member works. `None` for a node that is no member.
+    /// Whether a member is alive and its container runtime answers. `None` if the node is not a member.
     #[must_use]
     pub fn readiness(&self, node: NodeId) -> Option<UpgradeReadiness> {
         self.state.admitted_node(node)?;
