@@ -42,18 +42,10 @@ impl SecretScope {
         }
     }
 
-    /// Whether there can be a service that both scopes allow.
+    /// Whether both scopes are available in one project. A project's Compose files refer to a secret by its name alone.
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Service(service), scope) | (scope, Self::Service(service)) => {
-                scope.allows(service)
-            }
-            (Self::Project(project), scope) | (scope, Self::Project(project)) => {
-                scope.is_available_in(project)
-            }
-            (Self::Cluster, Self::Cluster) => true,
-        }
+        self.project().is_none_or(|project| other.is_available_in(project))
     }
 }
 
@@ -103,12 +95,12 @@ mod tests {
     }
 
     #[test]
-    fn scopes_overlap_if_both_allow_one_service() {
+    fn scopes_overlap_if_both_are_available_in_one_project() {
         let all = ["*", "shop", "shop/web", "shop/db", "blog"];
         for (text, expected) in [
             ("*", &all[..]),
             ("shop", &["*", "shop", "shop/web", "shop/db"]),
-            ("shop/web", &["*", "shop", "shop/web"]),
+            ("shop/web", &["*", "shop", "shop/web", "shop/db"]),
             ("blog", &["*", "blog"]),
         ] {
             let overlapping = all.into_iter().filter(|other| scope(text).overlaps(&scope(other)));
