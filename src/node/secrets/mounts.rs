@@ -24,7 +24,10 @@ use crate::{
         DeployRequest, FieldError, NAMED_SECRETS, Now, ParsedModel, Refusal, projects::definition,
         store::Store,
     },
-    state::{Change, ClusterState, Intent, MountedSecret, SealedSecret, SecretPath, Template},
+    state::{
+        Change, ClusterState, Intent, MountedSecret, SealedSecret, SecretPath, ServiceRecord,
+        Template,
+    },
 };
 
 /// The changes that store the secrets of a deployment request, if they differ from the stored ones.
@@ -229,11 +232,24 @@ fn external_name<'a>(key: &'a str, secret: &'a serde_json::Map<String, Value>) -
     is_external.then(|| secret.get("name").and_then(Value::as_str).unwrap_or(key))
 }
 
-/// The services that mount a named secret, by project.
+/// The services that mount a named secret, by project. While a rollout is in progress, the previous template counts too.
 pub fn services_using_secret(
     state: &ClusterState,
     scope: &SecretScope,
     name: &SecretName,
+) -> BTreeMap<ProjectName, BTreeSet<ServiceName>> {
+    services_with_secret(state, scope, name, |record, keys| {
+        let mut templates = [&record.template].into_iter().chain(record.previous.as_deref());
+        templates.any(|template| mounts_secret(template, keys))
+    })
+}
+
+/// The services that are selected by their record and by the keys that their project has for a named secret.
+fn services_with_secret(
+    state: &ClusterState,
+    scope: &SecretScope,
+    name: &SecretName,
+    is_selected: impl Fn(&ServiceRecord, &BTreeSet<String>) -> bool,
 ) -> BTreeMap<ProjectName, BTreeSet<ServiceName>> {
     let deployments = state.deployments().iter().filter(|(_, record)| record.removal.is_none());
     let services_by_project = deployments.filter_map(|(project, deployment)| {
@@ -245,16 +261,19 @@ pub fn services_using_secret(
         let model: Value = deployment.model.parse().ok()?;
         let keys = keys_of(&model, name);
         let services = state.services_of(project).filter(|(_, record)| {
-            let definition: Value = record.template.definition.parse().unwrap_or_default();
-            let is_kept = !matches!(record.intent, Intent::DeleteService { .. });
-            is_kept
-                && definition::references(&definition)
-                    .any(|(section, key)| section == "secrets" && keys.contains(key))
+            !matches!(record.intent, Intent::DeleteService { .. }) && is_selected(record, &keys)
         });
         let services: BTreeSet<_> = services.map(|(key, _)| key.service.clone()).collect();
         (!services.is_empty()).then(|| (project.clone(), services))
     });
     services_by_project.collect()
+}
+
+/// Whether a template mounts a secret with one of these keys.
+fn mounts_secret(template: &Template, keys: &BTreeSet<String>) -> bool {
+    let definition: Value = template.definition.parse().unwrap_or_default();
+    definition::references(&definition)
+        .any(|(section, key)| section == "secrets" && keys.contains(key))
 }
 
 /// The keys of a model's entries that refer to a named secret.
@@ -274,8 +293,10 @@ pub fn deployments_for_rotation(
     name: &SecretName,
     version: SecretVersion,
 ) -> Result<Vec<DeployRequest>, Refusal> {
-    let projects = services_using_secret(state, scope, name).into_iter();
-    let requests = projects.filter_map(|(project, services)| {
+    let projects = services_with_secret(state, scope, name, |record, keys| {
+        mounts_secret(&record.template, keys)
+    });
+    let requests = projects.into_iter().filter_map(|(project, services)| {
         let deployment = state.deployments().get(&project)?;
         let mut model: Value = deployment.model.parse().unwrap_or_default();
         for key in keys_of(&model, name) {

@@ -43,7 +43,7 @@ pub(in crate::node) fn put_secret(
         {
             let services: Vec<&str> = services.iter().map(ServiceName::as_str).collect();
             return Err(Refusal::Conflict(format!(
-                "the secret `{name}` is used by {} of `{project}`: take it out of them first",
+                "the secret `{name}` is used by {} of `{project}`: take it out of them, and let that rollout end",
                 services.join(", ")
             )));
         }

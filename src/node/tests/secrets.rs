@@ -217,9 +217,22 @@ fn a_secret_in_use_cannot_be_removed_and_an_unused_one_is_removed_with_its_histo
         harness.request(Request::PutSecret(secret_path("*"), None)).unwrap_err().to_string();
     assert!(refused.contains("is used by web of `shop`"), "{refused}");
     harness.up(json!({"web": {"image": "web"}}));
+    harness.advance(60_000);
     assert_eq!(past_version_count(&harness), 1);
     harness.request(Request::PutSecret(secret_path("*"), None)).unwrap();
     assert_eq!(harness.view().state.secrets().iter().count(), 0);
+}
+
+#[test]
+fn a_secret_cannot_be_removed_while_replicas_of_the_previous_template_mount_it() {
+    let mut harness = Harness::new();
+    create_secret(&mut harness, "*", "one");
+    up_with_named_secret(&mut harness).unwrap();
+    harness.set_healthy("web", false);
+    harness.up(json!({"web": {"image": "web"}}));
+    let refused =
+        harness.request(Request::PutSecret(secret_path("*"), None)).unwrap_err().to_string();
+    assert!(refused.contains("is used by web of `shop`"), "{refused}");
 }
 
 #[test]
