@@ -286,7 +286,7 @@ fn keys_of(model: &Value, name: &SecretName) -> BTreeSet<String> {
 }
 
 /// The requests that deploy the new value of a named secret to each project that mounts it. It is an error if a stored
-/// model cannot be parsed.
+/// model cannot be parsed, or if a request would change more than the secret.
 pub fn deployments_for_rotation(
     state: &ClusterState,
     scope: &SecretScope,
@@ -299,8 +299,12 @@ pub fn deployments_for_rotation(
     let requests = projects.into_iter().filter_map(|(project, services)| {
         let deployment = state.deployments().get(&project)?;
         let mut model: Value = deployment.model.parse().unwrap_or_default();
-        for key in keys_of(&model, name) {
-            model["secrets"][&key][SECRET_VERSION] = version.to_string().into();
+        let keys = keys_of(&model, name);
+        if let Err(refusal) = refuse_other_changes(state, &project, &services, &keys) {
+            return Some(Err(refusal));
+        }
+        for key in &keys {
+            model["secrets"][key][SECRET_VERSION] = version.to_string().into();
         }
         let records = state.services_of(&project);
         let records =
@@ -323,6 +327,35 @@ pub fn deployments_for_rotation(
         Some(ParsedModel::parse(&model).map(request))
     });
     requests.collect()
+}
+
+/// Refuses a rotation that would also give services other definitions than those of the secret's `keys`. A service has
+/// definitions of its own after its rollout was rolled back, or after only other services were deployed.
+fn refuse_other_changes(
+    state: &ClusterState,
+    project: &ProjectName,
+    services: &BTreeSet<ServiceName>,
+    keys: &BTreeSet<String>,
+) -> Result<(), Refusal> {
+    type Sections = BTreeMap<String, BTreeMap<String, Value>>;
+    for (service, record) in
+        state.services_of(project).filter(|(key, _)| services.contains(&key.service))
+    {
+        let own = record.template.referenced_definitions.as_deref();
+        let own: Sections =
+            own.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
+        let mut own =
+            own.iter().flat_map(|(section, entries)| entries.keys().map(move |key| (section, key)));
+        if let Some((section, key)) =
+            own.find(|(section, key)| *section != "secrets" || !keys.contains(*key))
+        {
+            return Err(Refusal::Conflict(format!(
+                "{service} runs with another `{section}.{key}` than its project's last deployment has, and a rotation \
+                 would change that too: settle it with `fizz up` or `fizz rollback` first"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Whether a deployment uses this version of a secret, either now or in its history.

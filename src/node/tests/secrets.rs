@@ -186,6 +186,8 @@ fn an_aborted_rotation_restores_the_old_value() {
     harness.set_healthy("web", true);
     harness.advance(60_000);
     assert_eq!(harness.secrets("shop-web-1"), ["one"]);
+    rotate_secret(&mut harness, "three", false).unwrap();
+    assert_eq!(harness.secrets("shop-web-1"), ["three"]);
 }
 
 #[test]
@@ -233,6 +235,31 @@ fn a_secret_cannot_be_removed_while_replicas_of_the_previous_template_mount_it()
     let refused =
         harness.request(Request::PutSecret(secret_path("*"), None)).unwrap_err().to_string();
     assert!(refused.contains("is used by web of `shop`"), "{refused}");
+}
+
+#[test]
+fn a_rotation_does_not_deploy_what_was_rolled_back() {
+    let mut harness = Harness::new();
+    create_secret(&mut harness, "*", "one");
+    let up_with_config = |harness: &mut Harness, content: &str| {
+        let mut services = web("web");
+        services["web"]["configs"] = json!([{"source": "site", "target": "/site"}]);
+        let configs = json!({"site": {"name": "shop_site", "content": content}});
+        let external = json!({"name": "db", "external": true});
+        deploy(harness, services, external, |request| request.model["configs"] = configs).unwrap();
+    };
+    up_with_config(&mut harness, "good");
+    harness.set_healthy("web", false);
+    up_with_config(&mut harness, "bad");
+    harness.control_rollout(RolloutVerb::Abort);
+    harness.set_healthy("web", true);
+    harness.advance(60_000);
+    let refused = rotate_secret(&mut harness, "two", false).unwrap_err().to_string();
+    assert!(refused.contains("shop/web runs with another `configs.site`"), "{refused}");
+
+    up_with_config(&mut harness, "good");
+    rotate_secret(&mut harness, "two", false).unwrap();
+    assert_eq!(harness.secrets("shop-web-1"), ["two"]);
 }
 
 #[test]
