@@ -20,7 +20,7 @@ use crate::{
     model::{ProjectName, ServiceKey, ServiceName, spec::ServiceSpec},
     node::{
         DeploymentPlan, Now, Refusal, Response, RollbackRequest, RolloutVerb, preflight,
-        projects::definition, store::Store,
+        projects::definition, secrets::mounts::lost_secret_errors, store::Store,
     },
     reconcile,
     state::{
@@ -121,13 +121,9 @@ pub(in crate::node) fn roll_back(
     let replicas =
         decisions.iter().map(|decision| (decision.plan.service.clone(), decision.record.replicas));
     let replicas = replicas.collect();
-    preflight::refuse_errors(&conflicts(
-        store,
-        &target_spec,
-        &applied,
-        &replicas,
-        deployment.overlay,
-    ))?;
+    let mut errors = conflicts(store, &target_spec, &applied, &replicas, deployment.overlay);
+    errors.extend(lost_secret_errors(&store.state, &target_spec, &applied));
+    preflight::refuse_errors(&errors)?;
     let plan = DeploymentPlan {
         version_before: deployment.version,
         version: deployment.version + 1,

@@ -113,6 +113,29 @@ pub(in crate::node) fn secret_errors(
     errors
 }
 
+/// Errors for the services of an earlier version that mount a named secret which was removed since. Its earlier values
+/// were removed with it.
+pub(in crate::node) fn lost_secret_errors(
+    state: &ClusterState,
+    project: &ProjectSpec,
+    selected: &BTreeSet<ServiceName>,
+) -> Vec<FieldError> {
+    let mut errors = vec![];
+    for service in selected.iter().filter_map(|service| project.services.get(service)) {
+        let key = ServiceKey { project: project.name.clone(), service: service.name.clone() };
+        for source in service.container.secrets.iter().map(|mount| &mount.source) {
+            let Some(secret) = project.secrets.get(source).filter(|secret| secret.external) else {
+                continue;
+            };
+            if let Err(reason) = secret_of_container(state, &key, source, secret) {
+                errors
+                    .push(FieldError::new(&["services", service.name.as_str(), "secrets"], reason));
+            }
+        }
+    }
+    errors
+}
+
 fn no_secret(store: &Store, name: &str) -> String {
     if let Err(error) = store.state.supports(NAMED_SECRETS) {
         return error.to_string();

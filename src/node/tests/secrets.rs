@@ -263,6 +263,20 @@ fn a_rotation_does_not_deploy_what_was_rolled_back() {
 }
 
 #[test]
+fn a_rollback_to_a_version_whose_secret_was_removed_is_refused() {
+    let mut harness = Harness::new();
+    create_secret(&mut harness, "*", "one");
+    up_with_named_secret(&mut harness).unwrap();
+    harness.up(json!({"web": {"image": "web"}}));
+    harness.advance(60_000);
+    harness.request(Request::PutSecret(secret_path("*"), None)).unwrap();
+    let refusal = |harness: &mut Harness| harness.roll_back(None, None).unwrap_err().to_string();
+    assert!(refusal(&mut harness).contains("there is no secret `db` any more"));
+    create_secret(&mut harness, "*", "two");
+    assert!(refusal(&mut harness).contains("had in this version of shop/web is gone"));
+}
+
+#[test]
 fn a_past_version_belongs_to_its_secret() {
     let project = MountedSecret::Project("shop".parse().unwrap(), "db".to_owned());
     let named = MountedSecret::Named(SecretScope::Cluster, "db".parse().unwrap());
