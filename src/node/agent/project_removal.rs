@@ -5,7 +5,7 @@ use crate::{
     model::{ProjectName, ServiceKey},
     node::{
         Effect, EventSubject, Failure, Now, deployments::lookup::removal_of,
-        placement::services::is_coordinator, store::Store,
+        placement::services::is_coordinator, secrets::mounts::drop_unused_secrets, store::Store,
     },
     state::Change,
 };
@@ -105,6 +105,7 @@ fn delete_deployment_record(store: &mut Store, name: &ProjectName, now: Now) {
     changes.extend(revisions.map(|(key, _)| Change::Revision(key.clone(), None)));
     changes.push(Change::Deployment(name.clone(), None));
     store.write_batch(changes, now);
+    drop_unused_secrets(store, now);
     store.projects.remove(name);
     store.host.advertised_resources.recompute(&store.projects);
     store.work_queue.schedule_at(name, None);

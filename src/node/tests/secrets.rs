@@ -277,6 +277,17 @@ fn a_rollback_to_a_version_whose_secret_was_removed_is_refused() {
 }
 
 #[test]
+fn earlier_values_of_a_named_secret_are_removed_with_the_last_project_that_had_them() {
+    let mut harness = Harness::new();
+    create_secret(&mut harness, "*", "one");
+    up_with_named_secret(&mut harness).unwrap();
+    rotate_secret(&mut harness, "two", false).unwrap();
+    harness.down();
+    harness.advance(2_000);
+    assert_eq!(past_version_count(&harness), 0);
+}
+
+#[test]
 fn a_past_version_belongs_to_its_secret() {
     let project = MountedSecret::Project("shop".parse().unwrap(), "db".to_owned());
     let named = MountedSecret::Named(SecretScope::Cluster, "db".parse().unwrap());
