@@ -248,7 +248,7 @@ async fn rotate(invocation: &Invocation, args: RotateArgs) -> Result<(), CliErro
     };
     if args.dry_run {
         return output.line(&if shown.plans.is_empty() {
-            "Nothing uses it: no container is replaced".to_owned()
+            "No service mounts it: no container is replaced".to_owned()
         } else {
             lines(output.colour)
         });

@@ -7,11 +7,11 @@ use super::{
     wrapping::{check_unlocked, is_wrapped_by_keys, wrap_secret},
 };
 use crate::{
-    model::{ProjectName, ServiceName},
+    model::{ProjectName, SecretName, SecretScope, ServiceName, spec::BackupCredential},
     node::{
-        DeployRequest, DeploymentPlan, NAMED_SECRETS, Now, Refusal, Response, RotateSecretRequest,
-        deployments::deploy::deploy, preflight, services_using_secret, store::Store,
-        volumes::backups::backup_using_secret,
+        BackupSource, DeployRequest, DeploymentPlan, NAMED_SECRETS, Now, Refusal, Response,
+        RotateSecretRequest, deployments::deploy::deploy, preflight, services_using_secret,
+        store::Store, volumes::backups::backup_using_secret,
     },
     state::{Change, SealedSecret, SecretPath},
 };
@@ -47,13 +47,9 @@ pub(in crate::node) fn put_secret(
                 services.join(", ")
             )));
         }
-        let projects = store.projects.iter().filter(|(project, _)| {
-            sealed.is_none()
-                && named_secret(&store.state, project, name.as_str()) == Some((scope, name))
-        });
-        let mut backups =
-            projects.filter_map(|(_, parsed)| backup_using_secret(&parsed.spec, name.as_str()));
-        if let Some(source) = backups.next() {
+        if sealed.is_none()
+            && let Some(source) = backup_using(store, scope, name, |_| true)
+        {
             return Err(Refusal::Conflict(format!(
                 "the secret `{name}` is used by the backup of `{source}`: take it out of that first"
             )));
@@ -85,6 +81,15 @@ pub(in crate::node) fn rotate_secret(
         let reason = "the secret was removed meanwhile: make it with `fizz secret create`";
         return Err(Refusal::Conflict(reason.to_owned()));
     }
+    if let SecretPath::Named(scope, name) = &request.secret
+        && let Some(source) =
+            backup_using(store, scope, name, |credential| credential == BackupCredential::Password)
+    {
+        return Err(Refusal::Conflict(format!(
+            "the secret `{name}` is the password of the backups of `{source}`, which no other value opens: add a password \
+             with `restic key add`, store it as a new secret, and name that one in `x-fizz.backup`"
+        )));
+    }
     check_unlocked(store)?;
     let mut plans = vec![];
     for deployment in &request.deployments {
@@ -108,6 +113,19 @@ pub(in crate::node) fn rotate_secret(
     }
     drop_unused_secrets(store, now);
     Ok(Response::SecretRotated(plans))
+}
+
+/// The data whose backup needs a named secret for a selected credential, if there is any.
+fn backup_using(
+    store: &Store,
+    scope: &SecretScope,
+    name: &SecretName,
+    is_selected: fn(BackupCredential) -> bool,
+) -> Option<BackupSource> {
+    let mut projects = store.projects.iter().filter(|(project, _)| {
+        named_secret(&store.state, project, name.as_str()) == Some((scope, name))
+    });
+    projects.find_map(|(_, parsed)| backup_using_secret(&parsed.spec, name.as_str(), is_selected))
 }
 
 /// Handles the deployment of one project, and returns its plan.

@@ -288,6 +288,22 @@ fn earlier_values_of_a_named_secret_are_removed_with_the_last_project_that_had_t
 }
 
 #[test]
+fn the_password_of_backups_is_not_rotated() {
+    let mut harness = Harness::new();
+    create_secret(&mut harness, "*", "one");
+    let mount = json!({"type": "volume", "source": "data", "target": "/data"});
+    let backup = json!({"to": "/backups", "secrets": {"password": "password"}});
+    let volumes = json!({"data": {"name": "shop_data", "x-fizz": {"backup": backup}}});
+    let (services, external) = (
+        json!({"web": {"image": "web", "volumes": [mount]}}),
+        json!({"name": "db", "external": true}),
+    );
+    deploy(&mut harness, services, external, |request| request.model["volumes"] = volumes).unwrap();
+    let refused = rotate_secret(&mut harness, "two", true).unwrap_err().to_string();
+    assert!(refused.contains("is the password of the backups of `shop_data`"), "{refused}");
+}
+
+#[test]
 fn a_past_version_belongs_to_its_secret() {
     let project = MountedSecret::Project("shop".parse().unwrap(), "db".to_owned());
     let named = MountedSecret::Named(SecretScope::Cluster, "db".parse().unwrap());

@@ -6,7 +6,9 @@ use crate::{
     compose::lexical,
     model::{
         NodeId, ProjectName, ScheduledTime, ServiceKey, WallTime,
-        spec::{BackupSpec, MountKind, ProjectSpec, ServiceSpec, is_node_local_volume},
+        spec::{
+            BackupCredential, BackupSpec, MountKind, ProjectSpec, ServiceSpec, is_node_local_volume,
+        },
     },
     node::{FieldError, View},
     state::{ClusterState, EncodingVersion, Feature},
@@ -19,7 +21,7 @@ const VOLUME_BACKUPS: Feature = Feature {
     first_release: "0.2",
 };
 
-/// The data that a backup has.
+/// The volume or path that is backed up.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BackupSource {
     /// A volume, by its name in the runtime.
@@ -62,8 +64,9 @@ impl BackupSource {
         view.state.volume(self.as_str()).is_some_and(|record| !record.is_settled())
     }
 
-    /// The members that have the data, including dead ones: its owner, or those with containers that mount it, or else
-    /// those that advertise it. So a node with an outdated copy does not count while the services run elsewhere.
+    /// The members that have the data, including dead ones. That is the recorded owner, if there is one. Otherwise it
+    /// is the nodes with containers that mount the data. If none of those is alive, nodes that advertise the data
+    /// count, too. So a node with an outdated copy does not count while the services run elsewhere.
     #[must_use]
     pub fn holders(&self, view: &View) -> BTreeSet<NodeId> {
         let owner = view.state.volume(self.as_str()).map(|record| record.owner);
@@ -159,13 +162,15 @@ impl<'a> ConfiguredBackup<'a> {
     }
 }
 
-/// The data of a project whose backup needs the named secret `name`, if there is any.
+/// The data of a project whose backup needs the named secret `name` for a selected credential, if there is any.
 pub(in crate::node) fn backup_using_secret(
     project: &ProjectSpec,
     name: &str,
+    is_selected: impl Fn(BackupCredential) -> bool,
 ) -> Option<BackupSource> {
     let found = ConfiguredBackup::of_project(project).find(|backup| {
-        let mut secrets = backup.spec.secrets.values().filter_map(|key| project.secrets.get(key));
+        let keys = backup.spec.secrets.iter().filter(|(credential, _)| is_selected(**credential));
+        let mut secrets = keys.filter_map(|(_, key)| project.secrets.get(key));
         secrets.any(|secret| secret.external && secret.name == name)
     });
     found.map(|backup| backup.source)
