@@ -156,6 +156,10 @@ async fn value(invocation: &Invocation, file: Option<&Path>) -> Result<SecretVal
     let file = file.filter(|file| file.as_os_str() != "-");
     if file.is_none() && io::stdin().is_terminal() {
         let typed = terminal::ask_secret(&invocation.output, "Value: ").await?;
+        if terminal::discard_pending_input()? {
+            let message = "the prompt takes one line, and got more: nothing was changed; name a file that has the value";
+            return Err(CliError::Usage(message.to_owned()));
+        }
         return checked(Zeroizing::new(typed.as_bytes().to_vec()));
     }
     let read = match file {

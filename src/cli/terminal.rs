@@ -2,14 +2,20 @@
 
 use std::{
     io::{self, IsTerminal},
+    os::fd::{AsFd, BorrowedFd},
     sync::{Mutex, Once, PoisonError},
 };
 
-use nix::sys::termios::{LocalFlags, SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
-
+use nix::{
+    poll::{PollFd, PollFlags, poll},
+    sys::termios::{LocalFlags, SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr},
+};
 use zeroize::Zeroizing;
 
 use super::{error::CliError, output::Output};
+
+/// The pause after which a paste counts as complete.
+const PASTE_PAUSE_MS: u8 = 100;
 
 /// The modes to restore. They are global, as the panic hook needs them:
 /// the release build aborts on a panic, without running destructors.
@@ -67,6 +73,24 @@ pub(super) async fn ask_secret(
     Ok(Zeroizing::new(line.trim_end_matches(['\n', '\r']).to_owned()))
 }
 
+/// Discards what was typed or pasted and not read yet, which the shell would get. Returns whether it had any text.
+pub(super) fn discard_pending_input() -> Result<bool, CliError> {
+    // In raw mode an unfinished line can be read, too.
+    let _raw = TerminalModeGuard::raw()?;
+    Ok(discard_input(io::stdin().as_fd()))
+}
+
+/// Reads until the input pauses or ends. Returns whether it had more than white space and control characters.
+fn discard_input(input: BorrowedFd<'_>) -> bool {
+    let (mut buffer, mut has_text) = (Zeroizing::new([0; 1024]), false);
+    while poll(&mut [PollFd::new(input, PollFlags::POLLIN)], PASTE_PAUSE_MS) == Ok(1)
+        && let Ok(bytes @ 1..) = nix::unistd::read(input, buffer.as_mut_slice())
+    {
+        has_text |= buffer.iter().take(bytes).any(|byte| b' ' < *byte);
+    }
+    has_text
+}
+
 /// A guard for changed modes of the terminal. Dropping it restores the original modes.
 #[derive(Debug)]
 pub(super) struct TerminalModeGuard(());
@@ -116,5 +140,22 @@ fn restore() {
     if let Some(original) = original {
         // An error here cannot be reported.
         let _ = tcsetattr(io::stdin(), SetArg::TCSANOW, &original);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{io::Write, os::unix::net::UnixStream};
+
+    use super::*;
+
+    #[test]
+    fn pending_input_counts_only_if_it_has_text() {
+        for (input, has_text) in [("", false), ("\r\n\u{4}", false), ("second line", true)] {
+            let (mut keyboard, terminal) = UnixStream::pair().unwrap();
+            keyboard.write_all(input.as_bytes()).unwrap();
+            assert_eq!(discard_input(terminal.as_fd()), has_text, "{input:?}");
+            assert!(!discard_input(terminal.as_fd()), "it was discarded");
+        }
     }
 }
