@@ -13,7 +13,7 @@ use crate::{
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long the asked node may lag behind: until it knows of the move, and while it reports services as stuck.
+/// How long to wait for the queried node to learn of the move, and for stuck services or the old node's rename.
 const LAG_MAX: Duration = Duration::from_secs(15);
 
 /// `fizz volume mv`.
@@ -65,7 +65,7 @@ async fn locations(invocation: &Invocation, volume: &str) -> Result<Vec<VolumeLo
     invocation.client.get(&Route::new(&["volume-locations"]).with_param("volume", volume)).await
 }
 
-/// The location to move the data from. If several nodes have such data, the first one's refusal says so.
+/// The location to move the data from. If several nodes have the data, this picks one, which then refuses the move.
 fn source(
     volume: &str,
     to: &str,
@@ -147,7 +147,7 @@ struct Follower<'a> {
 impl Follower<'_> {
     async fn follow(&self) -> Result<(), CliError> {
         let (output, mut last_text) = (&self.invocation.output, None);
-        // When the move was last seen to go on.
+        // When the move was last seen in progress.
         let mut last_progress = Instant::now();
         loop {
             sleep(POLL_INTERVAL).await;

@@ -2,8 +2,8 @@
 //! which other members ask for the blobs that they lack (`docs/protocol/images.md`).
 //!
 //! [`Store`] keeps blobs by their digests, and `load` fills it from archives. [`Registry`] adds the two protocols:
-//! `engine`, the OCI distribution protocol, and `peer`, the transfers between members. [`NodeImages`]
-//! has the engine push and pull.
+//! `engine`, the OCI distribution protocol, and `peer`, the transfers between members. [`NodeImages`] makes the
+//! node's *engine* (Docker, Podman or containerd) push to the store and pull from it.
 
 mod digest;
 mod engine;

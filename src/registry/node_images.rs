@@ -74,8 +74,8 @@ impl NodeImages {
         &self.registry
     }
 
-    /// Copies an image of the engine to the store, unless it is there. It gets `name` there if it has that name in the
-    /// engine.
+    /// Copies an image from the engine to the store, unless the store has it. The stored image gets `name` only if that
+    /// name refers to the same image in the engine.
     pub async fn export(
         &self,
         image: &str,
@@ -142,8 +142,8 @@ impl NodeImages {
         self.transfer(engine_name, &digest.to_string(), &AtomicU16::new(0), pull).await
     }
 
-    /// Serves the engine while `operation` runs. That gets a name with this tag in the registry, and the credentials.
-    /// The registry listens at `last_port` if that is free.
+    /// Serves the store on loopback while `operation` runs. `operation` gets an image reference with `tag` that points
+    /// to this listener, and the credentials. The listener uses `last_port` if that is free.
     async fn transfer<T>(
         &self,
         image: &str,
@@ -206,7 +206,7 @@ impl NodeImages {
             drop(store.touch(&image.digest).await);
         }
         let collected = store.collect_garbage(&keep, grace).await?;
-        // The names are listed before the store: an image gets its name only once it is stored.
+        // The engine is listed before the store: a new image is stored before it is named, so it can't look unused.
         let names = self.runtime.image_names().await.unwrap_or_default();
         let is_idle = self.transfers.try_write().is_ok();
         let stored = store.images().await?.into_iter().map(|image| BlobDigest::from(&image.digest));

@@ -61,8 +61,8 @@ impl Registry {
         engine::serve(listener, self.store.clone(), self.pushed.clone(), &password).await;
     }
 
-    /// The digest of the manifest that an engine has pushed under this tag, once. Until then, and for ten minutes at
-    /// most, garbage collection leaves the image.
+    /// Takes the digest of the manifest that an engine has pushed under this tag. The image is safe from garbage
+    /// collection until this call, for ten minutes at most.
     #[must_use]
     pub fn take_pushed(&self, tag: &str) -> Option<Digest> {
         self.pushed.take(tag)

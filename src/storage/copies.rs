@@ -1,9 +1,12 @@
 //! The directory in which a node keeps the copies of a volume that it receives. All functions block.
 //!
+//! A *pass* is one run of rsync over the volume. Passes write to the *partial* copy. A pass during which nothing wrote
+//! to the sender's files turns it into a *complete* copy, which can be *installed*: renamed to the volume's own path.
+//!
 //! ```text
-//! partial/data          the copy that rsync writes to
-//! partial/pass.json     only after a complete pass that is on the disk
-//! complete-TIME/        the same two, once the sender has said that nothing was written meanwhile
+//! partial/data          the files that rsync writes
+//! partial/pass.json     describes the latest pass; exists only once that pass has ended and is on the disk
+//! complete-TIME/        a complete copy, with the same two entries; TIME is the start of its last pass
 //! ```
 //!
 //! Each change of state is one rename(2), so a crash leaves either the old or the new state.
@@ -27,16 +30,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::WallTime;
 
-/// The name of the files in a copy's directory.
+/// The entry of a copy's directory that holds the volume's content. It is a directory or a single file.
 pub(super) const DATA: &str = "data";
 const PASS_FILE: &str = "pass.json";
 const PARTIAL: &str = "partial";
 
-/// A file that was modified this shortly before a pass may change again without a new modification time: the kernel
-/// sets it only for the first write to a clean page of a mapping, and cleans pages after 30 to 35 s.
+/// A file that was modified less than this long before a pass may change again and keep its modification time. For a
+/// memory mapping, the kernel updates the time only on a write to a clean page, and it cleans pages after 30 to 35 s.
 const UNTRUSTED_AGE_SECONDS: u64 = 45;
 
-/// What is known of the last pass into a copy.
+/// The content of `pass.json`: the latest pass that wrote to a copy.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Pass {
     /// When it began, by the sender's clock.
@@ -54,8 +57,8 @@ impl Copies {
         self.0.join(format!("complete-{}", time.0))
     }
 
-    /// Prepares the partial copy for a pass, and returns its directory. Complete copies other than `keep` are used up:
-    /// one becomes the partial copy, so that only changes are sent.
+    /// Prepares the partial copy for a pass, and returns its directory. Removes all complete copies except `keep`. If
+    /// there is no partial copy, one of them becomes the partial copy instead, so that rsync sends only changes.
     pub(super) fn begin_pass(
         &self,
         is_directory: bool,
@@ -85,7 +88,7 @@ impl Copies {
         Ok(partial)
     }
 
-    /// Makes a pass durable. With `time`, the copy becomes the complete one of that time.
+    /// Makes a pass durable. If `time` is given, the partial copy becomes the complete copy of that time.
     pub(super) fn end_pass(&self, pass: &Pass, time: Option<WallTime>) -> io::Result<()> {
         let partial = self.0.join(PARTIAL);
         fs::symlink_metadata(partial.join(DATA))?;
@@ -98,7 +101,7 @@ impl Copies {
         rename_durably(&partial, &self.complete(time))
     }
 
-    /// The last pass of a complete copy, and the copy's files unless they were installed already.
+    /// Returns a complete copy's last pass and the path of its files. The path is `None` once the copy is installed.
     pub(super) fn open(&self, time: WallTime) -> io::Result<(Pass, Option<PathBuf>)> {
         let (directory, data) = (self.complete(time), self.complete(time).join(DATA));
         Ok((read_pass(&directory)?, metadata(&data)?.map(|_| data)))
@@ -109,11 +112,13 @@ fn read_pass(directory: &Path) -> io::Result<Pass> {
     Ok(serde_json::from_slice(&fs::read(directory.join(PASS_FILE))?)?)
 }
 
-/// Makes sure that rsync, which skips files by size and time and writes the others in place, gives an exact copy:
+/// Prepares a copy so that the next pass makes it exact. rsync skips files whose size and modification time match, and
+/// writes the others in place. That needs two precautions:
 ///
-/// - Files that were not older than `trusted_until` (in seconds) lose their time, so that their content is compared.
-/// - Of the names of a file only one stays. Otherwise a write to one would change another that the sender has unlinked
-///   from it since. rsync links them again.
+/// - Files modified at or after `trusted_until` (Unix seconds) get a dummy modification time, so that rsync compares
+///   their content. With `None`, all files do.
+/// - All hard links to a file but one are removed, and rsync recreates them. The sender may have replaced a link with
+///   a separate file, and a write in place would then change the other links, too.
 fn prepare_files(data: &Path, trusted_until: Option<u64>) -> io::Result<()> {
     let mut linked = BTreeSet::new();
     for_each_file(data, |path, metadata| {
@@ -131,7 +136,7 @@ fn prepare_files(data: &Path, trusted_until: Option<u64>) -> io::Result<()> {
     })
 }
 
-/// Visits everything but directories at and below a path. Links are not followed, and what vanishes is left out.
+/// Visits every non-directory at or below a path. Does not follow symbolic links, and skips files that vanish.
 pub(super) fn for_each_file(
     root: &Path,
     mut visit: impl FnMut(&Path, &Metadata) -> io::Result<()>,

@@ -1,8 +1,8 @@
 //! Runs the distribution's rsync(1) over a stream between two daemons, so that no port is opened.
 //!
-//! The sender's rsync starts this binary as its remote shell (`-e`). That process passes the arguments for the other
-//! side, and then all bytes, through a Unix socket to the daemon. The receiving daemon starts `rsync --server` itself,
-//! in a directory of its choice. On the stream, bytes are sent in chunks with their length, and an empty one ends them.
+//! The sender's rsync starts this binary as its remote shell (`-e`). That process connects to the daemon's Unix socket,
+//! sends the options for the receiving rsync, and then relays all bytes. The receiving daemon starts `rsync --server`
+//! itself, in a directory of its choice. The stream carries length-prefixed chunks, and an empty chunk ends them.
 
 use std::{
     fs::{self, File},
@@ -59,7 +59,7 @@ const ERROR_BYTES_MAX: u64 = 512;
 const PARTIAL: i32 = 23;
 const VANISHED: i32 = 24;
 
-/// How a run of rsync has ended, unless it has failed altogether, from the best to the worst.
+/// The result of a run of rsync that has not failed altogether. The variants are ordered from best to worst.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outcome {
     /// All files were copied.
@@ -105,7 +105,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // A process has an id only until it is reaped, so the id is nobody else's.
+        // `id` is `None` once the child is reaped, so the signal can't reach a process that has reused the id.
         if let Some(id) = self.0.id().and_then(|id| i32::try_from(id).ok()) {
             let _ = killpg(Pid::from_raw(id), Signal::SIGKILL);
         }
@@ -210,13 +210,13 @@ async fn relay(
             }
         }
     };
-    // It owns `input`, so that its end closes that.
+    // This future owns `input`, so rsync's input is closed when it ends.
     let forward = async move {
         let mut chunk = vec![0; CHUNK_BYTES_MAX];
         loop {
             match read_chunk(&mut from_peer, &mut chunk).await? {
                 [] => return Ok(()),
-                // If rsync has ended, the rest is read all the same, as messages follow on the stream.
+                // If rsync has exited, the remaining chunks are still read: other messages follow on the stream.
                 bytes => drop(input.write_all(bytes).await),
             }
         }
@@ -267,7 +267,7 @@ fn own_binary() -> String {
         .unwrap_or_else(|| format!("/proc/{}/exe", std::process::id()))
 }
 
-/// Runs the remote shell, if rsync has started this binary as that.
+/// Runs as rsync's remote shell if the arguments ask for that. Returns `None` otherwise.
 #[must_use]
 pub fn remote_shell(arguments: &[String]) -> Option<ExitCode> {
     let (_, command) = arguments.split_first().filter(|(first, _)| *first == SHELL_ARGUMENT)?;

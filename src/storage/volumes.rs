@@ -1,7 +1,8 @@
-//! The data of this node by its name: a volume of the runtime, or an absolute path.
+//! Access to this node's data by name. A name is that of a runtime's volume, or the absolute path of a bind mount.
 //!
-//! Received copies and data that was set aside are next to the data, so that a rename suffices to exchange them: in the
-//! volumes or at the paths `NAME.fizz-copy` and `NAME.before-TIME`.
+//! Copies received from other nodes are kept in the volume or path `NAME.fizz-copy`. Data that another node now owns
+//! is *set aside*: renamed to `NAME.before-TIME`. Both are next to the data, so one rename moves files in or out.
+//! A *pass* is one run of rsync over the data.
 
 use std::{
     collections::BTreeMap,
@@ -42,7 +43,7 @@ pub struct VolumeStore {
     locks: KeyedLocks<String>,
 }
 
-/// A volume or data path that only its holder works on. Errors are text for users, without the node's name.
+/// A locked volume or data path. Its errors are text for users, without the node's name.
 pub struct LockedVolume<'a> {
     store: &'a VolumeStore,
     name: String,
@@ -68,7 +69,7 @@ impl VolumeStore {
         Ok(volumes.into_iter().find(|volume| volume.name == name))
     }
 
-    /// The path of a volume's files, if the volume exists. A path is its own.
+    /// The path of a volume's files, if the volume exists. A name that is a path is returned unchanged.
     async fn path_of(&self, name: &str) -> Result<Option<PathBuf>, String> {
         if is_path(name) {
             return Ok(Some(name.into()));
@@ -96,7 +97,7 @@ impl VolumeStore {
     }
 }
 
-/// The labels for a volume that accompanies one with these. It is listed and removed with the project.
+/// The project label among `volume_labels`. Copies and set-aside data get it, and so are removed with the project.
 fn project_label(volume_labels: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let project = volume_labels.get_key_value(labels::PROJECT);
     project.into_iter().map(|(name, value)| (name.clone(), value.clone())).collect()
@@ -113,7 +114,7 @@ impl LockedVolume<'_> {
         format!("{}{COPIES_SUFFIX}", self.name)
     }
 
-    /// Runs blocking work. `verb` is for its error: `read`.
+    /// Runs blocking work. `verb`, such as `read`, names the operation in the error message.
     async fn blocking<T: Send + 'static>(
         &self,
         verb: &str,
@@ -184,7 +185,7 @@ impl LockedVolume<'_> {
         }
     }
 
-    /// Prepares a pass, and returns the directory for [`super::rsync::receive`]. The complete copy `keep` stays as it is.
+    /// Prepares a pass, and returns the directory for [`super::rsync::receive`]. The complete copy `keep` is untouched.
     pub async fn begin_pass(
         &self,
         facts: &VolumeFacts,
@@ -196,8 +197,8 @@ impl LockedVolume<'_> {
         self.blocking("prepare the copy of", move || copies.begin_pass(is_directory, keep)).await
     }
 
-    /// Makes a successful pass durable. `began` is its start by the sender's clock, and the time of the copy if it
-    /// `is_complete`.
+    /// Makes a successful pass durable. `began` is its start by the sender's clock. If `is_complete`, the copy becomes
+    /// a complete copy, which `began` identifies.
     pub async fn end_pass(
         &self,
         facts: VolumeFacts,
@@ -217,7 +218,7 @@ impl LockedVolume<'_> {
         path.map(Copies).ok_or_else(|| format!("the copy of `{}` was removed", self.name))
     }
 
-    /// Puts the complete copy of this time into the place of the data, unless that was done already.
+    /// Renames the complete copy of this time to the data's own path. Does nothing if it is installed already.
     pub async fn install(&self, time: WallTime) -> Result<(), String> {
         let copies = self.copies().await?;
         let (pass, data) = self.blocking("find the copy of", move || copies.open(time)).await?;
@@ -226,8 +227,7 @@ impl LockedVolume<'_> {
         self.blocking("install the copy of", move || copies::rename_durably(&data, &path)).await
     }
 
-    /// Renames the data to `new_name`, or to that with a number if it is taken. Nothing is kept of a volume without
-    /// files.
+    /// Renames the data to `new_name`, with a number appended if that name is taken. An empty volume is only removed.
     pub async fn set_aside(&self, new_name: &str) -> Result<(), String> {
         if is_path(&self.name) {
             return self.rename_files(self.name.clone().into(), new_name, BTreeMap::new()).await;

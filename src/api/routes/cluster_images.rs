@@ -31,7 +31,7 @@ use crate::{
     registry::{ImageName, RegistryError},
 };
 
-/// What an access token must be trusted for.
+/// The action that needs a trusted access token, as the refusal words it.
 const NAMING: &str =
     "giving an image to the cluster, which can replace the images of all projects,";
 

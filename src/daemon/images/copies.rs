@@ -22,7 +22,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// The time after which complete copies are checked again: the store drops blobs that it finds damaged.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// Keeps this node's copies, of `copies` in the cluster, until the node stops.
+/// Fetches the images that are assigned to this node, until it stops. Each image is assigned to `copies` nodes.
 pub(in crate::daemon) async fn keep_copies(
     registry: Registry,
     mut views: watch::Receiver<Arc<View>>,

@@ -1,4 +1,4 @@
-//! Copies volumes between members. Each pass over a volume has its own stream:
+//! Copies volumes between members. Each *pass*, one run of rsync over a volume, has its own stream:
 //!
 //! ```text
 //! sender     Offer             rsync's options   rsync's bytes
@@ -23,7 +23,7 @@ use crate::{
     },
 };
 
-/// How long the receiver waits until it knows of the copy from the replicated state, too.
+/// How long the receiver waits for its replicated state to confirm an offer.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long the receiver may take to prepare a pass or to make it durable.
@@ -98,7 +98,7 @@ impl MemberContext {
         send(&mut stream, &sender.receiver_options).await.map_err(&there)?;
         let sent = sender.run(&mut stream, pass.sent_bytes).await;
         let sent = sent.map_err(|error| there(format!("the copy has broken off: {error}")))?;
-        // If the receiver has failed, the sender knows only that, and not why.
+        // Only the receiver's answer has the reason for a failure on its side.
         match (read_answer(&mut stream).await.map_err(&there), sent.map_err(&here)) {
             (Err(why), Ok(_)) | (Ok(()), Err(why)) => Err(why),
             (Err(received), Err(sent)) => Err(format!("{received}; {sent}")),

@@ -1,8 +1,8 @@
 //! Makes a backup.
 //!
-//! A first pass copies the data while containers run. Then its writers are paused, and a last pass reads what has
-//! changed. So the snapshot has the data of one moment, as after a power failure. With `before`, a command writes a dump
-//! instead, and one pass follows.
+//! A first pass of restic copies the data while containers run. Then the containers that can write to it are paused,
+//! and a last pass reads what has changed. So the snapshot is crash-consistent. If `x-fizz.backup` has a `before` hook,
+//! that command writes a dump instead, and one pass follows without a pause.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -36,7 +36,7 @@ struct Backup<'a> {
     context: &'a Context,
     restic: &'a Restic,
     data: &'a Data,
-    /// A last pass without a pause, whose parent is the previous backup.
+    /// The template for all passes: a last pass without a pause, whose parent is the previous backup.
     pass: Pass<'a>,
     pause_timeout: Duration,
     result: VolumeBackedUp,
@@ -218,7 +218,7 @@ impl Backup<'_> {
         Err(error)
     }
 
-    /// Fails if a container could write to the data after `since`.
+    /// Fails if a container that can write to the data runs unpaused now, or has exited after `since`.
     async fn check_paused(&self, since: WallTime) -> Result<(), BackupError> {
         match self.writers(Some(since)).await?.into_iter().find(|writer| !writer.is_paused()) {
             Some(writer) => Err(BackupError::NotPaused(writer.name)),

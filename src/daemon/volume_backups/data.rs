@@ -91,8 +91,8 @@ impl Data {
         Ok(users)
     }
 
-    /// Whether a mount of this path is a use of the data. Mounts of `/` and of the runtime's directory are not: tools
-    /// that watch the machine have them.
+    /// Whether a container that mounts this path uses the data. Mounts of `/` and of the runtime's directory do not
+    /// count, as monitoring agents have them.
     fn is_reached_by(&self, mounted: &Path) -> bool {
         let is_in_runtime = self.volume.as_ref().is_some_and(|volume| volume.options.is_empty());
         mounted.starts_with(&self.path)

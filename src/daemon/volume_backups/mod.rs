@@ -85,7 +85,8 @@ pub(super) fn start(
         };
         let work = async { tokio::join!(accept, backups.follow_schedules()) };
         stopping.run_until_cancelled(work).await;
-        // Once the lock is free, restic has been killed. The record stays, as a call to pause may still be under way.
+        // Once the lock is free, restic has been killed. A pause call may still be in flight, so the ids stay on disk
+        // and the next daemon unpauses them again.
         let _history = backups.history.lock().await;
         if let Err(error) = backups.context.pauses.unpause().await {
             warn!(%error, "containers stay paused until the daemon starts again");

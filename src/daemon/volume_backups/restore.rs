@@ -45,7 +45,7 @@ pub(super) async fn restore(
 ) -> Result<VolumeRestored, BackupError> {
     let snapshots = restic.snapshots(from.as_str()).await?;
     let snapshot = select(&snapshots, from, id)?;
-    // No copy for another node is made of the data meanwhile.
+    // The lock keeps a move or a standby copy from starting to send the data meanwhile.
     let _lock = context.members.volumes.lock(target.as_str()).await;
     let suffix = former_owner_copy_name("", context.clock.now().wall);
     let restore = Restore { context, restic, snapshot, target, suffix };
@@ -90,7 +90,7 @@ fn select<'a>(
 }
 
 impl Restore<'_> {
-    /// Lets the node advertise the data, so that its services run here. Returns the containers that ran before that.
+    /// Makes the node advertise the data, so that its services run here. Returns the running containers that mount it.
     async fn advertise(&self) -> Result<Option<String>, BackupError> {
         let users = self.running_users().await?;
         let request = Request::Volume(Box::new(VolumeRequest::Restored(self.target.to_string())));

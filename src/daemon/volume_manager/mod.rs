@@ -1,4 +1,7 @@
 //! Carries out the node's tasks with local data ([`View::volume_tasks`]), and reports their results to it.
+//!
+//! The node *lists* the tasks that it wants in each view. A task is retried until it is *unlisted*: missing from the
+//! latest view.
 
 mod outgoing;
 mod standby;
@@ -22,15 +25,15 @@ use crate::{
     storage::LockedVolume,
 };
 
-/// How many copies are sent at a time while services run, and how many cleanups. Nothing limits the tasks that stopped
-/// services wait for.
+/// The limits on concurrent pre-copies and on concurrent cleanups. Last passes of moves and installations have no
+/// limit, as stopped services wait for them.
 const COPIES_MAX: usize = 2;
 const CLEANUPS_MAX: usize = 1;
 
 /// The time after which a task that is still listed runs again.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// The longest such time for a standby copy. Each attempt may pause containers, so it waits for its interval.
+/// The longest retry delay for a standby copy. An attempt may pause containers, so it is retried only after `every`.
 const REFRESH_RETRY_DELAY_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// Runs the tasks that the node lists.
@@ -76,7 +79,7 @@ impl VolumeManager {
 
     async fn run(self, stopping: CancellationToken) {
         stopping.run_until_cancelled(self.run_tasks()).await;
-        // The next daemon unpauses them again, as a pause may still be under way.
+        // A pause call may still be in flight, so the ids stay on disk and the next daemon unpauses them again.
         if let Err(error) = self.pauses.unpause().await {
             warn!(%error, "containers are still paused for a standby copy");
         }
@@ -111,7 +114,7 @@ impl VolumeManager {
         }
     }
 
-    /// Runs a task until it is no longer listed. Only a cleanup is still listed after its success.
+    /// Runs a task until it is unlisted. `DiscardCopies` stays listed after its success, and so ends by itself.
     async fn run_task(&self, task: VolumeTask, unlisted: CancellationToken) {
         let delay = match &task.action {
             VolumeAction::Refresh { every, .. } => {
@@ -140,7 +143,7 @@ impl VolumeManager {
         }
     }
 
-    /// One attempt of a task. `None` if the task is no longer listed. Only copies end early for that.
+    /// One attempt of a task. `None` if the task was unlisted. That interrupts a transfer, but no rename or removal.
     async fn attempt(
         &self,
         task: &VolumeTask,

@@ -1,4 +1,7 @@
-//! Sends the volumes of a group to another node, in passes.
+//! Sends a volume group (the volumes and paths that move together) to another node.
+//!
+//! A *pass* is one run of rsync over each volume. *Pre-copy* passes run while the services write. The *last pass* runs
+//! while they are stopped or paused, and completes the copy.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -19,14 +22,15 @@ use crate::{
 /// The maximum number of passes while the services run.
 const PRECOPY_PASSES_MAX: u32 = 5;
 
-/// A pass of at most this length leaves too little for another one to be worth its time.
+/// Pre-copy ends after a pass that takes at most this long, as another one would gain little.
 const SHORT_PASS: Millis = Millis::from_secs(1);
 
 /// The time between two reports of a move's progress. Each is a write to the replicated state.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 impl VolumeManager {
-    /// Copies the files while they are written to, until another pass would hardly be shorter than the last. Returns the files, and the length of that pass.
+    /// Copies the files while the services write to them, until passes stop getting shorter. Returns the sources, and
+    /// the duration of the latest pass.
     pub(super) async fn precopy(
         &self,
         task: &VolumeTask,
@@ -114,7 +118,7 @@ impl VolumeManager {
             loop {
                 let sent_bytes = pass.sent_bytes.load(Ordering::Relaxed);
                 let progress = CopyProgress { sent_bytes, ..progress };
-                // The report of the task's end tells if the node refuses reports.
+                // Errors are ignored: if the node refuses reports, the task's final report fails, too.
                 drop(self.report(VolumeRequest::Progress(task.clone(), progress)).await);
                 sleep(PROGRESS_INTERVAL).await;
             }

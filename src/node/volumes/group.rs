@@ -1,4 +1,4 @@
-//! Volume groups: volumes, writable bind mounts and services that must be on one node, and so change it together.
+//! Volume groups: volumes, writable bind mounts and services that must be on one node, and so move together.
 
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
@@ -21,7 +21,7 @@ const GROUP_VOLUMES_MAX: usize = 64;
 pub(in crate::node) struct VolumeGroup {
     /// The names and paths, sorted.
     pub(in crate::node) volumes: Vec<String>,
-    /// The colocation groups that use them, of any project.
+    /// The colocation groups (services that must share a node) that use the data, of any project.
     colocation_groups: BTreeSet<(ProjectName, Vec<ServiceName>)>,
 }
 
@@ -208,8 +208,8 @@ pub(super) fn advertises(store: &Store, node: NodeId, name: &str) -> bool {
     store.state.admitted_node(node).is_some_and(|record| record.local_resources.contains(name))
 }
 
-/// The volumes of a group that have files, if this node owns the group and this is its first volume. The records of a
-/// group may arrive one by one, so the result is `None` until all agree.
+/// The volumes of a group that have files of their own. `None` unless this node owns the group and `name` is its first
+/// volume, so that a group gets one task. Also `None` until the group's records agree, as they may arrive one by one.
 pub(super) fn volumes_with_files(
     store: &Store,
     name: &String,
@@ -236,7 +236,7 @@ fn keys<'a>(
     services.iter().map(|service| ServiceKey { project: project.clone(), service: service.clone() })
 }
 
-/// Whether a volume is another one, or is a path below it.
+/// Whether `volume` is `outer`, or a path below it.
 fn is_within(volume: &str, outer: &str) -> bool {
     volume == outer || (is_path(outer) && Path::new(volume).starts_with(outer))
 }

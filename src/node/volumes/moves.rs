@@ -1,7 +1,8 @@
 //! Moves of volumes between nodes, by pre-copy as in the live migration of virtual machines (Clark et al., 2005).
 //!
-//! Only the owner writes a volume's record, so each step is one atomic commit on one node. The old owner copies, stops
-//! the services, copies the rest and names the new owner. That one installs the copy, or hands the data back.
+//! A volume's *owner* is the only node whose copy counts. Only the owner writes the volume's record, so each step is
+//! one atomic commit on one node. The old owner copies, stops the services, copies the rest and names the new owner.
+//! The new owner *installs* the copy, by renaming it into place, or hands the data back.
 //! `docs/decisions/031-data-has-one-owner.md` has the reasons.
 
 use std::sync::Arc;
@@ -125,7 +126,7 @@ pub(super) fn update_moves(
     update_volumes(store, volumes, now, |record| record.last_move.iter_mut().for_each(&change));
 }
 
-/// Stops the services for the last pass, after the copies that were made while they ran.
+/// Ends the pre-copy phase. The move enters its last pass, which stops the services.
 pub(super) fn precopy_finished(store: &mut Store, volumes: &[String], to: NodeId, now: Now) {
     match check_move(store, volumes, to, now) {
         Ok(()) => update_moves(store, volumes, now, |moving| {
@@ -163,8 +164,8 @@ fn check_move(store: &mut Store, volumes: &[String], to: NodeId, now: Now) -> Re
     check_destination(store, &group, (store.me, to), now)
 }
 
-/// Lets the services start with the installed copy. If it could not be installed, the previous owner gets the
-/// volumes back: it sets its data aside only after the installation.
+/// Lets the services start with the installed copy. If the installation has failed, the previous owner gets the volumes
+/// back. It still has the data, as it renames that only after a successful installation.
 pub(super) fn install_finished(
     store: &mut Store,
     volumes: &[String],
@@ -183,7 +184,7 @@ pub(super) fn install_finished(
         } else {
             record.standby_failure = result.clone().err();
         }
-        // A standby copy is tried again while its previous owner is dead.
+        // After a failover with a dead previous owner, a failed installation is retried.
         match (&result, if is_move { previous_owner } else { living }) {
             (Ok(()), _) => record.copy_to_install = None,
             (Err(_), Some(node)) => record.hand_over(node, None, now.wall),

@@ -6,8 +6,8 @@ use crate::{
     state::{Term, VolumeRecord},
 };
 
-/// Advertises restored data, so that its services run here. If a record names a dead owner, a new term begins, and
-/// that node sets its data aside when it returns.
+/// Advertises restored data, so that its services run here. If the volume's record names a dead owner, this node takes
+/// over in a new term, as in a failover. The old owner renames its data to `NAME.before-TIME` when it returns.
 pub(super) fn volume_restored(
     store: &mut Store,
     volume: &str,

@@ -1,8 +1,9 @@
 //! Standby copies (`x-fizz.standby`): which nodes keep a copy of a volume, and when one of them takes over.
 //!
-//! The services of such a volume are singletons, so they run only in a quorum. A node begins a new term of the volume's
-//! record under the condition under which it would start a singleton: then no other node can still run one.
-//! `docs/decisions/031-data-has-one-owner.md` has the reasons.
+//! The *owner* is the node whose data counts, and a *holder* is a node that keeps a copy. The services of such a volume
+//! are *singletons*: they run only on a node that is part of a quorum. A holder takes over only when it could start a
+//! singleton, so the old owner has stopped the services by then. A takeover begins a new *term* of the volume's record.
+//! As in Raft, a write of a later term wins. `docs/decisions/031-data-has-one-owner.md` has the reasons.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +24,7 @@ use crate::{
     state::{MovePhase, Term, VolumeRecord},
 };
 
-/// The nodes that keep copies, each with the time of its complete one.
+/// The nodes that keep copies, each with the time of its complete copy, if it has one.
 type Holders = BTreeMap<NodeId, Option<WallTime>>;
 
 impl VolumeController {
@@ -70,8 +71,8 @@ impl VolumeController {
     }
 }
 
-/// Writes the first record of a volume, once a container runs with it here. That it exists is not enough: a runtime
-/// creates an empty one for a container that never starts.
+/// Writes the first record of a volume, once a container runs with it here. The volume's existence is not enough: a
+/// runtime creates an empty volume even for a container that never starts.
 fn claim_volume(store: &mut Store, volume: &str, now: Now) {
     if !advertises(store, store.me, volume) || store.state.supports(STANDBY).is_err() {
         return;
@@ -133,8 +134,8 @@ fn choose_holders(store: &mut Store, agent: &Agent, volume: &str, group: &Volume
     write_volumes(store, records, now);
 }
 
-/// Adds nodes until enough suitable ones keep copies, and drops the others once those have theirs. Returns the reason
-/// against a node that was passed over.
+/// Adds holders until there are enough suitable ones. Drops the other holders once all suitable ones have a complete
+/// copy. Returns why the last rejected node is unsuitable.
 fn adjust_holders(
     store: &Store,
     holders: &mut Holders,
@@ -151,7 +152,7 @@ fn adjust_holders(
         checked.map_err(|reason| obstacle = Some(reason)).is_ok()
     };
     let wanted = usize::from(spec.copies);
-    // A dead holder may soon return, and leaves only with a new term.
+    // A dead holder may soon return, so it counts as suitable. Only a new term removes it.
     let suitable =
         holders.keys().copied().filter(|node| !store.cluster.is_alive(*node) || is_suitable(*node));
     let mut chosen: Vec<NodeId> = suitable.take(wanted).collect();
@@ -196,7 +197,7 @@ fn take_over(store: &mut Store, agent: &Agent, volume: &str, record: &VolumeReco
     let is_alive = |node: NodeId| node == store.me || store.cluster.is_alive(node);
     let mut holders = common_holders(records.iter().map(|record| &***record));
     holders.retain(|node, _| is_alive(*node));
-    // A node sets its data aside only after the new owner has installed the copy. Until then it has the newest.
+    // The previous owner keeps its data until the new owner has installed the copy. Until then its data is the newest.
     let uninstalled = records.iter().all(|record| record.copy_to_install.is_some());
     let previous = record
         .previous_owner

@@ -46,7 +46,7 @@ impl VolumeController {
         self.tasks.current().contains(task)
     }
 
-    /// Writes what follows for the records of volumes from the state of nodes and deployments.
+    /// Fails the moves that can't succeed, and removes obsolete records of volumes.
     pub(in crate::node) fn reconcile_volumes(&self, store: &mut Store, now: Now) {
         if store.state.volumes().next().is_none() {
             return;

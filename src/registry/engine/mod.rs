@@ -1,6 +1,6 @@
 //! The store as a registry for the node's engine, by the OCI distribution specification.
 //!
-//! All repositories are one space of blobs. Tags are not stored: a manifest is pulled by its digest, or by the tag that
+//! All repositories share one set of blobs. Tags are not stored: a manifest is pulled by its digest, or by the tag that
 //! is the digest's 64 digits.
 
 mod pushed;
@@ -62,7 +62,7 @@ pub(super) async fn serve(
     }
 }
 
-/// Engines try TLS first. Its first byte is no HTTP, so they get `400 Bad Request` at once, and go on without TLS.
+/// Engines try TLS first. A TLS handshake is no valid HTTP, so they get `400 Bad Request` at once, and use plain HTTP.
 async fn serve_connection(stream: TcpStream, handler: Arc<Handler>) {
     stream.set_nodelay(true).ok();
     let service = service_fn(|request| {

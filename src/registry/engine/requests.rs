@@ -189,7 +189,7 @@ impl Handler {
         Ok(respond(status, &headers, Body::from_stream(chunks)))
     }
 
-    /// Opens a blob that a push will not send if it is present. So it must stay until the manifest arrives.
+    /// Opens a blob and leases it. A push skips a blob that is present, so the blob must stay until the manifest comes.
     async fn find_for_push(&self, digest: &Digest) -> Result<Option<BlobReader>, Refusal> {
         let _pin = self.store.blobs.pins.pin(digest);
         let reader = BlobReader::open(&self.store.blobs, digest).await?;

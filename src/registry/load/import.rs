@@ -89,7 +89,7 @@ pub(super) struct Import<'a> {
     cancelled: &'a CancellationToken,
     /// The files to store as they are. They are committed last, as a file may be read more than once.
     files: BTreeMap<&'a Digest, &'a Staged>,
-    /// What has become of each manifest of an OCI layout; `None` if the archive lacks it.
+    /// The stored form of each manifest of an OCI layout, by its original digest. `None` if the archive lacks a part.
     manifests: BTreeMap<Digest, Option<Stored>>,
     pins: Vec<Pin>,
 }
@@ -217,7 +217,7 @@ impl<'a> Import<'a> {
                 children.push((child, stored.digest, descriptor));
             }
         }
-        // An attestation names its manifest by digest, so it goes if that manifest has changed or is missing.
+        // An attestation names its manifest by digest, so it is dropped if that manifest has changed or is missing.
         let digests: Vec<String> =
             children.iter().map(|(_, digest, _)| digest.to_string()).collect();
         children.retain(|(child, ..)| {

@@ -50,7 +50,7 @@ pub(in crate::registry) struct Downloads {
 /// The download of one blob. It lasts while a fetch waits for it.
 #[derive(Default)]
 struct Download {
-    /// Held by the fetch that does the work. If that one is dropped, the next goes on from the same offset.
+    /// Held by the fetch that writes the blob. If that fetch is dropped, the next one resumes at the same offset.
     writer_lock: sync::Mutex<()>,
     arriving: watch::Sender<Option<InFlightBlob>>,
 }
@@ -88,7 +88,7 @@ impl Downloads {
         self.received_bytes.load(Ordering::Relaxed)
     }
 
-    /// Follows the download of a blob, if there is one. The value is `None` until a node sends it.
+    /// Subscribes to the download of a blob, if there is one. The value is `None` until a source is found.
     pub(super) fn arriving(
         &self,
         digest: &Digest,
@@ -216,7 +216,7 @@ impl Downloads {
                         return committed.map(drop);
                     };
                     mismatches += 1;
-                    // After a change of nodes, the wrong bytes may be those of an earlier one.
+                    // In a resumed download, the wrong bytes may come from an earlier source.
                     if offset == 0 {
                         search.exclude(node, why.to_string());
                     }

@@ -1,7 +1,10 @@
-//! Finds a member that sends a blob.
+//! Finds a member from which this node can download a blob.
 //!
-//! The nodes that had other blobs of the image are asked first. Then all are probed, in the order of a hash of the blob
-//! and both nodes, so that the requests of many nodes spread over all holders.
+//! *Holders*, the nodes that have sent other blobs of the image, are asked first. Then the other nodes are *probed*:
+//! asked whether they have the blob. The order is a hash of the blob and both node ids, which spreads the load.
+//!
+//! A busy node answers with a *referral*: the nodes that it sends the blob to. Those are asked next. If none of them
+//! sends the blob, the busy node is asked again, and may not refer this time.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -37,7 +40,7 @@ const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);
 /// The nodes that have sent blobs of one image.
 pub(super) type Holders = Mutex<BTreeSet<NodeId>>;
 
-/// A member that is sending a blob.
+/// A member that is sending a blob to this node.
 pub(super) struct Source {
     pub(super) node: NodeId,
     pub(super) stream: PeerStream,
@@ -45,7 +48,7 @@ pub(super) struct Source {
     pub(super) size: u64,
 }
 
-/// The search for one blob, over all of its transfers.
+/// The search for one blob. It lasts across broken transfers, and remembers which nodes have failed.
 pub(super) struct Search<'a> {
     peers: &'a dyn Peers,
     digest: &'a Digest,
@@ -98,6 +101,8 @@ impl<'a> Search<'a> {
             nodes.iter().partition(|node| known.contains(node));
         let mut queue: VecDeque<_> = known.into_iter().map(|node| (node, Method::Get)).collect();
         let (mut referred, mut busy) = (BTreeSet::new(), Vec::new());
+        // Order of preference: holders and referred nodes (`queue`), nodes that answered with a referral (`busy`),
+        // nodes that a probe finds, and nodes whose transfer broke earlier (`last`).
         loop {
             let (node, method) = if let Some(next) = queue.pop_front() {
                 next
@@ -119,7 +124,8 @@ impl<'a> Search<'a> {
                 }
                 Ok((Reply::Referral(receivers), _)) if method != Method::GetNoReferral => {
                     busy.push(node);
-                    // In front, so that the search descends the tree, and in this node's own order, which balances it.
+                    // Referred nodes go to the front, so the search descends the distribution tree depth-first.
+                    // Each searching node ranks them differently, which balances the tree.
                     for next in nodes.iter().rev().filter(|node| receivers.contains(node)) {
                         if referred.insert(*next) {
                             queue.push_front((*next, Method::GetReferred));

@@ -1,7 +1,8 @@
 //! Answers other members' requests for blobs.
 //!
-//! A node sends a blob to two others at a time, and refers further ones to these two. They pass the blob on while they
-//! still receive it. So the nodes that want a blob form a tree, and none of them sends it more than twice.
+//! A node sends a blob to two *receivers* at a time. Further nodes get a *referral*: they are told to ask those two,
+//! which forward the blob while they still receive it. So the nodes that want a blob form a distribution tree. A node
+//! serves more than two only if its referrals have led nowhere.
 
 use std::{
     collections::BTreeMap,
@@ -33,7 +34,7 @@ use crate::{
     },
 };
 
-/// To how many nodes a blob is sent before further ones are referred to them.
+/// The number of receivers of a blob at which further nodes get a referral.
 const FANOUT: usize = 2;
 
 /// How long a node that has received a blob still counts as its receiver.
@@ -107,14 +108,14 @@ impl Uploads {
 
     /// Opens the blob at the offset, from the store or from a download.
     ///
-    /// A download is passed on only if it is ahead of the asking node. A node is never ahead of its source, so no nodes
-    /// wait for each other in a circle.
+    /// A download in progress is forwarded only if it has bytes beyond the requested offset. A node is never ahead of
+    /// its source, so nodes can't wait for each other in a cycle.
     async fn open(&self, request: &Request) -> Result<Option<BlobReader>, RegistryError> {
         let from_offset = |reader: BlobReader| {
             let size = reader.size();
             reader.with_range(request.offset.min(size)..size)
         };
-        // A download that ends is in the store before it is gone, so it is looked up first.
+        // A finished download enters the store before it leaves the active ones, so this order can't miss the blob.
         if let Some(mut arriving) = self.downloads.arriving(&request.digest) {
             let wait =
                 if request.method == Method::GetReferred { REFERRED_WAIT } else { Duration::ZERO };

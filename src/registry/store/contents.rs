@@ -55,7 +55,7 @@ impl Contents {
         Ok(contents)
     }
 
-    /// Like [`Self::read`], but what is no valid image is incomplete, so that it can be listed and removed.
+    /// Like [`Self::read`], but reports an invalid image as incomplete, so that it can be listed and removed.
     pub(super) fn read_leniently(blobs: &Blobs, root: &Digest) -> Result<Self, RegistryError> {
         match Self::read(blobs, root) {
             Err(RegistryError::InvalidManifest(_)) => {

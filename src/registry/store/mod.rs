@@ -154,7 +154,7 @@ impl Store {
     }
 
     /// Removes the images that are not in `keep` and were not used within `unused_for`, with their names, and then the
-    /// blobs that no remaining image needs. It leaves what pushes, loads and fetches in progress need.
+    /// blobs that no remaining image needs. Blobs of pushes, loads and fetches in progress stay.
     pub async fn collect_garbage(
         &self,
         keep: &BTreeSet<Digest>,
@@ -193,7 +193,7 @@ impl Store {
         Ok(Collected { images: removed.into_keys().collect(), bytes })
     }
 
-    /// Lists an image whose blobs are still to come. Blocks.
+    /// Adds an image to the catalog before its blobs have arrived. Blocks.
     pub(super) fn add_incomplete(&self, digest: &Digest) -> Result<(), RegistryError> {
         self.change(|catalog| {
             let entry = || Entry { used: now().0, ..Entry::default() };
@@ -202,7 +202,7 @@ impl Store {
         })
     }
 
-    /// Lists an image as used now, if all of its blobs are present, and returns their digests. Blocks.
+    /// Adds an image to the catalog as used now, and returns its blobs' digests. Fails if a blob is missing. Blocks.
     pub(super) fn add(&self, digest: &Digest) -> Result<Vec<Digest>, RegistryError> {
         let mut catalog = lock(&self.catalog);
         let contents = Contents::read(&self.blobs, digest)?;

@@ -1,7 +1,7 @@
-//! What garbage collection must leave, though no stored image needs it yet.
+//! Protects blobs from garbage collection while no stored image refers to them yet.
 //!
-//! A load or a fetch holds a [`Pin`] on each of its blobs. An engine's push is many requests with nothing to tie them
-//! together, so the blobs that it uploads or finds present get a lease instead.
+//! A load or a fetch holds a [`Pin`] on each of its blobs. An engine's push consists of independent requests, so each
+//! blob that it uploads or finds present gets a *lease* instead, which expires.
 
 use std::{
     collections::BTreeMap,
@@ -31,8 +31,8 @@ struct State {
 
 struct Lease {
     start: Instant,
-    /// A manifest that names the blob has arrived. Another push may count on the same blob, so the lease still holds
-    /// while any push is unfinished.
+    /// Whether a manifest that names the blob has arrived. Another push may rely on the same blob, so a settled lease
+    /// still protects it while any push is unfinished.
     is_settled: bool,
 }
 
@@ -49,7 +49,7 @@ impl State {
 }
 
 impl Pins {
-    /// Keeps a blob, whether it is present or arrives later. Pin first, then look whether it is present.
+    /// Protects a blob, whether it is present or arrives later. Callers must pin before they check for its presence.
     pub(in crate::registry) fn pin(&self, digest: &Digest) -> Pin {
         *lock(&self.0).counts.entry(digest.clone()).or_default() += 1;
         Pin { pins: self.clone(), digest: digest.clone() }

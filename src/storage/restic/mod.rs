@@ -1,5 +1,8 @@
 //! Backups by restic 0.14 or later (<https://restic.readthedocs.io>, "Scripting").
 //!
+//! A backup may take two *passes*, each a run of `restic backup`: a first one while containers write, and a last one
+//! while they are paused.
+//!
 //! A snapshot has one absolute path, the node's name as its host, and the tag `fizz.volume=NAME`. The snapshot of a
 //! first pass has the tag `fizz.incomplete=NAME` instead, so that it is never listed or restored. Nothing else is
 //! stored, so restic alone can restore all data.
@@ -66,7 +69,7 @@ pub struct Pass<'a> {
     pub labels: &'a BTreeMap<String, String>,
     /// The snapshot whose unchanged files are not read again. `None`: all files are read.
     pub parent: Option<&'a str>,
-    /// Whether the snapshot is a backup, and not the preparation of one.
+    /// Whether this is the last pass. Only its snapshot counts as a backup.
     pub is_last: bool,
     /// The time limit while containers are paused. Such a pass does not wait for locks.
     pub pause_timeout: Option<Duration>,
@@ -194,7 +197,7 @@ impl Restic {
             match self.0.run(arguments, TRANSFER_TIMEOUT).await {
                 Err(ResticError::Locked(_)) if Instant::now() < deadline => {
                     self.0.run(&["unlock"], QUERY_TIMEOUT).await?;
-                    // Two commands that began together both give up, so they must not retry together.
+                    // Two commands that start together fail on each other's lock. Jitter separates their retries.
                     let jitter = rand_core::RngCore::next_u32(&mut rand_core::OsRng) % 100;
                     sleep(LOCK_RETRY_DELAY * jitter / 100).await;
                 }

@@ -31,7 +31,7 @@ use crate::model::{
 /// The values of the secrets that open a repository.
 pub type Credentials = BTreeMap<BackupCredential, Zeroizing<Vec<u8>>>;
 
-/// The variables of the daemon that restic gets, too.
+/// The environment variables that restic inherits from the daemon.
 const INHERITED_VARIABLES: [&str; 11] = [
     "PATH",
     "HOME",
@@ -50,7 +50,7 @@ const INHERITED_VARIABLES: [&str; 11] = [
 const STDOUT_BYTES_MAX: u64 = 64 << 20;
 const STDERR_BYTES_MAX: u64 = 1 << 20;
 
-/// The number of lines at the end of restic's standard error that an error has.
+/// The number of trailing lines of restic's standard error that an error message includes.
 const MESSAGE_LINES_MAX: usize = 5;
 
 /// The exit status of `restic backup` if it made a snapshot, but could not read all files.

@@ -1,9 +1,9 @@
 //! Makes sure that a last pass reads every file that was written since the first pass began.
 //!
 //! restic skips a file whose size and times are those in the parent snapshot. But a write through a memory mapping
-//! changes the times only if its page was clean (mmap(2)), so a database can change unnoticed after the first pass has
-//! read it. Therefore all pages are made clean before the first pass. Then each file that is written has a newer change
-//! time, and gets another one while its writers are paused.
+//! updates the times only if its page was clean (mmap(2)), so a database can change unnoticed after the first pass has
+//! read it. Therefore `flush` cleans all pages before the first pass, so that any later write updates the file's ctime.
+//! While the writers are paused, `mark` updates the ctime of those files again, and so the last pass reads them.
 
 use std::{
     fs::{self, File},
