@@ -56,8 +56,12 @@ fn turn(
         let members = upgrade.nodes.iter();
         members.filter_map(|(id, progress)| Some((*id, progress, readiness(*id)?)))
     };
-    // A node that has begun finishes its upgrade, even if the upgrade was paused or aborted meanwhile.
-    if let Some((id, ..)) = members().find(|(_, progress, _)| **progress == NodeUpgrade::Upgrading)
+    // A node that has begun finishes its upgrade, even if the upgrade was paused or aborted meanwhile. One that is away
+    // does not hold back an abort: it may never return.
+    let mut upgrading = members().filter(|(_, progress, _)| **progress == NodeUpgrade::Upgrading);
+    let is_aborted = upgrade.stage == UpgradeStage::Aborted;
+    if let Some((id, ..)) =
+        upgrading.find(|(.., readiness)| !is_aborted || *readiness == UpgradeReadiness::Ready)
     {
         return UpgradeStep::Node(id);
     }
@@ -238,6 +242,17 @@ mod tests {
         assert_eq!(turn(&broken, ready), UpgradeStep::Blocked(blocker));
         let without_first = |id| (id != NodeId(1)).then_some(UpgradeReadiness::Ready);
         assert_eq!(turn(&broken, without_first), UpgradeStep::Node(NodeId(2)), "it was removed");
+    }
+
+    #[test]
+    fn an_abort_ends_an_upgrade_whose_current_node_is_away() {
+        let aborted =
+            upgrade(UpgradeStage::Aborted, &[NodeUpgrade::Upgrading, NodeUpgrade::Waiting]);
+        assert_eq!(turn(&aborted, |_| Some(UpgradeReadiness::Ready)), UpgradeStep::Node(NodeId(1)));
+        assert_eq!(
+            turn(&aborted, |_| Some(UpgradeReadiness::NotReady)),
+            UpgradeStep::Blocked(UpgradeBlocker::Aborted)
+        );
     }
 
     /// Nodes that receive the progress of the others late, and know their own at once.
