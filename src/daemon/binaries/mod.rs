@@ -121,6 +121,12 @@ impl BinaryStore {
         File::options().create(true).append(true).open(disk::temporary_path(&self.path(binary)))
     }
 
+    /// Removes the partial download of a binary, which may have filled the disk.
+    pub(super) fn discard_partial_file(&self, binary: BlobDigest) {
+        // If this fails, the next attempt continues the download.
+        drop(disk::remove(&disk::temporary_path(&self.path(binary))));
+    }
+
     /// Verifies a finished download and stores it as a binary. Removes the download if its digest is wrong.
     pub(super) fn complete(&self, binary: BlobDigest) -> io::Result<()> {
         let (path, partial_file) = (self.path(binary), disk::temporary_path(&self.path(binary)));
@@ -134,18 +140,26 @@ impl BinaryStore {
     /// Stores an uploaded binary, and returns its digest.
     pub(super) async fn receive(
         &self,
+        chunks: BoxStream<'static, io::Result<Bytes>>,
+    ) -> Result<BlobDigest, String> {
+        let path = disk::temporary_path(&self.data_dir.join(DIRECTORY).join("upload"));
+        self.receive_at(path.clone(), chunks).await.inspect_err(|_| drop(disk::remove(&path)))
+    }
+
+    /// Writes an upload to a temporary path, and moves it to that of its digest.
+    async fn receive_at(
+        &self,
+        path: PathBuf,
         mut chunks: BoxStream<'static, io::Result<Bytes>>,
     ) -> Result<BlobDigest, String> {
         let failed = |why: io::Error| format!("the program can't be kept: {why}");
         self.make_directory().map_err(failed)?;
-        let path = disk::temporary_path(&self.data_dir.join(DIRECTORY).join("upload"));
         let mut file = tokio::fs::File::from_std(disk::create(&path, 0o700).map_err(failed)?);
         let (mut hash, mut bytes) = (Sha256::new(), 0);
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk.map_err(failed)?;
             bytes += chunk.len() as u64;
             if BINARY_BYTES_MAX < bytes {
-                drop(disk::remove(&path));
                 return Err(format!("a program has at most {BINARY_BYTES_MAX} bytes"));
             }
             hash.update(&chunk);
@@ -325,6 +339,17 @@ mod tests {
         binaries.choose(second).unwrap();
         binaries.prune(None);
         assert_eq!(binaries.length(second), Some(1));
+    }
+
+    #[tokio::test]
+    async fn failed_transfers_leave_no_files() {
+        let scratch = Scratch::new();
+        let binaries = BinaryStore::at(&scratch.0);
+        let broken = chunks(&["ab"]).chain(stream::iter([Err(io::Error::other("reset"))]));
+        assert!(binaries.receive(broken.boxed()).await.unwrap_err().contains("reset"));
+        binaries.partial_file(BlobDigest([1; 32])).unwrap().write_all(b"ab").unwrap();
+        binaries.discard_partial_file(BlobDigest([1; 32]));
+        assert_eq!(fs::read_dir(scratch.0.join(DIRECTORY)).unwrap().count(), 0);
     }
 
     #[test]

@@ -16,7 +16,11 @@ use std::{
 use tokio::{sync::watch, time::sleep};
 use tracing::{info, warn};
 
-use super::{binaries::BinaryStore, members::MemberContext, tasks};
+use super::{
+    binaries::{BinaryStore, Failure},
+    members::MemberContext,
+    tasks,
+};
 use crate::{
     api::Cluster as _,
     model::{BlobDigest, WallTime},
@@ -72,6 +76,8 @@ impl Upgrader {
     /// Runs until the node must stop for a trial.
     pub(super) async fn run(mut self) {
         let mut running_binary = None;
+        // The failure is kept here, too, as a full disk may not take it.
+        let mut last_failure = None;
         loop {
             let view = Arc::clone(&self.view.borrow_and_update());
             let is_own_turn = |upgrade: &&Arc<UpgradeRecord>| {
@@ -87,7 +93,8 @@ impl Upgrader {
                 running_binary = self.running_binary().await;
             }
             let Some(running_binary) = running_binary else { return };
-            match next_step(upgrade, view.me, running_binary, self.binaries.failure()) {
+            let failure = last_failure.clone().or_else(|| self.binaries.failure());
+            match next_step(upgrade, view.me, running_binary, failure) {
                 Step::Report(progress) => {
                     let report = UpgradeRequest::Report(upgrade.started, progress);
                     if let Err(error) =
@@ -106,7 +113,9 @@ impl Upgrader {
                         Ok(()) => {}
                         Err(why) => {
                             warn!(%why, version = upgrade.version, "this node is not upgraded");
+                            self.binaries.discard_partial_file(upgrade.binary);
                             self.binaries.record_failure(upgrade.started, &why);
+                            last_failure = Some(Failure { started: upgrade.started.0, why });
                         }
                     }
                 }
