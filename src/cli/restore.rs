@@ -162,25 +162,35 @@ pub(super) fn listing(backup: &Backup) -> String {
     text += "\n\n";
     let nodes = backup.nodes.values().map(node_row);
     text += &columns(["NODE", "AVAILABILITY", "LABELS"], nodes);
-    let registries = backup.registries.iter().map(|login| login.registry.as_str());
-    let registries: Vec<&str> = registries.collect();
-    if !registries.is_empty() {
-        text += &format!("\n\nLogins to registries: {}", registries.join(", "));
+    let lists: [(&str, Vec<&String>); 4] = [
+        ("Logins to registries", backup.registries.iter().map(|login| &login.registry).collect()),
+        ("Secrets of the cluster", backup.secrets.iter().map(|secret| &secret.name).collect()),
+        ("Access tokens", backup.grants.keys().collect()),
+        ("Certificates", backup.certificates.iter().map(|certificate| &certificate.name).collect()),
+    ];
+    for (title, names) in lists.iter().filter(|(_, names)| !names.is_empty()) {
+        text += &format!("\n\n{title}: {}", name_list(names.iter().copied()));
+    }
+    if !backup.projects.is_empty() {
+        text += "\n\nThe data of volumes is not in it. Restore that first, as the services start at once: \
+                 `fizz volume restore --repo`";
     }
     text
 }
 
+/// Names with commas between them, or `-` if there are none.
+fn name_list<'a>(names: impl Iterator<Item = &'a String>) -> String {
+    let names: Vec<&str> = names.map(String::as_str).collect();
+    if names.is_empty() { "-".to_owned() } else { names.join(", ") }
+}
+
 /// The table row of a project.
 fn project_row(name: &str, project: &SavedProject) -> [String; 5] {
-    let name_list = |names: Vec<&String>| match names.as_slice() {
-        [] => "-".to_owned(),
-        names => names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", "),
-    };
     [
         name.to_owned(),
         project.version.to_string(),
-        name_list(project.services.keys().collect()),
-        name_list(project.secrets.keys().collect()),
+        name_list(project.services.keys()),
+        name_list(project.secrets.keys()),
         project.history.len().to_string(),
     ]
 }
@@ -201,6 +211,17 @@ pub(super) fn restored_text(backup: &Backup, node: &str) -> String {
         [] => "The backup has no projects.".to_owned(),
         projects => format!("What the backup has is starting: {}.", projects.join(", ")),
     };
+    if !backup.grants.is_empty() {
+        text += &format!(
+            "\nThese access tokens are valid again, even if they were revoked after the backup: {}.",
+            name_list(backup.grants.keys())
+        );
+    }
+    if !backup.secrets.is_empty()
+        || backup.projects.values().any(|project| !project.secrets.is_empty())
+    {
+        text += "\nThe secrets are not locked; `fizz secret lock` locks them.";
+    }
     let is_cordoned =
         |saved: &&SavedNode| saved.name == node && saved.availability != NodeAvailability::Open;
     if let Some(saved) = backup.nodes.values().find(is_cordoned) {

@@ -95,7 +95,7 @@ fn a_backup_restores_everything_that_users_created() {
         output.starts_with("Cluster `fizz` is made, and node `b` is its first member."),
         "{output}"
     );
-    assert!(output.ends_with("What the backup has is starting: blog, shop."), "{output}");
+    assert!(output.contains("starting: blog, shop.\nThe secrets are not locked"), "{output}");
     let id = |node| nodes.run_json(node, &["cluster", "status"])["id"].as_str().unwrap().to_owned();
     assert_ne!(id("a"), id("b"));
     assert_eq!(backed_up_projects(&nodes, "b", [&key, &public_key]), before);
