@@ -68,8 +68,10 @@ on_debian() {
 
     within "$root" dpkg --remove fizz
     grep -q ' name: cellar' "$config" || die "removing the package took the configuration away"
-    mkdir -p "$root/var/lib/fizz/configs" "$root/run/fizz"
-    within "$root" dpkg --purge fizz
+    mkdir -p "$root/var/lib/fizz/volume" "$root/run/fizz" "$root/tmp/data"
+    touch "$root/tmp/data/file"
+    within "$root" sh -c 'mount -t proc proc /proc && mount --bind /tmp/data /var/lib/fizz/volume && dpkg --purge fizz'
+    [[ -e $root/tmp/data/file ]] || die "purging empties a volume that is a bind mount"
     files "$root" | diff "$work/before" - || die "purging leaves the above"
     [[ ! -e $root/run/fizz ]] || die "purging leaves /run/fizz"
     ! within "$root" getent group fizz || die "purging leaves the group"
