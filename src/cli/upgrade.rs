@@ -8,13 +8,15 @@ use std::{
 use clap::{Args, Subcommand};
 
 use super::{
-    client::{Route, full_body},
+    client::{Client, Route, full_body},
     error::CliError,
     invocation::Invocation,
     output::{ListFormat, Listing},
     table::columns,
 };
-use crate::api::wire::{StartUpgrade, Upgrade, UpgradeAction, UpgradeState, UpgradeVerb};
+use crate::api::wire::{
+    Node, NodeState, SecretsLock, StartUpgrade, Upgrade, UpgradeAction, UpgradeState, UpgradeVerb,
+};
 
 /// `fizz cluster upgrade`.
 #[derive(Args, Debug)]
@@ -89,6 +91,12 @@ async fn start(invocation: &Invocation, args: &UpgradeArgs) -> Result<Upgrade, C
         dry_run: args.dry_run,
         ..StartUpgrade::default()
     };
+    if loses_lock_key(client).await {
+        invocation.output.warn(
+            "the secrets are locked, and no other node is alive to keep their key: after the upgrade, three people \
+             must run `fizz secret unlock`",
+        );
+    }
     if !args.dry_run {
         let file = match &args.file {
             Some(file) => file.clone(),
@@ -101,6 +109,16 @@ async fn start(invocation: &Invocation, args: &UpgradeArgs) -> Result<Upgrade, C
         request.program = Some(uploaded.program);
     }
     client.post(&route(&[]), &request).await
+}
+
+/// Whether a restart of the only living node would lose the key of locked secrets. Older daemons have no lock.
+async fn loses_lock_key(client: &Client) -> bool {
+    let lock = client.get::<SecretsLock>(&Route::new(&["cluster", "lock"])).await;
+    if !lock.is_ok_and(|lock| lock.locked) {
+        return false;
+    }
+    let nodes = client.get::<Vec<Node>>(&Route::new(&["nodes"])).await.unwrap_or_default();
+    nodes.iter().filter(|node| node.state == NodeState::Alive).count() < 2
 }
 
 /// Reads a program's signature from the file `PROGRAM.minisig`, if there is one.
