@@ -10,7 +10,7 @@ use crate::{
     compose::lexical,
     model::{
         ImageId,
-        spec::{MountKind, ProjectSpec, ServiceSpec},
+        spec::{MountKind, ProjectSpec, ServiceSpec, VolumeSpec},
     },
 };
 
@@ -124,25 +124,26 @@ pub(super) fn written_paths(project: &ProjectSpec) -> BTreeSet<String> {
 
 /// The host paths that a service mounts and that may have data, and whether it writes to them. Paths are normalized, as
 /// Compose files may spell one path in several ways, such as `/srv//db/`.
-fn data_mounts<'a>(
+pub fn data_mounts<'a>(
     spec: &'a ServiceSpec,
     project: &'a ProjectSpec,
 ) -> impl Iterator<Item = (String, bool)> {
     let paths = spec.container.mounts.iter().filter_map(|mount| {
         let path = match &mount.kind {
             MountKind::Bind(bind) => bind.source.as_str(),
-            MountKind::Volume { name, .. } => {
-                let volume =
-                    project.volumes.get(name.as_ref()?).filter(|volume| !volume.external)?;
-                let mut options = volume.driver_options.get("o")?.split(',');
-                let is_bind = options.any(|option| option == "bind");
-                volume.driver_options.get("device").filter(|_| is_bind)?.as_str()
-            }
+            MountKind::Volume { name, .. } => bound_path(project.volumes.get(name.as_ref()?)?)?,
             MountKind::Tmpfs { .. } | MountKind::Image { .. } => return None,
         };
         Some((lexical::clean(path), !mount.read_only))
     });
     paths.filter(|(path, _)| may_have_data(path))
+}
+
+/// The host path that a volume of a project binds by its driver's options.
+#[must_use]
+pub fn bound_path(volume: &VolumeSpec) -> Option<&str> {
+    let is_bind = volume.driver_options.get("o")?.split(',').any(|option| option == "bind");
+    volume.driver_options.get("device").filter(|_| is_bind && !volume.external).map(String::as_str)
 }
 
 fn may_have_data(path: &str) -> bool {

@@ -9,7 +9,7 @@ use crate::{
         placement::services::{colocation_groups, place_planned},
         store::Store,
     },
-    scheduler::{PlacementRules, RuntimeAvailability, Schedulability, is_path},
+    scheduler::{PlacementRules, RuntimeAvailability, Schedulability, data_mounts, is_path},
     state::{Change, ContainerRecord, VolumeRecord},
 };
 
@@ -82,6 +82,34 @@ pub(super) fn global_user_of(store: &Store, volume: &str) -> Option<ServiceKey> 
         });
         user.map(|spec| ServiceKey { project: project.clone(), service: spec.name.clone() })
     })
+}
+
+/// Checks that no service outside a group runs on this node with a mount of the group's paths: after a move it would
+/// keep the old files. A global service may read them, as it reads the files of each node.
+pub(super) fn check_other_users(store: &Store, group: &VolumeGroup) -> Result<(), String> {
+    let members: BTreeSet<ServiceKey> = group.services().collect();
+    for (project, parsed) in store.projects.iter() {
+        for spec in parsed.spec.services.values() {
+            let key = ServiceKey { project: project.clone(), service: spec.name.clone() };
+            let mut mounts = data_mounts(spec, &parsed.spec)
+                .filter(|(_, is_written)| *is_written || !spec.deploy.mode.is_global());
+            let mount =
+                mounts.find(|(path, _)| group.volumes.iter().any(|outer| is_within(path, outer)));
+            let Some((path, _)) = mount.filter(|_| !members.contains(&key)) else { continue };
+            if store
+                .containers
+                .of_service(&key)
+                .any(|container| container.node == store.me && container.state.is_up())
+            {
+                return Err(format!(
+                    "{key} mounts `{path}` and does not move with it, so it would keep the old files: stop it with \
+                     `fizz -p {project} stop {}`, or remove that mount",
+                    key.service
+                ));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The records of a group of this node, new ones included, or the reason why the group cannot be copied.

@@ -9,7 +9,10 @@ use std::sync::Arc;
 
 use super::{
     VolumeController,
-    group::{check_destination, records_for, update_volumes, volume_group, write_volumes},
+    group::{
+        check_destination, check_other_users, records_for, update_volumes, volume_group,
+        write_volumes,
+    },
 };
 use crate::{
     model::{NodeId, WallTime},
@@ -72,6 +75,7 @@ impl VolumeController {
                 "`{name}` is being moved already: wait for that, or cancel it with `fizz volume mv {name} {me}`"
             ));
         }
+        check_other_users(store, &group)?;
         check_destination(store, &group, (store.me, to), now)?;
         let new_move = VolumeMove {
             from: store.me,

@@ -2,17 +2,29 @@
 
 use super::group::write_volumes;
 use crate::{
+    compose::lexical,
     node::{Now, Refusal, Response, placement::inputs::is_owner_alive, store::Store},
+    scheduler::bound_path,
     state::{Term, VolumeRecord},
 };
 
-/// Advertises restored data, so that its services run here. If the volume's record names a dead owner, this node takes
-/// over in a new term, as in a failover. The old owner renames its data to `NAME.before-TIME` when it returns.
+/// Handles a restored volume or path. A volume that binds a path has restored that path, too.
 pub(super) fn volume_restored(
     store: &mut Store,
     volume: &str,
     now: Now,
 ) -> Result<Response, Refusal> {
+    let specs = store.projects.iter().flat_map(|(_, parsed)| parsed.spec.volumes.values());
+    let path = specs.filter(|spec| spec.name == volume).find_map(bound_path).map(lexical::clean);
+    if let Some(path) = path {
+        take_over_restored(store, &path, now)?;
+    }
+    take_over_restored(store, volume, now)
+}
+
+/// Advertises restored data, so that its services run here. If the volume's record names a dead owner, this node takes
+/// over in a new term, as in a failover. The old owner renames its data to `NAME.before-TIME` when it returns.
+fn take_over_restored(store: &mut Store, volume: &str, now: Now) -> Result<Response, Refusal> {
     if let Some(current) = store.state.volume(volume).filter(|record| record.owner != store.me) {
         if is_owner_alive(store, current) {
             let owner = store.state.node_name(current.owner);

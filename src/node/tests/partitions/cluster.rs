@@ -28,7 +28,11 @@ const LATENCY: u64 = 2;
 /// The duration of a health check, in milliseconds.
 const CHECK_DURATION: u64 = 50;
 
+/// The id of requests that must be refused.
+const REFUSED_REQUEST: RequestId = RequestId(2);
+
 pub(super) struct Cluster {
+    last_refusal: Option<String>,
     now: Now,
     machines: Vec<Machine>,
     /// The events to deliver: by time and number, with the machine's index and the id of its run.
@@ -121,6 +125,7 @@ impl Cluster {
             kill_count: 0,
             running_max: 1,
             commit_delay: 0,
+            last_refusal: None,
             disturbance: None,
         };
         (0..nodes).for_each(|index| cluster.boot_daemon(index, 0));
@@ -147,6 +152,13 @@ impl Cluster {
 
     pub(super) fn request(&mut self, index: usize, request: Request) {
         self.handle_event(index, Event::Requested(RequestId(1), request));
+    }
+
+    /// Sends a request that the node must refuse, and returns the reason.
+    pub(super) fn refusal(&mut self, index: usize, request: Request) -> String {
+        self.handle_event(index, Event::Requested(REFUSED_REQUEST, request));
+        self.advance(100);
+        self.last_refusal.take().unwrap()
     }
 
     /// Partitions these nodes from the others. Replaces an earlier partition.
@@ -484,6 +496,9 @@ impl Cluster {
                 self.machines[index].persisted_groups += 1;
                 let groups = self.machines[index].persisted_groups;
                 self.schedule(self.commit_delay, index, Event::Persisted(groups));
+            }
+            Effect::Reply(REFUSED_REQUEST, reply) => {
+                self.last_refusal = Some(reply.unwrap_err().to_string())
             }
             Effect::Reply(_, reply) => drop(reply.unwrap()),
             Effect::Notify(api_event) => {

@@ -17,6 +17,7 @@ mod failover;
 mod api_events;
 mod deployments;
 mod devices;
+mod volume_moves;
 
 use proptest::{prelude::*, test_runner::TestRunner};
 use serde_json::json;
