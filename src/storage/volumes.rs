@@ -12,7 +12,7 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::copies::{self, Copies, Pass};
 use crate::{
@@ -41,6 +41,7 @@ pub struct VolumeStore {
     node: NodeId,
     runtime: Arc<dyn Runtime>,
     locks: KeyedLocks<String>,
+    pause_lock: Arc<Mutex<()>>,
 }
 
 /// A locked volume or data path. Its errors are text for users, without the node's name.
@@ -55,13 +56,19 @@ impl VolumeStore {
     /// The store of a node with this runtime.
     #[must_use]
     pub fn new(node: NodeId, runtime: Arc<dyn Runtime>) -> Self {
-        Self { node, runtime, locks: KeyedLocks::default() }
+        Self { node, runtime, locks: KeyedLocks::default(), pause_lock: Arc::default() }
     }
 
     /// Waits until nobody else works on a volume or path.
     pub async fn lock(&self, name: &str) -> LockedVolume<'_> {
         let guard = Arc::new(self.locks.lock(name.to_owned()).await);
         LockedVolume { store: self, name: name.to_owned(), guard }
+    }
+
+    /// Waits until no backup and no standby copy pauses containers. Otherwise each takes the other's pause for a user's,
+    /// and reads files that are being written again.
+    pub async fn lock_pauses(&self) -> OwnedMutexGuard<()> {
+        Arc::clone(&self.pause_lock).lock_owned().await
     }
 
     async fn volume(&self, name: &str) -> Result<Option<VolumeInfo>, String> {

@@ -157,7 +157,7 @@ impl Backup<'_> {
         let mut attempts = 0;
         loop {
             attempts += 1;
-            if !self.writers(None).await?.iter().all(ObservedContainer::is_paused) {
+            if self.has_unpaused_writers().await? {
                 let pass = Pass { parent: parent.as_deref(), is_last: false, ..self.pass };
                 let summary = self.restic.backup(pass).await?;
                 self.result.added_bytes += summary.data_added;
@@ -177,12 +177,19 @@ impl Backup<'_> {
         }
     }
 
+    /// Whether containers write to the data. The pause of a standby copy does not count.
+    async fn has_unpaused_writers(&self) -> Result<bool, BackupError> {
+        let _guard = self.context.members.volumes.lock_pauses().await;
+        Ok(!self.writers(None).await?.iter().all(ObservedContainer::is_paused))
+    }
+
     /// Makes a snapshot while no container can write. Containers that a user has paused stay paused.
     async fn last_pass(
         &mut self,
         parent: Option<&str>,
         flushed: WallTime,
     ) -> Result<Summary, BackupError> {
+        let guard = self.context.members.volumes.lock_pauses().await;
         let writers = self.writers(None).await?.into_iter().filter(|writer| !writer.is_paused());
         let ids: Vec<_> = writers.map(|writer| writer.runtime_id).collect();
         let started = Instant::now();
@@ -203,6 +210,7 @@ impl Backup<'_> {
         if let Err(error) = self.context.pauses.release().await {
             self.result.warnings.push(format!("containers are still paused: {error}"));
         }
+        drop(guard);
         if !ids.is_empty() {
             let paused_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or_default();
             *self.result.paused_ms.get_or_insert(0) += paused_ms;

@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::{
-    sync::{Mutex, Semaphore, watch},
+    sync::{Semaphore, watch},
     time::sleep,
 };
 use tokio_util::sync::CancellationToken;
@@ -45,8 +45,6 @@ pub(super) struct VolumeManager {
     cleanup_permits: Semaphore,
     runtime: Arc<dyn Runtime>,
     pauses: Pauses,
-    /// Held while containers are paused.
-    pause_lock: Mutex<()>,
 }
 
 impl VolumeManager {
@@ -68,7 +66,6 @@ impl VolumeManager {
                 file: data_dir.join("paused-for-standby"),
             },
             runtime,
-            pause_lock: Mutex::default(),
         }
     }
 

@@ -34,7 +34,7 @@ impl VolumeManager {
                     "a pass takes {duration}, and containers are paused for {PAUSE_MAX} at most"
                 ));
             }
-            Ok((sources, self.pause_lock.lock().await))
+            Ok((sources, self.members.volumes.lock_pauses().await))
         };
         let (sources, _guard) = match unlisted.run_until_cancelled(precopy).await? {
             Ok(precopied) => precopied,
