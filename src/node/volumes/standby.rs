@@ -265,10 +265,23 @@ pub(super) fn refresh_finished(
     result: &Result<WallTime, String>,
     now: Now,
 ) {
-    update_volumes(store, volumes, now, |record| {
-        record.standby.extend(result.as_ref().ok().map(|time| (to, Some(*time))));
-        record.standby_failure = result.as_ref().err().map(|reason| reason.as_str().into());
+    let living: BTreeSet<NodeId> =
+        store.state.members().map(|(id, _)| id).filter(|id| store.cluster.is_alive(*id)).collect();
+    update_volumes(store, volumes, now, |record| match result {
+        Ok(time) => record_copy(record, to, *time, &living),
+        Err(reason) => record.standby_failure = Some(reason.as_str().into()),
     });
+}
+
+/// Records a holder's new copy.
+///
+/// A failure stays while another living holder has missed a whole round, as it may be about that one.
+fn record_copy(record: &mut VolumeRecord, to: NodeId, time: WallTime, living: &BTreeSet<NodeId>) {
+    let previous = record.standby.insert(to, Some(time)).flatten();
+    let mut holders = record.standby.iter().filter(|(node, _)| living.contains(node));
+    if !holders.any(|(_, copy)| copy.is_none() || *copy < previous) {
+        record.standby_failure = None;
+    }
 }
 
 /// The holders of any of a group's volumes. A copy is complete only if all volumes have it, of the same time.
@@ -306,5 +319,19 @@ mod tests {
         let records = [record(&[(1, 5), (2, 5), (3, 5)]), record(&[(1, 5), (2, 6)])];
         let expected = [(NodeId(1), Some(WallTime(5))), (NodeId(2), None), (NodeId(3), None)];
         assert_eq!(common_holders(records.iter()), expected.into());
+    }
+
+    #[test]
+    fn one_holders_copy_does_not_hide_anothers_failure() {
+        let (working, failing) = (NodeId(1), NodeId(2));
+        let mut record = VolumeRecord {
+            standby: [(working, Some(WallTime(20))), (failing, Some(WallTime(10)))].into(),
+            standby_failure: Some("no space left".into()),
+            ..VolumeRecord::new(NodeId(0), WallTime(0))
+        };
+        record_copy(&mut record, working, WallTime(30), &[working, failing].into());
+        assert!(record.standby_failure.is_some());
+        record_copy(&mut record, failing, WallTime(31), &[working, failing].into());
+        assert_eq!(record.standby_failure, None);
     }
 }
