@@ -1,4 +1,6 @@
-//! Brings an image of the cluster into the engine: from other nodes into the store, and from there into the engine.
+//! Imports a cluster image: an image that the nodes store themselves, without a registry server.
+//!
+//! Its blobs are fetched from other nodes into this node's image store. The container runtime then pulls it from there.
 
 use std::sync::Arc;
 
@@ -13,7 +15,7 @@ use crate::{
 };
 
 impl Inner {
-    /// Fetches an image of the cluster, and gives it this name in the engine.
+    /// Fetches a cluster image, and imports it into the runtime as `name`.
     pub(super) async fn import_cluster_image(
         &self,
         digest: BlobDigest,

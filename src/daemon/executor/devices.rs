@@ -16,8 +16,8 @@ use crate::{
 };
 
 impl Inner {
-    /// Replaces the container's requests by devices of this node. The caller holds the returned lock until the
-    /// container exists, so that the next one sees which devices it has.
+    /// Resolves the container's device requests to devices of this node. The caller holds the returned lock until the
+    /// container exists, so that the next assignment sees which devices are taken.
     pub(super) async fn assign_devices(
         &self,
         launch: &Launch,
@@ -59,7 +59,7 @@ fn holder(container: &ContainerSummary, launch: &Launch, view: &View) -> Option<
 }
 
 /// Rewrites requests into the form that the runtime takes, and returns the qualified names of the devices. A request
-/// that the devices do not meet stays as it is: the runtime may know more, or else it fails with the reason.
+/// that no device satisfies stays unchanged: the runtime either satisfies it or reports why it cannot.
 fn assign(
     resources: &mut ResourceLimits,
     devices: &[Device],
@@ -103,7 +103,7 @@ fn has_docker_driver(request: &DeviceRequest, device: &Device) -> bool {
     }
 }
 
-/// A request with the chosen devices in place of their number. Indexes may change at a boot, UUIDs do not.
+/// Replaces a request's count by the ids of the selected devices. UUIDs are preferred, as a reboot may change indexes.
 fn with_ids(request: DeviceRequest, selected: &[&Device]) -> DeviceRequest {
     if request.number_to_choose().is_none() {
         return request;

@@ -7,13 +7,13 @@ pub(super) fn runtime_failure(error: RuntimeError) -> Failure {
     Failure { is_transient: error.is_unavailable(), reason: error.to_string().into() }
 }
 
-/// A failure that another attempt would not resolve.
+/// A failure that a retry would not resolve.
 pub(super) fn permanent_failure(reason: impl AsRef<str>) -> Failure {
     Failure { reason: reason.as_ref().into(), is_transient: false }
 }
 
-/// The failure for a secret that cannot be opened. It is transient if only a key is missing: other members send it, or
-/// people unlock it with their shares.
+/// The failure for a secret that cannot be decrypted. It is transient if only the key is missing: another node may
+/// send it, or operators may unlock the secrets with their key shares.
 pub(super) fn secret_failure(secret: &str, error: &VaultError) -> Failure {
     let is_transient = matches!(error, VaultError::UnknownKey(_) | VaultError::Locked);
     Failure { reason: format!("{secret}: {error}").into(), is_transient }

@@ -169,7 +169,7 @@ impl MountFiles {
             let spec = launch.project.secrets.get(key).cloned().unwrap_or_default();
             let (path, sealed) = secret_of_container(&view.state, &launch.service, key, &spec)
                 .map_err(permanent_failure)?;
-            // A secret has two layers of encryption: the cluster's key outside, the vault's age identity inside.
+            // A secret is encrypted twice: first with the vault's key (an `age` identity), then with the cluster's key.
             let opened = view.unwrap_secret(sealed).and_then(|sealed| vault.open(&path, &sealed));
             let bytes =
                 opened.map_err(|error| secret_failure(&format!("secret `{key}`"), &error))?;

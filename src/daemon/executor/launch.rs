@@ -1,4 +1,6 @@
 //! Creates and starts containers. Each step is idempotent, so that a repeated launch continues an earlier attempt.
+//!
+//! A *launch* is the node's instruction to create or start one container, with its spec, name, image and address.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -155,8 +157,8 @@ impl Inner {
         self.context.runtime.create(&request).await.map_err(runtime_failure)
     }
 
-    /// Renames a container that was created with a temporary name, beside the one that it replaces. If the replaced
-    /// container still exists, as the new one starts first, that one is renamed before.
+    /// Gives a container its final name. A replacement is created with a temporary name. If the replaced container
+    /// still has the final name, as in a `start-first` update, it is renamed first.
     async fn claim_name(&self, launch: &Launch, id: &RuntimeId) -> Result<(), Failure> {
         let runtime = &self.context.runtime;
         let observed = runtime.observe(id).await.map_err(runtime_failure)?;
@@ -169,7 +171,7 @@ impl Inner {
                 let old_name =
                     old_name.parse().map_err(|error| permanent_failure(format!("{error}")))?;
                 match runtime.rename(replaced, &old_name).await {
-                    // It was renamed for an earlier attempt, whose failed container has the name until it is removed.
+                    // On a conflict, an earlier attempt renamed it. That attempt's container still has the final name.
                     Ok(()) | Err(RuntimeError::Conflict(_)) => {}
                     Err(error) => return Err(runtime_failure(error)),
                 }
@@ -318,8 +320,8 @@ fn rename_failure(error: RuntimeError) -> Failure {
     Failure { is_transient: is_conflict || failure.is_transient, ..failure }
 }
 
-/// The name of a container until it gets that of the container that it replaces. It is a function of the launch, so
-/// that a repeated launch finds the container.
+/// The name of a replacement container until it gets its final name. It depends only on the launch, so that a repeated
+/// launch finds the container.
 fn temporary_name(launch: &Launch) -> Result<ContainerName, Failure> {
     let name = format!("{}-{}", launch.name, launch.container.short());
     name.parse().map_err(|error| permanent_failure(format!("{error}")))

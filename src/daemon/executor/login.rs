@@ -1,5 +1,5 @@
-//! Selects the credentials for image pulls: this node's own if its configuration has a credential helper for the
-//! registry, else those that were deployed.
+//! Selects the credentials for image pulls. This node's credential helper for the registry is asked first, if one is
+//! configured. The fallback is the *deployed* credentials, which `fizz up` stored in the cluster.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +50,7 @@ impl Inner {
         self.deployed_login(image)
     }
 
-    /// The deployed credentials. They are stored as a sealed JSON document of the API's type.
+    /// The deployed credentials. They are stored as an encrypted JSON document of the API's type.
     fn deployed_login(&self, image: &str) -> Result<Option<Login>, Failure> {
         let path = SecretPath::Registry(registry::domain(image).to_owned());
         let view = self.context.view.borrow().clone();
@@ -82,7 +82,7 @@ impl Login {
         Credentials { registry, username, password, identity_token }
     }
 
-    /// The hint for a registry's refusal that the credentials have expired, or may have.
+    /// A hint to add to a registry's refusal, if the deployed credentials have expired or may have.
     pub(super) fn expiry_hint(&self, error: &RuntimeError, now: WallTime) -> Option<String> {
         if !self.is_deployed || !matches!(error, RuntimeError::Unauthorized { .. }) {
             return None;

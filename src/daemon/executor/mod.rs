@@ -2,6 +2,9 @@
 //!
 //! It makes no decisions and keeps no state. Every step is idempotent, so that a restarted daemon can repeat it. Each
 //! operation on a container ends in exactly one [`Event::OperationFinished`], unless the daemon stops.
+//!
+//! The *node* is the pure state machine that decides, and an *effect* is an action that it requests. The *view* is a
+//! read-only snapshot of the node's state.
 
 mod cleanup;
 mod cluster_image;
@@ -55,9 +58,9 @@ pub(super) struct ExecutorContext {
     pub(super) member_context: MemberContext,
     /// Inspects containers.
     pub(super) inspector: Arc<ContainerInspector>,
-    /// Opens secrets.
+    /// Decrypts secrets.
     pub(super) vault: Arc<SharedVault>,
-    /// The node's latest view, which has the sealed secrets.
+    /// The node's latest view, which has the encrypted secrets.
     pub(super) view: watch::Receiver<Arc<View>>,
     /// This node's own credential helpers, by registry.
     pub(super) credential_helpers: BTreeMap<String, String>,

@@ -1,5 +1,5 @@
-//! Asks the servers of a container's NFS and CIFS volumes before the runtime mounts them. A mount from a server that is
-//! away blocks in the kernel for minutes, and with it the runtime's other operations on the container.
+//! Probes the servers of a container's NFS and CIFS volumes before the runtime mounts them. A mount from an unreachable
+//! server blocks in the kernel for minutes. It also blocks the runtime's other operations on the container.
 
 use futures_util::future::try_join_all;
 

@@ -1,5 +1,7 @@
 //! Image pulls: decides whether to pull, and reports the progress. Containers that wait for the same image share one
 //! pull.
+//!
+//! The *deployed* image is the digest or id that the service is pinned to. Its tag may refer to another image by now.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

@@ -1,5 +1,6 @@
-//! The network namespace of a container in the mesh. Fizz creates it, or a pause container holds it, and it is attached
-//! to the mesh before the container's process starts.
+//! The sandbox of a container: its network namespace in the *mesh*, the cluster's overlay network.
+//!
+//! Fizz creates the namespace, or a pause container holds it. It is attached to the mesh before the container starts.
 
 use std::{net::Ipv4Addr, path::PathBuf};
 

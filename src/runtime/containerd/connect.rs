@@ -1,4 +1,4 @@
-//! The connection to containerd, with a timeout for every call. Its version is queried first.
+//! The connection to containerd. Calls have a timeout, and containerd's version is checked before the first one.
 //!
 //! The connection is made on first use, so that Fizz starts without containerd. All of Fizz's objects are in a
 //! containerd namespace of their own, separate from other clients.
@@ -67,7 +67,7 @@ pub(super) struct Connection {
     channel: OnceLock<Channel>,
     /// containerd's version, once it has answered.
     version: Mutex<Option<String>>,
-    /// Whether containerd has failed to answer since, so that its version must be queried again.
+    /// Whether a call got no answer after `version` was cached. The version is then queried again.
     stale: AtomicBool,
     /// Held while a container is created or renamed, because containerd does not check that names are unique.
     pub(super) name_lock: tokio::sync::Mutex<()>,

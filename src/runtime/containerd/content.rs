@@ -125,7 +125,7 @@ struct BlobWriter {
     size: i64,
     chunks: Fuse<BoxStream<'static, io::Result<Bytes>>>,
     offset: i64,
-    /// The error by which the source has ended early.
+    /// The error that ended `chunks` early, if any.
     source_error: Arc<Mutex<Option<String>>>,
 }
 

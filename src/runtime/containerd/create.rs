@@ -38,7 +38,7 @@ const DEFAULT_STOP_GRACE_MS: u64 = 10_000;
 /// The longest host name, in bytes.
 const HOSTNAME_BYTES_MAX: usize = 63;
 
-/// The files of an unfinished attempt are removed after this time, which no attempt takes.
+/// The age at which the files of an unfinished attempt are removed. No attempt takes this long.
 const ATTEMPT_AGE_MAX: Duration = Duration::from_hours(1);
 
 /// An attempt to create a container.
@@ -365,7 +365,7 @@ async fn container_id(connection: &Connection, name: &str) -> Result<String, Run
     found.map(|container| container.id).ok_or_else(missing)
 }
 
-/// The mounts of the container's files in `/etc`, or of those of the container whose network it joins.
+/// The mounts of `hosts`, `hostname` and `resolv.conf`. A container that joins another's network uses that one's files.
 fn etc_mounts(
     directory: &std::path::Path,
     joined: &JoinedNamespaces,

@@ -134,11 +134,11 @@ fn parse_event(envelope: &Envelope) -> Option<(String, RuntimeEventKind)> {
         "/containers/delete" => RuntimeEventKind::Removed,
         "/tasks/exit" => {
             let exit = TaskExit::decode(&*event.value).ok()?;
-            // The end of another command in the container is not needed.
+            // The exit of an exec process is ignored.
             return (exit.id == exit.container_id)
                 .then_some((exit.container_id, RuntimeEventKind::Ended));
         }
-        // Updates are changes of labels by Fizz. Creating and deleting a process accompany its start and its end.
+        // Fizz itself causes container updates. Task create and delete events add nothing to start and exit.
         _ => return None,
     };
     Some((TaskEvent::decode(&*event.value).ok()?.container_id, kind))

@@ -1,7 +1,7 @@
 //! Copies files into containers and out of them.
 //!
-//! A separate process copies the files. It changes its root to the container's file system, so that no symbolic link
-//! can lead out of that, even if the container changes links meanwhile.
+//! A helper process copies the files. It calls chroot(2) on the container's file system, so that no symbolic link can
+//! escape it, even if the container changes links during the copy.
 
 use std::{
     fs::{self, Permissions},
@@ -35,7 +35,7 @@ use crate::{
     runtime::{RuntimeError, RuntimeId},
 };
 
-/// The hidden argument by which Fizz runs as the program that copies files.
+/// The hidden argument that runs Fizz as the helper process that copies files.
 pub(super) const COPY_FILES_ARGUMENT: &str = "container-files";
 
 /// How many bytes are copied at once.
@@ -135,7 +135,7 @@ fn pack(path: &Path, output: impl Write) -> io::Result<()> {
     archive.into_inner()?.flush()
 }
 
-/// The root of a container's file system: that of its process, or a mount if it has none.
+/// The root of a container's file system: `/proc/PID/root` if it runs, or else its mounted snapshot, without volumes.
 enum Root {
     Running(PathBuf),
     Mounted(Rootfs),

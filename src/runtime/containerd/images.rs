@@ -133,8 +133,8 @@ pub(super) async fn set_name(
     }
 }
 
-/// Names the image that a name refers to now by its digest, so that containers can still be created from it. Images
-/// that had the name before that are removed, unless a container uses them.
+/// Keeps a tag's current image under its digest before the tag moves, so that a rollback can use it. Older images of
+/// the tag are removed, unless a container uses them.
 async fn keep_previous(
     connection: &Connection,
     name: &str,

@@ -415,8 +415,8 @@ pub(super) async fn inspect(connection: &Connection, id: &str) -> Result<Value, 
     }))
 }
 
-/// A mount of a volume in the format of Docker and Podman. By this, a container that replaces this one gets the same
-/// volumes.
+/// A volume mount in the format of `docker inspect`. The executor reads it to pass anonymous volumes on to a
+/// replacement container.
 fn volume_mount(mount: &ContainerMount) -> Option<Value> {
     let (name, target) = (mount.volume.as_ref()?, &mount.mount["destination"]);
     Some(json!({ "Type": "volume", "Name": name, "Destination": target }))

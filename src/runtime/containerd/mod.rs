@@ -1,4 +1,4 @@
-//! containerd from 1.6 on (in Debian 12), through its gRPC interface.
+//! The runtime for containerd 1.6 (Debian 12's version) and newer, through its gRPC API.
 //!
 //! containerd stores images and runs processes. Fizz adds the other features of a runtime: names, volumes, logs,
 //! `/etc/hosts`, and the names of users. Unsupported options are refused by name; nothing is ignored silently. Every
@@ -70,7 +70,7 @@ pub struct Containerd {
 }
 
 impl Containerd {
-    /// containerd behind this socket or the default one. `root` is the directory for volumes and logs, which containerd
+    /// A client for this socket, or for the default one. `root` is the directory for volumes and logs, which containerd
     /// does not store. `program` is Fizz's own executable, which writes logs. The first call connects to containerd.
     #[must_use]
     pub fn new(socket: Option<PathBuf>, root: PathBuf, program: PathBuf) -> Self {

@@ -291,7 +291,7 @@ impl Pull<'_> {
     }
 }
 
-/// Adds a label by which containerd keeps a blob as long as the document that refers to it.
+/// Adds a garbage collection label, so that containerd keeps a blob as long as the document that refers to it.
 fn add_reference(labels: &mut BTreeMap<String, String>, name: &str, digest: &str) {
     labels.insert(format!("containerd.io/gc.ref.content.{name}"), digest.to_owned());
 }

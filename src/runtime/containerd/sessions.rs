@@ -83,7 +83,7 @@ impl Drop for Pipes {
                     .spawn(async move { tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await });
             }
         }
-        // If this fails, the pipes remain until the machine restarts.
+        // If this fails, the pipes remain in the data directory.
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::runtime::RuntimeError;
 
-/// After this time a lease expires, if this process is killed before it releases the lease.
+/// The lifetime of a lease that is never released, for instance because the daemon was killed.
 const LEASE_HOURS: u64 = 24;
 
 /// A lease protects new objects from containerd's garbage collection, although nothing refers to them yet.

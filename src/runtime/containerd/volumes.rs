@@ -2,7 +2,7 @@
 //!
 //! The directory of a volume has a subdirectory with its data, and a file with its metadata. If a volume has options,
 //! the file system that they describe is mounted at the data directory by mount(8), when a container that uses the
-//! volume starts. It stays mounted until the volume is removed.
+//! volume is created or started. It stays mounted until the volume is removed.
 
 use std::{
     collections::BTreeMap,
@@ -243,7 +243,7 @@ pub(super) async fn populate(
     if !is_empty {
         return Ok(());
     }
-    // The path by which another process accesses the open directory. No symbolic link can replace it.
+    // `cp` reads the open directory through /proc, so that no symbolic link can replace it.
     let source = format!("/proc/{}/fd/{}/.", std::process::id(), source.as_raw_fd());
     let mut copy = tokio::process::Command::new("cp");
     copy.args(["-a", "--", &source]).arg(&data);

@@ -30,9 +30,9 @@ use crate::{
     runtime::RuntimeError,
 };
 
-/// The hidden argument by which Fizz runs as the program that writes a log.
+/// The hidden argument that runs Fizz as the log writer.
 pub(super) const WRITE_LOG_ARGUMENT: &str = "container-log";
-/// The hidden argument by which Fizz starts that program in the background.
+/// The hidden argument that makes Fizz start the log writer in the background.
 pub(super) const START_LOG_WRITER_ARGUMENT: &str = "container-log-beside";
 
 /// The files in a container's directory: the log, its settings, its lock, and the pipes of the process.
@@ -117,8 +117,8 @@ pub(super) struct StdioAddresses {
     pub(super) stderr: String,
 }
 
-/// Whether a container's output goes to its log through pipes. Otherwise containerd starts the log's writer (`binary`
-/// in its shim). But then a container without a terminal can have no input.
+/// Whether a container's output reaches the log writer through named pipes. Normally the shim starts the writer from a
+/// `binary://` URI, but that mode supports standard input only with a terminal.
 pub(super) fn uses_pipes(metadata: &ContainerMetadata) -> bool {
     metadata.stdin && !metadata.terminal
 }
@@ -142,8 +142,7 @@ pub(super) fn stdio_addresses(
     StdioAddresses { stdin, stdout: log_writer, stderr }
 }
 
-/// The field `hooks` of a container's spec, by which the OCI runtime starts the log's writer when it creates the
-/// container.
+/// The field `hooks` of a container's spec. The OCI runtime runs the hook at every start, and it starts the log writer.
 pub(super) fn hooks(directory: &Path, program: &Path) -> serde_json::Value {
     let args = ["fizz", START_LOG_WRITER_ARGUMENT, &directory.display().to_string()];
     serde_json::json!({ "createRuntime": [{ "path": program, "args": args, "timeout": 10 }] })

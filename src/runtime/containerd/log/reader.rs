@@ -34,7 +34,7 @@ use crate::runtime::{
 /// The interval between checks for new entries.
 const POLL_INTERVAL: Duration = Duration::from_millis(30);
 
-/// After this many checks without a new entry, a container's ended process is deleted.
+/// The number of checks without a new entry between two attempts to delete the container's exited task.
 const POLLS_PER_REAP: u32 = 10;
 
 /// The maximum number of checks for the last output of a container that has ended.

@@ -35,7 +35,7 @@ const READY_FD: RawFd = 5;
 /// How many bytes are read at once.
 const READ_BYTES: usize = 16 * 1024;
 
-/// The argument by which the program reads from the pipes in the container's directory, instead of inherited files.
+/// The argument that makes the program read the pipes in the container's directory, instead of inherited descriptors.
 const FROM_PIPES: &str = "beside";
 
 /// Writes a container's log until its output ends. `arguments` follow [`WRITE_LOG_ARGUMENT`].

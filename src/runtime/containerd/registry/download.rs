@@ -22,7 +22,7 @@ impl RegistryClient {
     }
 }
 
-/// The download of a blob. The reader of its chunks limits the total time.
+/// The download of a blob. It has no overall timeout: the caller sets one.
 pub(super) struct Download {
     registry: Arc<RegistryClient>,
     digest: String,

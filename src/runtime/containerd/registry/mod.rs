@@ -71,8 +71,8 @@ impl RegistryClient {
         Self { reference, credentials, http, authorization, initial_delay: INITIAL_DELAY }
     }
 
-    /// The current digest of a tag, if the registry reports it. Docker Hub limits the number of requests for manifests,
-    /// but not the number of these requests.
+    /// The current digest of a tag, if the registry reports it. This is a HEAD request, which does not count
+    /// against Docker Hub's rate limit.
     pub(super) async fn digest(&self, version: &str) -> Result<Option<String>, RegistryError> {
         let mut retries = self.retries();
         let (path, accept) = (format!("manifests/{version}"), manifest_types());

@@ -90,7 +90,7 @@ pub(in super::super) fn apply_edits(spec: &mut Value, edits: &Value) -> Result<(
     Ok(())
 }
 
-/// Adds a device file, and the rule that allows it. What the edit leaves out is that of the node's file.
+/// Adds a device file, and the rule that allows it. The node's device file supplies missing fields.
 fn add_device(spec: &mut Value, edit: &DeviceEdit) -> Result<(), RuntimeError> {
     let on_node = DeviceNode::at(edit.host_path.as_ref().unwrap_or(&edit.path));
     let (kind, major, minor, mode) = match (edit.kind, edit.major) {

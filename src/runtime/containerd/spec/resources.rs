@@ -18,7 +18,7 @@ use crate::{
 /// The default period of the completely fair scheduler.
 const CPU_PERIOD_US: u64 = 100_000;
 
-/// The entries of `/dev` that every container has of its own.
+/// The entries of `/dev` that are private to each container.
 const CONTAINER_DEVICES: [&str; 5] =
     ["/dev/console", "/dev/fd", "/dev/mqueue", "/dev/pts", "/dev/shm"];
 
@@ -132,8 +132,8 @@ impl DeviceNode {
         Ok(Self { kind, major, minor, mode, uid: metadata.uid(), gid: metadata.gid() })
     }
 
-    /// All devices in a folder and its subfolders, with their paths. Links are left out, and devices that every
-    /// container has of its own.
+    /// All devices in a folder and its subfolders, with their paths. Symbolic links and the entries that are
+    /// private to each container are left out.
     fn in_folder(folder: &str) -> Vec<(Self, String)> {
         let mut devices = vec![];
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
