@@ -61,8 +61,8 @@ fn certificates_of(pem: &str) -> String {
     CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().map(encode).collect()
 }
 
-/// The certificate for hosts that have none, with its key. No client trusts it, but one that is told to go on gets an
-/// answer, and its error names the cause.
+/// The self-signed certificate for hosts that have none, with its key. Its subject names the cause in clients' error
+/// messages. A client that skips verification still gets a response.
 pub fn fallback_certificate() -> Result<String, rcgen::Error> {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();

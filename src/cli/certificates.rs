@@ -31,7 +31,7 @@ use crate::{
 /// The maximum size of a file in PEM.
 const PEM_BYTES_MAX: u64 = 256 << 10;
 
-/// The interval of asking whether an order has ended, and after how many answers the wait is explained.
+/// The interval of polling an order, and the number of polls before a note is printed.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const SILENT_POLLS_MAX: u32 = 20;
 

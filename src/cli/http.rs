@@ -92,7 +92,7 @@ fn routes_table(routes: &[HttpRoute], proxies: &[HttpProxy]) -> String {
     columns(["ROUTE", "SERVICE", "REPLICAS", "CERTIFICATE", "REQUESTS", "5XX", "FROM"], rows)
 }
 
-/// A route as a URL. `*` ends a path that is a prefix of any text, and `$` one that must match exactly.
+/// A route as a URL. `*` ends a `path_prefix`, and `$` a `path_exact`.
 fn url(route: &HttpRoute) -> String {
     let scheme = match route.tls {
         RouteTls::Redirect | RouteTls::Other(_) => "https",
@@ -169,7 +169,7 @@ fn may_serve(route: &HttpRoute, host: &HostName) -> bool {
     })
 }
 
-/// A request in one line. Host and path come from strangers, so they must not control the terminal.
+/// A request in one line. Host and path are untrusted, so control characters are replaced.
 fn log_line(node: &str, request: &HttpRequest) -> String {
     let HttpRequest { client, method, scheme, host, path, status, .. } = request;
     let (time, millis) = (rfc3339_ms(request.at_ms), request.duration_us as f64 / 1e3);

@@ -14,7 +14,7 @@ use super::{
     report::{LogEntry, Stats},
 };
 
-/// How often a follower of the log asks for new entries. As it asks, the proxy has nothing to queue or wait for.
+/// How often a follower polls the log. With polling, the proxy needs no queue for followers.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A handle for queries. They fail with `NotFound` or `ConnectionRefused` while no proxy runs.
@@ -33,8 +33,8 @@ impl Client {
         Channel::connect(&self.control).await?.call(&Request::Stats).await
     }
 
-    /// The last `tail` entries of the access log, and with `follow` the new ones, until this proxy process stops or is replaced.
-    /// A slow reader loses entries, and never slows the proxy.
+    /// The last `tail` entries of the access log, and with `follow` the new ones, until this proxy process stops or is
+    /// replaced. A slow reader loses entries, and never slows the proxy.
     pub async fn log(&self, tail: usize, follow: bool) -> io::Result<BoxStream<'static, LogEntry>> {
         let mut channel = Channel::connect(&self.control).await?;
         let first: LogPage = channel.call(&Request::Log { from: 0, count: tail }).await?;

@@ -40,7 +40,7 @@ pub struct Listen {
 pub struct Routes {
     /// The routes. No two are for the same requests.
     pub routes: Vec<Route>,
-    /// The port that redirects from HTTP name.
+    /// The port in the URL of redirects from HTTP to HTTPS.
     pub https_port: u16,
     /// The address ranges of proxies in front of this one, as `10.0.0.0/8`. Their `X-Forwarded-*` headers are believed.
     pub trusted_proxies: Vec<String>,

@@ -1,8 +1,10 @@
 //! The protocol on the control socket: the daemon sends a request, and the proxy answers it.
 //!
-//! A message is its length as four bytes in big-endian order, and a value in postcard's format. Sockets travel with the length,
-//! as `SCM_RIGHTS` (unix(7)). The framing and the requests of a takeover are the same in all builds. The other requests are sent
-//! only to a proxy of the sender's build.
+//! A message is its length as four bytes in big-endian order, and a value in postcard's format. Sockets travel with the
+//! length, as `SCM_RIGHTS` (unix(7)).
+//!
+//! In a *takeover*, a proxy of a new build replaces the running one. The framing and the requests of a takeover are the
+//! same in all builds. The other requests are sent only to a proxy of the sender's build.
 
 use std::{
     borrow::Cow,
@@ -33,7 +35,7 @@ use super::{
     report::LogEntry,
 };
 
-/// The length of a message: enough for 10,000 certificates.
+/// The maximum length of a message: enough for 10,000 certificates.
 const MESSAGE_BYTES_MAX: u32 = 64 * 1024 * 1024;
 
 /// How long an answer may take. A proxy that does not answer is killed, so this is long enough for a very busy machine.
@@ -73,7 +75,7 @@ pub(super) struct LogPage {
     pub(super) next: u64,
 }
 
-/// The identity of a program's file. Versions would not tell two builds of a developer apart.
+/// The identity of a program's file. A version number would not distinguish two development builds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Build(String);
 

@@ -1,4 +1,5 @@
-//! The bounds on what clients and backends can make the proxy hold or wait for. `docs/guide/http-proxy.md` lists them for users.
+//! The bounds on what clients and backends can make the proxy hold or wait for. `docs/guide/http-proxy.md` lists them
+//! for users.
 
 use std::time::Duration;
 
@@ -24,7 +25,8 @@ pub(super) const LOG_TEXT_BYTES_MAX: usize = 256;
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long it may then take for the head of its first request.
 pub(super) const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a connection may have no request. It is longer than the 60 s of common load balancers, so that they close first.
+/// How long a connection may have no request. It is longer than the 60 s of common load balancers, so that they close
+/// first.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// How long a connection without a request may take to close in order.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -70,7 +72,8 @@ pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) const RETRY_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a backend may take to begin its response, unless the route has a timeout.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a backend's host may acknowledge or accept no data: for small requests, for HTTP/2, and for uploads and tunnels.
+/// How long a backend's host may acknowledge or accept no data: for small requests, for HTTP/2, and for uploads and
+/// tunnels.
 pub(super) const BACKEND_SILENCE_TIMEOUT: Duration = Duration::from_secs(6);
 pub(super) const H2C_SILENCE_TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) const BULK_SILENCE_TIMEOUT: Duration = Duration::from_secs(300);

@@ -1,4 +1,5 @@
-//! The listening sockets, on the daemon's side. The daemon keeps a copy of each, so that connections queue while no proxy runs.
+//! The listening sockets, on the daemon's side. The daemon keeps a copy of each, so that connections queue while no
+//! proxy runs.
 
 use std::{
     collections::BTreeMap,
@@ -46,7 +47,8 @@ impl Listeners {
     pub(super) fn reconcile(&mut self, wanted: &[Listen]) -> Bindings {
         let addresses: Vec<_> = wanted.iter().map(|listen| self.resolve(listen.address)).collect();
         for (_, listener) in self.0.extract_if(.., |address, _| !addresses.contains(address)) {
-            // Unlike closing, this also stops the proxy's copy, which could be in the way of a new address with this port.
+            // Unlike closing, this also stops the proxy's copy, which could be in the way of a new address with this
+            // port.
             let _ = socket::shutdown(listener.as_raw_fd(), Shutdown::Both);
         }
         let mut bindings = Bindings::default();

@@ -29,8 +29,8 @@ pub struct RouteStats {
     pub service: String,
     /// The responses by the class of their status, from 1xx to 5xx.
     pub responses: [u64; 5],
-    /// The responses by [duration](LogEntry::duration_us), not cumulative: a bucket for each of [`DURATION_BOUNDS_MS`], and one
-    /// for the rest.
+    /// The responses by [duration](LogEntry::duration_us), not cumulative: a bucket for each of [`DURATION_BOUNDS_MS`],
+    /// and one for the rest.
     pub duration_buckets: Vec<u64>,
     /// The sum of the durations.
     pub duration_sum_us: u64,

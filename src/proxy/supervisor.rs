@@ -1,8 +1,8 @@
 //! The proxy's process, from the daemon's side: starts, adopts, configures, replaces and stops it.
 //!
-//! A new proxy starts at a control socket of its own, and is configured before it gets the listening sockets. Then its control
-//! socket is renamed over that of its predecessor. A proxy whose control socket is gone drains by itself, so a daemon that
-//! dies between any two steps leaves no process that the next one cannot find or end.
+//! A new proxy starts with its own control socket, and is configured before it gets the listening sockets. Then its
+//! control socket is renamed over its predecessor's. A proxy whose control socket is gone drains by itself. So if the
+//! daemon dies between any two steps, it leaves no orphaned proxy.
 
 use std::{
     borrow::Cow,
@@ -82,10 +82,10 @@ impl Supervisor {
         Client::new(self.directory.join(CONTROL_SOCKET))
     }
 
-    /// Makes a proxy of this build listen at exactly these addresses, with these routes. Without `certificates` it keeps those
-    /// that it or its predecessor has. Once this returns, it sends no new request to a backend that is not listed.
+    /// Makes a proxy of this build listen at exactly these addresses, with these routes. Without `certificates`, the
+    /// proxy keeps its own or its predecessor's. Once this returns, it sends no new request to an unlisted backend.
     ///
-    /// If nothing has changed, this costs one round trip, which finds a proxy that has died or hangs. It is cancel safe.
+    /// If nothing has changed, this costs one round trip, which detects a dead or hung proxy. It is cancel safe.
     pub async fn apply(
         &mut self,
         listen: &[Listen],
@@ -257,10 +257,10 @@ impl Proxy {
         }
     }
 
-    /// Kills the process if a call timed out. After other errors it has exited or drains, and its id may be another's by now.
+    /// Kills the process if a call timed out. After other errors it has exited or drains, and its PID may be reused.
     async fn kill_if_hung(&mut self, error: &io::Error) {
         if error.kind() == io::ErrorKind::TimedOut && kill(self.process, Signal::SIGKILL).is_ok() {
-            // This fails when the process has closed its sockets.
+            // Waits for the exit: the call fails once the process has closed its sockets.
             let _ = self.channel.call::<()>(&Request::Drain).await;
         }
     }

@@ -58,7 +58,7 @@ pub(super) async fn add(
     Ok((StatusCode::CREATED, Json(stored.ok_or_else(|| not_found(&key.name))?)))
 }
 
-/// Checks a user's certificate or authority, and returns its key in the state.
+/// Checks a user's certificate or authority, and returns it with its id.
 fn parse_added(
     added: &wire::AddCertificate,
     now: WallTime,

@@ -24,10 +24,10 @@ use crate::{
     model::{HostName, NodeId},
 };
 
-/// How many requests are sent unless the client names a number.
+/// The default number of log entries.
 const TAIL_DEFAULT: usize = 100;
 
-/// How long a node may take to send its last requests.
+/// How long a node may take to send its last log entries.
 const TAIL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The pause before the log of a proxy is opened again: it may have been replaced, or not run yet.
@@ -94,7 +94,7 @@ pub(super) async fn log(
     let tail = query.tail.unwrap_or(TAIL_DEFAULT);
     let mut last: Vec<_> = join_all(logs.iter().map(|log| log.last(tail))).await.concat();
     last.sort_by_key(|entry| entry.request.as_ref().map(|request| request.at_ms));
-    // Warnings come first, and all of them stay.
+    // Warnings sort first. Keep all of them, and the last `tail` requests.
     let warnings = last.iter().take_while(|entry| entry.request.is_none()).count();
     last.drain(warnings..last.len().saturating_sub(tail).max(warnings));
     let followed = logs.into_iter().filter(|_| query.follow).map(NodeLog::follow);
@@ -102,7 +102,7 @@ pub(super) async fn log(
     Ok(app.stream_lines(permit, entries.map(Ok::<_, Infallible>)))
 }
 
-/// The access log of one node, as far as a client wants and may see it.
+/// The access log of one node, filtered by the client's query and access rights.
 #[derive(Clone)]
 struct NodeLog {
     app: App,

@@ -21,8 +21,8 @@ use crate::{
     topology::{deployed_routes, port_publisher},
 };
 
-/// Removes the routes that labels became from a model, while members cannot read them. So a project with such labels is
-/// deployed during an upgrade as it was before.
+/// Removes the routes derived from labels, if some members are too old to read routes. So a project with such labels
+/// can still be deployed during an upgrade.
 pub(super) fn leave_out_derived_routes(
     state: &ClusterState,
     model: &mut Value,

@@ -11,7 +11,7 @@ use crate::{certificates::bundle::first_certificate, model::WallTime};
 /// The directory of Let's Encrypt.
 pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
-/// What a user says about an account.
+/// The user's settings for an account.
 pub struct Registration {
     /// The address at which the authority reaches the user.
     pub email: String,

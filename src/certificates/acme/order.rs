@@ -102,7 +102,8 @@ impl Order {
         Ok(Self { session, order, host: host.clone(), kind, started: now })
     }
 
-    /// The challenge to present. `None`: the authority remembers an earlier proof.
+    /// The challenge to present. `None`: the authorization is not pending, usually because an earlier one is still
+    /// valid.
     pub async fn challenge(&mut self) -> Result<Option<Challenge>, OrderError> {
         let challenge = self.pending_challenge(false).await;
         challenge.map_err(|error| self.error(&error))

@@ -1,4 +1,4 @@
-//! Sorts the errors of an ACME authority (RFC 8555, section 6.7) by what the user must do about them.
+//! Classifies the errors of an ACME authority (RFC 8555, section 6.7) by what the user must do about them.
 
 use instant_acme::{Error, Problem};
 use jiff::fmt::rfc2822::DateTimeParser;

@@ -21,7 +21,7 @@ impl api::Acme for CertificateContext {
     ) -> BoxFuture<'_, Result<wire::AcmeAccount, Refusal>> {
         Box::pin(async move {
             let conflict = |why: &dyn std::fmt::Display| Refusal::Conflict(why.to_string());
-            // No account is created that could not be stored.
+            // Check first that the account can be stored, so that none is created in vain.
             self.view().state.supports(CERTIFICATES).map_err(|error| conflict(&error))?;
             let vault = self.vault.get().map_err(|error| conflict(&error))?;
             let current = self.stored_account().map_err(Refusal::Conflict)?;

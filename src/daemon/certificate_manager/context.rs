@@ -1,4 +1,4 @@
-//! What orders and the account use of the daemon.
+//! The parts of the daemon that certificate orders and the ACME account need.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::{
     state::{CertificateId, SecretPath},
 };
 
-/// What orders and the account use of the daemon.
+/// The parts of the daemon that certificate orders and the ACME account need.
 pub(in crate::daemon) struct CertificateContext {
     /// Sends requests to the node and to other members.
     pub(in crate::daemon) members: MemberContext,
@@ -21,7 +21,7 @@ pub(in crate::daemon) struct CertificateContext {
     pub(in crate::daemon) views: watch::Receiver<Arc<View>>,
     /// Seals and opens keys.
     pub(in crate::daemon) vault: Arc<SharedVault>,
-    /// Has the output of jobs for DNS records.
+    /// Provides the logs of jobs for DNS records.
     pub(in crate::daemon) runtime: Arc<dyn Runtime>,
     /// The daemon's clock.
     pub(in crate::daemon) clock: Clock,

@@ -1,5 +1,5 @@
-//! Looks after a managed certificate between orders: follows the authority's suggestion when to renew it (ARI, RFC
-//! 9773), and removes it once it is of no use.
+//! Maintains a managed certificate (one that the cluster orders) between orders: follows the authority's suggested
+//! renewal time (ARI, RFC 9773), and removes the certificate once it is unused and expired.
 
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ pub(super) async fn run(
     }
 }
 
-/// Whether a record has nothing that a route could use if it came back: no valid certificate, and no backoff.
+/// Whether a record can be removed: it has no valid certificate, no running backoff and no order in progress.
 fn has_run_out(record: &CertificateRecord, now: WallTime) -> bool {
     record.issued.as_ref().is_none_or(|issued| issued.not_after <= now)
         && record.failure.as_ref().is_none_or(|failure| failure.retry_at <= now)

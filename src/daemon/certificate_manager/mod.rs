@@ -1,5 +1,4 @@
-//! Obtains and renews the certificates that are this node's turn ([`View::order_delay`]), and manages the ACME
-//! [account].
+//! Obtains and renews certificates when it is this node's turn ([`View::order_delay`]), and manages the ACME [account].
 
 mod account;
 mod context;
@@ -38,10 +37,10 @@ const MAINTENANCE_INTERVAL: Millis = Millis::from_secs(6 * 3600);
 /// Starts the orders and checks that are due.
 pub(super) struct CertificateManager {
     context: Arc<CertificateContext>,
-    /// The running jobs, each of which ends with its host. A host has at most one.
+    /// The running orders and checks. Each returns its host, and a host has at most one.
     jobs: FuturesUnordered<BoxFuture<'static, HostName>>,
     busy_hosts: BTreeSet<HostName>,
-    /// Since when this node has seen each due order as due.
+    /// For each due order: when this node first saw that it is due.
     due_since: BTreeMap<HostName, Moment>,
     /// For each managed certificate: the end of its validity, and when it was last maintained.
     maintained: BTreeMap<HostName, (Option<WallTime>, Moment)>,

@@ -1,4 +1,7 @@
-//! One order of a certificate: the claim, the proof to the authority, and the record of the result.
+//! Carries out one order of a certificate: claims it, answers the authority's challenge, and records the result.
+//!
+//! A *claim* is a lease on the order, stored in the certificate's record. A node *hands over* its claim if the job for
+//! DNS records can run only on another node.
 
 use std::{sync::Arc, time::Duration};
 
@@ -91,7 +94,7 @@ impl OrderJob {
     }
 
     /// Waits until the proxies of all nodes know of this node's claim, and so can answer its challenge. Returns whether
-    /// the claim still stands: of concurrent ones, all nodes keep the same.
+    /// this node still has the claim. If several nodes claim at once, the same claim wins on all nodes.
     async fn confirm(&self) -> bool {
         let Some(attempt) = self.own_attempt() else { return false };
         self.context.members.confirm_order(&self.key.name, attempt).await;
@@ -192,8 +195,8 @@ impl OrderJob {
         Ok(CertificateRequest::Issued(self.key.name.clone(), info, sealed))
     }
 
-    /// Records the result. It tries for as long as this node has the claim, as another order would count against the
-    /// authority's limits.
+    /// Records the result. Retries as long as this node has the claim, because another order would count against the
+    /// authority's rate limits.
     async fn record(&self, request: CertificateRequest) {
         while let Err(error) = self.context.request(request.clone()).await {
             if self.own_attempt().is_none() {

@@ -96,7 +96,7 @@ impl Listeners {
         }
     }
 
-    /// Forgets the programs that have not listened for so long that they are not just restarting.
+    /// Forgets the programs that stopped listening long enough ago to rule out a restart.
     async fn forget_ended_holders(&mut self) {
         for (&address, holder) in &mut self.holders {
             if HOLDER_CHECK_INTERVAL <= holder.last_checked.elapsed() {

@@ -65,7 +65,7 @@ struct ProxyState {
     listeners: Vec<wire::HttpListener>,
     /// Why it could not be started or configured.
     error: Option<String>,
-    /// Whether a proxy still serves requests, by an earlier configuration.
+    /// Whether the update failed, but a proxy still runs with an earlier configuration.
     is_outdated: bool,
 }
 
@@ -179,7 +179,7 @@ impl HttpLoop {
         let error = result.as_ref().err().map(ToString::to_string);
         let is_outdated = error.is_some() && self.inner.client.stats().await.is_ok();
         if error.is_some() && !is_outdated {
-            // Clients are refused, and do not wait at sockets from which nobody accepts. The first error is reported.
+            // Close the sockets, so that clients are refused instead of left waiting. Only the first error is reported.
             let _ = self.supervisor.stop().await;
         }
         let applied = result.ok().flatten();

@@ -1,4 +1,4 @@
-//! Opens the sealed certificates that the proxy serves, and prepares its answers to ACME challenges.
+//! Opens (decrypts) the stored certificates that the proxy serves, and prepares its answers to ACME challenges.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -27,7 +27,7 @@ pub(super) struct ServedCertificates {
 /// What the certificates are made from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Inputs {
-    /// The secrets of the certificates, by falling precedence.
+    /// The secrets of the certificates, highest precedence first.
     certificates: Vec<(CertificateId, SecretVersion)>,
     account: Option<SecretVersion>,
     /// The digests of pending TLS-ALPN-01 challenges.
@@ -86,7 +86,7 @@ struct Opener {
 }
 
 impl Opener {
-    /// Opens the certificates that are not `known`. Fails only for a key that this node may still get.
+    /// Opens the certificates that are not `known`. Fails only if the secrets are locked, or a cluster key is missing.
     fn open_all(
         &self,
         inputs: &Inputs,

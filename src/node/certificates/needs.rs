@@ -1,8 +1,11 @@
 //! Which hosts need a certificate, where each gets it from, and whose turn it is to order one.
 //!
-//! There is no leader. For each host, the living nodes stand in the order of a hash. The first one claims an order that
-//! is due, in the certificate's record, and each further one waits [`ORDER_TIME_MAX`] longer than the one before it. So
-//! a node that dies, or cannot order, only delays the certificate.
+//! There is no leader. For each host, the living nodes are ranked by a hash. When an order is due, the first node
+//! claims it, and each further node waits [`ORDER_TIME_MAX`] longer than the previous one. So a node that dies, or
+//! cannot order, only delays the certificate.
+//!
+//! A *claim* is a lease on an order, stored in the certificate's record. A *managed* certificate is one that the
+//! cluster orders and renews. A *DNS hook* is a user's job that publishes the TXT record of a DNS-01 challenge.
 
 use std::{
     cmp::Reverse,
@@ -20,7 +23,7 @@ use crate::{
 /// How long a claim to an order lasts.
 pub const ORDER_TIME_MAX: Millis = Millis::from_secs(300);
 
-/// How wrong the clock of a node that orders may be. It is far less than the spans of claims and backoffs.
+/// The largest clock error with which a node still orders. It is far shorter than a claim or a backoff.
 const CLOCK_ERROR_TOLERATED: Millis = Millis::from_secs(30);
 
 /// The longest pause that an authority can ask for.
@@ -127,8 +130,9 @@ fn added_certificates(state: &ClusterState, now: WallTime) -> Vec<(&CertificateI
     added.into_iter().map(|(key, issued)| (key, &issued.names[..])).collect()
 }
 
-/// Whether a node may claim the order of a certificate: there is none or it is to be renewed, no backoff is under way,
-/// and no other node has a claim. A time that only a wrong clock can have written holds nothing back.
+/// Whether a node may claim the order of a certificate: the certificate is missing or due for renewal, no backoff is
+/// running, and no other node has a claim. A deadline is ignored if it is so far ahead that its writer's clock was
+/// wrong.
 pub(super) fn is_order_due(
     record: Option<&CertificateRecord>,
     node: NodeId,
@@ -183,8 +187,8 @@ impl View {
         needs
     }
 
-    /// The certificates that the proxy serves, by falling precedence. A managed one is left out while another one covers
-    /// its host, as it is not renewed then.
+    /// The certificates that the proxy serves, highest precedence first. A managed one is left out if a route has its
+    /// host and another valid certificate covers that host, as it is not renewed then.
     #[must_use]
     pub fn served_certificates(&self, now: WallTime) -> Vec<CertificateId> {
         let (needs, records) = (self.certificate_needs(now), self.state.certificates());
@@ -241,8 +245,8 @@ impl View {
         Some(Millis(ORDER_TIME_MAX.0.saturating_mul(position as u64)))
     }
 
-    /// Whether this node looks after a host's certificate between orders: it asks the authority when to renew it, and
-    /// removes it once it is of no use.
+    /// Whether this node maintains a host's certificate between orders: it asks the authority when to renew it, and
+    /// removes it once it is unused and expired.
     #[must_use]
     pub fn maintains_certificate(&self, host: &HostName) -> bool {
         self.order_queue(host).first() == Some(&self.me)

@@ -1,7 +1,8 @@
 //! Handles requests about the HTTP proxy's certificates: users' changes, and the steps of this node's orders.
 //!
-//! The steps of an order are derived writes. So a certificate that another node has stored meanwhile, or a user's
-//! change, wins over them.
+//! An order begins with a *claim*: a lease in the certificate's record. The claim, its updates and a failure are
+//! *derived writes*, which lose against concurrent ordinary writes, such as a newly issued certificate or a user's
+//! change.
 
 use std::sync::Arc;
 
@@ -23,8 +24,8 @@ use crate::{
 pub const CERTIFICATES: Feature =
     Feature { name: "certificates", encoding_version: EncodingVersion(5), first_release: "0.2" };
 
-/// The pause after the first failed order. It triples with each further one, which stays within the five failed
-/// validations an hour that Let's Encrypt allows for a name.
+/// The backoff after the first failed order. It triples with each further failure, as Let's Encrypt allows only five
+/// failed validations an hour for a name.
 const BACKOFF_FIRST: Millis = Millis::from_secs(5 * 60);
 
 const BACKOFF_MAX: Millis = Millis::from_secs(6 * 3600);
@@ -100,7 +101,7 @@ fn secret_change(store: &Store, path: SecretPath, sealed: SealedSecret) -> Resul
     Ok(Change::Secret(path, Some(Arc::new(wrapped))))
 }
 
-/// Stores a certificate and its key. A new authority replaces the managed certificates of its domain.
+/// Stores a certificate and its key. A new authority makes the managed certificates of its domain due for renewal.
 fn store_certificate(
     store: &mut Store,
     key: CertificateId,

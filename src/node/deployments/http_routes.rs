@@ -36,8 +36,8 @@ pub(super) fn route_errors(
     errors
 }
 
-/// The routes of a service that are for the same requests as a route of another project, each with that route and a
-/// description of the conflict.
+/// The routes of a service that match the same requests as a route of another project, as tuples of the service's
+/// route, the other route and an error.
 pub fn route_conflicts<'a>(
     project: &ProjectSpec,
     service: &'a ServiceSpec,

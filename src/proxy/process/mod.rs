@@ -1,4 +1,5 @@
-//! The proxy's process. Its main thread answers the control socket, so that no request waits while a configuration is prepared.
+//! The proxy's process. Its main thread answers the control socket, so that no request waits while a configuration is
+//! prepared.
 
 mod sandbox;
 mod workers;
@@ -51,8 +52,8 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(2);
 /// The descriptors that are kept for listeners, event loops and control connections.
 const RESERVED_DESCRIPTORS: u64 = 256;
 
-/// Runs the proxy until it has drained. It drains when the daemon says so, on `SIGTERM`, and when the file of its control
-/// socket is deleted or replaced.
+/// Runs the proxy until it has drained. It drains when the daemon says so, on `SIGTERM`, and when the file of its
+/// control socket is deleted or replaced.
 ///
 /// The calling process must have one thread, and must not use any descriptor but the standard streams.
 #[must_use]
@@ -68,7 +69,7 @@ pub fn serve(control: &Path) -> ExitCode {
 
 fn run(control: &Path) -> io::Result<()> {
     sandbox::close_inherited_descriptors()?;
-    // Signals for the daemon's process group are not for the proxy. This fails if a shell has made it a group's leader.
+    // Leave the daemon's process group, to avoid its signals. This fails if the proxy is a group leader already.
     let _ = setsid();
     umask(Mode::S_IRWXG | Mode::S_IRWXO);
     let build = Build::of_program(Path::new("/proc/self/exe"))?;
@@ -92,7 +93,7 @@ fn run(control: &Path) -> io::Result<()> {
     })
 }
 
-/// Returns how many clients the limit allows, each with a connection to a backend.
+/// Raises the limit on open files. Returns how many clients it allows, each with a connection to a backend.
 fn raise_descriptor_limit() -> io::Result<u32> {
     let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, hard, hard)?;
@@ -110,7 +111,8 @@ struct Process {
 }
 
 impl Process {
-    /// Answers the daemon until it is time to drain. Then it closes all control connections, so the daemon starts a successor.
+    /// Answers the daemon until it is time to drain. Then it closes all control connections, so the daemon starts a
+    /// successor.
     async fn serve_control(&'static self, listener: UnixListener, file: &File) -> io::Result<()> {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut sessions = JoinSet::new();

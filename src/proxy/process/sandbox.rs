@@ -1,5 +1,4 @@
-//! Takes from the process all that it does not need to forward requests. It parses what anybody sends, so it is the part of Fizz
-//! that is most likely to be attacked.
+//! Drops the privileges of the proxy's process. It parses untrusted input, so it is the most exposed part of Fizz.
 
 use std::{
     fs::{self, DirBuilder},
@@ -27,7 +26,7 @@ pub(super) fn close_inherited_descriptors() -> io::Result<()> {
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
         .collect();
     for descriptor in descriptors.into_iter().filter(|fd| libc::STDERR_FILENO < *fd) {
-        // That of the listing itself is closed already.
+        // The descriptor of the directory listing is closed already.
         let _ = close(descriptor);
     }
     Ok(())
@@ -54,7 +53,7 @@ pub(super) fn enter(empty: &Path) -> io::Result<()> {
 fn become_nobody() -> nix::Result<()> {
     let (user, group) = (Uid::from_raw(NOBODY), Gid::from_raw(NOBODY));
     match setresgid(group, group, group) {
-        // A user namespace without that id, as an ordinary user makes it: its root is that user.
+        // In a user namespace that does not map `nobody`, root is already an ordinary user of the host.
         Err(Errno::EINVAL) => return Ok(()),
         result => result?,
     }
@@ -62,12 +61,13 @@ fn become_nobody() -> nix::Result<()> {
     setresuid(user, user, user)
 }
 
-/// Clears the capabilities that a change of the user has not cleared, such as the ambient ones of a user other than root.
+/// Clears the capabilities that a change of the user has not cleared, such as the ambient ones of a user other than
+/// root.
 fn clear_capabilities() -> nix::Result<()> {
     let mut header = [CAPABILITY_VERSION, 0];
     let sets = [0_u32; 6];
-    // SAFETY: both arrays outlive the call. They have the layouts of a `__user_cap_header_struct` for this thread, and of the two
-    // `__user_cap_data_struct` that version 3 reads.
+    // SAFETY: both arrays outlive the call. They have the layouts of a `__user_cap_header_struct` for this thread, and
+    // of the two `__user_cap_data_struct` that version 3 reads.
     let result = unsafe { libc::syscall(libc::SYS_capset, header.as_mut_ptr(), sets.as_ptr()) };
     Errno::result(result).map(drop)
 }

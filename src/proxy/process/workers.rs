@@ -1,7 +1,7 @@
 //! The threads that serve connections, and the tasks that accept connections for them.
 //!
-//! As in nginx and Envoy, each worker has its own event loop and its own connections to backends, and a connection stays with
-//! its worker. So a request wakes no other thread, which a work-stealing runtime does all the time.
+//! As in nginx and Envoy, each worker has its own event loop and its own connections to backends, and a connection
+//! stays with its worker. So a request wakes no other thread, which a work-stealing runtime does all the time.
 
 use std::{
     future::pending,
@@ -113,7 +113,8 @@ pub(super) struct Acceptors {
 }
 
 impl Acceptors {
-    /// Accepts connections at a socket. The first worker does that, so that a proxy with little load uses one thread only.
+    /// Accepts connections at a socket. The first worker does that, so that a proxy with little load uses one thread
+    /// only.
     pub(super) fn add(
         &mut self,
         workers: &'static Workers,

@@ -41,8 +41,7 @@ impl Ranges {
     }
 }
 
-/// Checks passwords. A hash is slow by design and comes with each request, so it runs on another thread, and only once for a
-/// correct password.
+/// Checks passwords. Hashing is slow by design, so it runs on another thread, and correct passwords are cached.
 #[derive(Debug)]
 pub(super) struct Authenticator {
     /// The MACs of correct passwords together with their hashes. A changed hash matches none of them.
@@ -86,7 +85,7 @@ impl Authenticator {
         if is_cached() {
             return Ok(());
         }
-        // The permit goes with the hash, which continues if the client leaves.
+        // The permit moves into the task, which continues if the client leaves.
         match spawn_blocking(move || (verify(&password, &hash), running)).await {
             Ok((true, _running)) if is_known => {
                 let mut cache = lock(&self.cache);
@@ -111,7 +110,7 @@ fn parse_credentials(header: &HeaderValue) -> Option<(String, Vec<u8>)> {
     Some((str::from_utf8(&decoded[..colon]).ok()?.to_owned(), decoded[colon + 1..].to_vec()))
 }
 
-/// Whether a password has a hash. No password has a hash of an unknown format.
+/// Whether a password matches a hash. A hash of an unknown format matches none.
 fn verify(password: &[u8], hash: &str) -> bool {
     let is_equal =
         |ours: String, theirs: &str| bool::from(ours.as_bytes().ct_eq(theirs.as_bytes()));

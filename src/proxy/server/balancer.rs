@@ -55,8 +55,8 @@ impl Member {
         self.weight.max(1).into()
     }
 
-    /// The member with the lowest score gets a client. The scores are exponentially distributed with the share as their rate,
-    /// so a member wins in proportion to it. They are integers, so that all nodes agree.
+    /// The rendezvous score for a client; the lowest wins. Scores are exponentially distributed with the share as their
+    /// rate, so a member wins in proportion to its share. They are integers, so that all nodes agree.
     fn score(&self, client: IpAddr) -> u64 {
         let backend = self.upstream.endpoint.address;
         let hash = hash_address(hash_address(backend.port().into(), backend.ip()), client);
@@ -65,7 +65,8 @@ impl Member {
 }
 
 impl Balancer {
-    /// `turn` is the number of requests that the route has had, so that frequent changes do not favour the first backend.
+    /// `turn` is the number of requests that the route has had, so that frequent changes do not favour the first
+    /// backend.
     pub(super) fn new(members: Vec<Member>, turn: u64) -> Self {
         Self { members, turn: AtomicU64::new(turn) }
     }

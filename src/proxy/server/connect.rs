@@ -41,8 +41,8 @@ pub(super) struct Endpoint {
     pub(super) proxy_protocol: bool,
 }
 
-/// What a connection is used for. The kernel has one timeout for a dead host and for a backend that does not read, so only
-/// connections for small requests can have a short one.
+/// What a connection is used for. The kernel has one timeout for a dead host and for a backend that does not read, so
+/// only connections for small requests can have a short one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Usage {
     SmallRequests,

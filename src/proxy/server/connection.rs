@@ -1,7 +1,7 @@
 //! The connection of a client, from the handshake to its orderly end.
 //!
-//! A connection has one timer for all its timeouts. Requests only note their [`Activity`], and the timer finds out what is due
-//! when it fires.
+//! A connection has one timer for all its timeouts. Requests only record their [`Activity`]. When the timer fires, it
+//! checks which timeout has expired.
 
 use std::{io, net::SocketAddr, pin::Pin, sync::Arc};
 
@@ -145,7 +145,7 @@ impl Watchdog<'_> {
                 shutdown_at = Some(now);
                 continue;
             }
-            // A request that ends does not wake this loop, so it looks again before the idle time can be over.
+            // The end of a request does not wake this loop, so check again before the idle timeout can expire.
             let recheck = if draining_since.is_some() { DRAIN_IDLE_TIMEOUT } else { IDLE_TIMEOUT };
             tokio::select! {
                 biased;
@@ -169,7 +169,7 @@ impl Watchdog<'_> {
             (None, Some(since)) if self.protocol == Protocol::Http2 => (since, Action::Shutdown),
             _ if 0 < activity.open_requests => (last + STALL_TIMEOUT, Action::Abort),
             (Some(since), _) => (last.max(since) + CLOSE_TIMEOUT, Action::Abort),
-            // Clients of gRPC connect long before their first call.
+            // HTTP/2 is exempt, as gRPC clients connect long before their first call.
             (None, _) if activity.had_body.is_none() && self.protocol == Protocol::Http1 => {
                 (last + FIRST_REQUEST_TIMEOUT, Action::Abort)
             }

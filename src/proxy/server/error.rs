@@ -4,7 +4,7 @@ use std::{error::Error as _, fmt::Write, io, iter};
 
 use hyper::StatusCode;
 
-/// The message is the body of the response. The sources, which tell about backends, are only logged.
+/// The message is the body of the response. The sources reveal details of backends, so they are only logged.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
     #[error("the request must name one valid host")]

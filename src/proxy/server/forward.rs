@@ -1,7 +1,7 @@
 //! Forwards a request to a backend, and its response to the client.
 //!
-//! A request is tried a second time only if that cannot repeat an effect (RFC 9110, section 9.2.2): if nothing of it was sent,
-//! or if it is idempotent, has no body and got no answer.
+//! A request is tried a second time only if that cannot repeat an effect (RFC 9110, section 9.2.2): if nothing of it
+//! was sent, or if it is idempotent, has no body and got no answer.
 
 use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 

@@ -159,7 +159,8 @@ fn check_framing(head: &Parts) -> Result<(), Error> {
     }
 }
 
-/// The key authorization for an HTTP-01 challenge (RFC 8555, section 8.3). It depends on no order, so every node can answer.
+/// The key authorization for an HTTP-01 challenge (RFC 8555, section 8.3). It depends on no order, so every node can
+/// answer.
 fn answer_challenge(server: &Server, router: &Router, host: &str, path: &str) -> Option<String> {
     let token = path.strip_prefix(ACME_CHALLENGE_PREFIX)?;
     // The token is echoed, so it must not be markup.

@@ -1,5 +1,5 @@
-//! The headers that a proxy removes (RFC 9110, section 7.6.1), those that tell a backend about the client (RFC 7239 and its
-//! predecessors), and those that a route changes.
+//! The headers that a proxy removes (RFC 9110, section 7.6.1), those that tell a backend about the client (RFC 7239 and
+//! its predecessors), and those that a route changes.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -69,7 +69,7 @@ fn is_hop_by_hop(name: &str) -> bool {
     )
 }
 
-/// Whether backends take a header for the word of a proxy. CGI and its heirs read `_` as `-`.
+/// Whether backends trust a header to come from a proxy. CGI and similar interfaces read `_` as `-`.
 pub(super) fn is_forwarding(name: &str) -> bool {
     let begins_with = |prefix: &str| {
         let dashed = name.bytes().map(|byte| if byte == b'_' { b'-' } else { byte });
@@ -102,7 +102,7 @@ fn append(headers: &mut HeaderMap, name: &HeaderName, element: &[u8]) {
     set(headers, name, joined);
 }
 
-/// Where a request comes from, as far as the proxy believes it.
+/// The origin of a request: the peer, or the client that a trusted proxy reports.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Origin {
     pub(super) client: IpAddr,
@@ -117,7 +117,7 @@ impl Origin {
         Self { client: downstream.peer.ip(), scheme: downstream.scheme, is_relayed: false }
     }
 
-    /// Follows `X-Forwarded-For` from its end, as long as the address that vouches for an entry is trusted.
+    /// If the peer is trusted, reads `X-Forwarded-For` from the right. The first untrusted address is the client.
     pub(super) fn resolve(mut self, headers: &HeaderMap, trusted: &Ranges) -> Self {
         self.is_relayed = trusted.contains(self.client);
         if !self.is_relayed {

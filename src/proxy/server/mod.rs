@@ -1,9 +1,9 @@
 //! The path of a request through the proxy.
 //!
-//! 1. `connection` performs the handshake (`tls`), runs hyper's server, and closes the connection when `downstream` says so.
-//! 2. `handler` reads the request's `host` and `path`, finds its `route` in the `router`, and checks the client (`auth`).
-//! 3. `forward` rewrites the `headers`, lets the `balancer` select an `upstream`, and sends the request on a connection from
-//!    the upstream's pool or from `connect`. Both directions are streamed (`upload`, `response`).
+//! 1. `connection` performs the handshake (`tls`), runs hyper's server, and closes idle connections (`downstream`).
+//! 2. `handler` reads the `host` and `path`, finds the `route` in the `router`, and checks the client (`auth`).
+//! 3. `forward` rewrites the `headers`, lets the `balancer` select an `upstream`, and sends the request on a pooled
+//!    connection or a new one (`connect`). Both directions are streamed (`upload`, `response`).
 //! 4. `telemetry` counts and logs the request.
 
 mod error;

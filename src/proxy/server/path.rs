@@ -1,12 +1,12 @@
-//! The normal form of paths (RFC 3986, section 6.2.2). Routes are matched against it, and backends get it, so that no spelling
-//! of a path reaches a backend by the wrong route.
+//! The normal form of paths (RFC 3986, section 6.2.2). Routes are matched against it, and backends get it, so that no
+//! spelling of a path reaches a backend by the wrong route.
 
 use std::borrow::Cow;
 
 use super::error::Error;
 
-/// Decodes the escapes of unreserved characters, writes the others in upper case, escapes what is not ASCII, merges slashes,
-/// and resolves dot segments.
+/// Decodes the escapes of unreserved characters, writes the others in upper case, escapes what is not ASCII, merges
+/// slashes, and resolves dot segments.
 pub(super) fn normalize(path: &str) -> Result<Cow<'_, str>, Error> {
     if !path.starts_with('/') {
         return Err(Error::InvalidPath);
@@ -29,8 +29,8 @@ pub(super) fn normalize(path: &str) -> Result<Cow<'_, str>, Error> {
     Ok(Cow::Owned(join(segments, is_directory)))
 }
 
-/// How the most lenient backend reads a normalized path, if that can differ: `%2F` and `\` are slashes to it, and it ignores
-/// `;parameters`, as Tomcat does. Fails if that reveals a dot segment.
+/// How the most lenient backend reads a normalized path, if that can differ: `%2F` and `\` are slashes to it, and it
+/// ignores `;parameters`, as Tomcat does. Fails if that reveals a dot segment.
 ///
 /// The proxy cannot forward this reading, as other backends depend on the difference: GitLab's API has `%2F` in names.
 pub(super) fn lenient_reading(path: &str) -> Result<Option<String>, Error> {

@@ -71,8 +71,8 @@ impl Route {
             && (&self.path, self.tls, self.protocol) == (&other.path, other.tls, other.protocol)
     }
 
-    /// Splits a normalized path into the prefix that is removed, and the path for the backend. The prefix ends within a segment
-    /// only if the route's path can.
+    /// Splits a normalized path into the prefix that is removed, and the path for the backend. The prefix ends within a
+    /// segment only if the route's path can.
     pub(super) fn strip<'a>(&self, path: &'a str) -> Result<Option<(&str, Cow<'a, str>)>, Error> {
         let Some(prefix) = self.strip.as_deref() else { return Ok(None) };
         let rest = match path.strip_prefix(prefix) {

@@ -17,7 +17,7 @@ use crate::proxy::config::{self, Routes, Scheme};
 
 #[derive(Debug, Default)]
 pub(super) struct Router {
-    /// The routes of each host, and those of any host, by falling precedence.
+    /// The routes of each host, and those of any host, highest precedence first.
     by_host: HostMap<Vec<Arc<Route>>>,
     any_host: Vec<Arc<Route>>,
     pub(super) upstreams: BTreeMap<Endpoint, Arc<Upstream>>,
@@ -79,7 +79,7 @@ impl Router {
             })
         };
         let route = find(path).ok_or(Error::NoRoute)?;
-        // A backend may read `/admin%2Fusers` as a path of a route with a password, which this request would have bypassed.
+        // A backend may read `/admin%2Fusers` as `/admin/users`, which would bypass the password of `/admin`.
         match path::lenient_reading(path)?.and_then(|path| find(&path)) {
             Some(other) if other.is_restricted() && !Arc::ptr_eq(route, other) => {
                 Err(Error::AmbiguousPath)

@@ -85,7 +85,7 @@ impl Server {
         }
     }
 
-    /// Asks all clients to reconnect. Idle connections to backends are closed, as nobody will say when a backend leaves.
+    /// Asks all clients to reconnect. Stops pooling connections to backends, as a draining proxy gets no more updates.
     pub(in crate::proxy) fn drain(&self) {
         self.draining_since.get_or_init(Instant::now);
         self.drain_signals.iter().for_each(CancellationToken::cancel);

@@ -1,4 +1,5 @@
-//! TLS towards clients, with certificates selected by SNI (RFC 6066) and answers to TLS-ALPN-01 (RFC 8737), and towards backends.
+//! TLS towards clients, with certificates selected by SNI (RFC 6066) and answers to TLS-ALPN-01 (RFC 8737), and towards
+//! backends.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -101,7 +102,7 @@ impl ResolvesServerCert for Swap<CertificateStore> {
     }
 }
 
-/// The groups are named, as P-384 costs several times as much and rustls may prefer it.
+/// Lists the key exchange groups explicitly, as P-384 costs several times as much and rustls may prefer it.
 fn provider() -> Arc<CryptoProvider> {
     let kx_groups = vec![ring::kx_group::X25519, ring::kx_group::SECP256R1];
     Arc::new(CryptoProvider { kx_groups, ..ring::default_provider() })
@@ -127,7 +128,7 @@ pub(super) fn connector() -> Result<TlsConnector, rustls::Error> {
     Ok(Arc::new(config).into())
 }
 
-/// Accepts every backend. Containers have self-signed certificates, and the network decides who has a backend's address.
+/// Accepts any certificate. Containers have self-signed ones, and the network controls who has a backend's address.
 #[derive(Debug)]
 struct AnyCertificate;
 

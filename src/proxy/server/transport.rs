@@ -19,7 +19,8 @@ trait Stream: AsyncRead + AsyncWrite + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Send> Stream for T {}
 
-/// With a bare trait object, rustc cannot prove that a future with hyper's connection is `Send` (rust-lang/rust#102211).
+/// With a bare trait object, rustc cannot prove that a future with hyper's connection is `Send`
+/// (rust-lang/rust#102211).
 pub(super) struct Transport(Pin<Box<dyn Stream>>);
 
 impl AsyncRead for Transport {

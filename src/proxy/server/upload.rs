@@ -1,4 +1,5 @@
-//! The body of a request on its way to a backend. It reports its progress, as the time for a response counts from its last part.
+//! The body of a request on its way to a backend. It reports its progress, as the response timeout counts from its last
+//! part.
 
 use std::{
     pin::Pin,

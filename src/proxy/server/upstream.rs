@@ -1,4 +1,5 @@
-//! What the proxy knows about a backend, across routes and configurations: its pooled connections, and whether it is ejected.
+//! What the proxy knows about a backend, across routes and configurations: its pooled connections, and whether it is
+//! ejected.
 
 use std::sync::{
     Arc, Mutex,
@@ -18,7 +19,7 @@ pub(super) struct Upstream {
     pub(super) endpoint: Endpoint,
     /// A pool for each worker, with the connection that was used last at the end. `None` if connections are not reused.
     pools: Box<[Mutex<Option<Vec<Pooled>>>]>,
-    /// Whether `ejected_until` counts. Each request asks each of its backends, and this spares it the locks.
+    /// Whether `ejected_until` applies. Each request checks all backends of its route, and this flag avoids the lock.
     has_failed: AtomicBool,
     ejected_until: Mutex<Instant>,
 }
@@ -31,7 +32,7 @@ struct Pooled {
 
 impl Upstream {
     pub(super) fn new(endpoint: Endpoint, workers: usize) -> Self {
-        // With the PROXY protocol a connection speaks for one client.
+        // With the PROXY protocol a connection belongs to one client, so it is not pooled.
         let pool = |_| Mutex::new((!endpoint.proxy_protocol).then(Vec::new));
         Self {
             endpoint,
@@ -71,7 +72,7 @@ impl Upstream {
         }
     }
 
-    /// Takes a connection from a worker's pool. One of HTTP/2 also stays there.
+    /// Takes a connection from a worker's pool. An HTTP/2 connection is shared, and stays in the pool.
     pub(super) fn check_out(
         &self,
         worker: usize,
