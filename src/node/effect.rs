@@ -20,8 +20,8 @@ use crate::{
 
 /// An action that a node asks the daemon to carry out.
 ///
-/// All effects may be repeated. `Launch`, `Start`, `Reconnect`, `Stop` and `Remove` are operations on a container: each
-/// is answered by one [`super::Event::OperationFinished`], and a container has at most one in progress.
+/// All effects may be repeated. `Launch`, `Start`, `ReconnectNetworks`, `Stop` and `Remove` are operations on a
+/// container: each is answered by one [`super::Event::OperationFinished`], and a container has at most one in progress.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
     /// Commit these updates of the state to disk, all or none. The daemon carries out the other effects of a step only

@@ -28,7 +28,7 @@ pub struct View {
     pub state: Arc<ClusterState>,
     /// The decoded specs of the deployments.
     pub projects: BTreeMap<ProjectName, Arc<ProjectSpec>>,
-    /// The specs of other templates of services with HTTP routes, which containers may still have.
+    /// The specs of earlier versions of services with HTTP routes, as containers of these versions may still run.
     pub template_specs: TemplateSpecs,
     /// The current activity of each container that has one.
     pub activities: BTreeMap<ContainerId, Activity>,

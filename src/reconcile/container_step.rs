@@ -78,7 +78,8 @@ pub(super) struct ReplicaContext<'a> {
     pub(super) me: NodeId,
     /// What a start waits for, if anything.
     pub(super) blocked: Option<&'a Arc<str>>,
-    /// The same, but only if the wait will end without help. Nothing else delays a restart by the restart policy.
+    /// Like `blocked`, but `None` if the wait would not end without help. A restart by the restart policy waits for
+    /// this instead of `blocked`.
     pub(super) restart_waits_for: Option<&'a Arc<str>>,
     /// What must be created first, if anything.
     pub(super) missing_dependency: Option<&'a Arc<str>>,

@@ -1,4 +1,6 @@
-//! A container's record together with what its node knows about it.
+//! A container's record together with what this node knows about it.
+//!
+//! A container is *withdrawn* if its node stops it while its service should run, as in an update or a drain.
 
 use crate::{
     model::{
@@ -25,7 +27,7 @@ pub struct ContainerView<'a> {
     pub is_job: bool,
     /// Whether it must not start before a client has attached to it.
     pub waits_for_attach: bool,
-    /// For a singleton: whether this node has held the right to run it since it last ran here.
+    /// For a singleton: whether this node has held the quorum without a gap since the container last ran here.
     pub lease_held: bool,
     /// The state of the containers whose namespaces it shares.
     pub shared_namespaces: SharedNamespaces,
@@ -65,8 +67,8 @@ impl ContainerView<'_> {
     /// health check.
     pub(super) fn has_applied_requests(&self, service: &ServiceRecord) -> bool {
         let has_completed = self.is_job && self.is_completed();
-        // A container that is still running after a stop request is marked as having carried out a start request only
-        // once it has ended. Nothing waits for that.
+        // A container that survived a stop request records later start requests only after it has ended. They count as
+        // applied here, so that nothing waits for its end.
         let has_ignored_stop = self.record.stopped_on_request && self.record.state.is_up();
         let has_handled_start_requests =
             has_completed || has_ignored_stop || self.record.has_handled_start_requests(service);
@@ -86,7 +88,7 @@ impl ContainerView<'_> {
         self.alive && self.record.state.is_up()
     }
 
-    /// Whether its process is alive and healthy ([`ContainerRecord::is_healthy`]), as its service should be.
+    /// Whether its process is alive and healthy ([`ContainerRecord::is_healthy`]).
     pub(super) fn is_healthy(&self) -> bool {
         self.alive && self.record.is_healthy()
     }

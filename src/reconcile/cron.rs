@@ -1,8 +1,8 @@
 //! Scheduled runs: one run of a service at each tick of its schedule.
 //!
-//! Every member computes the ticks from the clock. A run's slot is its scheduled time. The run is placed like any
-//! replica, so that one node starts it, and its record tells the other nodes. During a partition each side starts its
-//! own run.
+//! Every member computes the ticks from the clock. A run's slot (its replica number) is its scheduled time. The run is
+//! placed like any replica, so that one node starts it, and its record tells the other nodes. During a partition each
+//! side starts its own run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,15 +18,15 @@ use crate::{
 /// How many of the last completed runs are kept, and how many of the last failed ones.
 const KEPT_MAX: usize = 3;
 
-/// How late a run may start without counting as missed. Within this time the members learn whether the node that was to
-/// start it has died.
+/// How late a run may start without counting as missed. This leaves the members time to detect that the assigned node
+/// has died.
 const LATE_MAX: Millis = Millis::from_secs(60);
 
 /// How far ahead of this node's clock a recorded tick may be. A tick further ahead comes from a clock that was wrong.
 const AHEAD_MAX_MINUTES: u32 = 60;
 
-/// The tick whose run is to start now. `after`: the last tick before the service was scheduled; `recorded`: the ticks
-/// with recorded runs; `is_running`: whether a run has not ended.
+/// The tick whose run is to start now. `after`: only ticks after this minute may run; `recorded`: the ticks with
+/// recorded runs; `is_running`: whether a run has not ended.
 fn due_tick(
     cron: &CronSpec,
     after: ScheduledTime,
@@ -64,8 +64,7 @@ pub(super) fn is_finished(container: &ContainerRecord, restart: RestartSpec) -> 
 }
 
 /// The runs of a scheduled service: the run that is due, the runs in progress, and the last finished ones. A finished
-/// run is kept for longer if another run of the same tick was started on a node whose result may never arrive.
-/// Otherwise the tick would run again.
+/// run is also kept while its tick has an unfinished duplicate, as on a dead node. Otherwise the tick would run again.
 pub(super) fn runs<'a>(
     service: &ServiceRecord,
     cron: &CronSpec,

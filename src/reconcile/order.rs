@@ -41,8 +41,7 @@ pub(super) enum JobRequirement {
     Required,
     /// The container starts after the init containers of its node have completed, as its version has not run there yet.
     InitOnNode,
-    /// The container does not wait for them. It stays at the previous version, or they completed before its first
-    /// start.
+    /// The container waits for no job: it stays at the previous version, or the jobs completed before its first start.
     Ignored,
 }
 
@@ -165,7 +164,7 @@ pub fn joins_external_namespace(spec: &ServiceSpec) -> bool {
             .any(|mode| matches!(mode, Some(NamespaceMode::Container(_))))
 }
 
-/// Whether a service meets a dependency condition. With `required_node`, only the replicas on this node count.
+/// Whether a service meets a dependency condition. With `required_node`, only the replicas on that node count.
 fn dependency_status(
     name: &ServiceName,
     view: &ServiceView<'_>,
@@ -272,8 +271,8 @@ pub(super) type StoppingDependents<'a> = BTreeMap<ServiceName, Vec<&'a ServiceNa
 pub(super) fn stopping_dependents<'a>(project: &'a Project<'_>) -> StoppingDependents<'a> {
     let is_stopping =
         |view: &ServiceView<'_>, container: &ContainerView<'_>| match view.record.intent {
-            // A node of an earlier version may not stop its container for the restart. So a container of another node
-            // counts only once it is withdrawn.
+            // A node with an older Fizz release might never stop its container for the restart. So a container of
+            // another node counts only once that node has withdrawn it (marked it as stopping).
             Intent::Run => {
                 let is_notified =
                     container.record.node == project.me || container.record.is_withdrawn();

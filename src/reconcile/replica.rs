@@ -1,8 +1,8 @@
 //! The next steps of a long-running service's replica.
 //!
-//! The containers of a replica are first classified into sets, and then each set gets its steps. To keep the downtime
-//! short, the new container is created while the old one runs. Then the old one stops and is removed, and the new one
-//! starts.
+//! The containers of a replica are first classified into sets, and then each set gets its steps. The new container is
+//! created while the old one runs. With `stop-first`, the old one then stops and is removed before the new one starts.
+//! With `start-first`, the old one stops once the new one has served for the monitor period.
 
 use super::{
     Assignment, ContainerView, StartReason, Step, TemplateVersion,
@@ -79,7 +79,7 @@ struct ReplicaContainers<'i, 'a> {
     /// The container that stays: the oldest on the assigned node that is made from the replica's target template.
     current: Option<&'i ContainerView<'a>>,
     /// Containers of this node that are removed at once, because the replica is assigned to another node and serves
-    /// there. This happens after a partition.
+    /// there. This happens after a move or a partition.
     surplus: Vec<&'i ContainerView<'a>>,
     /// The other containers of this node. They keep serving until the current one does.
     replaced: Vec<&'i ContainerView<'a>>,

@@ -4,6 +4,10 @@
 //! There is no leader. Each node computes from the replicated state which replicas may change, in slot order. So a node
 //! with an older state may be behind the others, but never ahead. The project's coordinator writes the outcome once,
 //! because it could not be derived from the containers' states later.
+//!
+//! A *template* is one version of a service's definition and image. The *coordinator* is the node that writes a
+//! project's cluster-wide results; every node computes which one that is. The *monitor period* is how long a new
+//! container must be healthy to count as ready (`update_config.monitor`).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -117,7 +121,7 @@ fn has_fixed_port(view: &ServiceView<'_>) -> bool {
 struct ReplicaProgress {
     replica: Replica,
     status: ReplicaStatus,
-    /// Whether it may be updated, within the budget.
+    /// Whether the rollout's stage allows its update. The budget may still delay it.
     eligible: bool,
     /// Whether it has a container from the new template.
     has_new_container: bool,
@@ -135,7 +139,7 @@ struct ReplicaProgress {
     is_moving: bool,
     /// The other replicas that still use the service's port on the assigned node.
     port_holders: Vec<Replica>,
-    /// Whether all of these will release the port because they are moving away, so that this replica only has to wait.
+    /// Whether all `port_holders` are moving away, so that this replica only has to wait for the port.
     waits_for_port: bool,
     /// Whether it uses a port that another replica waits for, on a node that it must leave.
     must_release_port: bool,
@@ -288,7 +292,7 @@ struct Budget {
 }
 
 impl Budget {
-    /// `tolerated_failures`: the number of failed replicas without which the update continues.
+    /// `tolerated_failures`: the number of failed replicas that the update does not wait for.
     fn new(
         replicas: &[ReplicaProgress],
         update_spec: &UpdateSpec,
@@ -504,7 +508,7 @@ pub(super) fn outcome(
     has_succeeded.then_some(RolloutOutcome::Succeeded)
 }
 
-/// The number of failed replicas, if the rollout continues without them.
+/// The number of failed replicas that the rollout does not wait for. 0 if the failures end the rollout.
 fn tolerated_failures(
     view: &ServiceView<'_>,
     containers_by_replica: &ContainersByReplica<'_>,

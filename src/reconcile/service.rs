@@ -86,9 +86,9 @@ pub fn plan(project: &Project<'_>, is_selected: impl Fn(&ServiceName) -> bool) -
 }
 
 /// Whether containers that start now must wait for the service's pre-deploy jobs and init containers. They need not
-/// wait if the rollout of their version is complete, or if it is a rollback to this version: a job that runs now is for
-/// another version. Scheduled runs always wait. On a node where its version has not run yet, such as one that joined
-/// later, a global service waits for the init containers of this node.
+/// wait after a completed rollout or during a rollback, as a job that runs then is for another version. Scheduled runs
+/// always wait. A global service also waits for this node's init containers if its version has not run here yet, as on
+/// a node that joined later.
 fn job_requirement(me: NodeId, view: &ServiceView<'_>) -> JobRequirement {
     let is_rolled_out = match view.record.rollout.stage {
         Stage::Done | Stage::RollingBack => view.spec.extension.cron.is_none(),
@@ -189,7 +189,7 @@ fn steps(
 }
 
 /// Adds the steps that stop containers for a restart. They stop at once, even while they are being replaced, because
-/// their dependencies change only after that.
+/// their dependencies wait for them to stop.
 fn stop_for_restart(
     me: NodeId,
     view: &ServiceView<'_>,

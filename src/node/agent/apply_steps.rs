@@ -126,9 +126,9 @@ impl Agent {
     }
 }
 
-/// Records that a container of a running service is about to stop. Otherwise other nodes would rely on it until it
-/// has stopped, and might stop their replicas, too. The record then has no applied start request, so that the
-/// container starts again if the service still needs it.
+/// Withdraws a container: records that it is about to stop while its service should run. Otherwise other nodes would
+/// count it as serving, and might stop their replicas, too. A withdrawn container starts again if the service still
+/// needs it.
 fn mark_stopping(store: &mut Store, key: &ServiceKey, container: ContainerId, now: Now) {
     let intent = store.state.services().get(key).map(|service| service.intent);
     // The record of a container that has failed its liveness checks says already that it has ended.

@@ -27,9 +27,9 @@ pub(super) struct Batch {
     related_services: BTreeSet<ServiceName>,
     /// The number of its services and their containers.
     pub(super) size: usize,
-    /// Whether the project has no services before these.
+    /// Whether this is the project's first batch.
     is_first: bool,
-    /// Whether the project has no services after these.
+    /// Whether this is the project's last batch.
     pub(in crate::node) is_last: bool,
 }
 
@@ -80,7 +80,8 @@ impl Agent {
         plan
     }
 
-    /// The plan for `services`, by these placements. `context` has them and all services whose state affects them.
+    /// The plan for `services` with these placements. `context` contains `services` and all services whose state
+    /// affects them.
     fn plan_services(
         &self,
         store: &Store,

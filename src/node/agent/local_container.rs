@@ -87,7 +87,7 @@ pub(super) struct LocalContainer {
     pub(super) exceeded_timeout: Option<Millis>,
     /// The container is not restarted before this time.
     pub(super) backoff_until: Option<Moment>,
-    /// No operation is started before this time, because the last one has failed or lacked something.
+    /// No operation is started before this time, because the last one failed or no overlay address was free.
     pub(super) operation_backoff_until: Option<Moment>,
     /// The number of consecutive failed operations.
     pub(super) operation_failures: u32,
@@ -151,7 +151,7 @@ impl LocalContainer {
             .min()
     }
 
-    /// Ends the delays and the run whose time has passed.
+    /// Clears expired backoffs, and marks a job's run as timed out if its deadline has passed.
     pub(super) fn apply_timeouts(&mut self, now: Moment) {
         if self.backoff_until.is_some_and(|until| until <= now) {
             self.backoff_until = None;

@@ -83,7 +83,7 @@ impl LocalContainers {
         self.containers.values().filter_map(LocalContainer::due).min()
     }
 
-    /// Ends the delays and runs whose time has passed. Returns the containers for which something is due.
+    /// Applies the backoffs and job deadlines that have expired. Returns the containers for which something is due.
     pub(super) fn take_due(&mut self, now: Moment) -> Vec<ContainerId> {
         let due = self
             .containers

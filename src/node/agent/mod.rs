@@ -1,5 +1,7 @@
 //! Runs the containers that are assigned to this node, as the kubelet does: it applies the steps of `reconcile`, and
 //! records what the runtime and the health checks report.
+//!
+//! A *step* is either an action of `reconcile` on a container, or the handling of one event by the node.
 
 pub(super) mod addresses;
 mod apply_steps;

@@ -1,4 +1,6 @@
 //! Applies the runtime's reports about containers to their records.
+//!
+//! A container is *withdrawn* if its node stops it while its service should run, as in an update or a drain.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -273,8 +275,8 @@ impl Agent {
         if is_late {
             return;
         }
-        // The container has exited after the start of this run. So the report is late, or the clock was set back. The
-        // runtime is asked again.
+        // The reported start is not later than the last known exit. So the report is late, or the clock was set back.
+        // The runtime is asked again.
         let is_contradicting = !container.alive && started_at <= container.ended_at;
         if is_contradicting && container.contradicting_report != Some(started_at) {
             container.contradicting_report = Some(started_at);

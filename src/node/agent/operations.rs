@@ -84,8 +84,8 @@ impl Agent {
         let record = store.state.container(id)?;
         let (project, service, spec) = store.projects.specs_of(record, &store.state)?;
         let service_record = store.state.services().get(&record.service)?;
-        // This node's other replicas with the same name. One of them is replaced. A name of another project's
-        // container, or of a container of `fizz run`, is not taken over.
+        // This node's other replicas with the same name. The new container replaces one of them. It never takes the
+        // name of another project's container, or of a container of `fizz run`.
         let namesakes: Vec<_> = store
             .containers
             .of_name(&record.name)
@@ -184,6 +184,6 @@ fn drain_time(store: &Store, container: ContainerId) -> Option<Millis> {
     let spec = store.projects.spec_of_template(&record.service, record.template_hash)?;
     let drain =
         spec.extension.ingress.as_ref().and_then(|ingress| ingress.drain).unwrap_or(DRAIN_DEFAULT);
-    // Its record already says that it stops, so it does not count as serving, and its health decides.
+    // The container is already marked as stopping, so `is_serving` would be false. Its health decides instead.
     (intent == Some(Intent::Run) && record.is_healthy()).then_some(drain)
 }

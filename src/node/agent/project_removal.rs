@@ -1,4 +1,6 @@
 //! Removes what a deleted project has left on this node, and then its records.
+//!
+//! The *coordinator* is the node that writes a project's cluster-wide results. Every node computes which one that is.
 
 use super::{Agent, teardown::NextStep};
 use crate::{

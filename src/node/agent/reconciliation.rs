@@ -1,4 +1,8 @@
 //! Reconciles projects: places the replicas, asks `reconcile` for this node's steps, and applies them.
+//!
+//! The *coordinator* is the node that writes a project's cluster-wide results, such as the outcome of a rollout. A node
+//! is *settling* shortly after a partition heals. It then records no new containers, as the records of existing ones
+//! may not have arrived yet.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -32,15 +36,16 @@ const ROUNDS_MAX: usize = 3;
 /// answers other members in between.
 const STEPS_MAX: usize = 64;
 
-/// The pause after a reconcile pass is one millisecond for this many services and containers of the project. The
-/// duration of a pass grows with the project, and the deployment of a thousand services causes ten thousand events.
+/// The number of a project's services and containers that add one millisecond to the pause between its reconcile
+/// passes. Large projects need the pause: their passes take longer, and deploying a thousand services causes ten
+/// thousand events.
 const ITEMS_PER_MILLI: usize = 20;
 
 /// The maximum number of services and containers that one step reconciles. The next step reconciles the others.
 const BATCH_MAX: usize = 64;
 
 impl Agent {
-    /// Reconciles the enqueued projects, as many as one step may.
+    /// Reconciles the enqueued projects, up to the budget of one step of the event loop.
     pub(in crate::node) fn reconcile_projects(&mut self, store: &mut Store, now: Now) {
         store.refresh_node_cache();
         store.enqueue_projects_waiting_for_resources();

@@ -44,8 +44,8 @@ impl Agent {
         }
     }
 
-    /// Deletes the records of containers on nodes that have left. The member that removed such a node did so already,
-    /// but the node may not have received this yet, and have written the records again.
+    /// Deletes the records of containers on nodes that have left. The member that removed the node deleted them
+    /// already. But the node may have written them again before it learned of its removal.
     pub(super) fn delete_containers_of_left_nodes(
         &mut self,
         store: &mut Store,

@@ -1,9 +1,11 @@
 //! Singletons: services that must never run twice.
 //!
 //! Three rules ensure this. A node runs a singleton's container only while it is certainly part of a quorum (see
-//! [`quorum`]), and stops it otherwise. An ack of a ping proves the quorum for the time of a [`LEASE`]. A container
-//! that starts on a new node waits until any node that might still run the old one has had time to notice its lost quorum
-//! and stop it. And if the nodes are connected, the old container stops before the new one starts.
+//! [`quorum`]), and stops it otherwise. An ack of a ping proves the quorum for the time of a [`LEASE`]. A container on
+//! a new node starts only after every disconnected node has had time to notice its lost quorum and stop the old
+//! container. Between connected nodes, the old container stops before the new one starts.
+//!
+//! The *gate* is the set of conditions that a singleton's container must meet to start.
 
 use std::sync::Arc;
 
@@ -199,8 +201,8 @@ impl Agent {
             .spec_of_template(&record.service, record.template_hash)
             .map(|service| &service.container);
         let grace = spec.and_then(|spec| spec.stop_grace).unwrap_or(STOP_GRACE).min(STOP_GRACE);
-        // It is withdrawn, so that it starts again if it is still needed. It counts as stopped on request, too:
-        // otherwise a job that exits with status 0 would count as completed.
+        // The container is withdrawn (marked as stopped by its node), so that it starts again if it is still needed. It
+        // counts as stopped on request, too: otherwise a job that exits with status 0 would count as completed.
         store.update_container_record(container, now, |record| {
             record.withdraw();
             record.stopped_on_request = true;

@@ -1,4 +1,7 @@
 //! Lets this node's containers run only while the records of their volumes allow it.
+//!
+//! A volume's record names its *owner*, the node that has its data. The *gate* blocks the services that use the volume
+//! on all other nodes, and during the last phases of a move.
 
 use std::collections::BTreeSet;
 
@@ -64,7 +67,8 @@ impl Agent {
         }
     }
 
-    /// When a container of a volume's group last started here, if none runs or is about to.
+    /// The last start on this node of a container in a volume's colocation group. `None` if one of them is running or
+    /// has an operation in progress.
     pub(in crate::node) fn last_start_if_stopped(
         &self,
         store: &Store,
@@ -82,7 +86,8 @@ impl Agent {
     }
 }
 
-/// Whether a living node other than this one has the data in its place, so that nothing here is needed any more.
+/// Whether another living node owns the volume and has installed its data, so that this node's containers are no longer
+/// needed.
 pub(super) fn has_moved_away(store: &Store, record: &VolumeRecord) -> bool {
     record.owner != store.me && record.copy_to_install.is_none() && is_owner_alive(store, record)
 }

@@ -1,5 +1,5 @@
-//! Users' requests about deployed services: down, start, stop, restart, kill, remove and scale. They change the
-//! services' intent, and reconciling carries it out.
+//! Users' requests about deployed services: down, start, stop, restart, kill, remove and scale. Most change a service's
+//! *intent*, its desired state: running, stopped, without containers, or deleted. Reconciling carries that out.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

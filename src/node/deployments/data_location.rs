@@ -1,4 +1,7 @@
 //! The nodes that services must run on, because of local data or a locally built image.
+//!
+//! A *colocation group* is a set of services that must share a node. A service's *requested nodes* tell the scheduler
+//! where to place each slot (replica number).
 
 use std::{
     borrow::Cow,
@@ -114,7 +117,7 @@ fn data_node(
     let advertised =
         affinities.flat_map(|resource| store.node_cache.nodes_with_resource(resource)).next();
     let current = store.projects.get(&parsed.spec.name);
-    // A node with an earlier version does not advertise the data of its containers.
+    // A node with an older Fizz release does not advertise the data of its containers.
     let keeps_data = |service: &ServiceName| {
         let [before, after] = [current, Some(parsed)].map(|parsed| parsed?.rules.get(service));
         let paths_before = before.map_or(&[][..], PlacementRules::paths);
@@ -173,9 +176,9 @@ fn is_image_on_others(store: &Store, rules: &PlacementRules) -> bool {
     rules.image().is_some_and(|text| store.node_cache.nodes_with_resource(text).any(is_other))
 }
 
-/// The node on which a new colocation group starts: this node if it is suitable, or the one that the scheduler
-/// chooses. `None` if no node is suitable. That includes this node if other programs use a port or name that the
-/// services need, which the scheduler does not know yet.
+/// The node on which a new colocation group starts: this node if it is suitable, or the one that the scheduler chooses.
+/// `None` if no node is suitable. This node is unsuitable if other programs use a port or name that the services need,
+/// even though the scheduler does not know that yet.
 fn first_node(store: &Store, parsed: &ParsedProject, group: &[ServiceName]) -> Option<NodeId> {
     let project = &parsed.spec.name;
     let has_conflict = !store
@@ -217,8 +220,8 @@ fn first_node(store: &Store, parsed: &ParsedProject, group: &[ServiceName]) -> O
     assigned.filter(|node| !has_conflict || *node != store.me)
 }
 
-/// Records the nodes for services with new volumes in their requested nodes. Otherwise nodes that disagree about
-/// which members are alive could place such a service differently, and create its volume twice.
+/// Chooses the nodes of services with new volumes, and records them in `requested_nodes`. Otherwise nodes that disagree
+/// about which members are alive could place such a service differently, and create its volume twice.
 pub(super) fn choose_nodes_for_new_volumes(
     store: &Store,
     parsed: &ParsedProject,

@@ -1,4 +1,7 @@
-//! The decided change of a deployment, and how it is written to the state.
+//! The planned change of a deployment, and how it is written to the state.
+//!
+//! A *deployment* is a project as it is deployed. A *template* is one version of a service's definition and image, like
+//! a pod template. A *revision* is an entry of the deployment's history.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -38,8 +41,8 @@ pub(in crate::node) struct NewDeployment<'a> {
     pub(in crate::node) model: &'a Value,
     /// The specs of the services that are applied.
     pub(in crate::node) spec: Option<&'a ProjectSpec>,
-    /// The parsed project, if all services are applied. This step only stores it, and later steps apply it: that would
-    /// take too long for one step if there are a thousand services.
+    /// The parsed project, if all services are applied. It is only stored now and takes effect in later steps of the
+    /// event loop, as a thousand services would take too long for one step.
     pub(in crate::node) parsed: Option<ParsedProject>,
     pub(in crate::node) working_dir: &'a str,
     pub(in crate::node) files: &'a [String],

@@ -1,4 +1,7 @@
 //! Deploys a model: checks it, and decides the change of each service. [`super::decision`] writes the result.
+//!
+//! A *template* is one version of a service's definition and image. Its hash does not cover the pinned image. A
+//! *pre-rollout job* is a service's `pre_deploy` job or one of its init containers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -181,7 +184,7 @@ fn decide(
     if request.scale.contains_key(service) {
         definition::check_scale(spec, replicas)?;
     }
-    // The record, if its containers stay.
+    // The current record, if its template hash is kept.
     let unchanged =
         current.filter(|service| request.no_recreate || service.template.base_hash == base);
     let hash = match (request.recreate_nonce(spec), unchanged) {

@@ -110,7 +110,8 @@ fn replica_name_conflicts(
     errors.collect()
 }
 
-/// The first replica of each service that no node can run, unless that may change by itself or with the deployment.
+/// The first unplaced replica of each service. Replicas are left out if the reason is temporary, or is a conflict
+/// within the project, which this deployment may resolve.
 fn lasting_unplaced<'a>(placement: &'a Placement, project: &ProjectName) -> Vec<&'a UnplacedSlot> {
     let is_direct = |slot: &&UnplacedSlot| {
         let is_indirect = |rejection: &Rejection| matches!(rejection, Rejection::Colocated(..));

@@ -77,8 +77,8 @@ pub(super) fn refuse_conflicts(
     preflight::refuse_errors(&conflicts(store, &parsed.spec, &starting, &replicas, overlay))
 }
 
-/// The services of a project that will have no containers, and so need no port and no name. Their number of
-/// replicas is 0 in the request, or else in the Compose file. Services that are not selected keep their number.
+/// The services of a project that will have no replicas, and so need no port and no name. The request's replica count
+/// takes precedence. Without one, selected services use the Compose file's count, and the others keep theirs.
 fn scaled_to_zero(
     store: &Store,
     project: &ProjectSpec,

@@ -1,5 +1,7 @@
 //! The local resources that this node advertises to the other members. Services that need its local volumes, data paths
 //! or locally built images run here. Services that need a port or name that other programs use here run elsewhere.
+//!
+//! An *external use* is a host port or container name that a program other than Fizz has taken.
 
 use std::{collections::BTreeSet, path::Path};
 

@@ -78,7 +78,7 @@ impl ContainerRuntime {
         std::mem::replace(&mut self.status, status.clone()) != status
     }
 
-    /// When the runtime is to be advertised as unavailable, if it does not answer and is not advertised so yet.
+    /// When to advertise the runtime as unavailable. `None` if it answers, or is advertised as unavailable already.
     pub(in crate::node) fn unavailable_at(&self) -> Option<Moment> {
         self.down_since.filter(|_| self.advertised.is_none()).map(|moment| moment + OUTAGE_MAX)
     }

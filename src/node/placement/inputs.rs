@@ -1,4 +1,7 @@
 //! What the placement of a service depends on besides its rules: its containers, its runs and its data.
+//!
+//! A *slot* is the number of a replica, and a *holder* is an existing container of a slot. A replica is *frozen* if a
+//! rollout may not update it yet and its image was built locally.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -74,9 +77,8 @@ impl FrozenReplicas<'_> {
     }
 }
 
-/// For an init container of a global service: the nodes on which it need not run, because it completed there
-/// before. The service's current version has already run on these nodes, before a rollout to another version and
-/// back.
+/// For an init container of a global service: the nodes on which it need not run, because the service's current version
+/// has already run there. This happens after a rollback.
 pub(super) fn initialized_nodes(
     store: &Store,
     key: &ServiceKey,
@@ -218,8 +220,9 @@ pub(super) fn frozen_replicas<'a>(
     Some(FrozenReplicas { template, unfrozen_count })
 }
 
-/// The records that bind a colocation group to their owners. A global service has its own data on each node, and a
-/// service with `partition: available` does not wait for a dead owner.
+/// The records of the volumes that tie a colocation group to the nodes that own them. Global services are not tied, as
+/// they have their own data on each node. A service with `partition: available` is not tied to a dead owner, unless it
+/// has standby copies.
 pub(in crate::node) fn binding_volumes<'a>(
     store: &'a Store,
     project: &ProjectName,

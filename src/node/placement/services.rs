@@ -25,7 +25,7 @@ use crate::{
 /// The reason that `explain` gives for the node of a completed job's replica.
 const COMPLETED: &str = "it has completed there";
 
-/// The maximum size of a colocation group that may be placed several times in a reconcile pass of its project.
+/// The size above which a colocation group is placed only once in a reconcile pass of its project.
 const GROUP_MAX: usize = 64;
 
 /// Computes the placements of a project.
@@ -39,8 +39,8 @@ pub(in crate::node) fn place(store: &Store, project: &ProjectName, now: Now) -> 
 }
 
 /// Places the replicas of `services` again, and those of `others` that have no placement yet. Returns whether any
-/// placement has changed. `is_first`: whether these services were not placed in this step yet. Large groups are
-/// placed only then.
+/// placement has changed. `is_first`: whether this is the first placement of these services in this step. Large groups
+/// are placed only then.
 pub(in crate::node) fn place_services(
     store: &Store,
     project: &ProjectName,

@@ -29,10 +29,12 @@ pub(in crate::node) fn without_services(model: &Value) -> Value {
 /// The sections of a model that services refer to.
 const SECTIONS: [&str; 4] = ["networks", "volumes", "configs", "secrets"];
 
-/// The template of a service that does not change while its deployment's model changes from `before` to `after`.
+/// A copy of a template that still creates the same containers after its deployment's model changes from `before` to
+/// `after`.
 ///
-/// The template gets a copy of each referenced definition that the new model changes, such as that of a network. A
-/// referenced definition that the new model lacks is added to the model, as all references must be declared.
+/// The template keeps the old definition of each network, volume, config and secret that it refers to and that the new
+/// model changes. A referenced definition that the new model lacks is added to the model, as all references must be
+/// declared.
 pub(in crate::node) fn snapshot_references(
     template: &Template,
     before: &Value,

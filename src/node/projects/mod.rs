@@ -65,8 +65,8 @@ impl Projects {
         }
     }
 
-    /// Marks a deployment that this node has just applied exactly as planned, with all of its services. Like other
-    /// changed projects, it is decoded later.
+    /// Stores the parsed project of a deployment that this node has just applied with all of its services. The project
+    /// is marked as dirty, and the next decoding reuses this result.
     pub(super) fn set_planned(&mut self, name: &ProjectName, planned: ParsedProject) {
         self.planned.insert(name.clone(), planned);
         self.dirty.insert(name.clone());

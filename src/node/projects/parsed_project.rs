@@ -1,4 +1,7 @@
 //! A parsed deployment with its placement rules. It is computed once after each change of the deployment.
+//!
+//! A *template* is one version of a service's definition and image, like a pod template. During a rollout a service has
+//! two.
 
 use std::{
     borrow::Cow,

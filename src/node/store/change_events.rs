@@ -44,7 +44,7 @@ impl ReportedSettings {
 }
 
 impl ReportedState {
-    /// The published state of a node that has just started. What its state contains is not reported again.
+    /// The state at the node's start. Its records count as reported.
     pub(in crate::node) fn from_state(state: &ClusterState) -> Self {
         let deployments =
             state.deployments().iter().map(|(name, deployment)| (name.clone(), deployment.clone()));
@@ -71,7 +71,7 @@ impl ReportedState {
         let mut api_events = vec![];
         let mut previous = None;
         for record in update.changed_records() {
-            // The services of one deployment name their project a thousand times in a row.
+            // Each changed service names its project, so a large deployment repeats the same project many times.
             if previous.replace(record) == Some(record) {
                 continue;
             }
@@ -235,7 +235,7 @@ impl ReportedState {
         api_events
     }
 
-    /// Marks a service as stuck whose definition cannot be read. There is no event about that.
+    /// Marks a service as stuck because its definition cannot be read. This emits no event.
     pub(super) fn service_unreadable(&mut self, key: &ServiceKey, reason: &Arc<str>) {
         self.stuck.insert(key.clone(), reason.clone());
     }

@@ -2,6 +2,8 @@
 //!
 //! Every write, local or by gossip, updates the indexes, enqueues the projects that it affects, and adds its effects to
 //! the outbox. The store knows nothing of the controllers that use it.
+//!
+//! A *step* is the handling of one event. The *outbox* collects the step's writes and effects for the daemon.
 
 pub(super) mod change_events;
 pub(super) mod cluster_containers;

@@ -61,7 +61,7 @@ impl Store {
         }
     }
 
-    /// The scheduler's data about a node, in which only the owner has a volume with a record.
+    /// Corrects a node's local resources by the volume records: a volume with a record counts only on its owner.
     pub(super) fn with_owned_data(&self, mut node: NodeInfo) -> NodeInfo {
         for (name, record) in self.state.volumes() {
             if record.owner == node.id {

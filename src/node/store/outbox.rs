@@ -79,7 +79,7 @@ impl Outbox {
         std::mem::take(&mut self.written_nodes)
     }
 
-    /// Whether this step has so many writes that the next one must reconcile.
+    /// Whether this step has so many writes that reconciling is left to the next one.
     pub(in crate::node) fn is_full(&self) -> bool {
         WRITES_MAX < self.write_count
     }

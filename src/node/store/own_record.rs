@@ -10,8 +10,8 @@ use crate::{
     state::{Change, EncodingVersion, Feature, NodeRecord},
 };
 
-/// Earlier releases place replicas without regard to devices. So that all members decide alike, no node publishes its
-/// devices beside such a member.
+/// Earlier releases place replicas without regard to devices. While a member runs such a release, no node publishes its
+/// devices, so that all members decide alike.
 const DEVICES: Feature =
     Feature { name: "devices", encoding_version: EncodingVersion(6), first_release: "0.2" };
 

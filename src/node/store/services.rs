@@ -10,9 +10,9 @@ use crate::{
 };
 
 impl Store {
-    /// Resets the rollout of a service without containers that gets containers again. Like for a new service, all of
-    /// them are created from the current template, once its init containers have completed. `next` is the service's new
-    /// record.
+    /// Resets the rollout of a service that was scaled to 0 or removed, and now gets containers again. As for a new
+    /// service, they are all created from the current template, after its init containers have completed. `next` is the
+    /// service's new record.
     pub(in crate::node) fn reset_rollout_if_empty(
         &self,
         key: &ServiceKey,
@@ -48,8 +48,8 @@ impl Store {
         }
     }
 
-    /// Changes values in a service's record that follow from users' requests, such as the progress of its rollout. A
-    /// concurrent request of a user on another node takes precedence over this change.
+    /// Changes the derived status in a service's record, such as the progress of its rollout. A user's concurrent
+    /// request on another node takes precedence over this change.
     pub(in crate::node) fn update_service_status(
         &mut self,
         key: &ServiceKey,

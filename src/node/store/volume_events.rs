@@ -13,7 +13,7 @@ use crate::{
 pub(super) struct ReportedVolumes(BTreeMap<String, Arc<VolumeRecord>>);
 
 impl ReportedVolumes {
-    /// What a node that has just started does not report again.
+    /// The records at the node's start. They count as reported.
     pub(in crate::node) fn from_state(state: &ClusterState) -> Self {
         Self(state.volumes().map(|(name, record)| (name.clone(), record.clone())).collect())
     }
