@@ -51,6 +51,9 @@ const KILLED_EXIT_CODE: i64 = 137;
 /// The interval between checks whether a container has started.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// More reads of 4 KiB than it takes to empty a pipe of the largest default size, 1 MiB.
+const PIPE_READS_MAX: usize = 257;
+
 /// The directory with the named pipes of a command. Dropping this removes it.
 struct Pipes(PathBuf);
 
@@ -78,7 +81,7 @@ impl Drop for Pipes {
         // The remaining output is read and dropped, because otherwise the command would block on its writes.
         let receivers = [log::STDOUT_PIPE, log::STDERR_PIPE].map(|name| self.receiver(name));
         if let Ok(runtime) = Handle::try_current() {
-            for mut pipe in receivers.into_iter().flatten() {
+            for mut pipe in receivers.into_iter().flatten().filter(has_writer) {
                 runtime
                     .spawn(async move { tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await });
             }
@@ -86,6 +89,14 @@ impl Drop for Pipes {
         // If this fails, the pipes remain in the data directory.
         let _ = std::fs::remove_dir_all(&self.0);
     }
+}
+
+/// Whether a pipe has a writer; drops the output that it reads for that. A pipe that had no writer when it was opened
+/// never becomes readable (fifo(7)), so a task that waits for its end would stay for ever, with its file descriptor.
+fn has_writer(pipe: &Receiver) -> bool {
+    let mut buffer = [0; 4096];
+    let reads = (0..PIPE_READS_MAX).map(|_| nix::unistd::read(pipe, &mut buffer));
+    !reads.map_while(Result::ok).any(|bytes| bytes == 0)
 }
 
 /// The process of a session: a container's main process, or a command in it.
@@ -459,4 +470,26 @@ fn output(
             Err(error) => stream::iter([Err(error)]).boxed(),
         })
         .boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_pipes_that_a_command_still_writes_to_are_drained() {
+        let task_count = || Handle::current().metrics().num_alive_tasks();
+        let path = std::env::temp_dir().join(format!("fizz-pipes-{}", std::process::id()));
+        drop(Pipes::create(path.clone()).unwrap());
+        assert_eq!(task_count(), 0);
+
+        let pipes = Pipes::create(path.clone()).unwrap();
+        let stdout = OpenOptions::new().read_write(true).open_sender(path.join(log::STDOUT_PIPE));
+        drop(pipes);
+        assert_eq!(task_count(), 1);
+        drop(stdout.unwrap());
+        while task_count() != 0 {
+            tokio::task::yield_now().await;
+        }
+    }
 }
