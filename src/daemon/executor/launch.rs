@@ -96,7 +96,10 @@ impl Inner {
             debug!(container = %launch.name, "the container runs already");
             return Ok(());
         }
-        self.run_post_start_hooks(id, &launch.spec).await
+        tokio::select! {
+            result = self.run_post_start_hooks(id, &launch.spec) => result,
+            () = self.until_stopped_or_updated(launch) => Ok(()),
+        }
     }
 
     /// Connects a container to the runtime's networks, if it was disconnected from any.
@@ -268,10 +271,26 @@ impl Inner {
 
     /// Resolves when the service is removed, so that a launch that still waits for its image is cancelled.
     async fn until_removed(&self, launch: &Launch) {
+        self.until(|view| !should_exist(view, launch)).await;
+    }
+
+    /// Resolves when the service is stopped or gets another template. The node neither stops nor replaces a container
+    /// during its launch, so a hook that never ends would hold back both.
+    async fn until_stopped_or_updated(&self, launch: &Launch) {
+        let template = |view: &View| {
+            view.state.services().get(&launch.service).map(|service| service.template.hash)
+        };
+        let before = template(&self.context.view.borrow());
+        self.until(|view| {
+            !should_run(view, launch) || (!launch.one_off && template(view) != before)
+        })
+        .await;
+    }
+
+    async fn until(&self, condition: impl Fn(&View) -> bool + Send + Sync) {
         let mut view = self.context.view.clone();
-        let is_removed = |view: &Arc<View>| !should_exist(view, launch);
         // An error means that the daemon stops.
-        if view.wait_for(is_removed).await.is_err() {
+        if view.wait_for(|view| condition(view)).await.is_err() {
             std::future::pending().await
         }
     }

@@ -258,6 +258,27 @@ services:
 }
 
 #[test]
+fn a_post_start_hook_that_never_ends_holds_back_no_update_and_no_removal() {
+    let file = |seconds: u32| {
+        format!(
+            "services: {{web: {{image: busybox, command: [tail, -f, /dev/null], stop_grace_period: 0s, \
+             post_start: [{{command: [sleep, '{seconds}']}}]}}}}"
+        )
+    };
+    let stack = Stack::new("hooked", &file(100_000));
+    for seconds in [100_000, 200_000] {
+        stack.write("compose.yaml", &file(seconds));
+        let mut up = stack.command(&machine().socket(), &["up", "-d"]);
+        let mut up = up.stdin(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+        let hook = format!("sleep {seconds}");
+        stack.wait_until("the hook runs", |stack| stack.fizz(&["top"]).stdout.contains(&hook));
+        up.kill().unwrap();
+        up.wait().unwrap();
+    }
+    stack.down();
+}
+
+#[test]
 fn a_volume_that_down_kept_is_removed_by_a_later_down_with_v() {
     let file = r#"
 services:
