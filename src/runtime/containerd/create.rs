@@ -223,10 +223,7 @@ async fn prepare_container(
         namespaces: spec::namespaces(request, &metadata.joined_namespaces, &BTreeMap::new())?,
         hostname,
     };
-    let mut spec = spec::spec(request, fields)?;
-    if log::uses_pipes(&metadata) {
-        spec["hooks"] = log::hooks(&directory, &connection.program);
-    }
+    let spec = spec::spec(request, fields)?;
     let names: Vec<String> = request.spec.resources.cdi_names().map(str::to_owned).collect();
     metadata.cdi =
         (!names.is_empty()).then(|| metadata::CdiDevices { names, base_spec: spec.clone() });

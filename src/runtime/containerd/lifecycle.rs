@@ -61,10 +61,19 @@ pub(super) async fn start(
         mount_shared_memory(&directory.join("shm"), bytes)
             .map_err(|error| context.failed(error))?;
     }
-    if let Some(devices) = &metadata.cdi {
-        let mut spec = devices.base_spec.clone();
-        for edits in cdi_dirs.read().edits(devices.names.iter().map(String::as_str))? {
-            spec::apply_edits(&mut spec, edits)?;
+    if metadata.cdi.is_some() || log::uses_pipes(&metadata) {
+        let mut spec = match &metadata.cdi {
+            Some(devices) => devices.base_spec.clone(),
+            None => read_spec(&container, &context)?,
+        };
+        if log::uses_pipes(&metadata) {
+            // The binary that created the container may be gone after upgrades.
+            spec["hooks"] = log::hooks(&directory, &connection.program);
+        }
+        if let Some(devices) = &metadata.cdi {
+            for edits in cdi_dirs.read().edits(devices.names.iter().map(String::as_str))? {
+                spec::apply_edits(&mut spec, edits)?;
+            }
         }
         container.spec = Some(write_spec(connection, id, &spec, &context).await?);
     }
