@@ -24,7 +24,7 @@ use tokio::{
 
 use super::{
     connect::{Connection, SNAPSHOTTER},
-    errors::{ErrorContext, error_context},
+    errors::{ErrorContext, error_context, unsupported},
     ids::random_id,
     messages::GetMounts,
     metadata,
@@ -235,6 +235,25 @@ async fn wait_for_exit(child: &mut Child, context: &ErrorContext) -> Result<(), 
     }
 }
 
+/// Refuses a directory in a mount of a stopped container. The files would go below the mount point, which hides them.
+async fn refuse_mounted_directory(
+    connection: &Connection,
+    id: &str,
+    directory: &str,
+) -> Result<(), RuntimeError> {
+    let (_, metadata) = metadata::must_find(connection, id, "copy files of").await?;
+    let directory = normalized(Path::new(directory));
+    let mut targets =
+        metadata.mounts.iter().filter_map(|mount| mount.mount["destination"].as_str());
+    match targets.find(|target| directory.starts_with(normalized(Path::new(target)))) {
+        Some(target) => Err(unsupported(
+            format!("access to {target} while the container is stopped"),
+            "start it first",
+        )),
+        None => Ok(()),
+    }
+}
+
 pub(super) async fn copy_in(
     connection: &Connection,
     id: &RuntimeId,
@@ -243,6 +262,9 @@ pub(super) async fn copy_in(
 ) -> Result<(), RuntimeError> {
     let context = error_context("copy into", "directory", format!("{directory} of {id}"));
     let root = Root::open(connection, &id.0, &context).await?;
+    if matches!(root, Root::Mounted(_)) {
+        refuse_mounted_directory(connection, &id.0, directory).await?;
+    }
     let mut program = program(connection, "in", &root, directory);
     let mut child = program.stdin(Stdio::piped()).spawn().map_err(|error| context.failed(error))?;
     if let Some(mut stdin) = child.stdin.take() {

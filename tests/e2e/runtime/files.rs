@@ -3,7 +3,10 @@
 use std::io::Read;
 
 use bytes::Bytes;
-use fizz::runtime::RuntimeError;
+use fizz::{
+    model::spec::{Mount, MountKind},
+    runtime::RuntimeError,
+};
 use futures_util::{StreamExt, stream};
 
 use crate::harness::Fixture;
@@ -55,4 +58,33 @@ async fn copy_errors_name_the_reason() {
         matches!(&error, RuntimeError::Failed { why, .. } if why.contains("disk is gone")),
         "{error}"
     );
+}
+
+#[tokio::test]
+async fn a_copy_into_a_volume_of_a_stopped_container_arrives_or_is_refused() {
+    let fixture = Fixture::new();
+    let request = fixture.request_with(|request| {
+        let kind = MountKind::Volume {
+            name: None,
+            no_copy: false,
+            subpath: None,
+            labels: Default::default(),
+        };
+        request.spec.mounts = vec![Mount { kind, target: "/work".to_owned(), read_only: false }];
+    });
+    let id = fixture.runtime.create(&request).await.unwrap();
+    let (mut tar, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+    header.set_mode(0o644);
+    header.set_size(4);
+    tar.append_data(&mut header, "file", &b"dump"[..]).unwrap();
+    let tar = stream::iter([Ok(Bytes::from(tar.into_inner().unwrap()))]).boxed();
+    let copied = fixture.runtime.copy_in(&id, "/work", tar).await;
+    if fixture.is_containerd() {
+        let error = copied.unwrap_err().to_string();
+        assert!(error.contains("/work while the container is stopped"), "{error}");
+    } else {
+        copied.unwrap();
+        fixture.runtime.start(&id).await.unwrap();
+        assert_eq!(fixture.sh(&id, "cat /work/file").await, "dump");
+    }
 }
