@@ -50,8 +50,7 @@ impl Agent {
         let id = ContainerId(store.random.next_u128());
         let mut record = new_container_record(store, id, key, &service, template, now);
         let replaced = store.containers.of_service(key).filter(|container| {
-            let is_same_replica =
-                container.slot == slot && container.template_hash == template.hash;
+            let is_same_replica = container.slot == slot && container.matches_template(template);
             is_same_replica && container.one_off.is_none() && container.liveness_failed
         });
         record.restart_attempts = replaced

@@ -269,8 +269,8 @@ fn base_hash(
         dependent_hashes.push(
             template_hash_with(store, project, service, definition, request, &[]).to_string(),
         );
-        // An init container must also run again for a new image of its service.
-        if spec.parent_service().is_some() {
+        // A job must also run again for a new build of a service, and an init container for any new image.
+        if service.has_build || spec.parent_service().is_some() {
             let key = ServiceKey { project: project.name.clone(), service: service.name.clone() };
             dependent_hashes
                 .extend(pinned_image(store, &key, service, request).map(|image| image.to_string()));

@@ -42,9 +42,12 @@ pub(in crate::node) fn control_rollout(
 ) -> Result<Response, Refusal> {
     refuse_during_removal(store, project)?;
     let keys = service_keys(&store.state, project, services)?;
-    let stage =
-        |key: &ServiceKey| store.state.services().get(key).map(|service| service.rollout.stage);
-    let is_applicable = |key: &&ServiceKey| stage(key).is_some_and(|stage| verb.applies_to(stage));
+    let is_applicable = |key: &&ServiceKey| {
+        store.state.services().get(key).is_some_and(|service| {
+            verb.applies_to(service.rollout.stage)
+                && (verb != RolloutVerb::Abort || service.previous.is_some())
+        })
+    };
     let keys: Vec<ServiceKey> = keys.iter().filter(is_applicable).cloned().collect();
     if keys.is_empty() {
         let reason =
@@ -214,6 +217,23 @@ fn is_other_version(first: &Template, second: &Template) -> bool {
     first.hash != second.hash || images.is_some_and(|(first, second)| first != second)
 }
 
+/// The template of a service's last failed rollout. The record has only its hash, which does not cover the image: a
+/// rebuilt image that fails has the hash of the one that worked.
+fn failed_template(state: &ClusterState, key: &ServiceKey) -> Option<Template> {
+    let record = state.services().get(key)?;
+    let (hash, _) = record.rollout.last_failure.as_ref()?;
+    if record.rollout.stage == Stage::Paused && record.template.hash == *hash {
+        return Some(record.template.clone());
+    }
+    let templates = state
+        .revisions_of(&key.project)
+        .filter_map(|(_, revision)| revision.services.get(&key.service));
+    templates
+        .filter(|template| template.hash == *hash && is_other_version(template, &record.template))
+        .last()
+        .cloned()
+}
+
 /// The version to roll back to: the requested one, or else the last one that differs from the current version.
 pub fn rollback_target(
     state: &ClusterState,
@@ -234,12 +254,16 @@ pub fn rollback_target(
     let Some(version) = request.version else {
         let services = state.services();
         // The default target is never a version whose rollout has just failed.
+        let failed: Vec<(&ServiceName, Template)> = keys
+            .iter()
+            .filter_map(|key| Some((&key.service, failed_template(state, key)?)))
+            .collect();
         let has_failed = |revision: &RevisionRecord| {
-            keys.iter().any(|key| {
-                let failure =
-                    services.get(key).and_then(|service| service.rollout.last_failure.as_ref());
-                let template = revision.services.get(&key.service);
-                failure.zip(template).is_some_and(|(failure, template)| failure.0 == template.hash)
+            failed.iter().any(|(service, failed)| {
+                revision
+                    .services
+                    .get(*service)
+                    .is_some_and(|template| !is_other_version(template, failed))
             })
         };
         let differs = |revision: &RevisionRecord| {

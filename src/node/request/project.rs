@@ -182,7 +182,8 @@ impl RolloutVerb {
     /// The condition under which it has an effect, as text for users.
     pub(in crate::node) fn required_condition(self) -> &'static str {
         match self {
-            Self::Pause | Self::Abort => "is being updated",
+            Self::Pause => "is being updated",
+            Self::Abort => "is being updated from an earlier version",
             Self::Resume => "has a paused update",
             Self::Promote => "waits with canaries",
         }

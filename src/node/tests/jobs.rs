@@ -223,6 +223,20 @@ fn a_job_that_a_service_depends_on_runs_before_each_new_version() {
 }
 
 #[test]
+fn a_job_that_a_service_depends_on_runs_before_each_new_build() {
+    let mut harness = Harness::new();
+    harness.exit_immediately("migrate", 0);
+    let services = json!({
+        "migrate": {"image": "migrate", "x-fizz": {"job": {}}},
+        "web": {"image": "web", "build": {"context": "/src"}, "x-fizz": {"pre_deploy": {"service": "migrate"}}},
+    });
+    for (digit, created) in [('a', 2), ('a', 2), ('b', 4)] {
+        harness.up_with_build(services.clone(), digit);
+        assert_eq!(harness.created_count(), created, "{digit}");
+    }
+}
+
+#[test]
 fn unchanged_replicas_do_not_wait_for_the_job_of_the_new_version() {
     let services = |version: u32, scale: u32| {
         json!({

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::harness::Harness;
-use crate::node::{Refusal, RolloutVerb};
+use crate::node::{Refusal, Request, RolloutVerb};
 
 /// A service with an image and a config.
 fn web(image: &str, config: &str) -> Value {
@@ -66,6 +66,31 @@ fn no_rollback_restores_a_version_that_has_just_failed() {
     harness.roll_back(Some("web"), None).unwrap();
     harness.advance(10_000);
     assert_eq!(harness.images("web"), ["web:1"]);
+}
+
+#[test]
+fn a_rollback_after_a_failed_build_restores_the_last_image_that_worked() {
+    let services = json!({"web": {"image": "web", "restart": "always", "healthcheck": {"test": ["CMD", "true"]}}});
+    let mut harness = Harness::new();
+    let working = harness.up_with_build(services.clone(), 'a');
+    harness.advance(60_000);
+    harness.set_healthy("web", false);
+    harness.up_with_build(services, 'b');
+    harness.advance(300_000);
+    let record =
+        |harness: &Harness| harness.view().state.services().iter().next().unwrap().1.clone();
+    assert!(record(&harness).rollout.last_failure.is_some());
+    harness.roll_back(Some("web"), None).unwrap();
+    assert_eq!(record(&harness).template.image, Some(working));
+}
+
+#[test]
+fn a_rollout_without_an_earlier_version_is_not_aborted() {
+    let mut harness = Harness::new();
+    harness.up(json!({"migrate": {"image": "migrate", "x-fizz": {"job": {}}}}));
+    let abort = Request::Rollout("shop".parse().unwrap(), vec![], RolloutVerb::Abort);
+    let refusal = harness.request(abort).unwrap_err().to_string();
+    assert!(refusal.contains("is being updated from an earlier version"), "{refusal}");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{Harness, model, shop};
 use crate::{
-    model::ContainerId,
+    model::{ContainerId, ImageId},
     node::{
         DeployRequest, DeploymentPlan, DownRequest, Event, Refusal, Request, RequestId, Response,
         RollbackRequest, RolloutVerb, RunRequest, ServiceVerb,
@@ -15,6 +15,14 @@ impl Harness {
     /// Deploys these services, like `fizz up`.
     pub(crate) fn up(&mut self, services: Value) -> DeploymentPlan {
         self.deploy(services, |_| ()).unwrap()
+    }
+
+    /// Deploys these services, with a build of `web` whose image id repeats `digit`. Returns that id.
+    pub(crate) fn up_with_build(&mut self, services: Value, digit: char) -> ImageId {
+        let id = ImageId(format!("sha256:{}", digit.to_string().repeat(64)).into());
+        let images = [("web".parse().unwrap(), id.clone())].into();
+        self.deploy(services, |request| request.images = images).unwrap();
+        id
     }
 
     /// Deploys the services of the last deployment again.
