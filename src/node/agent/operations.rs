@@ -8,7 +8,7 @@ use crate::{
     model::{ContainerId, ContainerState, Millis, spec::PullPolicy},
     node::{Activity, Effect, Launch, Now, deployments::lookup::removal_of, store::Store},
     scheduler::local_image,
-    state::Intent,
+    state::{ContainerRecord, Intent, ServiceRecord},
 };
 
 /// The time for connection draining if the Compose file does not set one.
@@ -46,8 +46,10 @@ impl Agent {
     pub(super) fn stop_container(&mut self, store: &mut Store, container: ContainerId) {
         let Some(record) = store.state.container(container) else { return };
         let Some(runtime_id) = record.runtime_id.clone() else { return };
-        let service_grace =
-            store.state.services().get(&record.service).and_then(|service| service.grace);
+        let service = store.state.services().get(&record.service);
+        let service_grace = service
+            .filter(|service| is_stop_requested(service, record))
+            .and_then(|service| service.grace);
         let removal_grace =
             removal_of(store, &record.service.project).and_then(|removal| removal.grace);
         let spec = store
@@ -186,4 +188,11 @@ fn drain_time(store: &Store, container: ContainerId) -> Option<Millis> {
         spec.extension.ingress.as_ref().and_then(|ingress| ingress.drain).unwrap_or(DRAIN_DEFAULT);
     // The container is already marked as stopping, so `is_serving` would be false. Its health decides instead.
     (intent == Some(Intent::Run) && record.is_healthy()).then_some(drain)
+}
+
+/// Whether a user's request stops a container. The request's `--timeout` is not for later stops, such as by a drain.
+fn is_stop_requested(service: &ServiceRecord, container: &ContainerRecord) -> bool {
+    service.intent != Intent::Run
+        || container.applied_restarts < service.restart_requests
+        || !container.matches_template(&service.template)
 }

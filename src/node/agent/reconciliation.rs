@@ -363,7 +363,8 @@ fn write_rollout_outcome(store: &mut Store, key: &ServiceKey, outcome: RolloutOu
     let is_rollback = matches!(outcome, RolloutOutcome::RollBack(_));
     store.update_service_status(key, now, |record| match outcome {
         RolloutOutcome::Succeeded => {
-            record.previous = None;
+            // A container that is replaced later, as after a failure, keeps its anonymous volumes.
+            (record.previous, record.renew_volumes) = (None, false);
             record.rollout.stage = Stage::Done;
         }
         RolloutOutcome::Pause(reason) => {

@@ -35,7 +35,7 @@ use crate::{
         store::Store,
         volumes::{backups::backup_errors, standby_specs::standby_errors},
     },
-    state::{Intent, SealedSecret, SecretPath, ServiceRecord, Template},
+    state::{Intent, SealedSecret, SecretPath, ServiceRecord, Stage, Template},
 };
 
 /// The model to deploy.
@@ -227,6 +227,7 @@ fn decide(
         renew_volumes: request.renew_volumes,
     };
     store.reset_rollout_if_empty(&key, &mut record);
+    record.renew_volumes &= record.rollout.stage != Stage::Done;
     let plan = planned_service(store, &key, current.map(AsRef::as_ref), &record);
     Ok(Decision { plan, record })
 }

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::harness::Harness;
 use crate::{
-    model::ContainerState as S,
+    model::{ContainerState as S, Millis},
     node::{Request, ServiceVerb},
 };
 
@@ -18,6 +18,36 @@ fn stop_keeps_the_containers_and_start_brings_the_same_ones_back() {
     assert_eq!(harness.state("shop-web-1"), S::Stopped);
     harness.apply_verb(&["web"], ServiceVerb::Start);
     assert_eq!((harness.state("shop-web-1"), harness.runtime_ids()), (S::Running, before));
+}
+
+#[test]
+fn a_requests_timeout_is_not_used_for_later_stops() {
+    let mut harness = Harness::new();
+    harness.up(json!({"db": {"image": "db", "scale": 2, "stop_grace_period": "60s"}}));
+    harness.apply_verb(&["db"], ServiceVerb::Stop(Some(Millis(0))));
+    harness.apply_verb(&["db"], ServiceVerb::Start);
+    harness.apply_verb(&["db"], ServiceVerb::Scale([("db".parse().unwrap(), 1)].into()));
+    harness.advance(10_000);
+    harness.apply_verb(&["db"], ServiceVerb::Restart { grace: Some(Millis(5)), no_deps: false });
+    harness.advance(10_000);
+    let graces: Vec<String> =
+        harness.log().into_iter().filter(|line| line.starts_with("grace")).collect();
+    assert_eq!(graces, ["grace 0", "grace 0", "grace 60000", "grace 5"]);
+}
+
+#[test]
+fn anonymous_volumes_are_renewed_by_one_rollout_only() {
+    let mut harness = Harness::new();
+    for image in ["db:1", "db:2", "db:2"] {
+        harness
+            .deploy(json!({"db": {"image": image}}), |request| request.renew_volumes = true)
+            .unwrap();
+        harness.advance(60_000);
+        assert!(
+            harness.view().state.services().iter().all(|(_, service)| !service.renew_volumes),
+            "{image}"
+        );
+    }
 }
 
 #[test]

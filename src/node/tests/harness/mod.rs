@@ -199,7 +199,8 @@ impl Harness {
             Effect::Stop { container, runtime_id, .. } if self.stops_hang => {
                 self.hanging_stops.push((container, runtime_id));
             }
-            Effect::Stop { container, runtime_id, hooks, .. } => {
+            Effect::Stop { container, runtime_id, hooks, grace, .. } => {
+                self.log.extend(grace.map(|grace| format!("grace {}", grace.0)));
                 let hooks = hooks.iter().map(|hook| format!("hook {}", hook.command.join(" ")));
                 self.log.extend(hooks);
                 self.log.push(format!("stop {runtime_id}"));
