@@ -16,11 +16,14 @@ use crate::{
         Bundle,
         acme::{LETS_ENCRYPT, Registration},
     },
-    model::{HostName, WallTime},
+    model::{HostName, Millis, WallTime},
     node::{CertificateRequest, CertificateSource, Refusal, Request},
     proxy::check_certificate,
     state::{CertificateId, CertificateKind, SecretPath},
 };
+
+/// How far the start of an added certificate's validity may be ahead, as its issuer's clock may be.
+const CLOCK_TOLERANCE: Millis = Millis::from_secs(300);
 
 /// Which certificate of a name.
 #[derive(Deserialize, IntoParams)]
@@ -67,6 +70,12 @@ fn parse_added(
     check_certificate(&bundle.pem).map_err(|why| format!("pem: {why}"))?;
     if bundle.info.not_after <= now {
         return Err("pem: the certificate has expired; add its successor".to_owned());
+    }
+    if now + CLOCK_TOLERANCE < bundle.info.not_before {
+        let wait = Millis(bundle.info.not_before.0 - now.0);
+        return Err(format!(
+            "pem: the certificate is valid only in {wait}, and would replace the one in use; add it then"
+        ));
     }
     let key = match (&added.authority_for, bundle.info.names.first()) {
         (Some(domain), _) => {

@@ -197,8 +197,15 @@ impl View {
             issued.is_some_and(|issued| now < issued.not_after)
         };
         let is_needed = |key: &CertificateId| {
-            let source = needs.get(&key.name).map(|need| &need.source);
-            !matches!(source, Some(CertificateSource::Covered(other)) if is_valid(other))
+            // A host whose route is gone may still get requests by a wildcard's route.
+            let covering = || needs.iter().find(|(host, _)| host.covers(key.name.as_str()));
+            match needs.get_key_value(&key.name).or_else(covering) {
+                Some((_, CertificateNeed { source: CertificateSource::Covered(other), .. })) => {
+                    !is_valid(other)
+                }
+                Some((host, _)) => *host == key.name || !is_valid(&CertificateId::managed(host)),
+                None => true,
+            }
         };
         let added = added_certificates(&self.state, now).into_iter().map(|(key, _)| key);
         let stored = records.iter().map(|(key, _)| key);

@@ -224,6 +224,22 @@ fn an_added_wildcard_replaces_a_managed_certificate_until_it_expires() {
 }
 
 #[test]
+fn the_certificate_of_a_former_route_does_not_hide_that_of_a_wildcard() {
+    let mut cluster = Cluster::with_routes(json!([host().as_str()]));
+    cluster.send(
+        0,
+        CertificateRequest::Issued(host(), info(host().as_str(), cluster.wall()), sealed()),
+    );
+    let own = CertificateId { name: "*.example.com".parse().unwrap(), kind: CertificateKind::Own };
+    let added = info("*.example.com", cluster.wall());
+    cluster.send(0, CertificateRequest::Add(own.clone(), added, sealed()));
+    let web = json!({"image": "web", "scale": 0, "expose": ["80"], "x-fizz": {"http": ["*.example.com"]}});
+    cluster.up(0, json!({"web": web}));
+    cluster.advance(5_000);
+    assert_eq!(cluster.view(0).served_certificates(cluster.wall()), [own]);
+}
+
+#[test]
 fn a_backoff_or_claim_from_a_clock_that_is_far_ahead_holds_no_order_back() {
     let mut cluster = Cluster::with_routes(json!([host().as_str()]));
     let (node, now) = (cluster.first_of(0..NODES), cluster.wall());
