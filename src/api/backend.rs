@@ -202,6 +202,9 @@ pub trait Http: Send + Sync {
     /// The addresses at which it is configured to listen. There are none if it is disabled.
     fn addresses(&self) -> Vec<SocketAddr>;
 
+    /// The addresses at which another program listens. [`Self::status`] has them only while there are routes.
+    fn taken_listeners(&self) -> BoxFuture<'_, Vec<wire::HttpListener>>;
+
     /// Returns its listeners and its traffic.
     fn status(&self) -> BoxFuture<'_, wire::HttpProxy>;
 

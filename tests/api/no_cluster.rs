@@ -58,6 +58,10 @@ impl Http for NoCluster {
         [8480, 443].map(|port| SocketAddr::from(([0, 0, 0, 0], port))).into()
     }
 
+    fn taken_listeners(&self) -> BoxFuture<'_, Vec<wire::HttpListener>> {
+        async { vec![] }.boxed()
+    }
+
     fn status(&self) -> BoxFuture<'_, wire::HttpProxy> {
         async { wire::HttpProxy { enabled: true, ..wire::HttpProxy::default() } }.boxed()
     }

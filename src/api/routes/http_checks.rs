@@ -99,7 +99,18 @@ pub(super) async fn warnings(app: &App, project: &Arc<ProjectSpec>) -> Vec<Field
     if routed.is_empty() || free_ports == 0 {
         return warnings;
     }
-    for listener in app.backend.http.status().await.listeners {
+    let mut listeners = app.backend.http.status().await.listeners;
+    if listeners.is_empty() {
+        // These are the first routes, so the proxy has not tried its addresses yet.
+        listeners = app.backend.http.taken_listeners().await;
+        listeners.retain(|listener| {
+            listener
+                .address
+                .parse()
+                .is_ok_and(|address| port_publisher(&projects, address).is_none())
+        });
+    }
+    for listener in listeners {
         if [HttpListenerState::Taken, HttpListenerState::Failed].contains(&listener.state) {
             let message = format!(
                 "this node's proxy leaves {}; `fizz doctor` says what to do",

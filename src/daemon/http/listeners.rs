@@ -120,6 +120,24 @@ pub(super) fn free_addresses(listeners: &[Listener]) -> Vec<Listen> {
     free.map(|listener| listener.listen).collect()
 }
 
+/// Records that the proxy does not run, at the addresses that have no other obstacle.
+pub(super) fn note_failure(listeners: &mut [Listener], error: &str) {
+    for listener in listeners {
+        listener.obstacle.get_or_insert_with(|| Obstacle::Failed(error.to_owned()));
+    }
+}
+
+/// The configured addresses at which another program listens.
+pub(super) fn taken(settings: &HttpSettings) -> Vec<wire::HttpListener> {
+    let taken = |listen: Listen| match port_holders::holder("TCP", listen.address) {
+        Ok(Holder::Other(program)) => {
+            Some((&Listener { listen, obstacle: Some(Obstacle::Taken(program)) }).into())
+        }
+        Ok(Holder::Fizz | Holder::Nobody) | Err(_) => None,
+    };
+    Listeners::new(settings).configured.into_iter().filter_map(taken).collect()
+}
+
 impl From<&Listener> for wire::HttpListener {
     fn from(listener: &Listener) -> Self {
         let (state, reason) = match &listener.obstacle {

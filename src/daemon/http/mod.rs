@@ -178,7 +178,8 @@ impl HttpLoop {
         };
         let error = result.as_ref().err().map(ToString::to_string);
         let is_outdated = error.is_some() && self.inner.client.stats().await.is_ok();
-        if error.is_some() && !is_outdated {
+        if let Some(error) = error.as_ref().filter(|_| !is_outdated) {
+            listeners::note_failure(&mut listeners, error);
             // Close the sockets, so that clients are refused instead of left waiting. Only the first error is reported.
             let _ = self.supervisor.stop().await;
         }

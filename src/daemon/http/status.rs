@@ -1,12 +1,13 @@
 //! Reports on this node's HTTP proxy, for the API and for `fizz doctor`.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, sync::Arc};
 
 use futures_util::{StreamExt, future::BoxFuture, stream::BoxStream};
 
-use super::{HttpController, ProxyState};
+use super::{HttpController, ProxyState, listeners};
 use crate::{
     api::{self, wire},
+    daemon::tasks,
     proxy::{DURATION_BOUNDS_MS, LogEntry, RouteStats},
 };
 
@@ -14,6 +15,13 @@ impl api::Http for HttpController {
     fn addresses(&self) -> Vec<SocketAddr> {
         let settings = &self.0.settings;
         if settings.enabled { vec![settings.listen, settings.listen_tls] } else { vec![] }
+    }
+
+    fn taken_listeners(&self) -> BoxFuture<'_, Vec<wire::HttpListener>> {
+        let inner = Arc::clone(&self.0);
+        Box::pin(async move {
+            tasks::blocking(move || listeners::taken(&inner.settings)).await.unwrap_or_default()
+        })
     }
 
     fn status(&self) -> BoxFuture<'_, wire::HttpProxy> {
