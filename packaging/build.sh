@@ -15,7 +15,7 @@ CARGO_DEB=3.8.0
 CARGO_GENERATE_RPM=0.21.1
 CARGO_ZIGBUILD=0.24.1
 ZIGLANG=0.15.2
-# The oldest C library that the binary runs with: that of Debian 10 and RHEL 8.
+# The oldest C library that the binary runs with: that of Debian 10 and RHEL 8. Cargo.toml has it, too.
 GLIBC=2.28
 
 PACKAGES=(
@@ -43,7 +43,11 @@ main() {
     [[ -n $binary ]] || binary=$(build "$profile")
     create_content "$binary"
     # Strong compression takes minutes, so only packages for a release have it.
-    if [[ $profile == dist ]]; then create_packages xz; else create_packages gzip --fast; fi
+    case $profile in
+        dist) create_packages xz --variant portable ;;
+        '') create_packages gzip --fast ;;
+        *) create_packages gzip --fast --variant portable ;;
+    esac
 }
 
 # build PROFILE: builds a binary that is linked against version GLIBC of the C library. Prints its path.
@@ -106,7 +110,7 @@ changelog() {
         "$(version)" "$(version)" "$(maintainer)" "$(date -Ru -d "@$SOURCE_DATE_EPOCH")"
 }
 
-# create_packages COMPRESSION [OPTION]: creates both packages, with the RPM's compression and an option of cargo-deb.
+# create_packages COMPRESSION OPTION...: creates both packages, with the RPM's compression and options of cargo-deb.
 create_packages() {
     local deb rpm
     deb=$(cargo_tool cargo-deb "$CARGO_DEB")
