@@ -4,8 +4,6 @@
 
 use std::sync::Arc;
 
-use jiff::Timestamp;
-
 use crate::{
     model::{
         AccessRole, AccessToken, AuthorityId, GrantName, ProjectName, ProjectSelector, WallTime,
@@ -23,19 +21,13 @@ pub enum InvalidToken {
     #[error("the access token was revoked")]
     Revoked,
     /// Its lifetime is over.
-    #[error("the access token `{name}` expired at {}", utc(*.expired_at))]
+    #[error("the access token `{name}` expired at {}", .expired_at.utc())]
     Expired {
         /// The grant's name.
         name: GrantName,
         /// The time of expiry.
         expired_at: WallTime,
     },
-}
-
-/// Converts a time to whole seconds, for display in RFC 3339 format.
-fn utc(time: WallTime) -> Timestamp {
-    let seconds = i64::try_from(time.0 / 1000).unwrap_or(i64::MAX);
-    Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX)
 }
 
 /// Authenticates a token and finds its grant. The cost is one comparison for each grant, and one hash.

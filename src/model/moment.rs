@@ -5,6 +5,8 @@ use std::{
     ops::{Add, Sub},
 };
 
+use jiff::Timestamp;
+
 /// A time of this node's monotonic clock, in milliseconds since an arbitrary start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Moment(pub u64);
@@ -21,6 +23,15 @@ pub struct Millis(pub u64);
 /// clock can be set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WallTime(pub u64);
+
+impl WallTime {
+    /// The time in whole seconds, which is displayed in the format of RFC 3339.
+    #[must_use]
+    pub fn utc(self) -> Timestamp {
+        let seconds = i64::try_from(self.0 / 1000).unwrap_or(i64::MAX);
+        Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX)
+    }
+}
 
 /// The current time of both clocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -72,9 +72,9 @@ fn parse_added(
         return Err("pem: the certificate has expired; add its successor".to_owned());
     }
     if now + CLOCK_TOLERANCE < bundle.info.not_before {
-        let wait = Millis(bundle.info.not_before.0 - now.0);
+        let start = bundle.info.not_before.utc();
         return Err(format!(
-            "pem: the certificate is valid only in {wait}, and would replace the one in use; add it then"
+            "pem: the certificate is valid only from {start}, and would replace the one in use; add it then"
         ));
     }
     let key = match (&added.authority_for, bundle.info.names.first()) {

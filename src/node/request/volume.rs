@@ -5,8 +5,6 @@ use crate::{
     model::{Millis, NodeId, ServiceKey, WallTime},
     state::CopyProgress,
 };
-use jiff::Timestamp;
-
 /// A request about local data.
 #[derive(Clone, Debug)]
 pub enum VolumeRequest {
@@ -100,6 +98,5 @@ pub enum VolumeAction {
 /// The name or path under which a former owner keeps its data: `shop_data.before-20260102T132300Z`.
 #[must_use]
 pub fn former_owner_copy_name(volume: &str, since: WallTime) -> String {
-    let time = i64::try_from(since.0).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-    format!("{volume}.before-{}", time.unwrap_or(Timestamp::MAX).strftime("%Y%m%dT%H%M%SZ"))
+    format!("{volume}.before-{}", since.utc().strftime("%Y%m%dT%H%M%SZ"))
 }
