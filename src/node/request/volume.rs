@@ -5,6 +5,7 @@ use crate::{
     model::{Millis, NodeId, ServiceKey, WallTime},
     state::CopyProgress,
 };
+
 /// A request about local data.
 #[derive(Clone, Debug)]
 pub enum VolumeRequest {
