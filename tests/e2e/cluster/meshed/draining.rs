@@ -51,6 +51,9 @@ struct RequestState {
 /// Pause between two requests of a client, so that the replicas do not need the whole machine to answer.
 const PAUSE: Duration = Duration::from_millis(50);
 
+/// The number of responses that the clients get before the work of a test begins, and after it has ended.
+const RESPONSES_AROUND: usize = 20;
+
 /// Sends requests one after the other until the test is done. Returns the failures.
 fn request_until_done(
     netns: &File,
@@ -106,14 +109,21 @@ pub(super) fn expect_no_failures_while(nodes: &Nodes, port: u16, work: impl FnOn
             })
             .collect();
         let stop = StopOnDrop(&state.is_done);
+        // However short the work is, there are requests before and after it.
+        let wait_for_responses = || {
+            let count = || state.responses.load(Ordering::Relaxed);
+            let wanted = count() + RESPONSES_AROUND;
+            nodes.wait_until("the clients get responses", || wanted <= count());
+        };
+        wait_for_responses();
         work(&state.responses);
+        wait_for_responses();
         drop(stop);
         clients.into_iter().flat_map(|handle| handle.join().unwrap()).collect()
     });
     let responses = state.responses.into_inner();
     println!("{responses} responses, {} failures", failures.len());
     assert!(failures.is_empty(), "{} beside {responses} responses: {failures:#?}", failures.len());
-    assert!(20 < responses, "too few requests: {responses}");
 }
 
 /// Number of responses until which all replicas are replaced again and again. They are replaced once in any case.
@@ -148,7 +158,10 @@ fn no_request_fails_while_replicas_are_updated_and_removed_and_a_node_is_drained
     expect_no_failures_while(&nodes, 8080, |_| {
         drop(nodes.run("b", &["-p", "busy", "scale", "web=2"]))
     });
-    expect_no_failures_while(&nodes, 8080, |_| drop(nodes.run("a", &["drain", "c"])));
+    let has_replica = |node: &&str| !nodes.running_containers(node, "web").is_empty();
+    let drained = NODES.into_iter().rfind(has_replica).unwrap();
+    expect_no_failures_while(&nodes, 8080, |_| drop(nodes.run("a", &["drain", drained])));
+    assert!(!has_replica(&drained));
 }
 
 #[test]
