@@ -91,23 +91,18 @@ pub(in crate::node) fn secret_errors(
     selected: &BTreeSet<ServiceName>,
 ) -> Vec<FieldError> {
     let mut errors: Vec<FieldError> = vec![];
-    for service in selected.iter().filter_map(|service| project.services.get(service)) {
-        let key = ServiceKey { project: project.name.clone(), service: service.name.clone() };
-        for source in service.container.secrets.iter().map(|mount| &mount.source) {
-            let secret = project.secrets.get(source).filter(|secret| secret.external);
-            let Some(name) = secret.map(|secret| secret.name.as_str()) else { continue };
-            let error = match named_secret(&store.state, &project.name, name) {
-                None => FieldError::new(&["secrets", source], no_secret(store, name)),
-                Some((scope, _)) if !scope.allows(&key) => {
-                    let path = ["services", service.name.as_str(), "secrets"];
-                    let reason = format!("the secret `{name}` is for {scope} alone; make another");
-                    FieldError::new(&path, reason)
-                }
-                Some(_) => continue,
-            };
-            if !errors.contains(&error) {
-                errors.push(error);
-            }
+    for (service, source, secret) in external_mounts(project, selected) {
+        let name = secret.name.as_str();
+        let error = match named_secret(&store.state, &project.name, name) {
+            None => FieldError::new(&["secrets", source], no_secret(store, name)),
+            Some((scope, _)) if !scope.allows(&service) => mount_error(
+                &service,
+                format!("the secret `{name}` is for {scope} alone; make another"),
+            ),
+            Some(_) => continue,
+        };
+        if !errors.contains(&error) {
+            errors.push(error);
         }
     }
     errors
@@ -120,20 +115,29 @@ pub(in crate::node) fn lost_secret_errors(
     project: &ProjectSpec,
     selected: &BTreeSet<ServiceName>,
 ) -> Vec<FieldError> {
-    let mut errors = vec![];
-    for service in selected.iter().filter_map(|service| project.services.get(service)) {
-        let key = ServiceKey { project: project.name.clone(), service: service.name.clone() };
-        for source in service.container.secrets.iter().map(|mount| &mount.source) {
-            let Some(secret) = project.secrets.get(source).filter(|secret| secret.external) else {
-                continue;
-            };
-            if let Err(reason) = secret_of_container(state, &key, source, secret) {
-                errors
-                    .push(FieldError::new(&["services", service.name.as_str(), "secrets"], reason));
-            }
-        }
-    }
-    errors
+    let errors = external_mounts(project, selected).filter_map(|(service, source, secret)| {
+        let reason = secret_of_container(state, &service, source, secret).err()?;
+        Some(mount_error(&service, reason))
+    });
+    errors.collect()
+}
+
+/// The named secrets that the selected services mount: the service, the secret's key in the project, and its spec.
+fn external_mounts<'a>(
+    project: &'a ProjectSpec,
+    selected: &'a BTreeSet<ServiceName>,
+) -> impl Iterator<Item = (ServiceKey, &'a str, &'a SecretSpec)> {
+    selected.iter().filter_map(|service| project.services.get(service)).flat_map(move |service| {
+        service.container.secrets.iter().filter_map(move |mount| {
+            let secret = project.secrets.get(&mount.source).filter(|secret| secret.external)?;
+            let key = ServiceKey { project: project.name.clone(), service: service.name.clone() };
+            Some((key, mount.source.as_str(), secret))
+        })
+    })
+}
+
+fn mount_error(service: &ServiceKey, reason: String) -> FieldError {
+    FieldError::new(&["services", service.service.as_str(), "secrets"], reason)
 }
 
 fn no_secret(store: &Store, name: &str) -> String {
