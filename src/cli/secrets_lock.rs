@@ -131,7 +131,7 @@ async fn read_shares(
     text.map(Zeroizing::new)
 }
 
-async fn status(invocation: &Invocation) -> Result<SecretsLock, CliError> {
+pub(super) async fn status(invocation: &Invocation) -> Result<SecretsLock, CliError> {
     invocation.client.get(&lock_route()).await
 }
 

@@ -8,14 +8,15 @@ use std::{
 use clap::{Args, Subcommand};
 
 use super::{
-    client::{Client, Route, full_body},
+    client::{Route, full_body},
     error::CliError,
     invocation::Invocation,
     output::{ListFormat, Listing},
+    secrets_lock,
     table::columns,
 };
 use crate::api::wire::{
-    Node, NodeState, SecretsLock, StartUpgrade, Upgrade, UpgradeAction, UpgradeState, UpgradeVerb,
+    Node, NodeState, StartUpgrade, Upgrade, UpgradeAction, UpgradeState, UpgradeVerb,
 };
 
 /// `fizz cluster upgrade`.
@@ -91,7 +92,7 @@ async fn start(invocation: &Invocation, args: &UpgradeArgs) -> Result<Upgrade, C
         dry_run: args.dry_run,
         ..StartUpgrade::default()
     };
-    if loses_lock_key(client).await {
+    if loses_lock_key(invocation).await {
         invocation.output.warn(
             "the secrets are locked, and no other node is alive to keep their key: after the upgrade, three people \
              must run `fizz secret unlock`",
@@ -112,12 +113,12 @@ async fn start(invocation: &Invocation, args: &UpgradeArgs) -> Result<Upgrade, C
 }
 
 /// Whether a restart of the only living node would lose the key of locked secrets. Older daemons have no lock.
-async fn loses_lock_key(client: &Client) -> bool {
-    let lock = client.get::<SecretsLock>(&Route::new(&["cluster", "lock"])).await;
-    if !lock.is_ok_and(|lock| lock.locked) {
+async fn loses_lock_key(invocation: &Invocation) -> bool {
+    if !secrets_lock::status(invocation).await.is_ok_and(|lock| lock.locked) {
         return false;
     }
-    let nodes = client.get::<Vec<Node>>(&Route::new(&["nodes"])).await.unwrap_or_default();
+    let nodes =
+        invocation.client.get::<Vec<Node>>(&Route::new(&["nodes"])).await.unwrap_or_default();
     nodes.iter().filter(|node| node.state == NodeState::Alive).count() < 2
 }
 
