@@ -2,8 +2,8 @@
 //!
 //! A container *reaches beyond* its project if it can access the node or other projects, as with a bind mount or
 //! `privileged`. A confined client must not deploy such a container. If a project already has one, the client may not
-//! deploy to it, roll it back or run commands in it: whoever can write to the volumes of a privileged container gains
-//! the container's privileges.
+//! deploy to it, roll it back or run commands in it: a user who can write to the volumes of a privileged container
+//! gains the container's privileges.
 
 use std::{collections::BTreeMap, convert::Infallible};
 
