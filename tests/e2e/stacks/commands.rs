@@ -120,8 +120,9 @@ fn a_long_log_line_is_not_split() {
     );
     let stack = Stack::new("longline", &file);
     stack.up();
-    let output = stack.fizz(&["logs", "--no-log-prefix"]).expect_success().stdout;
-    assert_eq!(output.lines().map(str::len).collect::<Vec<_>>(), [200_000, 3]);
+    let logs = || stack.fizz(&["logs", "--no-log-prefix"]).expect_success().stdout;
+    stack.wait_until("the last line is written", |_| logs().ends_with("end\n"));
+    assert_eq!(logs().lines().map(str::len).collect::<Vec<_>>(), [200_000, 3]);
     stack.down();
 }
 
@@ -312,12 +313,17 @@ services:
   app: {image: busybox, command: [sleep, "600"], depends_on: {db: {condition: service_healthy}}}
 "#;
     let stack = Stack::new("interrupted", file);
+    let progress = stack.folder.join("progress");
     let mut up = stack
         .command(&machine().socket(), &["up"])
         .stdin(Stdio::null())
-        .stderr(Stdio::null())
+        .stderr(fs::File::create(&progress).unwrap())
         .spawn()
         .unwrap();
+    // `up` handles signals once it shows the progress of containers. The node may be ahead of it.
+    stack.wait_until("`up` shows its progress", |_| {
+        fs::read_to_string(&progress).is_ok_and(|text| text.contains("Container interrupted-db-1"))
+    });
     let is_waiting = |container: &Value| container["doing"] == "waiting for db to be healthy";
     stack.wait_until("app waits for db", |stack| stack.ps().iter().any(is_waiting));
     let interrupt = ["-INT", &up.id().to_string()];

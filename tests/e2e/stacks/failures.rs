@@ -50,6 +50,9 @@ services:
 "#;
     let stack = Stack::new("again", file);
     stack.up();
+    stack.wait_until("the first run has left its directory", |stack| {
+        stack.exec("once-1", "ls /").lines().any(|name| name == "once")
+    });
     // The command may see the container while it runs, or only after it has failed.
     assert!(matches!(stack.fizz(&["restart"]).code, 0 | 1));
     stack.wait_until("the container has failed", |stack| stack.ps()[0]["exit_code"] == 9);
