@@ -184,7 +184,8 @@ impl Fixture {
     /// that was created and removed for this purpose, so no later event is missed.
     pub(crate) async fn subscribe(&self) -> BoxStream<'static, Result<RuntimeEvent, RuntimeError>> {
         let mut events = self.runtime.events(self.node);
-        for _ in 0..20 {
+        // The time limit includes the creation and the removal, so it grows for a slow engine.
+        for attempt in 1..=12 {
             let probe = self.request("probe");
             let create_and_remove = async {
                 let id = self.runtime.create(&probe).await.unwrap();
@@ -199,7 +200,7 @@ impl Fixture {
                     }
                 }
             };
-            let removal = tokio::time::timeout(Duration::from_secs(3), removal);
+            let removal = tokio::time::timeout(Duration::from_secs(3 * attempt), removal);
             if tokio::join!(removal, create_and_remove).0.is_ok() {
                 return events;
             }

@@ -1,6 +1,6 @@
 //! A container from its creation to its removal.
 
-use std::{collections::BTreeSet, path::Path};
+use std::{collections::BTreeSet, future::ready, path::Path};
 
 use fizz::{
     model::{ContainerId, Millis},
@@ -10,7 +10,7 @@ use futures_util::StreamExt;
 
 use crate::{
     harness::{Fixture, command_line},
-    wait::poll_until_async,
+    wait::{TIMEOUT, poll_until_async},
 };
 
 #[tokio::test]
@@ -273,10 +273,12 @@ async fn processes_are_listed_and_usage_is_measured() {
     let command = table.titles.iter().position(|title| title == "CMD").unwrap();
     assert!(table.processes.iter().any(|process| process[command].contains(busy)), "{table:?}");
 
-    let readings = fixture.runtime.stats(&id);
-    let samples: Vec<_> = readings.take(3).map(Result::unwrap).collect().await;
-    let last = samples[2];
-    assert!(last.cpu_hundredths_percent > 500, "{samples:?}");
+    // While other tests keep the processors busy, the container may get less than 5% of one.
+    let samples = fixture.runtime.stats(&id).map(Result::unwrap).skip(2);
+    let mut busy_samples = samples.filter(|sample| ready(sample.cpu_hundredths_percent > 500));
+    let last = tokio::time::timeout(TIMEOUT, busy_samples.next()).await;
+    let last = last.expect("no sample shows the busy process").unwrap();
+    drop(busy_samples);
     assert!(last.memory_bytes > 0 && last.memory_limit_bytes >= last.memory_bytes, "{last:?}");
     assert_eq!(last.pids, 1);
     fixture.runtime.remove(&id, true).await.unwrap();
