@@ -44,7 +44,11 @@ fn pre_start_runs_before_the_first_start_and_again_after_each_change() {
             "a table is missing",
             "fizz logs app-pre_start-1 -p init",
         ]);
-        assert_eq!(stack.changed_since(&before), Vec::<String>::new(), "the old containers keep running");
+        assert_eq!(
+            stack.changed_since(&before),
+            Vec::<String>::new(),
+            "the old containers keep running"
+        );
     }
     for service in ["app-pre_start-1", "app"] {
         let output = stdout(&["logs", service, "--no-log-prefix"]);
@@ -67,7 +71,11 @@ fn a_first_deployment_fails_with_its_step_and_the_next_up_retries_it() {
     let file =
         FILE.replace("id -u >> /data/log", "mkdir /data/tried || exit 0; echo no luck; exit 4");
     let stack = Stack::new("initfails", &file);
-    stack.fizz(&["up"]).expect_failure().stderr_contains(&["app-pre_start-1", "status 4", "no luck"]);
+    stack.fizz(&["up"]).expect_failure().stderr_contains(&[
+        "app-pre_start-1",
+        "status 4",
+        "no luck",
+    ]);
     assert!(stack.running().is_empty());
     stack.up();
     assert_eq!(stack.exec("app-1", "cat /data/log"), "up");
