@@ -53,5 +53,6 @@ fn a_changed_health_check_applies_on_every_node() {
     nodes.wait_until("all are unhealthy", || states("c") == ["unhealthy"; 3]);
     write_compose_file(&file, "");
     deploy("c");
-    assert_eq!(states("a"), ["running"; 3]);
+    assert_eq!(states("c"), ["running"; 3]);
+    nodes.wait_until("a reports the same", || states("a") == ["running"; 3]);
 }

@@ -99,8 +99,11 @@ fn an_image_that_is_built_on_one_node_runs_on_all_and_a_change_sends_only_its_la
     let messages = shop.run(&nodes, "b", &["up", "--build", "--wait"]);
     assert!(messages.contains("Shared") && !messages.contains("only on"), "{messages}");
     wait_for_word(&nodes, &NODES, "one");
-    let image = listed(&nodes, "c", "shop-web:latest").unwrap();
-    assert_eq!((holders(&image), &image["services"][0]), (NODES.into(), &"shop/web".into()));
+    // The list leaves out a node that is suspected at this moment.
+    nodes.wait_until("c lists the image on all nodes, with its service", || {
+        listed(&nodes, "c", "shop-web:latest")
+            .is_some_and(|image| holders(&image) == NODES && image["services"][0] == "shop/web")
+    });
     assert_eq!(engine_names(&nodes, "c"), ["fizz.internal/cluster/shop-web".to_owned()].into());
 
     // Another node finds the image by its name, builds nothing, and replaces nothing.

@@ -92,7 +92,11 @@ fn three_nodes_form_a_cluster_and_rejoin_it_without_a_token() {
     assert_eq!(admission["token_overused"], false);
 
     nodes.lab("kill", &["b"]);
-    nodes.wait_for_members("a", &[("a", "alive"), ("b", "suspicious"), ("c", "alive")]);
+    // The suspicion lasts only seconds, so a slow check may first see the state after it.
+    nodes.wait_until("a suspects b, or has declared it dead", || {
+        let states: Vec<_> = nodes.member_states("a").into_iter().map(|(_, state)| state).collect();
+        states == ["alive", "suspicious", "alive"] || states == ["alive", "dead", "alive"]
+    });
     nodes.lab("start", &["b"]);
     for node in ["a", "b", "c"] {
         nodes.wait_for_members(node, &THREE_ALIVE);

@@ -71,14 +71,17 @@ services:
 
     /// Waits until exactly one healthy container of each replica is on these nodes. Returns them.
     fn wait_for_five_replicas(&self, node: &str, on_nodes: &[&str]) -> Vec<Container> {
+        let mut replicas = vec![];
         self.nodes.wait_until(&format!("{node} reports five replicas on {on_nodes:?}"), || {
             let (containers, all_healthy) = self.containers_seen_by(node, on_nodes);
             let names: BTreeSet<&str> = containers.iter().map(|(name, ..)| name.as_str()).collect();
             let running: usize =
                 on_nodes.iter().map(|node| self.engine_containers(node).len()).sum();
-            all_healthy && (names.len(), containers.len(), running) == (5, 5, 5)
+            let counts = (names.len(), containers.len(), running);
+            replicas = containers;
+            all_healthy && counts == (5, 5, 5)
         });
-        self.containers_seen_by(node, on_nodes).0
+        replicas
     }
 
     /// Waits until five replicas are evenly distributed over these nodes. On a busy machine a node may be unreachable when they
