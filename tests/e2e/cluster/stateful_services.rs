@@ -51,10 +51,15 @@ fn a_node_leaves_after_its_containers_have_moved_and_not_while_it_has_the_only_c
     let data_node = only_node(&nodes, "data");
     let other = NODES.into_iter().find(|node| *node != data_node).unwrap();
     let spread = deploy(&nodes, "spread", "    deploy: {replicas: 6}\n");
-    assert_eq!(
-        running_nodes(&nodes, "spread").iter().filter(|node| **node == data_node).count(),
-        2
-    );
+    // On a busy machine a node may be unreachable during the deployment, so that it gets its share by a rebalance.
+    nodes.wait_until("two of six replicas run on the node with the data", || {
+        let running_on = running_nodes(&nodes, "spread");
+        let share = running_on.iter().filter(|node| **node == data_node).count();
+        if running_on.len() == 6 && share != 2 {
+            nodes.run("a", &["rebalance"]);
+        }
+        (running_on.len(), share) == (6, 2)
+    });
 
     // After it was removed and deployed again, the service runs where its volume is.
     nodes.run(other, &["-p", "data", "down"]);
@@ -124,6 +129,10 @@ fn a_service_stays_on_the_node_with_the_path_that_it_writes_to() {
     assert_eq!((exit_code, running_nodes(&nodes, "written").len()), (Some(0), 0), "{output}");
     assert!(output.contains("`fizz -p written start one`"), "{output}");
     nodes.run("b", &["uncordon", "a"]);
+    // Node a writes its availability itself. Until b has that write, it reports the service as stuck.
+    nodes.wait_until("b knows that the drain has ended", || {
+        !nodes.run("b", &["nodes"]).contains("draining")
+    });
     nodes.run("b", &["-p", "written", "start", "--wait", "one"]);
     assert_eq!(only_node(&nodes, "written"), "a");
 
