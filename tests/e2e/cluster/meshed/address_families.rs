@@ -51,17 +51,23 @@ fn names_and_ports_have_the_address_families_of_their_service_and_network() {
         nodes.wait_until(&format!("{node} resolves `both` to IPv6"), || {
             count_addresses("both") == (1, 1)
         });
-        assert_eq!(count_addresses("four"), (1, 0), "the service listens on IPv4 only");
-        assert_eq!(count_addresses("old"), (1, 0), "its network has no IPv6");
-        for (url, expected) in [
-            ("http://127.0.0.1:8097/", true),
-            ("http://[::1]:8097/", true),
-            ("http://127.0.0.1:8084/", false),
-            ("http://[::1]:8084/", true),
-            ("http://127.0.0.1:8086/", true),
-            ("http://[::1]:8086/", false),
-        ] {
-            assert_eq!(answers(&nodes, node, url), expected, "{url} on {node}");
+        for address in ["127.0.0.1:8097", "[::1]:8097", "[::1]:8084", "127.0.0.1:8086"] {
+            nodes.wait_until(&format!("{address} answers on {node}"), || {
+                answers(&nodes, node, &format!("http://{address}/"))
+            });
+        }
+        for url in ["http://127.0.0.1:8084/", "http://[::1]:8086/"] {
+            assert!(!answers(&nodes, node, url), "{url} answers on {node}");
+        }
+        for (name, reason) in
+            [("four", "the service listens on IPv4 only"), ("old", "its network has no IPv6")]
+        {
+            let mut counts = (0, 0);
+            nodes.wait_until(&format!("{node} resolves `{name}`"), || {
+                counts = count_addresses(name);
+                counts != (0, 0)
+            });
+            assert_eq!(counts, (1, 0), "{reason}");
         }
     }
     let old_node =

@@ -66,7 +66,7 @@ fn request_until_done(
         while !state.is_done.load(Ordering::Relaxed) {
             let sent = Instant::now();
             match http_get(address, page) {
-                Ok(body) if body.ends_with("one\n") || body.ends_with("two\n") => {
+                Ok(body) if has_version(&body) => {
                     state.responses.fetch_add(1, Ordering::Relaxed);
                 }
                 Ok(body) => failures.push(format!("{page} at {address}: {body:?}")),
@@ -77,6 +77,11 @@ fn request_until_done(
         }
         failures
     })
+}
+
+/// Whether a response is a complete page of [`BUSY`].
+fn has_version(response: &str) -> bool {
+    response.ends_with("one\n") || response.ends_with("two\n")
 }
 
 /// The response to a request for a page.
@@ -99,6 +104,13 @@ pub(super) fn expect_no_failures_while(nodes: &Nodes, port: u16, work: impl FnOn
         let address = nodes.ip(node);
         format!("{address}:{port}").parse().unwrap()
     };
+    // `up --wait` returns before every node has configured its port.
+    for node in NODES {
+        let target = address(node);
+        nodes.wait_until(&format!("port {port} answers on {node}"), || {
+            in_netns(&netns, || http_get(target, "quick")).is_ok_and(|body| has_version(&body))
+        });
+    }
     let failures: Vec<String> = thread::scope(|scope| {
         let clients: Vec<ScopedJoinHandle<'_, Vec<String>>> = NODES
             .iter()

@@ -125,7 +125,7 @@ fn expect_all_replicas_reachable(nodes: &Nodes) {
 /// Expects that each node answers at the published port and returns the logs of all replicas.
 fn expect_ports_and_logs_on_every_node(nodes: &Nodes) {
     for node in NODES {
-        expect_answers(nodes, node, "http://127.0.0.1:8080/", 5, 70);
+        expect_answers(nodes, node, "http://127.0.0.1:8080/", 5);
         let logs = nodes.run(node, &["-p", "quokka-shop", "logs"]);
         assert_eq!(logs.matches("quokka-output").count(), 5, "{logs}");
     }

@@ -22,8 +22,10 @@ use std::{
     time::Duration,
 };
 
+use tokio::time::Instant;
+
 use super::{TempFile, nodes::Nodes};
-use crate::harness::EngineKind;
+use crate::{harness::EngineKind, wait::TIMEOUT};
 
 /// Containers that ping have `NET_RAW`, as Podman does not give it to them by default.
 const SHOP: &str = r#"
@@ -63,6 +65,13 @@ services:
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 
+/// [`SHOP`] with one replica of `web` on each of this many nodes. Without the limit, a node that is unreachable for a moment
+/// gets none, and one whose daemon takes long to start loses its own.
+fn shop_on(count: u8) -> String {
+    let deploy = format!("replicas: {count}, placement: {{max_replicas_per_node: 1}}");
+    SHOP.replace("replicas: 3", &deploy)
+}
+
 /// Starts a cluster whose nodes have the busybox image.
 fn cluster(count: u8, engine: EngineKind) -> Nodes {
     let nodes = Nodes::cluster_on(count, engine);
@@ -83,7 +92,7 @@ fn expect_names_and_ports_across_nodes(engine: EngineKind) {
     let nodes = cluster(3, engine);
     // A resolver of the host that listens at all addresses, and answers every name with one address.
     nodes.shell("a", "dnsmasq --no-resolv --no-hosts --address=/#/192.0.2.66 --pid-file= --conf-file=/dev/null --user=root");
-    deploy(&nodes, "a", SHOP);
+    deploy(&nodes, "a", &shop_on(3));
     deploy(&nodes, "a", OTHER);
     for node in NODES {
         for family in ["-4", "-6"] {
@@ -133,25 +142,22 @@ fn expect_isolation(nodes: &Nodes, node: &str) {
 
 fn expect_published_ports(nodes: &Nodes) {
     for node in NODES {
-        expect_answers(nodes, node, "http://127.0.0.1:8080/index.html", 3, 37);
+        expect_answers(nodes, node, "http://127.0.0.1:8080/index.html", 3);
     }
-    expect_answers(nodes, "b", "http://[::1]:8080/index.html", 3, 37);
+    expect_answers(nodes, "b", "http://[::1]:8080/index.html", 3);
     // The kernel connects to this host if the address is 0.0.0.0.
-    expect_answers(nodes, "a", "http://0.0.0.0:8080/index.html", 3, 37);
+    expect_answers(nodes, "a", "http://0.0.0.0:8080/index.html", 3);
 }
 
-/// Expects answers from this many replicas at a URL, within `tries` requests from a node. All replicas are equally likely, and
-/// the callers' numbers miss one in fewer than one of a million runs.
-fn expect_answers(nodes: &Nodes, node: &str, url: &str, count: usize, tries: usize) {
+/// Requests a URL from a node until this many replicas have answered. No request may fail. A replica gets none while its node
+/// is unreachable, as it may be for a moment on a busy machine.
+fn expect_answers(nodes: &Nodes, node: &str, url: &str, count: usize) {
+    let seconds_max = TIMEOUT.as_secs().to_string();
     let mut answers = BTreeSet::new();
-    for _ in 0..tries {
-        let args = [node, "--", "curl", "-sS", "-m", "5", url];
-        answers.insert(nodes.lab("exec", &args));
-        if answers.len() == count {
-            break;
-        }
-    }
-    assert_eq!(answers.len(), count, "{node} does not reach all replicas: {answers:?}");
+    nodes.wait_until(&format!("{count} replicas answer {node} at {url}"), || {
+        answers.insert(nodes.lab("exec", &[node, "--", "curl", "-sS", "-m", &seconds_max, url]));
+        answers.len() == count
+    });
 }
 
 #[test]
@@ -172,7 +178,7 @@ fn on_containerd_containers_reach_each_other_by_name() {
 #[test]
 fn a_daemon_that_restarts_loses_no_packets_of_containers() {
     let nodes = cluster(3, EngineKind::from_env());
-    deploy(&nodes, "a", SHOP);
+    deploy(&nodes, "a", &shop_on(3));
     nodes.wait_until("a reaches b and c", || {
         nodes
             .exec_in_service(
@@ -291,17 +297,22 @@ services:
     nodes.run("a", &["-p", "web", "scale", "web=2"]);
     assert_eq!(["a", "b"].map(|node| nodes.running_containers(node, "web").len()), [1, 1]);
     nodes.run("a", &["network", "migrate", "web"]);
+    let migrated = Instant::now();
     for node in ["a", "b"] {
-        let args = [node, "--", "curl", "-sS", "-m", "5", "http://127.0.0.1:8080/index.html"];
-        let answer = nodes.lab("exec", &args);
-        assert!(answer.starts_with("from "), "{node}: {answer}");
+        nodes.wait_until(&format!("the port answers on {node}"), || {
+            let curl = "curl -sS -m 5 http://127.0.0.1:8080/index.html || true";
+            nodes.shell(node, curl).starts_with("from ")
+        });
     }
+    // A port stays reserved for 30 s after another program has closed it, but not after the container engine has.
+    let elapsed = migrated.elapsed();
+    assert!(elapsed < Duration::from_secs(15), "the ports answered only after {elapsed:?}");
 }
 
 #[test]
 fn a_container_is_replaced_when_it_ends_after_its_network_was_removed() {
     let nodes = cluster(2, EngineKind::Docker);
-    deploy(&nodes, "a", &SHOP.replace("replicas: 3", "replicas: 2").replace("8080:", ""));
+    deploy(&nodes, "a", &shop_on(2).replace("8080:", ""));
     let id = nodes.running_containers("b", "web").pop().unwrap();
     let args = ["inspect", "-f", "{{.HostConfig.NetworkMode}}", &id];
     let pause_container =

@@ -171,7 +171,9 @@ fn nodes_behind_address_dependent_nat_are_connected_by_a_relay() {
     println!("relayed {} ms after all were members", started.elapsed().as_millis());
     deploy(&nodes, "b", PROJECT);
     expect_all_replicas_reachable(&nodes);
-    assert_eq!(mesh_status(&nodes, "c", "c")["relayed"]["b"], "a");
+    nodes.wait_until("c reaches b through a", || {
+        mesh_status(&nodes, "c", "c")["relayed"]["b"] == "a"
+    });
     // Commands are relayed as well.
     let containers = nodes.run_json("b", &["-p", "nat", "ps", "web"]);
     let container = containers

@@ -110,6 +110,12 @@ fn a_port_in_host_mode_is_open_only_on_the_nodes_of_its_containers() {
         nodes_with_container.len() == 2 && nodes_with_container[0] != nodes_with_container[1],
         "{nodes_with_container:?}"
     );
+    for node in &nodes_with_container {
+        nodes.wait_until(&format!("the port answers on {node}"), || {
+            let counts = count_responses(&nodes, address(&nodes, node, 8080), 1);
+            counts.keys().all(|response| response.ends_with("one"))
+        });
+    }
     for node in NODES {
         let counts = count_responses(&nodes, address(&nodes, node, 8080), 20);
         assert_eq!(counts.len(), 1, "{node}: {counts:?}");
@@ -121,6 +127,12 @@ fn a_port_in_host_mode_is_open_only_on_the_nodes_of_its_containers() {
 #[test]
 fn a_port_in_use_is_reported_with_its_program_or_service() {
     let nodes = start_with_mesh();
+    // Until then the firewall forwards the ports, and a listener at a loopback address conflicts with it.
+    nodes.wait_until("c has loaded its eBPF programs", || {
+        let listed = nodes.run_json("c", &["ingress", "ls"]);
+        let mut listed = listed.as_array().unwrap().iter();
+        listed.any(|ingress| ingress["node_name"] == "c" && ingress["carried_by"] == "programs")
+    });
     nodes.shell("b", "busybox httpd -p 8080 -h /tmp");
     // At one loopback address only, as resolvers do.
     let directory = format!("/tmp/{}", nodes.name);
