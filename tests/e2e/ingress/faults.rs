@@ -118,6 +118,8 @@ async fn a_replica_with_several_listening_sockets_is_ejected_when_the_last_close
     drop(first);
     assert_eq!(testbed.ejected(1), []);
     drop(second);
+    // A child that another test has just forked keeps the sockets open for a moment.
+    wait_until(|| 2 <= testbed.ejected(1).len());
     let ports: Vec<_> = testbed.ejected(1).iter().map(|backend| backend.address.port()).collect();
     assert_eq!(ports, [LISTEN_PORT; 2], "once for each address family");
     let _third = run_in(container, listener);
@@ -131,11 +133,15 @@ async fn a_replica_whose_link_is_down_is_ejected_after_its_answer_timeout() {
         Pool { active: [1, 2].map(|id| backend(id, CONTAINER_PORT)).into(), ..Pool::default() };
     testbed.publish_pool(&pool, Duration::from_millis(100));
     let mut cut_at = Instant::now();
+    let mut routed = [0, 0];
     let results = request_while(&testbed, || {
         sleep(Duration::from_millis(500));
         testbed.container(1).run(&["ip", "link", "set", "eth0", "down"]);
         cut_at = Instant::now();
-        sleep(Duration::from_secs(10));
+        for count in &mut routed {
+            sleep(Duration::from_secs(4));
+            *count = testbed.routed_connections(1, 1);
+        }
     });
     // TCP sends a lost SYN again after a second. By then it goes to another replica.
     let was_retried = |result: &&RequestResult| Duration::from_millis(900) < result.elapsed;
@@ -152,7 +158,9 @@ async fn a_replica_whose_link_is_down_is_ejected_after_its_answer_timeout() {
         "{retried} were retried, the last of them {last:?} after the cut; {failed} failed of {}",
         results.len()
     );
-    assert!(last.is_some_and(|last| last < Duration::from_secs(5)), "{last:?}");
+    // On a busy machine, requests to the other replica may be slow, too. So the programs' counter decides.
+    assert!(0 < retried && 0 < routed[0], "no request was routed to the replica");
+    assert_eq!(routed[0], routed[1], "the replica still gets connections 4 s after the cut");
     assert_eq!(failed, 0, "requests after the cut");
 }
 

@@ -315,6 +315,12 @@ impl IngressTestbed {
         })
     }
 
+    /// Number of TCP connections that a host has routed to the container of another host, or to its own.
+    pub(super) fn routed_connections(&self, id: u8, container: u8) -> u64 {
+        let key = (Protocol::Tcp, SocketAddr::from((container_address(container), CONTAINER_PORT)));
+        self.ingresses[&id].run(move |ingress| ingress.stats().unwrap()[&key].connections)
+    }
+
     /// Interface index of the host's link to its container.
     pub(super) fn container_ifindex(&self, id: u8) -> u32 {
         self.ingresses[&id].run(move |_| ifindex(&format!("fz{id}")))

@@ -10,7 +10,7 @@ use std::{
     net::{Shutdown, SocketAddr, TcpListener, TcpStream, UdpSocket},
     os::{
         fd::{AsRawFd, OwnedFd},
-        unix::fs::PermissionsExt,
+        unix::fs::{MetadataExt, PermissionsExt},
     },
     thread,
     time::Duration,
@@ -383,7 +383,11 @@ async fn a_port_in_use_is_reported_and_tried_again() {
         host1.device().ensure(&host1.net.open(), &host1.desired_device(&mesh)).await.unwrap_err();
     let message = error.to_string();
     assert!(message.contains("set up the mesh device fizz1: Address already in use"), "{message}");
+    let path = format!("/proc/self/fd/{}", other_socket.as_raw_fd());
+    let inode = format!(" {} ", fs::metadata(path).unwrap().ino());
     drop(other_socket);
+    // A child that another test has just forked keeps the socket open for a moment.
+    wait_until(async || !host1.net.run(&["cat", "/proc/net/udp6"]).contains(&inode)).await;
     testbed.join(&[1, 2]).await;
     assert!(host1.reaches(2));
 }
