@@ -79,7 +79,7 @@ impl Node {
             Request::Run(request) => agent.run_one_off(store, *request, now),
             Request::StartAttached(container) => agent.start_after_attach(store, container),
             Request::Remove { container, force, volumes } => {
-                agent.remove_on_request(store, container, force, volumes)
+                agent.request_removal(store, container, force, volumes)
             }
         }
     }

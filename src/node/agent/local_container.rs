@@ -47,6 +47,13 @@ pub(super) enum NetworkConnection {
     Lost,
 }
 
+/// A client's request to remove a container.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RemovalRequest {
+    /// Whether the container's anonymous volumes are removed, too.
+    pub(super) volumes: bool,
+}
+
 /// The volatile state of a container of this node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LocalContainer {
@@ -93,6 +100,8 @@ pub(super) struct LocalContainer {
     pub(super) operation_failures: u32,
     /// Whether the container was asked to stop, so that its end is not a crash.
     pub(super) stop_requested: bool,
+    /// The removal that follows the operation in progress. It is retried until it succeeds.
+    pub(super) removal_request: Option<RemovalRequest>,
     /// Whether the container was removed. Its record exists until the rest of its project is removed, too.
     pub(super) is_removed: bool,
     /// Whether the container must not start before a client has attached to it.

@@ -7,6 +7,7 @@ pub(super) mod addresses;
 mod apply_steps;
 mod batch;
 mod container_links;
+mod container_removal;
 mod health_checks;
 mod job;
 mod local_container;

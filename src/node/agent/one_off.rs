@@ -1,12 +1,12 @@
-//! One-off containers (`fizz run`), and the removal of single containers.
+//! One-off containers (`fizz run`).
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Agent, apply_steps::new_container_record, local_container::Operation};
+use super::{Agent, apply_steps::new_container_record};
 use crate::{
     model::{ContainerId, ContainerName, ContainerState, ServiceKey},
     node::{
-        Effect, Now, Refusal, Response, RunRequest,
+        Now, Refusal, Response, RunRequest,
         deployments::{
             lookup::{refuse_during_removal, service_keys},
             ports::refuse_to_start,
@@ -83,36 +83,6 @@ impl Agent {
         if let Some(local_container) = self.containers.get_mut(&container) {
             local_container.waits_for_attach = false;
         }
-        Ok(Response::Done)
-    }
-
-    /// Removes a container of this node, if it has ended or `force` is set.
-    pub(in crate::node) fn remove_on_request(
-        &mut self,
-        store: &mut Store,
-        container: ContainerId,
-        force: bool,
-        volumes: bool,
-    ) -> Result<Response, Refusal> {
-        let name = container.to_string();
-        let Some(record) = store.state.container(container) else {
-            return Err(Refusal::NotFound { what: "container", name });
-        };
-        if record.node != store.me {
-            return Err(Refusal::Elsewhere(record.node));
-        }
-        let name = record.name.clone();
-        let runtime_id = record.runtime_id.clone();
-        let local_container = self.containers.entry(container);
-        if local_container.alive && !force {
-            let reason = format!("`{name}` runs: stop it first, or remove it with force");
-            return Err(Refusal::Conflict(reason));
-        }
-        if local_container.operation.is_some() {
-            return Err(Refusal::Conflict(format!("`{name}` is busy: try again in a moment")));
-        }
-        let effect = Effect::Remove { container, runtime_id, volumes };
-        self.start_operation(store, container, Operation::Remove, effect);
         Ok(Response::Done)
     }
 }

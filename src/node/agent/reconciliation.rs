@@ -107,6 +107,7 @@ impl Agent {
         pass: &mut Pass,
         now: Now,
     ) {
+        self.start_requested_removals(store, project, &batch.services, now);
         if store.projects.get(project).is_none() {
             return;
         }

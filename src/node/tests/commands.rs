@@ -125,3 +125,32 @@ fn a_one_off_run_waits_for_its_client_and_is_removed_when_it_exits() {
     assert!(harness.view().state.container(id).is_none());
     assert_eq!(harness.running(), ["shop-db-1"]);
 }
+
+#[test]
+fn a_removal_waits_for_the_operation_in_progress() {
+    let mut harness = Harness::new();
+    harness.up(json!({"web": {"image": "web"}}));
+    let container = harness.record("shop-web-1").id;
+    harness.hang_stops();
+    harness.apply_verb(&[], ServiceVerb::Stop(None));
+    harness.exit_container("shop-web-1", 0);
+    harness.request(Request::Remove { container, force: false, volumes: false }).unwrap();
+    assert_eq!(harness.runtime_ids().len(), 1);
+    harness.finish_stops();
+    assert!(harness.view().state.container(container).is_none());
+    assert!(harness.runtime_ids().is_empty());
+}
+
+#[test]
+fn a_failed_removal_is_retried() {
+    let mut harness = Harness::new();
+    harness.up(json!({"job": {"image": "job", "scale": 0}}));
+    let container = harness.run_one_off("job", false);
+    harness.lose_runtime_unnoticed();
+    harness.request(Request::Remove { container, force: true, volumes: false }).unwrap();
+    assert_eq!(harness.runtime_ids().len(), 1);
+    harness.restore_runtime();
+    harness.advance(1_000);
+    assert!(harness.view().state.container(container).is_none());
+    assert!(harness.runtime_ids().is_empty());
+}

@@ -1,0 +1,64 @@
+//! Removes single containers on a client's request, as by `fizz rm`.
+
+use std::collections::BTreeSet;
+
+use super::{
+    Agent,
+    local_container::{Operation, RemovalRequest},
+};
+use crate::{
+    model::{ContainerId, ProjectName, ServiceName},
+    node::{Now, Refusal, Response, store::Store},
+};
+
+impl Agent {
+    /// Accepts the removal of a container of this node, if the container does not run or `force` is set.
+    ///
+    /// An operation in progress is no reason to refuse. A short job can end before its launch has finished, and a client
+    /// that has seen it end cannot know that.
+    pub(in crate::node) fn request_removal(
+        &mut self,
+        store: &mut Store,
+        id: ContainerId,
+        force: bool,
+        volumes: bool,
+    ) -> Result<Response, Refusal> {
+        let Some(record) = store.state.container(id) else {
+            return Err(Refusal::NotFound { what: "container", name: id.to_string() });
+        };
+        if record.node != store.me {
+            return Err(Refusal::Elsewhere(record.node));
+        }
+        let local_container = self.containers.entry(id);
+        let is_starting = !record.state.has_ended()
+            && matches!(local_container.operation, Some(Operation::Launch | Operation::Start));
+        if (local_container.alive || is_starting) && !force {
+            let name = &record.name;
+            let reason = format!("`{name}` runs: stop it first, or remove it with force");
+            return Err(Refusal::Conflict(reason));
+        }
+        local_container.removal_request = Some(RemovalRequest { volumes });
+        if local_container.operation.is_none() {
+            self.remove_container(store, id, volumes);
+        }
+        Ok(Response::Done)
+    }
+
+    /// Starts the requested removals that have waited for another operation, or have failed.
+    pub(super) fn start_requested_removals(
+        &mut self,
+        store: &mut Store,
+        project: &ProjectName,
+        services: &BTreeSet<ServiceName>,
+        now: Now,
+    ) {
+        let due = store.containers.of_services(project, services).filter_map(|record| {
+            let local_container = self.containers.get(&record.id)?;
+            let request = local_container.removal_request?;
+            (!local_container.is_busy(now.moment)).then_some((record.id, request))
+        });
+        for (id, request) in due.collect::<Vec<_>>() {
+            self.remove_container(store, id, request.volumes);
+        }
+    }
+}
