@@ -14,7 +14,11 @@ use bytes::Bytes;
 use http_body_util::Empty;
 use hyper::{Request, header::HOST};
 use hyper_util::rt::TokioIo;
-use tokio::{net::TcpStream, sync::mpsc, time::timeout};
+use tokio::{
+    net::TcpStream,
+    sync::mpsc,
+    time::{error::Elapsed, timeout},
+};
 use tracing::debug;
 
 use super::{commands, tasks::Tasks};
@@ -33,6 +37,9 @@ const PROBES_MAX: usize = 32;
 /// How long the runtime may take to answer after a check has timed out. If it does not, the runtime hangs, and not the
 /// check.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long the runtime may take to start a check's command, and to kill it.
+const EXEC_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs health checks.
 #[derive(Clone)]
@@ -84,13 +91,8 @@ impl Prober {
         test: HealthTest,
         time_limit: Millis,
     ) -> Option<ProbeResult> {
-        let mut kill = None;
-        let check = self.check(target, test, &mut kill);
-        let result = timeout(Duration::from_millis(time_limit.0), check).await;
-        if let (Err(_), Some(kill)) = (&result, kill) {
-            kill_command(kill).await;
-        }
-        let check_result = match result {
+        let check_result = match self.check(target, test, Duration::from_millis(time_limit.0)).await
+        {
             Ok(Ok(check_result)) => check_result,
             Ok(Err(error)) if error.is_unavailable() => {
                 debug!(%error, "health check without a result");
@@ -121,46 +123,58 @@ impl Prober {
         timeout(ANSWER_TIMEOUT, self.runtime.info()).await.is_ok_and(|answer| answer.is_ok())
     }
 
-    /// Runs a check. Sets `kill` if the check has started a command, to kill it after a timeout.
+    /// Runs a check. The outer error means that it has timed out.
     async fn check(
         &self,
         target: &ProbeTarget,
         test: HealthTest,
-        kill: &mut Option<Reply<'static, ()>>,
-    ) -> Result<CheckResult, RuntimeError> {
+        time_limit: Duration,
+    ) -> Result<Result<CheckResult, RuntimeError>, Elapsed> {
         let runtime_id = &target.runtime_id;
         match test {
-            HealthTest::Disabled => Ok(CheckResult::Passed(String::new())),
-            HealthTest::Command(command) => self.run_command(runtime_id, command, kill).await,
+            HealthTest::Disabled => Ok(Ok(CheckResult::Passed(String::new()))),
+            HealthTest::Command(command) => self.run_command(runtime_id, command, time_limit).await,
             HealthTest::Shell(line) => {
                 let command = vec!["/bin/sh".to_owned(), "-c".to_owned(), line];
-                self.run_command(runtime_id, command, kill).await
+                self.run_command(runtime_id, command, time_limit).await
             }
             HealthTest::Http(check) => {
-                self.check_at_address(target, check.port, |to| check_http(to, &check)).await
+                let request =
+                    self.check_at_address(target, check.port, |to| check_http(to, &check));
+                timeout(time_limit, request).await
             }
-            HealthTest::Tcp(check) => self.check_at_address(target, check.port, check_tcp).await,
+            HealthTest::Tcp(check) => {
+                timeout(time_limit, self.check_at_address(target, check.port, check_tcp)).await
+            }
         }
     }
 
+    /// Runs a command. As in Docker, its time limit begins after the runtime has accepted it: before, it could not be
+    /// killed.
     async fn run_command(
         &self,
         runtime_id: &RuntimeId,
         command: Vec<String>,
-        kill: &mut Option<Reply<'static, ()>>,
-    ) -> Result<CheckResult, RuntimeError> {
+        time_limit: Duration,
+    ) -> Result<Result<CheckResult, RuntimeError>, Elapsed> {
         let request = ExecRequest { command, ..ExecRequest::default() };
-        let exec = self.runtime.exec(runtime_id, request).await?;
-        *kill = Some(exec.kill);
-        let ended = commands::collect_output(exec.session, exec.exit_code).await?;
-        Ok(match ended.status {
+        let exec = match timeout(EXEC_TIMEOUT, self.runtime.exec(runtime_id, request)).await? {
+            Ok(exec) => exec,
+            Err(error) => return Ok(Err(error)),
+        };
+        let output = commands::collect_output(exec.session, exec.exit_code);
+        let ended = timeout(time_limit, output).await;
+        if ended.is_err() {
+            kill_command(exec.kill).await;
+        }
+        Ok(ended?.map(|ended| match ended.status {
             Some(0) => CheckResult::Passed(ended.output),
             Some(status) if ended.output.trim().is_empty() => {
                 CheckResult::Failed(format!("it ended with status {status}"))
             }
             Some(_) => CheckResult::Failed(ended.output),
             None => CheckResult::Failed("its status is not known".to_owned()),
-        })
+        }))
     }
 
     async fn check_at_address<F: Future<Output = CheckResult>>(
@@ -186,7 +200,7 @@ impl Prober {
 
 /// Kills the command of a check that has timed out, so that it does not run beside the next one.
 async fn kill_command(kill: Reply<'static, ()>) {
-    match timeout(ANSWER_TIMEOUT, kill).await {
+    match timeout(EXEC_TIMEOUT, kill).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => debug!(%error, "a health check that took too long runs on"),
         Err(_) => debug!("a health check that took too long does not end"),

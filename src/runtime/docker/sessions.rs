@@ -36,9 +36,9 @@ use crate::runtime::{
 /// The maximum number of inputs that wait for the process.
 const QUEUED_INPUTS_MAX: usize = 64;
 
-/// The first and the longest interval between checks whether a command has ended.
-const EXIT_POLL_MIN: Duration = Duration::from_millis(5);
-const EXIT_POLL_MAX: Duration = Duration::from_millis(500);
+/// The first and the longest interval between checks whether a command has started or ended.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
 
 /// Podman is sent a terminal's last size a second time after this delay. If its monitor (conmon up to 2.1.6) reads two
 /// sizes at once, it applies the first one twice, and never the second.
@@ -243,15 +243,28 @@ async fn kill(
     exec: Arc<str>,
     error_context: ErrorContext,
 ) -> Result<(), RuntimeError> {
-    let exec_state = engine.with_timeout(QUERY_TIMEOUT, engine.client.inspect_exec(&exec)).await;
-    let exec_state = exec_state.map_err(|error| engine.error(error, error_context.clone()))?;
-    let Some(pid) = exec_state.pid.filter(|_| exec_state.running == Some(true)) else {
+    let pid = engine.with_timeout(QUERY_TIMEOUT, running_pid(&engine, &exec)).await;
+    let Some(pid) = pid.map_err(|error| engine.error(error, error_context.clone()))? else {
         return Ok(());
     };
     let result = kill_group(&container.0, pid);
     result.map_err(|error| {
         engine.error(CallError::failed(format!("kill it: {error}")), error_context)
     })
+}
+
+/// A command's process id, or `None` if it has ended. The engine opens the session before it starts the process.
+async fn running_pid(engine: &Engine, exec: &str) -> Result<Option<i64>, bollard::errors::Error> {
+    let mut interval = POLL_INTERVAL_MIN;
+    loop {
+        let exec_state = engine.client.inspect_exec(exec).await?;
+        match (exec_state.running == Some(true), exec_state.pid, exec_state.exit_code) {
+            (true, Some(pid @ 1..), _) => return Ok(Some(pid)),
+            (false, _, Some(_)) => return Ok(None),
+            _ => tokio::time::sleep(interval).await,
+        }
+        interval = (interval * 2).min(POLL_INTERVAL_MAX);
+    }
 }
 
 /// Waits for a command's exit status. The engine knows it only a moment after the end of the command's output.
@@ -261,7 +274,7 @@ fn exit_code(
     error_context: ErrorContext,
 ) -> BoxFuture<'static, Result<Option<i64>, RuntimeError>> {
     async move {
-        let mut interval = EXIT_POLL_MIN;
+        let mut interval = POLL_INTERVAL_MIN;
         loop {
             let exec_state =
                 engine.with_timeout(QUERY_TIMEOUT, engine.client.inspect_exec(&exec)).await;
@@ -271,7 +284,7 @@ fn exit_code(
                 return Ok(exec_state.exit_code);
             }
             tokio::time::sleep(interval).await;
-            interval = (interval * 2).min(EXIT_POLL_MAX);
+            interval = (interval * 2).min(POLL_INTERVAL_MAX);
         }
     }
     .boxed()
