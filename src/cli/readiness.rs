@@ -151,18 +151,19 @@ pub(super) fn created(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionS
     status(&mut waiting)
 }
 
-/// No container of the selected services runs or is being stopped, and none of their init containers.
+/// No container of the selected services runs or is being started or stopped, and none of their init containers.
 #[must_use]
 pub(super) fn stopped(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
-    let is_stopping = |container: &Container| {
-        operation::from_container(container)
-            .is_some_and(|operation| operation.kind == OperationKind::Stopping)
+    let is_starting_or_stopping = |container: &Container| {
+        operation::from_container(container).is_some_and(|operation| {
+            matches!(operation.kind, OperationKind::Starting | OperationKind::Stopping)
+        })
     };
     let is_active = |container: &Container| {
         let is_selected = |service: &str| filter.is_empty() || filter.contains(service);
         containers::belongs_to(container, is_selected)
             && !container.one_off
-            && (containers::is_running(container) || is_stopping(container))
+            && (containers::is_running(container) || is_starting_or_stopping(container))
     };
     if snapshot.containers.iter().any(is_active) {
         ConditionStatus::Waiting
@@ -439,6 +440,8 @@ pub(super) mod tests {
         );
         let stopping = container("a", 1, "running", json!({"doing": "stopping"}));
         assert_eq!(stopped(&snapshot(vec![], vec![stopping]), &all), ConditionStatus::Waiting);
+        let starting = container("a", 1, "pending", json!({"doing": "starting"}));
+        assert_eq!(stopped(&snapshot(vec![], vec![starting]), &all), ConditionStatus::Waiting);
         let init_labels = json!({"labels": {"fizz.init-of": "a"}});
         let with_init_container =
             snapshot(vec![], vec![container("a-pre_start-0", 1, "running", init_labels)]);

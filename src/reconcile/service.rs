@@ -268,6 +268,8 @@ fn is_ready(view: &ServiceView<'_>) -> bool {
                     && (container.is_healthy() || container.is_done(view.spec.deploy.restart))
                     && container.has_applied_requests(view.record)
                     && view.has_assignment(container.record)
+                    // Its `post_start` hooks may still fail.
+                    && !container.busy
             };
             let is_complete =
                 view.unplaced.is_empty() && containers.len() == view.assignments.len();
