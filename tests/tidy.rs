@@ -12,6 +12,8 @@ use std::{
 
 #[path = "tidy/cycles.rs"]
 mod cycles;
+#[path = "tidy/modules.rs"]
+mod modules;
 #[path = "tidy/source.rs"]
 mod source;
 
@@ -184,6 +186,13 @@ fn every_file_is_documented_and_short() {
     check_files(Path::new("src"), check_size);
     check_files(Path::new("src"), check_module_doc);
     check_files(Path::new("tests"), check_module_doc);
+}
+
+/// The compiler ignores such a file, so its tests would not run.
+#[test]
+fn every_rust_file_is_a_module_or_a_target() {
+    let sources = read_sources(Path::new("."));
+    assert_no_violations(modules::check_declared(&sources));
 }
 
 #[test]

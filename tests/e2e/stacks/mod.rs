@@ -7,6 +7,7 @@ mod compose_keys_network;
 mod commands;
 mod examples;
 mod failures;
+mod init;
 mod network_attachment;
 mod secrets;
 mod shared_network;
