@@ -1,6 +1,7 @@
 //! Read-your-writes consistency between members: a request names writes, and is answered once they have arrived.
 //!
-//! A forwarded request may arrive before the gossiped writes, and its response would then be stale.
+//! A forwarded request may arrive before the gossiped writes, and its response would then be stale. Likewise the
+//! response to a forwarded change may arrive before the change's writes, and the client's next request would miss them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,7 +27,13 @@ pub(super) fn headers(writes: &VersionVector) -> HeaderMap {
     headers
 }
 
-/// Waits until this node has the writes that a request names.
+/// The headers of a response that is passed on once this node's writes so far have arrived.
+pub(super) fn headers_for_own_writes(view: &View) -> HeaderMap {
+    let writer = view.state.writer_id();
+    headers(&view.state.version_vector().iter().filter(|dot| dot.writer == writer).collect())
+}
+
+/// Waits until this node has the writes that a request or a response names.
 pub(super) async fn wait(mut views: watch::Receiver<Arc<View>>, headers: &HeaderMap) {
     let writes = parse(headers);
     let arrived =
@@ -92,6 +99,12 @@ mod tests {
         let started = Instant::now();
         wait(views, &headers(after.state.version_vector())).await;
         assert_eq!(started.elapsed(), WAIT_MAX);
+    }
+
+    #[test]
+    fn a_response_names_the_writes_of_its_node() {
+        let (_, after) = views_around_a_write();
+        assert_eq!(parse(&headers_for_own_writes(&after)), *after.state.version_vector());
     }
 
     #[test]

@@ -20,11 +20,13 @@ use tracing::debug;
 
 use super::{
     app::App,
+    awaited_writes,
     connection::{AfterResponse, Peer},
     lookup,
     member::{self, Connection},
     problem::{ApiError, ApiResult},
     responder::Responder,
+    wire,
 };
 use crate::{model::NodeId, node::View};
 
@@ -59,8 +61,12 @@ struct ProxyTarget {
 pub(super) async fn proxy(State(app): State<App>, request: Request, next: Next) -> Response {
     let (mut parts, body) = request.into_parts();
     let view = app.backend.view();
-    let target = find_target(&app, &view, &mut parts).await.filter(|target| target.node != view.me);
-    let Some(target) = target else { return next.run(Request::from_parts(parts, body)).await };
+    let Some(target) = find_target(&app, &view, &mut parts).await else {
+        return next.run(Request::from_parts(parts, body)).await;
+    };
+    if target.node == view.me {
+        return answer(&app, Request::from_parts(parts, body), next).await;
+    }
     let response = match parts.extensions.get::<Peer>() {
         Some(Peer::Member(_)) => {
             Err(ApiError::Elsewhere { name: target.name, node: view.name_of(target.node) })
@@ -70,6 +76,17 @@ pub(super) async fn proxy(State(app): State<App>, request: Request, next: Next) 
         }
     };
     response.unwrap_or_else(IntoResponse::into_response)
+}
+
+/// Answers a request that only this node can answer. A member that has forwarded a change is told its writes.
+async fn answer(app: &App, request: Request, next: Next) -> Response {
+    let is_forwarded = matches!(request.extensions().get::<Peer>(), Some(Peer::Member(_)));
+    let is_change = !request.method().is_safe();
+    let mut response = next.run(request).await;
+    if is_forwarded && is_change && response.status().is_success() {
+        response.headers_mut().extend(awaited_writes::headers_for_own_writes(&app.backend.view()));
+    }
+    response
 }
 
 /// Finds the node that must answer a request. `None` if this node can answer, or if the object is missing or ambiguous,
@@ -131,7 +148,9 @@ async fn forward(
         return Ok(switching);
     }
     let (mut head, body) = response.into_parts();
+    awaited_writes::wait(app.backend.view.clone(), &head.headers).await;
     head.headers = forwarded_headers(&head.headers);
+    head.headers.remove(wire::header::AFTER);
     head.extensions.clear();
     Ok(Response::from_parts(head, Body::new(connection.with_body(body))))
 }

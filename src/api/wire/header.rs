@@ -1,6 +1,6 @@
 //! The API's own HTTP headers.
 
-/// Between members: the writes that the member waits for before it answers, as `WRITER:SEQUENCE,...`.
+/// Between members: the writes that the receiver waits for before it answers its client, as `WRITER:SEQUENCE,...`.
 pub const AFTER: &str = "fizz-after";
 
 /// With `POST /v1/images/build`: the credentials for base images, as a JSON list of

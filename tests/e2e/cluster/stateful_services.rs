@@ -129,10 +129,7 @@ fn a_service_stays_on_the_node_with_the_path_that_it_writes_to() {
     assert_eq!((exit_code, running_nodes(&nodes, "written").len()), (Some(0), 0), "{output}");
     assert!(output.contains("`fizz -p written start one`"), "{output}");
     nodes.run("b", &["uncordon", "a"]);
-    // Node a writes its availability itself. Until b has that write, it reports the service as stuck.
-    nodes.wait_until("b knows that the drain has ended", || {
-        !nodes.run("b", &["nodes"]).contains("draining")
-    });
+    assert!(!nodes.run("b", &["nodes"]).contains("draining"), "b has the write of node a");
     nodes.run("b", &["-p", "written", "start", "--wait", "one"]);
     assert_eq!(only_node(&nodes, "written"), "a");
 
