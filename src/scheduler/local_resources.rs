@@ -10,7 +10,7 @@ use crate::{
     compose::lexical,
     model::{
         ImageId,
-        spec::{MountKind, ProjectSpec, ServiceSpec, VolumeSpec},
+        spec::{MountKind, ProjectSpec, ServiceSpec},
     },
 };
 
@@ -131,19 +131,12 @@ pub fn data_mounts<'a>(
     let paths = spec.container.mounts.iter().filter_map(|mount| {
         let path = match &mount.kind {
             MountKind::Bind(bind) => bind.source.as_str(),
-            MountKind::Volume { name, .. } => bound_path(project.volumes.get(name.as_ref()?)?)?,
+            MountKind::Volume { name, .. } => project.volumes.get(name.as_ref()?)?.bind_source()?,
             MountKind::Tmpfs { .. } | MountKind::Image { .. } => return None,
         };
         Some((lexical::clean(path), !mount.read_only))
     });
     paths.filter(|(path, _)| may_have_data(path))
-}
-
-/// The host path that a volume of a project binds by its driver's options.
-#[must_use]
-pub fn bound_path(volume: &VolumeSpec) -> Option<&str> {
-    let is_bind = volume.driver_options.get("o")?.split(',').any(|option| option == "bind");
-    volume.driver_options.get("device").filter(|_| is_bind && !volume.external).map(String::as_str)
 }
 
 fn may_have_data(path: &str) -> bool {

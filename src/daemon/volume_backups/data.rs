@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::error::BackupError;
 use crate::{
-    model::{NodeId, ObservedContainer, RuntimeState, WallTime},
+    model::{NodeId, ObservedContainer, RuntimeState, WallTime, spec::bind_source},
     node::BackupSource,
     runtime::{Runtime, RuntimeError, VolumeInfo},
 };
@@ -106,10 +106,9 @@ pub(super) fn volume_path<'a>(
     options: &'a BTreeMap<String, String>,
     mountpoint: &'a str,
 ) -> Option<&'a str> {
-    let mut flags = options.get("o").into_iter().flat_map(|flags| flags.split(','));
     match options.get("device") {
         _ if driver != "local" => None,
-        Some(device) => flags.any(|flag| flag == "bind" || flag == "rbind").then_some(device),
+        Some(_) => bind_source(options),
         None => Some(mountpoint),
     }
 }

@@ -40,7 +40,8 @@ pub use network_mode::{GatewayPriority, NetworkAttachment, NetworkMode};
 pub use placement::{Constraint, InvalidPlacement, NodeAttribute, PlacementSpec, SpreadLabel};
 pub use port::{PortSpec, Protocol, PublishedPorts};
 pub use resource::{
-    ConfigSpec, IpamPool, IpamSpec, NetworkSpec, SecretSpec, VolumeSpec, is_node_local_volume,
+    ConfigSpec, IpamPool, IpamSpec, NetworkSpec, SecretSpec, VolumeSpec, bind_source,
+    is_node_local_volume,
 };
 pub use security::{NamespaceMode, Security};
 pub use volume_backup::{

@@ -65,6 +65,13 @@ pub fn is_node_local_volume(driver: Option<&str>, options: &BTreeMap<String, Str
         && !file_system.is_some_and(|name| NETWORK_FILE_SYSTEMS.contains(&name))
 }
 
+/// The host path that a volume with these driver options bind-mounts, if it does.
+#[must_use]
+pub fn bind_source(options: &BTreeMap<String, String>) -> Option<&str> {
+    let is_bind = options.get("o")?.split(',').any(|flag| matches!(flag, "bind" | "rbind"));
+    options.get("device").filter(|_| is_bind).map(String::as_str)
+}
+
 /// A volume of a project.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VolumeSpec {
@@ -80,6 +87,14 @@ pub struct VolumeSpec {
     pub labels: BTreeMap<String, String>,
     /// `x-fizz` of the volume.
     pub extension: VolumeExtension,
+}
+
+impl VolumeSpec {
+    /// The host path that the volume bind-mounts. The options of an external volume are not known.
+    #[must_use]
+    pub fn bind_source(&self) -> Option<&str> {
+        bind_source(&self.driver_options).filter(|_| !self.external)
+    }
 }
 
 /// A config of a project, which containers can mount as a file.

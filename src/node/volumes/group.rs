@@ -152,8 +152,8 @@ fn has_files(store: &Store, volume: &str, group: &VolumeGroup) -> Result<bool, S
     else {
         return Ok(true);
     };
-    let option = |name: &str| spec.driver_options.get(name).map_or("", String::as_str);
-    if option("type") == "tmpfs" || option("o").split(',').any(|flag| flag == "bind") {
+    let is_tmpfs = spec.driver_options.get("type").is_some_and(|kind| kind == "tmpfs");
+    if is_tmpfs || spec.bind_source().is_some() {
         return Ok(false);
     }
     Err(format!("`{volume}` mounts a device by its `driver_opts`, which can't be copied"))

@@ -4,7 +4,6 @@ use super::group::write_volumes;
 use crate::{
     compose::lexical,
     node::{Now, Refusal, Response, placement::inputs::is_owner_alive, store::Store},
-    scheduler::bound_path,
     state::{Term, VolumeRecord},
 };
 
@@ -15,7 +14,10 @@ pub(super) fn volume_restored(
     now: Now,
 ) -> Result<Response, Refusal> {
     let specs = store.projects.iter().flat_map(|(_, parsed)| parsed.spec.volumes.values());
-    let path = specs.filter(|spec| spec.name == volume).find_map(bound_path).map(lexical::clean);
+    let path = specs
+        .filter(|spec| spec.name == volume)
+        .find_map(|spec| spec.bind_source())
+        .map(lexical::clean);
     if let Some(path) = path {
         take_over_restored(store, &path, now)?;
     }

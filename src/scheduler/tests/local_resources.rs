@@ -59,11 +59,13 @@ fn system_paths_bind_no_service() {
 
 #[test]
 fn a_volume_with_a_bind_option_counts_as_its_path() {
-    let volumes = json!({"data": {"name": "shop_data", "driver": "local",
-        "driver_opts": {"type": "none", "o": "bind", "device": "/srv/shop/data"}}});
-    let mount = json!([{"type": "volume", "source": "data", "target": "/data"}]);
-    let paths = paths_of("db", json!({"db": {"volumes": mount}}), volumes);
-    assert_eq!(paths, ["/srv/shop/data"]);
+    for flags in ["bind", "rbind", "rw,bind"] {
+        let volumes = json!({"data": {"name": "shop_data", "driver": "local",
+        "driver_opts": {"type": "none", "o": flags, "device": "/srv/shop/data"}}});
+        let mount = json!([{"type": "volume", "source": "data", "target": "/data"}]);
+        let paths = paths_of("db", json!({"db": {"volumes": mount}}), volumes);
+        assert_eq!(paths, ["/srv/shop/data"], "{flags}");
+    }
 }
 
 #[test]
