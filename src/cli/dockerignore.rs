@@ -4,7 +4,7 @@
 //! A pattern is matched as a nondeterministic finite automaton (NFA): the set of possible positions in the pattern
 //! advances with each character of the path. So the time is bounded for every pattern.
 
-use crate::compose::text::{NOT_TEXT, UNREADABLE};
+use crate::compose::text::{INVALID_BYTES_MARKER, NOT_TEXT};
 
 /// The rules of a file, in order. The last rule that matches a path applies.
 #[derive(Clone, Debug, Default)]
@@ -46,7 +46,7 @@ impl IgnoreRules {
             if line.starts_with('#') || line.trim().is_empty() {
                 continue;
             }
-            if line.contains(UNREADABLE) {
+            if line.contains(INVALID_BYTES_MARKER) {
                 return Err(format!("line {}: {NOT_TEXT}", index + 1));
             }
             let rule =

@@ -12,7 +12,7 @@ use super::{
         template::{self, TemplateError, Variables},
     },
     problem::Problems,
-    text::{self, NOT_TEXT, TextPosition, UNREADABLE},
+    text::{self, INVALID_BYTES_MARKER, NOT_TEXT, TextPosition},
     tree::{Path, Position, SourceId},
 };
 
@@ -63,7 +63,7 @@ pub fn parse_raw(
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        if line.contains(UNREADABLE) {
+        if line.contains(INVALID_BYTES_MARKER) {
             return Err(format!("line {number}: {NOT_TEXT}"));
         }
         let (key, value) = match line.split_once('=') {
@@ -156,7 +156,7 @@ impl<'a> Parser<'a> {
         let allowed = |c: char| c.is_alphanumeric() || is_blank(c) || "_.-[]".contains(c);
         if let Some((offset, invalid_char)) = key.char_indices().find(|(_, c)| !allowed(*c)) {
             self.offset += offset;
-            if invalid_char == UNREADABLE {
+            if invalid_char == INVALID_BYTES_MARKER {
                 return Err(NOT_TEXT.into());
             }
             let line = rest.lines().next().unwrap_or_default();
@@ -195,7 +195,7 @@ impl<'a> Parser<'a> {
 
     /// Returns an error if a value has invalid bytes. In a comment, they do not matter.
     fn check_readable(&mut self, value: &str, start: usize) -> Result<(), String> {
-        let Some(offset) = value.find(UNREADABLE) else { return Ok(()) };
+        let Some(offset) = value.find(INVALID_BYTES_MARKER) else { return Ok(()) };
         self.offset = start + offset;
         Err(NOT_TEXT.into())
     }

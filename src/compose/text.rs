@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 
 /// The replacement for bytes that are not valid text. It is a noncharacter, which Unicode reserves for internal use.
-pub const UNREADABLE: char = '\u{ffff}';
+pub const INVALID_BYTES_MARKER: char = '\u{ffff}';
 
-/// The error message for a text with [`UNREADABLE`] characters.
+/// The error message for a text with [`INVALID_BYTES_MARKER`] characters.
 pub const NOT_TEXT: &str = "this is not valid UTF-8; save the file as UTF-8";
 
 /// A position in a text.
@@ -28,7 +28,7 @@ impl TextPosition {
     }
 }
 
-/// Decodes a file, with [`UNREADABLE`] in place of invalid bytes. Formats with comments use this, as the bytes can be
+/// Decodes a file, with [`INVALID_BYTES_MARKER`] in place of invalid bytes. Formats with comments use this, as the bytes can be
 /// in a comment and then do not matter.
 #[must_use]
 pub fn decode(bytes: &[u8]) -> Cow<'_, str> {
@@ -39,15 +39,16 @@ pub fn decode(bytes: &[u8]) -> Cow<'_, str> {
     };
     let (units, odd_byte) = bytes[2..].as_chunks::<2>();
     let units = units.iter().map(|pair| to_code_unit(*pair));
-    let mut text: String = char::decode_utf16(units).map(|c| c.unwrap_or(UNREADABLE)).collect();
-    text.extend((!odd_byte.is_empty()).then_some(UNREADABLE));
+    let mut text: String =
+        char::decode_utf16(units).map(|c| c.unwrap_or(INVALID_BYTES_MARKER)).collect();
+    text.extend((!odd_byte.is_empty()).then_some(INVALID_BYTES_MARKER));
     text.into()
 }
 
 /// Decodes a file that must be valid as a whole. The error is the position of the first invalid byte.
 pub fn decode_whole(bytes: &[u8]) -> Result<Cow<'_, str>, TextPosition> {
     let text = decode(bytes);
-    match text.find(UNREADABLE) {
+    match text.find(INVALID_BYTES_MARKER) {
         Some(offset) => Err(TextPosition::of(&text, offset)),
         None => Ok(text),
     }
@@ -60,7 +61,7 @@ fn decode_utf8(bytes: &[u8]) -> Cow<'_, str> {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         text.push_str(chunk.valid());
-        text.extend((!chunk.invalid().is_empty()).then_some(UNREADABLE));
+        text.extend((!chunk.invalid().is_empty()).then_some(INVALID_BYTES_MARKER));
     }
     text.into()
 }
@@ -85,11 +86,11 @@ pub(crate) mod tests {
 
     #[test]
     fn invalid_bytes_are_replaced_in_place() {
-        assert_eq!(decode(b"K\xfcche"), format!("K{UNREADABLE}che"));
+        assert_eq!(decode(b"K\xfcche"), format!("K{INVALID_BYTES_MARKER}che"));
         assert_eq!(decode_whole(b"a\nb\xff\n"), Err(TextPosition { line: 2, column: 2 }));
         let mut truncated = utf16("ab");
         truncated.pop();
-        assert_eq!(decode(&truncated), format!("a{UNREADABLE}"));
+        assert_eq!(decode(&truncated), format!("a{INVALID_BYTES_MARKER}"));
         let lone_surrogate = [0xff, 0xfe, 0x00, 0xd8];
         assert_eq!(decode_whole(&lone_surrogate), Err(TextPosition { line: 1, column: 1 }));
     }

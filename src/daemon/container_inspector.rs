@@ -25,7 +25,7 @@ use crate::{
     },
     node::{NodeInventory, Observation, View},
     runtime::{Runtime, RuntimeError, VolumeInfo, labels},
-    scheduler::{ExternalReservation, NodeDevices, is_path, local_image},
+    scheduler::{ExternalReservation, NodeDevices, built_image_resource, is_path},
     state::Template,
 };
 
@@ -122,7 +122,7 @@ impl ContainerInspector {
             tokio::join!(self.missing_images(&images), self.update_path_status(&advertised));
         let image_presence = self.image_presence.lock().unwrap_or_else(PoisonError::into_inner);
         for image in &images {
-            let Some(resource) = local_image(image) else { continue };
+            let Some(resource) = built_image_resource(image) else { continue };
             let was_present = image_presence.get(image).and_then(|entry| entry.1);
             if missing.contains(image) {
                 resources.missing.insert(resource);

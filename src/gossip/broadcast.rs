@@ -2,7 +2,7 @@
 //!
 //! Broadcast by division of the ring (El-Ansary, Alima, Brand, Haridi, 2003): the sender divides the ring of the other
 //! members, sorted by id, into a few ranges. It sends the message to the first member of each range, which divides the
-//! rest of its range likewise. Every member gets one copy, after log(N) steps. A delegate divides the range by its own
+//! rest of its range likewise. Every member gets one copy, after log(N) steps. A relay divides the range by its own
 //! member list, so that members that only it knows are reached, too. One lost message would lose a range, so every
 //! broadcast is sent twice, with different random starts; anti-entropy repairs the rest.
 
@@ -21,7 +21,7 @@ pub const REDUNDANCY: usize = 2;
 
 /// The next receivers, each with the range that it relays the message to. `ring` is sorted.
 #[must_use]
-pub fn delegates(
+pub fn relay_targets(
     ring: &[NodeId],
     me: NodeId,
     range: RingRange,
@@ -37,18 +37,18 @@ pub fn delegates(
         _ => count * subrange / subrange_count + jitter,
     };
     let last_position = range.start.wrapping_add(range.length);
-    let delegate = |subrange: usize| {
-        // This member needs no copy. If it is the first one of a range, the next one is the delegate.
+    let relay = |subrange: usize| {
+        // This member needs no copy. If it is the first one of a range, the next one is the relay.
         let mut members = (first_index(subrange)..first_index(subrange + 1)).filter_map(member);
-        let delegate = members.find(|node| *node != me)?;
+        let relay = members.find(|node| *node != me)?;
         let last_position = match member(first_index(subrange + 1)) {
             Some(next) if subrange + 1 < subrange_count => ring_position(next).wrapping_sub(1),
             _ => last_position,
         };
-        let start = ring_position(delegate);
-        Some((delegate, RingRange { start, length: last_position.wrapping_sub(start) }))
+        let start = ring_position(relay);
+        Some((relay, RingRange { start, length: last_position.wrapping_sub(start) }))
     };
-    (0..subrange_count).filter_map(delegate).collect()
+    (0..subrange_count).filter_map(relay).collect()
 }
 
 /// Splits a payload into fragments that each fit into a packet.
@@ -102,9 +102,9 @@ mod tests {
         let mut steps = 0;
         while let Some((node, range, step)) = pending.pop() {
             steps = steps.max(step);
-            for (delegate, subrange) in delegates(ring, node, range, &mut random) {
-                *copies.entry(delegate).or_default() += 1;
-                pending.push((delegate, subrange, step + 1));
+            for (relay, subrange) in relay_targets(ring, node, range, &mut random) {
+                *copies.entry(relay).or_default() += 1;
+                pending.push((relay, subrange, step + 1));
             }
         }
         (copies, steps)
@@ -131,18 +131,18 @@ mod tests {
     }
 
     #[test]
-    fn a_broadcast_reaches_a_member_that_only_a_delegate_knows() {
+    fn a_broadcast_reaches_a_member_that_only_a_relay_knows() {
         let origin_ring = ring(100, 3);
         let (mut random, origin) = (Random::new(1), origin_ring[0]);
         let newcomer = NodeId(origin_ring[50].0 + 1);
-        let mut delegate_ring = origin_ring.clone();
-        delegate_ring.insert(51, newcomer);
+        let mut relay_ring = origin_ring.clone();
+        relay_ring.insert(51, newcomer);
         let mut copies = 0;
         let mut pending = vec![(origin, RingRange::all(&origin_ring, &mut random), &origin_ring)];
         while let Some((node, range, ring)) = pending.pop() {
-            for (delegate, subrange) in delegates(ring, node, range, &mut random) {
-                copies += usize::from(delegate == newcomer);
-                pending.push((delegate, subrange, &delegate_ring));
+            for (relay, subrange) in relay_targets(ring, node, range, &mut random) {
+                copies += usize::from(relay == newcomer);
+                pending.push((relay, subrange, &relay_ring));
             }
         }
         assert_eq!(copies, 1);

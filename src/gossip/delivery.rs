@@ -85,7 +85,7 @@ impl Gossip {
 
     /// Merges the version vector of a peer after all of its writes were received. Entries that depend on writes that
     /// this member does not read yet are left out.
-    pub(super) fn merge_readable(
+    pub(super) fn merge_version_vector(
         &mut self,
         peer: NodeId,
         peer_vector: &VersionVector,
@@ -163,11 +163,17 @@ impl Gossip {
         };
         match fetched.filter(is_complete) {
             Some(Fetched::Delta(peer_vector)) => {
-                self.merge_readable(peer, &peer_vector, &UnreadableWrites::default(), state, now);
+                self.merge_version_vector(
+                    peer,
+                    &peer_vector,
+                    &UnreadableWrites::default(),
+                    state,
+                    now,
+                );
                 self.note_peer_vector(peer, Arc::new(peer_vector), false, state);
             }
             Some(Fetched::Partial(peer_vector, unreadable_writes)) => {
-                self.merge_readable(peer, &peer_vector, &unreadable_writes, state, now);
+                self.merge_version_vector(peer, &peer_vector, &unreadable_writes, state, now);
                 self.note_peer_vector(peer, Arc::new(peer_vector), false, state);
             }
             Some(Fetched::Full(inventory)) if fetch.is_rejoin => {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{
     Gossip,
-    broadcast::{REDUNDANCY, delegates, fragment},
+    broadcast::{REDUNDANCY, fragment, relay_targets},
     exchange::split_oversized,
     output::Output,
     packet::{BroadcastPayload, Packet},
@@ -79,7 +79,7 @@ impl Gossip {
         }
     }
 
-    /// Relays a payload to the delegates of a range.
+    /// Sends a payload to the members that relay it within a range.
     fn relay(
         &mut self,
         range: RingRange,
@@ -89,8 +89,8 @@ impl Gossip {
         if payload.is_empty() {
             return;
         }
-        for (delegate, range) in delegates(self.swim.ring(), self.me, range, &mut self.random) {
-            self.outputs.push(output(delegate, Packet::Broadcast(range, payload.clone())));
+        for (relay, range) in relay_targets(self.swim.ring(), self.me, range, &mut self.random) {
+            self.outputs.push(output(relay, Packet::Broadcast(range, payload.clone())));
         }
     }
 

@@ -39,7 +39,7 @@ use std::{
     sync::Arc,
 };
 
-pub use broadcast::{FAN_OUT, REDUNDANCY, delegates, fragment};
+pub use broadcast::{FAN_OUT, REDUNDANCY, fragment, relay_targets};
 pub use clock::Clock;
 pub use input::{Fetched, Input};
 pub use keyring::{Epoch, Key, Keyring};
@@ -54,7 +54,7 @@ pub use secret::ClusterSecret;
 pub use stream_messages::{
     JoinRequest, JoinResponse, SyncRequest, SyncResponse, SyncStep, Welcome,
 };
-pub use token::{ClusterHash, FIELDS_BYTES, Role, Token, TokenFields, psk_for};
+pub use token::{ClusterHash, Role, TOKEN_FIELDS_BYTES, Token, TokenFields, psk_for};
 
 use crate::{
     model::{Millis, Moment, NodeId, Now, Random},
@@ -77,7 +77,7 @@ pub struct Gossip {
     random: Random,
     exchanges: Exchanges,
     fetches: Fetches,
-    /// Writes of incomplete deployments.
+    /// Writes that wait for the other writes of their deployment, so that it is applied atomically.
     hold_back: HoldBack,
     /// The version vectors that others have acknowledged as durable.
     acknowledged_vectors: BTreeMap<NodeId, Arc<VersionVector>>,
@@ -311,7 +311,7 @@ impl Gossip {
             self.exchanges.take_complete(exchange_id)
             && self.deliver_held_writes(held_writes, &peer_vector, state, now)
         {
-            self.merge_readable(peer, &peer_vector, &unreadable_writes, state, now);
+            self.merge_version_vector(peer, &peer_vector, &unreadable_writes, state, now);
         }
     }
 }

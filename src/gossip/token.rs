@@ -21,7 +21,7 @@ const SECRET_INFO: &[u8] = b"fizz token secret v1";
 const PSK_INFO: &[u8] = b"fizz token psk v1";
 
 /// The size of the encoded fields: cluster, id, epoch, expiry, uses, role.
-pub const FIELDS_BYTES: usize = 6 + 8 + 4 + 8 + 2 + 1;
+pub const TOKEN_FIELDS_BYTES: usize = 6 + 8 + 4 + 8 + 2 + 1;
 
 const SECRET_BYTES: usize = 16;
 
@@ -109,8 +109,8 @@ impl TokenFields {
 
     /// Encodes the fields, with numbers in network byte order.
     #[must_use]
-    pub fn encode(&self) -> [u8; FIELDS_BYTES] {
-        let mut bytes = [0; FIELDS_BYTES];
+    pub fn encode(&self) -> [u8; TOKEN_FIELDS_BYTES] {
+        let mut bytes = [0; TOKEN_FIELDS_BYTES];
         let fields: [&[u8]; 6] = [
             &self.cluster.0,
             &self.id.0.to_be_bytes(),
@@ -124,7 +124,7 @@ impl TokenFields {
     }
 
     /// Decodes the fields. The error is the number of an unknown role.
-    pub fn decode(bytes: &[u8; FIELDS_BYTES]) -> Result<Self, u8> {
+    pub fn decode(bytes: &[u8; TOKEN_FIELDS_BYTES]) -> Result<Self, u8> {
         let number =
             |bytes: &[u8]| bytes.iter().fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
         let (cluster, rest) = bytes.split_at(6);
@@ -172,8 +172,8 @@ impl Token {
     /// mistake.
     #[must_use]
     pub fn text(&self) -> Zeroizing<String> {
-        let mut content = Zeroizing::new([0; FIELDS_BYTES + SECRET_BYTES]);
-        let (fields, secret) = content.split_at_mut(FIELDS_BYTES);
+        let mut content = Zeroizing::new([0; TOKEN_FIELDS_BYTES + SECRET_BYTES]);
+        let (fields, secret) = content.split_at_mut(TOKEN_FIELDS_BYTES);
         fields.copy_from_slice(&self.fields.encode());
         secret.copy_from_slice(&*self.secret);
         credential_text::encode(CredentialKind::JoinToken, &*content)
@@ -192,7 +192,7 @@ impl FromStr for Token {
 
     fn from_str(text: &str) -> Result<Self, CredentialTextError> {
         let kind = CredentialKind::JoinToken;
-        let content = credential_text::decode::<{ FIELDS_BYTES + SECRET_BYTES }>(kind, text)?;
+        let content = credential_text::decode::<{ TOKEN_FIELDS_BYTES + SECRET_BYTES }>(kind, text)?;
         let (fields, secret) =
             content.split_first_chunk().ok_or(CredentialTextError::Mistyped(kind))?;
         let fields = TokenFields::decode(fields)
@@ -261,8 +261,8 @@ mod tests {
 
     #[test]
     fn an_unknown_role_is_named_in_the_error() {
-        let mut content = [0; FIELDS_BYTES + SECRET_BYTES];
-        content[FIELDS_BYTES - 1] = 9;
+        let mut content = [0; TOKEN_FIELDS_BYTES + SECRET_BYTES];
+        content[TOKEN_FIELDS_BYTES - 1] = 9;
         let error = credential_text::encode(CredentialKind::JoinToken, &content)
             .parse::<Token>()
             .unwrap_err()
@@ -319,10 +319,10 @@ mod tests {
         }
 
         #[test]
-        fn arbitrary_bytes_never_panic(bytes: [u8; FIELDS_BYTES]) {
+        fn arbitrary_bytes_never_panic(bytes: [u8; TOKEN_FIELDS_BYTES]) {
             match TokenFields::decode(&bytes) {
                 Ok(fields) => prop_assert_eq!(fields.encode(), bytes),
-                Err(role) => prop_assert_eq!(role, bytes[FIELDS_BYTES - 1]),
+                Err(role) => prop_assert_eq!(role, bytes[TOKEN_FIELDS_BYTES - 1]),
             }
         }
     }

@@ -23,7 +23,9 @@ pub use devices::{
     DeviceClaim, DeviceHolder, DeviceHolderRelation, NodeDevices, Shortage, select_devices,
 };
 pub use external_uses::ExternalReservation;
-pub use local_resources::{data_mounts, is_image, is_path, local_image, paths as data_paths};
+pub use local_resources::{
+    built_image_resource, data_mounts, is_image, is_path, paths as data_paths,
+};
 pub use node_info::{NodeInfo, NodeTable, RuntimeAvailability, Schedulability};
 pub use place::{NodeExplanation, explain, place};
 pub use rebalance::{Move, rebalance};

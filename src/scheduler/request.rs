@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeMap, fmt, sync::Arc};
 use super::{rejection::Rejection, rules::PlacementRules};
 use crate::model::{ContainerId, NodeId, ServiceKey, ServiceName, Slot, WallTime};
 
-/// The highest rank of a container that does not run.
+/// The highest [`SlotHolder::rank`] of a container that does not run.
 pub const RANK_STOPPED_MAX: u8 = 5;
 
 /// A container that holds a slot now.

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use fizz::{
     gossip::{
-        AckPayload, BroadcastPayload, Clock, Packet, REDUNDANCY, RingRange, SEAL_BYTES, delegates,
-        fragment,
+        AckPayload, BroadcastPayload, Clock, Packet, REDUNDANCY, RingRange, SEAL_BYTES, fragment,
+        relay_targets,
     },
     model::{Moment, NodeId, NodeState, Now, Random, WallTime},
     swim::{Config, Incarnation, Input, Message, MessageKind, Output, Swim},
@@ -294,8 +294,8 @@ impl Cluster {
 
     fn forward_broadcast(&mut self, node: usize, range: RingRange, payload: &BroadcastPayload) {
         let machine = self.machines[node].as_mut().unwrap();
-        let delegations = delegates(machine.swim.ring(), machine.id, range, &mut machine.random);
-        for (to, range) in delegations {
+        let targets = relay_targets(machine.swim.ring(), machine.id, range, &mut machine.random);
+        for (to, range) in targets {
             let packet = Packet::Broadcast(range, payload.clone());
             let bytes = packet.encode().unwrap().len() + SEAL_BYTES;
             self.network.send(node, self.indices[&to], packet, bytes as u64);

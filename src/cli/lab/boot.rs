@@ -21,7 +21,7 @@ use super::{
     namespaces,
     node_state::{NodeState, inspect_node, namespace_holders},
     process::Process,
-    record::{LabPaths, Lock, Record},
+    record::{LabPaths, LabRecord, Lock},
     spawn::spawn_namespace_holder,
     switch,
 };
@@ -59,7 +59,7 @@ const LOG_LINES_MAX: usize = 10;
 pub(super) fn boot_nodes(
     paths: &LabPaths,
     lock: &Lock,
-    record: Record,
+    record: LabRecord,
     nodes: &[LabNode],
     is_cancelled: &AtomicBool,
 ) -> Result<(), CliError> {
@@ -89,7 +89,7 @@ pub(super) fn boot_nodes(
 
 /// Restores the network connection of a running node, and restarts its programs that have ended.
 fn repair_node(
-    record: Record,
+    record: LabRecord,
     node: LabNode,
     switch: Process,
     init: Process,
@@ -110,7 +110,7 @@ fn restart_ended_programs(node: LabNode, init: Process) -> Result<(), CliError> 
 fn boot_node(
     paths: &LabPaths,
     lock: &Lock,
-    record: Record,
+    record: LabRecord,
     node: LabNode,
     switch: Process,
 ) -> Result<(), CliError> {
@@ -133,8 +133,8 @@ fn boot_node(
 
 /// The configuration of a node's daemon. Names and paths need no
 /// quotes, as a lab's name has only letters, digits and `-`.
-fn daemon_config(paths: &LabPaths, record: Record, node: LabNode) -> String {
-    let Record { number, runtime, .. } = record;
+fn daemon_config(paths: &LabPaths, record: LabRecord, node: LabNode) -> String {
+    let LabRecord { number, runtime, .. } = record;
     let address = node.cluster_address(number);
     let socket = match runtime {
         Engine::Docker | Engine::Podman | Engine::Containerd => {
@@ -284,7 +284,7 @@ mod tests {
     fn a_nodes_configuration_names_only_its_own_paths_and_addresses() {
         let paths = LabPaths::new("lab".parse().unwrap());
         let record =
-            Record { number: 3, nodes: 2, runtime: Engine::None, cluster: true, ready: false };
+            LabRecord { number: 3, nodes: 2, runtime: Engine::None, cluster: true, ready: false };
         let node = "b".parse().unwrap();
         let expected = "\
 # Written by `fizz lab up`.
@@ -304,7 +304,7 @@ data_dir: /var/lib/fizz-lab/lab/b/fizz
 run_dir: /run/fizz
 ";
         assert_eq!(daemon_config(&paths, record, node), expected);
-        let docker = daemon_config(&paths, Record { runtime: Engine::Docker, ..record }, node);
+        let docker = daemon_config(&paths, LabRecord { runtime: Engine::Docker, ..record }, node);
         let lines = "  kind: docker\n  socket: /run/fizz-lab/lab/b/runtime.sock\napi:";
         assert!(docker.contains(lines), "{docker}");
     }

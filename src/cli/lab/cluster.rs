@@ -6,7 +6,7 @@ use tokio::{process::Command, time::Instant};
 
 use super::{
     model::LabNode,
-    record::{LabPaths, Record},
+    record::{LabPaths, LabRecord},
     spawn::own_binary,
 };
 use crate::{
@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// Initializes the cluster on the first node, and joins the others to it.
-pub(super) async fn create(paths: &LabPaths, record: Record) -> Result<(), CliError> {
+pub(super) async fn create(paths: &LabPaths, record: LabRecord) -> Result<(), CliError> {
     let first = LabNode::FIRST;
     run_fizz(paths, first, &["init"]).await?;
     if record.nodes == 1 {
@@ -40,7 +40,7 @@ pub(super) async fn create(paths: &LabPaths, record: Record) -> Result<(), CliEr
 }
 
 /// Waits until every node sees every node alive.
-pub(super) async fn wait_for_members(paths: &LabPaths, record: Record) -> Result<(), CliError> {
+pub(super) async fn wait_for_members(paths: &LabPaths, record: LabRecord) -> Result<(), CliError> {
     let deadline = Instant::now() + CONVERGENCE_MAX;
     for node in record.nodes() {
         let client = Client::for_host(&paths.host(node))?;

@@ -14,7 +14,7 @@ use rtnetlink::{
     packet_route::link::{InfoData, InfoVeth},
 };
 
-use super::{model::LabNode, record::Record};
+use super::{model::LabNode, record::LabRecord};
 use crate::cli::error::CliError;
 
 /// The name of the bridge in the switch's namespace.
@@ -82,7 +82,7 @@ pub(super) fn remove_switch_port(node: LabNode) -> Result<(), CliError> {
 
 /// Gives the node's interface its address, and adds all other nodes as
 /// neighbours. To be called in the node's network namespace.
-pub(super) fn configure_interface(node: LabNode, record: Record) -> Result<(), CliError> {
+pub(super) fn configure_interface(node: LabNode, record: LabRecord) -> Result<(), CliError> {
     with_netlink(&format!("set up the network of node {node}"), async |netlink| {
         let loopback = link_index(netlink, "lo").await?.ok_or(Error::RequestFailed)?;
         let interface = link_index(netlink, NODE_INTERFACE).await?.ok_or(Error::RequestFailed)?;
@@ -101,7 +101,7 @@ async fn add_neighbours(
     netlink: &Handle,
     interface: u32,
     node: LabNode,
-    record: Record,
+    record: LabRecord,
 ) -> Result<(), Error> {
     for other in record.nodes().into_iter().filter(|other| *other != node) {
         let address = IpAddr::V4(other.address(record.number));

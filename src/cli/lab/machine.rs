@@ -22,7 +22,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::{
     cgroups,
     model::{Engine, LabName, LabNode, Role},
-    record::{LabPaths, Record},
+    record::{LabPaths, LabRecord},
     spawn::{empty_log, own_binary, search_path},
 };
 use crate::cli::{error::CliError, invocation::Invocation};
@@ -128,7 +128,7 @@ struct Machine<'a> {
     invocation: &'a Invocation,
     paths: LabPaths,
     node: LabNode,
-    record: Record,
+    record: LabRecord,
     /// The programs that were started and have not ended, with the names of their logs.
     programs: Vec<(&'static str, Pid)>,
 }

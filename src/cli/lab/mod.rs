@@ -35,7 +35,7 @@ use tokio::task::spawn_blocking;
 use super::{error::CliError, invocation::Invocation, output::Output};
 use faults::{BlockedPairs, Faults, Loss, Share};
 use model::{LabNode, LabOption, Role};
-use record::{LabPaths, Record};
+use record::{LabPaths, LabRecord};
 use up::{note, note_lock_wait};
 
 /// `fizz lab`.
@@ -135,7 +135,10 @@ pub(super) async fn lab(invocation: &Invocation, command: LabCommand) -> Result<
 }
 
 /// Locks an existing lab, so that no other command changes it meanwhile.
-fn lock_lab(output: &Output, lab: LabOption) -> Result<(LabPaths, Record, record::Lock), CliError> {
+fn lock_lab(
+    output: &Output,
+    lab: LabOption,
+) -> Result<(LabPaths, LabRecord, record::Lock), CliError> {
     let paths = LabPaths::new(lab.name);
     // Locking creates the lab's directory, so this checks first that the lab exists.
     paths.require_record()?;
@@ -145,7 +148,7 @@ fn lock_lab(output: &Output, lab: LabOption) -> Result<(LabPaths, Record, record
 }
 
 /// Returns the nodes if the lab has all of them, else an error.
-fn check_nodes(record: Record, nodes: Vec<LabNode>) -> Result<Vec<LabNode>, CliError> {
+fn check_nodes(record: LabRecord, nodes: Vec<LabNode>) -> Result<Vec<LabNode>, CliError> {
     let lab_nodes = record.nodes();
     let checked = nodes.into_iter().map(|node| faults::check_node(node, &lab_nodes));
     checked.collect::<Result<_, _>>().map_err(CliError::Usage)

@@ -29,7 +29,7 @@ const DATA_ROOT: &str = "/var/lib/fizz-lab";
 
 /// The properties of a lab.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Record {
+pub(super) struct LabRecord {
     /// The lab's number, which is unique on this machine and part of the nodes' addresses.
     pub(super) number: u8,
     /// The number of nodes.
@@ -43,7 +43,7 @@ pub(super) struct Record {
     pub(super) ready: bool,
 }
 
-impl Record {
+impl LabRecord {
     /// The lab's nodes.
     pub(super) fn nodes(&self) -> Vec<LabNode> {
         LabNode::all(self.nodes).collect()
@@ -144,12 +144,12 @@ impl LabPaths {
     }
 
     /// The lab's record, if there is one.
-    pub(super) fn record(&self) -> Result<Option<Record>, CliError> {
+    pub(super) fn record(&self) -> Result<Option<LabRecord>, CliError> {
         read(&self.run_dir.join("lab.json"))
     }
 
     /// The record of a lab whose creation was completed, or an error.
-    pub(super) fn require_record(&self) -> Result<Record, CliError> {
+    pub(super) fn require_record(&self) -> Result<LabRecord, CliError> {
         self.record()?.filter(|record| record.ready).ok_or_else(|| {
             CliError::Failed(format!(
                 "there is no lab `{}`; make one with `sudo fizz lab up --name {}`, or see `sudo fizz lab ls`",
@@ -159,7 +159,7 @@ impl LabPaths {
     }
 
     /// Stores the record.
-    pub(super) fn write_record(&self, record: Record) -> Result<(), CliError> {
+    pub(super) fn write_record(&self, record: LabRecord) -> Result<(), CliError> {
         write(&self.run_dir.join("lab.json"), &record)
     }
 
@@ -174,7 +174,7 @@ impl LabPaths {
     }
 
     /// Stores the record of a new lab, and gives it a number that no other lab has.
-    pub(super) fn create_record(&self, record: Record) -> Result<Record, CliError> {
+    pub(super) fn create_record(&self, record: LabRecord) -> Result<LabRecord, CliError> {
         let _lock = lock(Path::new(RUN_ROOT), || {})?;
         let mut used_numbers = BTreeSet::new();
         for name in lab_names()? {
@@ -186,7 +186,7 @@ impl LabPaths {
                     "there are as many labs as there can be; end one with `fizz lab down`";
                 CliError::Failed(message.to_owned())
             })?;
-        let record = Record { number, ..record };
+        let record = LabRecord { number, ..record };
         self.write_record(record)?;
         Ok(record)
     }

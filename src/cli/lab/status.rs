@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::{
     model::{Engine, LabNode, LabOption, Role},
     node_state::{NodeState, inspect_node, namespace_holders},
-    record::{LabPaths, Record, lab_names},
+    record::{LabPaths, LabRecord, lab_names},
 };
 use crate::cli::{error::CliError, invocation::Invocation, output::ListFormat, table::columns};
 
@@ -124,7 +124,7 @@ pub(super) fn status(invocation: &Invocation, args: StatusArgs) -> Result<(), Cl
     }
 }
 
-fn node_rows(paths: &LabPaths, record: Record) -> Result<Vec<NodeRow>, CliError> {
+fn node_rows(paths: &LabPaths, record: LabRecord) -> Result<Vec<NodeRow>, CliError> {
     let (holders, processes) = namespace_holders(paths)?;
     let row = |node: LabNode| {
         let init = holders.get(&Role::Node(node)).copied();

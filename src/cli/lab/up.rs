@@ -13,7 +13,7 @@ use super::{
     faults::Faults,
     model::{Engine, LabOption, NODES_MAX},
     node_state::namespace_holders,
-    record::{LabPaths, Lock, Record},
+    record::{LabPaths, LabRecord, Lock},
 };
 use crate::cli::{
     attached::ShutdownSignals,
@@ -82,7 +82,7 @@ async fn create(
     lock: &Lock,
     args: &UpArgs,
     signals: &mut ShutdownSignals,
-) -> Result<Record, CliError> {
+) -> Result<LabRecord, CliError> {
     let runtime = args.runtime.unwrap_or(Engine::Docker);
     engine::require_programs(
         runtime.required_programs(),
@@ -90,7 +90,7 @@ async fn create(
     )?;
     // An earlier creation may have been interrupted.
     boot::clean_up(paths)?;
-    let record = paths.create_record(Record {
+    let record = paths.create_record(LabRecord {
         number: 0,
         nodes: args.nodes.unwrap_or(NODES_DEFAULT),
         runtime,
@@ -98,7 +98,7 @@ async fn create(
         ready: false,
     })?;
     boot_missing(output, paths, lock, record, signals).await?;
-    let record = Record { ready: true, ..record };
+    let record = LabRecord { ready: true, ..record };
     paths.write_record(record)?;
     Ok(record)
 }
@@ -108,7 +108,7 @@ async fn boot_missing(
     output: &Output,
     paths: &LabPaths,
     lock: &Lock,
-    record: Record,
+    record: LabRecord,
     signals: &mut ShutdownSignals,
 ) -> Result<(), CliError> {
     let is_cancelled = Arc::new(AtomicBool::new(false));
@@ -134,7 +134,7 @@ async fn boot_missing(
 }
 
 /// Waits until all nodes are ready, and makes a cluster of a new lab's nodes.
-async fn set_up(output: &Output, paths: &LabPaths, record: Record) -> Result<(), CliError> {
+async fn set_up(output: &Output, paths: &LabPaths, record: LabRecord) -> Result<(), CliError> {
     for node in record.nodes() {
         boot::wait_until_ready(paths, node).await?;
         note(output, &format!(" Node {node}  Answers at {}", paths.host(node)));
@@ -153,7 +153,11 @@ async fn set_up(output: &Output, paths: &LabPaths, record: Record) -> Result<(),
 }
 
 /// Returns the record if the lab has the options that are given, else an error.
-fn check_options(paths: &LabPaths, record: Record, args: &UpArgs) -> Result<Record, CliError> {
+fn check_options(
+    paths: &LabPaths,
+    record: LabRecord,
+    args: &UpArgs,
+) -> Result<LabRecord, CliError> {
     let has_same_options = args.nodes.is_none_or(|nodes| nodes == record.nodes)
         && args.runtime.is_none_or(|engine| engine == record.runtime)
         && (!args.no_cluster || !record.cluster);

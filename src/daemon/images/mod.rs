@@ -1,5 +1,5 @@
-//! The daemon's part of the cluster's images: the registry's connection to other members, copies, and garbage
-//! collection.
+//! The daemon's part of the cluster's images: the registry's connection to other members, the replication of images
+//! to several nodes, and garbage collection.
 
 mod copies;
 mod gc;

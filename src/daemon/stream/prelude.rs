@@ -9,7 +9,7 @@
 
 use std::fmt;
 
-use crate::gossip::{ClusterHash, Epoch, FIELDS_BYTES, Key, Keyring, TokenFields, psk_for};
+use crate::gossip::{ClusterHash, Epoch, Key, Keyring, TOKEN_FIELDS_BYTES, TokenFields, psk_for};
 
 /// The version of the stream protocol: prelude, handshake and frames.
 pub const WIRE_VERSION: u8 = 1;
@@ -254,7 +254,7 @@ impl Prelude {
         }
         let &[_, _, _, _, _, purpose, kind] = header;
         let purpose = Purpose::from_number(purpose).ok_or(PreludeError::Purpose(purpose))?;
-        let credential = if let Some(fields) = body.first_chunk::<FIELDS_BYTES>() {
+        let credential = if let Some(fields) = body.first_chunk::<TOKEN_FIELDS_BYTES>() {
             Credential::Token(TokenFields::decode(fields).map_err(PreludeError::Role)?)
         } else {
             let (cluster, epoch) = body.split_first_chunk().ok_or(PreludeError::Length)?;
@@ -280,7 +280,7 @@ impl Prelude {
             return Err(PreludeError::Purpose(*purpose));
         }
         match kind {
-            0 => Ok(FIELDS_BYTES),
+            0 => Ok(TOKEN_FIELDS_BYTES),
             1 | 2 => Ok(CLUSTER_AND_EPOCH_BYTES),
             _ => Err(PreludeError::Credential(*kind)),
         }

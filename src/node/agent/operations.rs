@@ -7,7 +7,7 @@ use super::{
 use crate::{
     model::{ContainerId, ContainerState, Millis, spec::PullPolicy},
     node::{Activity, Effect, Launch, Now, deployments::lookup::removal_of, store::Store},
-    scheduler::local_image,
+    scheduler::built_image_resource,
     state::{ContainerRecord, Intent, ServiceRecord},
 };
 
@@ -99,7 +99,7 @@ impl Agent {
             .collect();
         let replaced = namesakes.iter().find(|namesake| namesake.runtime_id.is_some());
         let parsed = store.projects.get(&record.service.project)?;
-        let has_image_id = record.desired_image.as_ref().and_then(local_image).is_some();
+        let has_image_id = record.desired_image.as_ref().and_then(built_image_resource).is_some();
         let is_built = has_image_id && parsed.has_local_image(&record.service.service);
         Some(Launch {
             container: id,

@@ -19,7 +19,7 @@ use crate::{
         Activity, EventSubject, Now, RuntimeStatus,
         deployments::{cron::next_cron_check, init::roll_back_init_containers, lookup::removal_of},
         placement::{
-            container_sync::next_container_report_check, rebalance::drop_finished_moves,
+            container_sync::next_container_sync_check, rebalance::drop_finished_moves,
             services::is_coordinator,
         },
         store::{Store, cluster_containers::ClusterContainers, work_queue::Pass},
@@ -123,10 +123,10 @@ impl Agent {
         let mut deleted_services = vec![];
         if batch.is_last {
             let cron_check = next_cron_check(store, project, now);
-            let report_check = next_container_report_check(store, project, now);
+            let sync_check = next_container_sync_check(store, project, now);
             store.work_queue.schedule_at(
                 project,
-                pass.wake.into_iter().chain(cron_check).chain(report_check).min(),
+                pass.wake.into_iter().chain(cron_check).chain(sync_check).min(),
             );
             deleted_services = services_to_delete(store, project);
         }

@@ -16,7 +16,9 @@ use crate::{
         DataLocation, DeployRequest, Now, RequiredNode, placement::services::place_planned,
         projects::parsed_project::ParsedProject, store::Store,
     },
-    scheduler::{self, Count, PlacementGroup, PlacementRequest, PlacementRules, local_image},
+    scheduler::{
+        self, Count, PlacementGroup, PlacementRequest, PlacementRules, built_image_resource,
+    },
     state::ServiceRecord,
 };
 
@@ -288,7 +290,7 @@ pub(super) fn apply_required_nodes(
     now: Now,
 ) {
     let built = required_nodes.iter().filter(|node| node.image.is_some());
-    let images = built.filter_map(|node| local_image(request.images.get(&node.service)?));
+    let images = built.filter_map(|node| built_image_resource(request.images.get(&node.service)?));
     images
         .collect::<BTreeSet<_>>()
         .into_iter()

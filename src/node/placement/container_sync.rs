@@ -22,7 +22,7 @@ pub(super) fn has_synced(store: &Store, id: NodeId, now: Moment) -> bool {
 }
 
 /// When to reconcile a project again because some of its containers' nodes have yet to report them.
-pub(in crate::node) fn next_container_report_check(
+pub(in crate::node) fn next_container_sync_check(
     store: &Store,
     project: &ProjectName,
     now: Now,

@@ -16,7 +16,7 @@ use crate::{
     node::{Now, projects::parsed_project::ParsedProject, store::Store},
     reconcile::{self, Assignment, JobRuns},
     scheduler::{
-        Count, PlacementGroup, PlacementRequest, RANK_STOPPED_MAX, SlotHolder, local_image,
+        Count, PlacementGroup, PlacementRequest, RANK_STOPPED_MAX, SlotHolder, built_image_resource,
     },
     state::{ContainerRecord, Intent, ServiceRecord, Stage, Template, VolumeRecord},
 };
@@ -195,7 +195,7 @@ pub(super) fn frozen_replicas<'a>(
     now: Now,
 ) -> Option<FrozenReplicas<'a>> {
     let template = record.previous.as_deref()?;
-    template.image.as_ref().and_then(local_image)?;
+    template.image.as_ref().and_then(built_image_resource)?;
     let spec = store.projects.spec_of(key)?;
     let is_pending = |job: &ServiceName| {
         let job = ServiceKey { project: key.project.clone(), service: job.clone() };

@@ -404,7 +404,7 @@ fn rules(
 ) -> Option<PlacementRules> {
     let spec = project.services.get(service)?;
     let rules = PlacementRules::from_spec_and_relations(spec, project, relations)
-        .with_image(image.and_then(scheduler::local_image))
+        .with_image(image.and_then(scheduler::built_image_resource))
         .with_architectures(
             &image.and_then(ClusterImage::of_pin).unwrap_or_default().architectures,
         );
@@ -432,7 +432,7 @@ fn local_image_services<'a>(
     let services = services.map(|service| &service.name);
     services
         .filter(|service| {
-            pinned_image(service).is_none_or(|id| scheduler::local_image(id).is_some())
+            pinned_image(service).is_none_or(|id| scheduler::built_image_resource(id).is_some())
         })
         .cloned()
         .collect()

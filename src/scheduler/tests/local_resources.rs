@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::harness::{Harness, project};
 use crate::{
     model::{ImageId, NodeId},
-    scheduler::{Schedulability, data_paths, local_image},
+    scheduler::{Schedulability, built_image_resource, data_paths},
 };
 
 fn bind(source: &str, read_only: bool) -> Value {
@@ -71,8 +71,8 @@ fn a_volume_with_a_bind_option_counts_as_its_path() {
 #[test]
 fn an_image_is_identified_by_its_id_unless_a_registry_has_it() {
     let id = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
-    assert_eq!(local_image(&ImageId(id.into())).unwrap(), "image:0123456789abcdef");
-    assert_eq!(local_image(&ImageId("redis@sha256:0123".into())), None);
+    assert_eq!(built_image_resource(&ImageId(id.into())).unwrap(), "image:0123456789abcdef");
+    assert_eq!(built_image_resource(&ImageId("redis@sha256:0123".into())), None);
 }
 
 #[test]
