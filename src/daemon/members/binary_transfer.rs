@@ -50,7 +50,7 @@ struct BinaryRequest {
 struct BinaryResponse(Option<u64>);
 
 impl MemberContext {
-    /// Fetches a binary of this size from the other members.
+    /// Fetches a binary of this size from the other members. Then it deletes the binaries of earlier upgrades.
     pub(in crate::daemon) async fn fetch_binary(
         &self,
         binary: BlobDigest,
@@ -65,7 +65,10 @@ impl MemberContext {
             for node in self.living_members() {
                 match self.fetch_remaining(&binaries, node, binary, bytes).await {
                     Ok(()) => {
-                        let completed = tasks::blocking(move || binaries.complete(binary)).await;
+                        let completed = tasks::blocking(move || {
+                            binaries.complete(binary).inspect(|()| binaries.prune(Some(binary)))
+                        })
+                        .await;
                         return completed
                             .map_err(std::io::Error::other)
                             .flatten()

@@ -84,6 +84,11 @@ fn a_cluster_is_upgraded_without_failed_requests_or_restarted_containers() {
     let waiting = [("b", "waiting"), ("a", "waiting"), ("c", "waiting")];
     assert_eq!(node_states(&planned), waiting);
     assert_eq!(status(&nodes, "a").unwrap()["state"], "none", "a dry run started the upgrade");
+    let outdated = NODES.map(|node| nodes.data_dir(node).join("programs/outdated"));
+    for file in &outdated {
+        fs::create_dir_all(file.parent().unwrap()).unwrap();
+        fs::write(file, "").unwrap();
+    }
     let mut done = Value::Null;
     expect_no_failures_while(&nodes, 8080, |_| {
         nodes.run("a", &["cluster", "upgrade", "--file", &program.0, "--canary", "b"]);
@@ -101,6 +106,7 @@ fn a_cluster_is_upgraded_without_failed_requests_or_restarted_containers() {
         assert_eq!(nodes.lab_status(node)["daemon"], pid, "{node}: the daemon has another PID");
     }
     assert_eq!(containers(&nodes), before, "a container was restarted");
+    assert!(outdated.iter().all(|file| !file.exists()), "a node has kept an old program");
     // The installed program executes the one of the upgrade.
     super::nat::restart_daemon(&nodes, "c");
     assert_eq!(daemon_program(&nodes, "c"), done["program"].as_str().unwrap());
