@@ -11,7 +11,10 @@ mod retry;
 mod tests;
 mod http_client;
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
@@ -58,6 +61,8 @@ pub(super) struct RegistryClient {
     reference: Reference,
     credentials: Option<Credentials>,
     http: HttpClient,
+    /// Whether requests use TLS. For a registry on this machine they do once it has refused plain HTTP.
+    uses_tls: AtomicBool,
     /// The `Authorization` header for the next request, from the registry's last challenge.
     authorization: Mutex<Option<HeaderValue>>,
     /// The delay before the second attempt of a request.
@@ -68,7 +73,8 @@ impl RegistryClient {
     pub(super) fn new(reference: Reference, credentials: Option<Credentials>) -> Self {
         let http = HttpClient::new(&reference.registry);
         let authorization = Mutex::new(None);
-        Self { reference, credentials, http, authorization, initial_delay: INITIAL_DELAY }
+        let uses_tls = AtomicBool::new(!reference.is_on_loopback());
+        Self { reference, credentials, http, uses_tls, authorization, initial_delay: INITIAL_DELAY }
     }
 
     /// The current digest of a tag, if the registry reports it. This is a HEAD request, which does not count
@@ -153,11 +159,6 @@ impl RegistryClient {
         path: &str,
         extra_headers: &[(HeaderName, &str)],
     ) -> Result<HttpResponse, RegistryError> {
-        let scheme = if self.reference.is_on_loopback() { "http" } else { "https" };
-        let (host, repository) = (self.reference.host(), &self.reference.repository);
-        let uri = format!("{scheme}://{host}/v2/{repository}/{path}");
-        let uri: Uri =
-            uri.parse().map_err(|error| RegistryError::Failed(format!("{uri}: {error}")))?;
         let mut headers = HeaderMap::new();
         for (name, value) in extra_headers {
             let value = HeaderValue::from_str(value);
@@ -168,13 +169,18 @@ impl RegistryClient {
             if let Some(authorization) = self.authorization.lock().await.clone() {
                 headers.insert(AUTHORIZATION, authorization);
             }
+            let uses_tls = self.uses_tls.load(Relaxed);
             let request = HttpRequest {
                 method: method.clone(),
-                uri: uri.clone(),
+                uri: self.uri(uses_tls, path)?,
                 headers: headers.clone(),
                 body: Bytes::new(),
             };
             let response = self.http.send(request).await?;
+            if !uses_tls && expects_tls(&response) {
+                self.uses_tls.store(true, Relaxed);
+                continue;
+            }
             // The token may have expired.
             if response.status == StatusCode::UNAUTHORIZED && !has_authorized {
                 let authorization = self.authorize(&response.headers).await?;
@@ -184,6 +190,13 @@ impl RegistryClient {
             }
             return Ok(response);
         }
+    }
+
+    fn uri(&self, uses_tls: bool, path: &str) -> Result<Uri, RegistryError> {
+        let scheme = if uses_tls { "https" } else { "http" };
+        let (host, repository) = (self.reference.host(), &self.reference.repository);
+        let uri = format!("{scheme}://{host}/v2/{repository}/{path}");
+        uri.parse().map_err(|error| RegistryError::Failed(format!("{uri}: {error}")))
     }
 
     /// The `Authorization` header for the registry's challenge.
@@ -293,6 +306,13 @@ fn token_request(
     let separator = if realm.contains('?') { '&' } else { '?' };
     let uri = uri(&format!("{realm}{separator}{}", encode_form(&parameters)))?;
     Ok(HttpRequest { method: Method::GET, uri, headers, body: Bytes::new() })
+}
+
+/// Whether a server has answered plain HTTP on its TLS port. Go's servers and nginx do that with status 400, and unlike a
+/// registry's own errors, not in JSON.
+fn expects_tls(response: &HttpResponse) -> bool {
+    let media_type = response.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    response.status == StatusCode::BAD_REQUEST && !media_type.unwrap_or_default().contains("json")
 }
 
 /// The media types of all supported manifests and indexes, for the `Accept` header.

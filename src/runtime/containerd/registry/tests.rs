@@ -17,7 +17,7 @@ const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}";
 const BUSY: &str = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n";
 
 /// Sends one response on each connection, and returns the requests in lower case.
-async fn serve(listener: TcpListener, responses: &[&str]) -> Vec<String> {
+async fn serve(listener: &TcpListener, responses: &[&str]) -> Vec<String> {
     let mut requests = Vec::new();
     for response in responses {
         let (mut stream, _) = listener.accept().await.unwrap();
@@ -40,7 +40,7 @@ async fn run_client<T>(
     let image = format!("{}/a:1", listener.local_addr().unwrap());
     let registry = RegistryClient::new(Reference::parse(&image).unwrap(), None);
     let registry = Arc::new(RegistryClient { initial_delay: Duration::from_millis(1), ..registry });
-    let result = async { tokio::join!(client(registry), serve(listener, responses)) };
+    let result = async { tokio::join!(client(registry), serve(&listener, responses)) };
     tokio::time::timeout(TEST_TIMEOUT, result).await.unwrap()
 }
 
@@ -78,6 +78,25 @@ async fn a_refusal_is_not_retried() {
     assert_eq!(manifest(&["HTTP/1.1 404 Not Found\r\n\r\n"]).await, Err(RegistryError::NotFound));
     let later = "HTTP/1.1 429 Too Many Requests\r\nRetry-After: 3600\r\n\r\n";
     assert!(matches!(manifest(&[later]).await, Err(RegistryError::Failed(_))));
+}
+
+#[tokio::test]
+async fn a_local_registry_that_refuses_plain_http_is_asked_with_tls() {
+    const TLS_HANDSHAKE: u8 = 22;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let image = format!("{}/a:1", listener.local_addr().unwrap());
+    let registry = RegistryClient::new(Reference::parse(&image).unwrap(), None);
+    let first_byte_of_second_request = async {
+        serve(&listener, &["HTTP/1.0 400 Bad Request\r\n\r\n"]).await;
+        listener.accept().await.unwrap().0.read_u8().await.unwrap()
+    };
+    tokio::select! {
+        result = registry.digest("1") => panic!("no second request: {result:?}"),
+        byte = first_byte_of_second_request => assert_eq!(byte, TLS_HANDSHAKE),
+    }
+
+    let own_error = "HTTP/1.1 400 Bad Request\r\nContent-Type: application/json\r\n\r\n{}";
+    assert!(manifest(&[own_error]).await.unwrap_err().message().contains("400"));
 }
 
 #[tokio::test]
