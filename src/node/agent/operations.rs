@@ -128,8 +128,7 @@ impl Agent {
             },
             image: record.desired_image.clone(),
             requires_exact_image: is_built
-                && (service.has_build || service.pull != PullPolicy::Never)
-                && store.cluster.is_joined(),
+                && (service.has_build || service.pull != PullPolicy::Never),
             address: self.containers.get(&id).and_then(|container| container.address),
             runtime_id: record.runtime_id.clone(),
             has_temporary_name: !namesakes.is_empty(),
