@@ -14,6 +14,7 @@ use super::{
     problem::Problems,
     text::{self, INVALID_BYTES_MARKER, NOT_TEXT, TextPosition},
     tree::{Path, Position, SourceId},
+    yaml::pasted,
 };
 
 /// Looks up a variable of the environment. It has priority over the variables of the file itself.
@@ -30,19 +31,11 @@ pub fn parse(
     problems: &mut Problems,
 ) {
     let text = &*text::decode(bytes);
-    let mut parser = Parser {
-        text,
-        offset: 0,
-        environment,
-        variables,
-        warned_variables,
-        unset_variables: Vec::new(),
-    };
+    let mut parser =
+        Parser { text, offset: 0, environment, variables, warned_variables, warnings: Vec::new() };
     let result = parser.parse_statements();
-    let (position, unset_variables) =
-        (position_at(source, text, parser.offset), parser.unset_variables);
-    for (offset, name) in unset_variables {
-        let message = format!("the \"{name}\" variable is not set, a blank string is used; set it");
+    let position = position_at(source, text, parser.offset);
+    for (offset, message) in parser.warnings {
         problems.warn(position_at(source, text, offset), Path::default(), message);
     }
     if let Err(message) = result {
@@ -100,8 +93,8 @@ struct Parser<'a> {
     environment: LookupFn<'a>,
     variables: &'a mut Environment,
     warned_variables: &'a mut BTreeSet<String>,
-    /// The unset variables that have no warning yet, with the offsets of their references.
-    unset_variables: Vec<(usize, String)>,
+    /// The warnings so far, with their offsets.
+    warnings: Vec<(usize, String)>,
 }
 
 impl<'a> Parser<'a> {
@@ -186,6 +179,8 @@ impl<'a> Parser<'a> {
                 let line = self.rest().split('\n').next().unwrap_or_default();
                 let value = line.split(" #").next().unwrap_or_default().trim_end();
                 self.check_readable(value, start)?;
+                let warning = pasted::find_before_comment(value);
+                self.warnings.extend(warning.map(|(offset, message)| (start + offset, message)));
                 let value = self.interpolate(value, start)?;
                 self.offset += line.len();
                 Ok(value)
@@ -239,7 +234,9 @@ impl<'a> Parser<'a> {
         let expanded = template::substitute(value, &mut file_variables);
         for name in file_variables.unset_variables {
             if self.warned_variables.insert(name.clone()) {
-                self.unset_variables.push((offset, name));
+                let message =
+                    format!("the \"{name}\" variable is not set, a blank string is used; set it");
+                self.warnings.push((offset, message));
             }
         }
         expanded.map_err(|error: TemplateError| error.to_string())
@@ -348,6 +345,12 @@ mod tests {
         ] {
             assert_eq!(value(text), expected, "{text}");
         }
+    }
+
+    #[test]
+    fn a_space_lookalike_before_a_comment_gets_a_warning() {
+        let text = read("A=1\u{a0}# c").1.to_string();
+        assert!(text.starts_with(".env:1:4: here is a no-break space, "), "{text}");
     }
 
     #[test]

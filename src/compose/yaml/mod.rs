@@ -6,7 +6,7 @@
 //! the memory and time that a hostile file can use.
 
 mod construct;
-mod pasted;
+pub(super) mod pasted;
 mod raw;
 mod scalar;
 
@@ -216,6 +216,9 @@ impl<'a> Composer<'a> {
             // A list item can be such a text.
             problems.warn(position_at(offset), Path::default(), message);
             return Some(text);
+        }
+        if let Some((offset, message)) = pasted::find_before_comment(&text) {
+            problems.warn(position_at(text[..offset].chars().count()), Path::default(), message);
         }
         let trimmed = text.trim_matches(pasted::is_space_lookalike);
         if trimmed.is_empty() || trimmed.len() == text.len() {

@@ -47,6 +47,19 @@ pub(super) fn structure_message(c: char) -> String {
     )
 }
 
+/// Finds a space lookalike before a `#`, which therefore begins no comment. Returns its offset in bytes, and a message.
+pub(in super::super) fn find_before_comment(text: &str) -> Option<(usize, String)> {
+    text.match_indices('#').find_map(|(offset, _)| {
+        let c = text[..offset].chars().next_back()?;
+        let message = format!(
+            "here is {}, as web pages have them, so the comment after it is part of the value; write a \
+             space, or put the value in quotes",
+            lookalike_name(c)?
+        );
+        Some((offset - c.len_utf8(), message))
+    })
+}
+
 /// The message for a space lookalike at an end of a value.
 pub(super) fn trimmed_message(c: char) -> String {
     let name = lookalike_name(c).unwrap_or("no space");

@@ -163,6 +163,16 @@ fn a_space_lookalike_at_the_end_of_a_value_is_ignored_with_a_warning() {
 }
 
 #[test]
+fn a_space_lookalike_before_a_comment_gets_a_warning() {
+    let mut problems = Problems::default();
+    let source = problems.add_source("compose.yaml");
+    parse("A: b\u{a0}# c\nD: 'e\u{a0}# f'\n".as_bytes(), source, &mut problems).unwrap();
+    let text = problems.to_string();
+    assert!(text.starts_with("compose.yaml:1:5: here is a no-break space, "), "{text}");
+    assert_eq!((text.lines().count(), problems.has_errors()), (1, false), "{text}");
+}
+
+#[test]
 fn a_markdown_fence_is_reported() {
     let fence = "this is a Markdown fence, not YAML";
     let text = parse_error("```yaml\nservices:\n  web: {image: x}\n```\n");
