@@ -55,6 +55,7 @@ on_debian() {
     within "$root" fizz --version
     within "$root" fizz daemon --check
     within "$root" getent group fizz
+    within "$root" dpkg --listfiles fizz | grep '/man1/fizz-up\.1' >/dev/null || die "the package has no manual pages"
     [[ -L $root/etc/systemd/system/multi-user.target.wants/fizz.service ]] || die "the service is not enabled"
 
     # Nobody is asked where the package has the same configuration as before; where it has another, it is put beside.

@@ -204,6 +204,12 @@ mod tests {
     }
 
     #[test]
+    fn the_advice_for_ipv6_keeps_a_default_route_from_router_advertisements() {
+        let check = run_check(&ForwardingFacts { ipv6: Ok(Some(false)), ..facts(true) });
+        assert!(check.findings[0].cure.iter().any(|cure| cure.contains("accept_ra = 2")));
+    }
+
+    #[test]
     fn a_blocking_chain_is_reported_with_its_table_and_the_command_for_an_exception() {
         let facts_with = |has_mesh, chain| ForwardingFacts {
             blocking_chains: Ok(Ok(vec![chain])),

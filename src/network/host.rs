@@ -202,9 +202,14 @@ impl Namespace {
 /// The cookie by which eBPF programs identify the network namespace of this thread (socket(7), `SO_NETNS_COOKIE`). `None`
 /// before Linux 5.14.
 pub fn netns_cookie() -> io::Result<Option<u64>> {
+    socket_cookie(libc::SO_NETNS_COOKIE)
+}
+
+/// Reads a socket option that is a cookie. `None` if the kernel does not know the option.
+fn socket_cookie(option: libc::c_int) -> io::Result<Option<u64>> {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
     let (mut cookie, mut bytes) = (0_u64, 8);
-    let (level, option) = (libc::SOL_SOCKET, libc::SO_NETNS_COOKIE);
+    let level = libc::SOL_SOCKET;
     let pointer = std::ptr::from_mut(&mut cookie).cast();
     // SAFETY: the kernel writes at most `bytes` bytes to `pointer`, which is the size of `cookie`.
     let failed =
@@ -331,5 +336,11 @@ mod tests {
         for link in ["br-lan", "br-ex", "br0", "eth0", "br-0123456789xy", "fz0123456789ab"] {
             assert!(!is_runtime_bridge(link), "{link}");
         }
+    }
+
+    /// Linux before 5.14 answers `SO_NETNS_COOKIE` like this.
+    #[test]
+    fn a_cookie_that_the_kernel_does_not_know_is_no_error() {
+        assert_eq!(socket_cookie(0x7fff).unwrap(), None);
     }
 }

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use fizz::network::{Gateway, Namespace, NetworkError, VethPair, udp_flows};
+use fizz::network::{Gateway, Namespace, NetworkError, VethPair, host, udp_flows};
 use nix::sched::{CloneFlags, setns};
 
 use crate::wait::{TIMEOUT, poll_until_async};
@@ -343,4 +343,16 @@ async fn datagrams_leave_for_another_replica_once_one_is_gone_and_connected_sock
     }
     other_socket.send(b"x").unwrap();
     assert!(receives(&replicas[1].1), "a socket that is connected to another replica was closed");
+}
+
+#[test]
+fn a_host_that_begins_to_forward_still_accepts_router_advertisements() {
+    let netns = Netns::new("host");
+    let setting = |name: &str| format!("/proc/sys/net/ipv6/conf/{name}");
+    in_netns(&netns.file(), || {
+        std::fs::write(setting("all/forwarding"), "0").unwrap();
+        std::fs::write(setting("lo/accept_ra"), "1").unwrap();
+        host::enable_forwarding().unwrap();
+    });
+    assert_eq!(netns.run(&["cat", &setting("all/forwarding"), &setting("lo/accept_ra")]), "1\n2");
 }

@@ -3,7 +3,9 @@
 
 use std::{
     collections::BTreeSet,
+    fs,
     net::{IpAddr, TcpListener},
+    path::Path,
 };
 
 use fizz::{
@@ -60,6 +62,21 @@ fn first_packets(port: u16) -> Vec<(bool, Packet)> {
         packets.push((v6, Packet::udp(source, destination)));
     }
     packets
+}
+
+/// Some of them alone would translate one direction of a connection without the other.
+#[tokio::test]
+async fn no_socket_program_stays_attached_if_one_cannot_be_attached() {
+    let testbed = IngressTestbed::new(1).await;
+    let mounts = fs::read_to_string("/proc/mounts").unwrap();
+    let mount = mounts.lines().find(|mount| mount.contains(" cgroup2 ")).unwrap();
+    let name = format!("fizz-e2e-{}-sockets", std::process::id());
+    let empty_group = Path::new(mount.split(' ').nth(1).unwrap()).join(name);
+    fs::create_dir(&empty_group).unwrap();
+    let attached = testbed.attach_to_cgroup(1, empty_group.clone());
+    let refused = testbed.attach_to_cgroup(1, "/".into());
+    fs::remove_dir(empty_group).unwrap();
+    assert_eq!((attached, refused), ((true, refused.1 + 10), (false, refused.1)));
 }
 
 #[tokio::test]

@@ -280,6 +280,16 @@ impl IngressTestbed {
         });
     }
 
+    /// Loads a host's programs again and attaches those for sockets to a control group. Returns whether that has
+    /// succeeded, and the number of pinned links.
+    pub(super) fn attach_to_cgroup(&self, id: u8, group: PathBuf) -> (bool, usize) {
+        self.ingresses[&id].run(move |ingress| {
+            *ingress = open_ingress();
+            let is_attached = ingress.attach_to_cgroup(&group).is_ok();
+            (is_attached, std::fs::read_dir("/sys/fs/bpf/fizz/v1/links").unwrap().count())
+        })
+    }
+
     /// Removes all connections from the connection table of a host's programs. Returns how many entries it had.
     pub(super) fn forget_flows(&self, id: u8) -> usize {
         self.ingresses[&id].run(|_| {

@@ -54,10 +54,12 @@ async fn expect_supported_since(
     let info = fixture.runtime.info().await.unwrap();
     let (major, minor) = info.api_version.split_once('.').unwrap();
     let version = (major.parse::<u32>().unwrap(), minor.parse::<u32>().unwrap());
+    // Podman accepts the fields of its API version, but ignores some.
+    let is_supported = version >= minimum && !fixture.is_podman();
     match result {
-        Ok(_) => assert!(version >= minimum, "{feature} was ignored by API {version:?}"),
+        Ok(_) => assert!(is_supported, "{feature} was ignored by API {version:?}"),
         Err(RuntimeError::Unsupported(reason)) => {
-            assert!(version < minimum, "{reason}");
+            assert!(!is_supported, "{reason}");
             assert!(reason.contains(feature) && reason.contains(&info.version), "{reason}");
         }
         Err(error) => panic!("{feature}: {error}"),
