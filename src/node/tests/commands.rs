@@ -130,15 +130,15 @@ fn a_one_off_run_waits_for_its_client_and_is_removed_when_it_exits() {
 fn a_removal_waits_for_the_operation_in_progress() {
     let mut harness = Harness::new();
     harness.up(json!({"web": {"image": "web"}}));
-    let container = harness.record("shop-web-1").id;
+    let (container, runtime_ids) = (harness.record("shop-web-1").id, harness.runtime_ids());
     harness.hang_stops();
     harness.apply_verb(&[], ServiceVerb::Stop(None));
     harness.exit_container("shop-web-1", 0);
     harness.request(Request::Remove { container, force: false, volumes: false }).unwrap();
-    assert_eq!(harness.runtime_ids().len(), 1);
+    assert_eq!(harness.runtime_ids(), runtime_ids);
     harness.finish_stops();
     assert!(harness.view().state.container(container).is_none());
-    assert!(harness.runtime_ids().is_empty());
+    assert!(harness.runtime_ids().is_disjoint(&runtime_ids));
 }
 
 #[test]
