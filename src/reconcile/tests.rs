@@ -607,3 +607,36 @@ fn an_unplaceable_service_is_stuck_unless_the_reason_is_temporary() {
     assert_eq!(stuck_reason(true), None);
     assert_eq!(stuck_reason(false).as_deref(), Some("job-2 has no place: there is no other node"));
 }
+
+/// Whether a service that is no job, and has no restarts, is reported as stuck.
+fn is_stuck(record: &ServiceRecord, placed: &[(u32, NodeId)], records: &[ContainerRecord]) -> bool {
+    let spec = spec("job", json!({"image": "web", "restart": "no"}));
+    let containers = records
+        .iter()
+        .map(|container| ContainerView { is_job: false, ..container_view(container) })
+        .collect();
+    let view = ServiceView { containers, ..service_view(record, &spec, assignments(placed), &[]) };
+    let services = BTreeMap::from([("job".parse().unwrap(), view)]);
+    !plan(&Project { me: ME, services }, |_| true).stuck.is_empty()
+}
+
+#[test]
+fn an_old_failure_on_another_node_does_not_count_after_a_new_start_request() {
+    let started_again = ServiceRecord { start_requests: 2, ..service(1) };
+    // Without an exit code, the container's process never started.
+    for exit_code in [None, Some(1)] {
+        let mut failed = [container(1, 1, OTHER, S::Failed, exit_code)];
+        assert!(is_stuck(&service(1), &[(1, OTHER)], &failed), "{exit_code:?}");
+        assert!(!is_stuck(&started_again, &[(1, OTHER)], &failed), "{exit_code:?}");
+        failed[0].applied_starts = 2_u64.into();
+        assert!(is_stuck(&started_again, &[(1, OTHER)], &failed), "{exit_code:?}");
+    }
+}
+
+#[test]
+fn the_failure_of_a_surplus_replica_does_not_count() {
+    let containers =
+        [container(1, 1, ME, S::Running, None), container(2, 2, OTHER, S::Failed, Some(137))];
+    assert!(is_stuck(&service(2), &[(1, ME), (2, OTHER)], &containers));
+    assert!(!is_stuck(&service(1), &[(1, ME)], &containers));
+}

@@ -22,7 +22,8 @@ use fizz::{
         RuntimeState, WallTime,
     },
     node::{
-        ApiEvent, Effect, Event, EventSubject, Launch, Node, Now, Observation, RequestId, View,
+        ApiEvent, Effect, Event, EventSubject, Failure, Launch, Node, Now, Observation, RequestId,
+        View,
     },
     runtime::Docker,
     state::{ClusterState, NodeRecord, SealedSecret, WriterId},
@@ -47,6 +48,9 @@ const NODE_ID: NodeId = NodeId(7);
 
 /// After each event, the node's timers of this time run at once.
 const TIMERS_AHEAD_MS: u64 = 1_000;
+
+/// A host port that another program uses, so that containers that publish it fail to start.
+pub(crate) const TAKEN_PORT: u16 = 18_099;
 
 /// Numbers the directories of the harnesses of this process.
 static HARNESS_COUNT: AtomicU32 = AtomicU32::new(0);
@@ -302,6 +306,11 @@ impl SimulatedNode {
                 self.log.append(wire_event(api_event));
                 None
             }
+            Effect::Launch(launch) | Effect::Start(launch) if needs_taken_port(&launch) => {
+                let reason = format!("port {TAKEN_PORT} is taken").into();
+                let failure = Failure { reason, is_transient: false };
+                Some(Event::OperationFinished(launch.container, Err(failure), None))
+            }
             Effect::Launch(launch) | Effect::Start(launch) | Effect::ReconnectNetworks(launch) => {
                 let observed = observed_container(&launch);
                 self.containers.insert(observed.runtime_id.clone(), observed.clone());
@@ -322,6 +331,10 @@ impl SimulatedNode {
 }
 
 type ReplyTo = oneshot::Sender<Result<fizz::node::Response, fizz::node::Refusal>>;
+
+fn needs_taken_port(launch: &Launch) -> bool {
+    launch.spec.host_ports(false).any(|(_, port)| port == TAKEN_PORT)
+}
 
 fn operation_finished(container: ContainerId, observed: Option<ObservedContainer>) -> Event {
     let observation = Observation { container: observed.map(Box::new), image_health: None };

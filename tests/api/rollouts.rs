@@ -5,7 +5,10 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use crate::{client::TIMEOUT, harness::Harness};
+use crate::{
+    client::TIMEOUT,
+    harness::{Harness, TAKEN_PORT},
+};
 
 /// A node that runs `web` with the first image, and has started to update it to the second. The node's clock advances too
 /// little for the update to get past the first replica.
@@ -58,6 +61,21 @@ async fn a_replica_without_a_node_lists_the_objections_of_each_node() {
     assert_eq!(explanation["replicas"][0]["node"], Value::Null);
     assert_eq!(explanation["replicas"][0]["why"], format!("here: {objection}"));
     assert_eq!(explanation["nodes"][0]["objections"], json!([objection]));
+}
+
+#[tokio::test]
+async fn the_explanation_of_a_replica_whose_port_is_taken_says_that_it_does_not_run() {
+    let harness = Harness::new();
+    let ports = json!([{"target": 80, "published": TAKEN_PORT.to_string()}]);
+    let services = json!({"web": {"image": "web", "restart": "no", "ports": ports}});
+    let model = json!({"name": "shop", "services": services,
+        "networks": {"default": {"name": "shop_default"}}});
+    assert_eq!(harness.post("/v1/deployments", json!({"model": model})).await.status, 202);
+    let explanation = harness.get("/v1/deployments/shop/services/web/explain").await.json();
+    let replica = &explanation["replicas"][0];
+    let failure = format!(", but does not run: port {TAKEN_PORT} is taken");
+    assert!(replica["why"].as_str().unwrap().ends_with(&failure), "{explanation}");
+    assert_eq!((&replica["node_name"], &replica["runs_on"]), (&json!("here"), &json!([])));
 }
 
 #[tokio::test]

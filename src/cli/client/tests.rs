@@ -33,7 +33,11 @@ use tokio_rustls::{
 
 use super::*;
 use crate::{
-    cli::{build_context::tar_stream, context::tls::TlsEndpoint},
+    cli::{
+        build_context::tar_stream,
+        context::tls::TlsEndpoint,
+        output::{Ansi, ProgressMode},
+    },
     model::{AccessToken, AuthorityId, TokenId},
 };
 
@@ -222,6 +226,36 @@ async fn the_error_for_an_abandoned_socket_says_that_nobody_listens() {
     let error = client.get::<Value>(&Route::new(&["version"])).await.unwrap_err().to_string();
     std::fs::remove_file(path).unwrap();
     assert!(error.contains("nobody listens"), "{error}");
+}
+
+/// Waits for a response that takes this long, from a daemon that accepts no connection.
+async fn wait_for_stuck_daemon(delay: Duration) {
+    let path = std::env::temp_dir().join(format!("fizz-client-stuck-{}.sock", std::process::id()));
+    drop(std::fs::remove_file(&path));
+    let _listener = UnixListener::bind(&path).unwrap();
+    let output = Some(Output::new(Ansi::Never, ProgressMode::Plain));
+    let client = Client { daemon: Daemon::Local(path.clone()), output };
+    client.wait_for_response(tokio::time::sleep(delay)).await;
+    std::fs::remove_file(path).unwrap();
+}
+
+/// The warning is written to standard error, so the test runs itself in another process to read it.
+#[tokio::test(start_paused = true)]
+async fn a_stuck_daemon_is_reported_once_and_the_command_keeps_waiting() {
+    const DELAY_VARIABLE: &str = "FIZZ_TEST_RESPONSE_SECONDS";
+    if let Ok(seconds) = std::env::var(DELAY_VARIABLE) {
+        return wait_for_stuck_daemon(Duration::from_secs(seconds.parse().unwrap())).await;
+    }
+    for (seconds, warnings) in [("9", 0), ("14", 1), ("70", 1)] {
+        let mut test = std::process::Command::new(std::env::current_exe().unwrap());
+        test.arg("a_stuck_daemon_is_reported_once").env(DELAY_VARIABLE, seconds);
+        let output = test.output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        for text in ["does not answer; this command waits on", "systemctl status fizz"] {
+            assert_eq!(stderr.matches(text).count(), warnings, "{seconds} s: {stderr}");
+        }
+    }
 }
 
 #[tokio::test]

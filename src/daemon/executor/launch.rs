@@ -350,3 +350,84 @@ fn temporary_name(launch: &Launch) -> Result<ContainerName, Failure> {
 fn short_id(id: &str) -> &str {
     id.get(..12).unwrap_or(id)
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::{
+        model::{Moment, NodeId, NodeState, WallTime},
+        node::{DeployRequest, DownRequest, Effect, Node, Now, Request, RequestId, ServiceVerb},
+        state::{ClusterState, EncodingVersion, NodeRecord, WriterId},
+    };
+
+    const NOW: Now = Now { moment: Moment(1_000), wall: WallTime(1_000_000) };
+
+    /// A node that has requested a launch, which the executor has not carried out yet.
+    fn node_with_pending_launch() -> (Node, Launch) {
+        let name = "here".parse().unwrap();
+        let record = NodeRecord {
+            writer: WriterId(1),
+            version: EncodingVersion::NEWEST.announced_version("0"),
+            cpus: 1,
+            memory_bytes: 1 << 30,
+            ..NodeRecord::without_machine_facts(name, NodeState::Alive, WallTime(0))
+        };
+        let mut node = Node::new(NodeId(1), record, ClusterState::new(WriterId(1)), 1);
+        let model = json!({"name": "shop", "services": {"web": {"image": "web"}},
+            "networks": {"default": {"name": "shop_default"}}});
+        let up = Request::Deploy(Box::new(DeployRequest { model, ..DeployRequest::default() }));
+        let events = [
+            Event::RuntimeFound("docker 28".into()),
+            Event::ContainersListed(vec![], BTreeMap::new()),
+            Event::Requested(RequestId(1), up),
+        ];
+        // The node may leave decoding and reconciling to later steps.
+        let ticks = std::iter::repeat_with(|| Event::Tick).take(10);
+        for event in events.into_iter().chain(ticks) {
+            for effect in node.handle(event, NOW) {
+                if let Effect::Launch(launch) = effect {
+                    return (node, *launch);
+                }
+            }
+        }
+        panic!("the node requested no launch");
+    }
+
+    /// Whether a pending container is still created, and whether it is started, after this request.
+    fn is_created_and_started_after(request: Request, one_off: bool) -> (bool, bool) {
+        let (mut node, launch) = node_with_pending_launch();
+        let launch = Launch { one_off, ..launch };
+        let before = node.view();
+        assert!(should_exist(&before, &launch) && should_run(&before, &launch));
+        drop(node.handle(Event::Requested(RequestId(2), request), NOW));
+        let after = node.view();
+        (should_exist(&after, &launch), should_run(&after, &launch))
+    }
+
+    #[test]
+    fn down_cancels_a_pending_launch() {
+        for one_off in [false, true] {
+            let down = Request::Down(DownRequest {
+                project: "shop".parse().unwrap(),
+                services: vec![],
+                volumes: false,
+                images: None,
+                grace: None,
+            });
+            assert_eq!(is_created_and_started_after(down, one_off), (false, false));
+        }
+    }
+
+    #[test]
+    fn stop_and_rm_cancel_the_start_of_a_replica_but_not_of_a_one_off_container() {
+        let request = |verb| Request::Services("shop".parse().unwrap(), vec![], verb);
+        let stop = || request(ServiceVerb::Stop(None));
+        let remove = || request(ServiceVerb::Remove { force: true, volumes: false });
+        assert_eq!(is_created_and_started_after(stop(), false), (true, false));
+        assert_eq!(is_created_and_started_after(remove(), false), (false, false));
+        assert_eq!(is_created_and_started_after(stop(), true), (true, true));
+        assert_eq!(is_created_and_started_after(remove(), true), (true, true));
+    }
+}

@@ -157,6 +157,10 @@ fn every_node_can_report_the_faults_of_another_node() {
     assert_eq!(nodes.fizz("a", &["doctor", "--strict"]).output().unwrap().status.code(), Some(1));
     let error = nodes.expect_error("a", &["doctor", "--node", "x"]);
     assert_eq!(error, "there is no node `x`");
+
+    // A daemon is examined with its own settings, and the command says so.
+    let stderr = nodes.run_for_stderr("a", &["doctor", "--network-overlay", "10.200.0.0/16"]);
+    assert!(stderr.contains("--network-overlay had no effect; with --local"), "{stderr}");
 }
 
 #[test]

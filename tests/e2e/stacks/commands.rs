@@ -113,6 +113,22 @@ fn assert_formats_match_docker_compose(stack: &Stack) {
 }
 
 #[test]
+fn config_warns_if_its_output_file_is_named_like_a_format() {
+    let stack = Stack::new("configfile", "services: {web: {image: busybox}}");
+    let output = stack
+        .fizz(&["config", "-o", "json"])
+        .expect_success()
+        .stderr_contains(&["./json was written", "`fizz config --format json`"]);
+    assert_eq!(output.stdout, "");
+    assert!(fs::read_to_string(stack.folder.join("json")).unwrap().contains("image: busybox"));
+    for args in [&["config", "-o", "model.yaml"][..], &["config", "--format", "json", "-o", "json"]]
+    {
+        let output = stack.fizz(args).expect_success();
+        assert!(!output.stderr.contains("was written"), "{args:?}: {}", output.stderr);
+    }
+}
+
+#[test]
 fn a_long_log_line_is_not_split() {
     let script = "head -c 200000 /dev/zero | tr '\\0' a; echo; echo end; exec sleep 60";
     let file = format!(

@@ -142,6 +142,68 @@ networks: {no-such-network: {external: true}}
 }
 
 #[test]
+fn a_missing_external_volume_is_refused_before_anything_starts() {
+    let file = r#"
+services:
+  db: {image: busybox, command: sleep 3600, volumes: ["data:/data"]}
+  web: {image: busybox, command: sleep 3600}
+volumes: {data: {external: true, name: no-such-volume}}
+"#;
+    let stack = Stack::new("novolume", file);
+    for mode in ["--dry-run", "-d"] {
+        stack.fizz(&["up", mode]).expect_failure().stderr_contains(&[
+            "volumes.data: external volume `no-such-volume` is not there",
+            "volume create no-such-volume",
+        ]);
+    }
+    assert!(!machine().is_deployed(&stack.project));
+    assert_eq!(stack.remaining_objects(), "");
+}
+
+#[test]
+fn a_dry_run_fails_for_a_service_that_no_node_can_take() {
+    let file = r#"
+services:
+  web: {image: busybox, deploy: {placement: {constraints: ["node.labels.disk == ssd"]}}}
+"#;
+    let stack = Stack::new("unplaced", file);
+    stack
+        .fizz(&["up", "--dry-run"])
+        .expect_failure()
+        .stderr_contains(&["services.web: web-1 has no place", "it has no label disk"]);
+    stack.edit("compose.yaml", "==", "!=");
+    stack.fizz(&["up", "--dry-run"]).expect_success();
+    assert!(!machine().is_deployed(&stack.project));
+}
+
+#[test]
+fn a_built_image_that_is_gone_is_not_replaced_by_another_of_its_name() {
+    let file = "services: {app: {build: ., command: sleep 3600, stop_grace_period: 0s}}";
+    let stack = Stack::new("goneimage", file);
+    let deploy = |version: &str| {
+        stack.write("Dockerfile", &format!("FROM busybox\nENV GONE_IMAGE={version}\n"));
+        stack.fizz(&["up", "--build", "--wait"]).expect_success();
+        assert_eq!(stack.exec("app-1", "echo $GONE_IMAGE"), version);
+    };
+    deploy("one");
+    let container = stack.inspect("app-1");
+    let first_image = container["Image"].as_str().unwrap();
+    deploy("two");
+    // The engine keeps an image while a container uses it.
+    stack.wait_until("the first image is removed", |_| {
+        let run = |verb: &str| {
+            engine().command("docker").args(["image", verb, first_image]).output().unwrap().status
+        };
+        run("rm").success() || !run("inspect").success()
+    });
+    let before = stack.running();
+    stack.fizz(&["rollback"]).expect_failure().stderr_contains(&["the image that was built as"]);
+    assert_eq!(stack.changed_since(&before), [""; 0]);
+    deploy("two");
+    stack.down();
+}
+
+#[test]
 fn a_misspelt_key_is_reported_with_line_and_column() {
     let file =
         "services:\n  web:\n    image: busybox\n    comand: [\"true\"]\n    ports: [\"80:http\"]\n";
