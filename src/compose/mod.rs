@@ -24,6 +24,7 @@ pub mod dotenv;
 mod extends;
 mod extension;
 pub mod files;
+pub mod host_paths;
 mod include;
 pub mod init;
 pub mod interpolate;

@@ -7,7 +7,10 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    compose::lexical,
+    compose::{
+        host_paths::{may_have_data, paths_overlap},
+        lexical,
+    },
     model::{
         ImageId,
         spec::{MountKind, ProjectSpec, ServiceSpec},
@@ -19,41 +22,6 @@ const IMAGE_PREFIX: &str = "image:";
 
 /// The number of digits of an image's id in that string.
 const IMAGE_DIGITS: usize = 16;
-
-/// System directories. No service keeps data in or below them.
-const SYSTEM_TREES: [&str; 16] = [
-    "/bin",
-    "/boot",
-    "/dev",
-    "/lib",
-    "/lib64",
-    "/proc",
-    "/run/dbus",
-    "/run/systemd",
-    "/run/udev",
-    "/sbin",
-    "/sys",
-    "/tmp/.X11-unix",
-    "/usr/bin",
-    "/usr/lib",
-    "/usr/share",
-    "/usr/src",
-];
-
-/// System files and directories that are no service data themselves. There may be service data below them.
-const SYSTEM_PATHS: [&str; 11] = [
-    "/",
-    "/etc/group",
-    "/etc/hostname",
-    "/etc/hosts",
-    "/etc/localtime",
-    "/etc/machine-id",
-    "/etc/passwd",
-    "/etc/resolv.conf",
-    "/etc/timezone",
-    "/run",
-    "/tmp",
-];
 
 /// Whether a local resource is a path.
 #[must_use]
@@ -137,22 +105,4 @@ pub fn data_mounts<'a>(
         Some((lexical::clean(path), !mount.read_only))
     });
     paths.filter(|(path, _)| may_have_data(path))
-}
-
-fn may_have_data(path: &str) -> bool {
-    let path = if is_below(path, "/var/run") { &path["/var".len()..] } else { path };
-    let is_socket = [".sock", ".socket"].iter().any(|suffix| path.ends_with(suffix));
-    let is_system_path = SYSTEM_TREES.iter().any(|tree| is_below(path, tree));
-    (is_path(path) && !is_socket && !is_system_path) && !SYSTEM_PATHS.contains(&path)
-}
-
-/// Whether one of two paths is the other, or below it.
-fn paths_overlap(a: &str, b: &str) -> bool {
-    is_below(a, b) || is_below(b, a)
-}
-
-/// Whether a path is `ancestor` or below it.
-fn is_below(path: &str, ancestor: &str) -> bool {
-    path.strip_prefix(ancestor)
-        .is_some_and(|remainder| remainder.is_empty() || remainder.starts_with('/'))
 }

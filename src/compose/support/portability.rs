@@ -1,9 +1,11 @@
 //! Warns about settings that only work on a single machine or in Docker Swarm, and not on all nodes of a cluster.
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
 use super::similar_count_note;
 use crate::compose::{
+    host_paths::{is_below, may_have_data, paths_overlap},
+    lexical,
     problem::Problems,
     tree::{Node, Path as TreePath, PathRef, Position, Scalar, ScalarKind, Value},
 };
@@ -14,10 +16,17 @@ const TEMPLATES: [&str; 3] = ["{{.Node.", "{{.Service.", "{{.Task."];
 /// The file names of the sockets of container runtimes.
 const SOCKETS: [&str; 3] = ["containerd.sock", "docker.sock", "podman.sock"];
 
+/// Paths that every machine has its own copy of. Unlike other system paths, they tie a service that writes to them.
+const READ_ONLY_SYSTEM_TREES: [&str; 4] =
+    ["/etc/os-release", "/etc/ssl/certs", "/usr/lib64", "/usr/sbin"];
+
+/// The most paths outside the project's directory that a warning names.
+const NAMED_PATHS_MAX: usize = 8;
+
 /// Warns about bind mounts of project files that containers only read and that are not sent with the deployment.
 /// `stays_reason` returns why a path is not sent. On other nodes, such a container would find an empty directory. One
 /// warning covers all mounts. A service that also writes to the project's directory is pinned to its node, and finds
-/// the files.
+/// the files. Paths outside that directory are never sent, and the warning names them.
 pub fn check_project_files(
     root: &Node,
     folder: &Path,
@@ -26,6 +35,8 @@ pub fn check_project_files(
 ) {
     let mut mounts: Vec<(Position, TreePath)> = vec![];
     let mut first_reason = None;
+    let mut outside_paths = BTreeSet::new();
+    let tied_paths = written_data_paths(root);
     for_each_service(root, |service, service_path| {
         let placement = service.get("deploy").and_then(|deploy| deploy.get("placement"));
         let constraints = placement.and_then(|placement| placement.get("constraints")?.as_list());
@@ -46,14 +57,77 @@ pub fn check_project_files(
             first_reason.get_or_insert(reason);
             mounts.push((position, source_path(service_path, index)));
         }
+        for mount in untied_outside_mounts(service, folder, &tied_paths) {
+            mounts.push((mount.position, source_path(service_path, mount.index)));
+            outside_paths.insert(mount.path);
+        }
     });
-    let first_reason = first_reason.unwrap_or_default();
+    let mut reasons: Vec<String> = first_reason.into_iter().map(str::to_owned).collect();
+    if !outside_paths.is_empty() {
+        let named: Vec<String> = outside_paths.into_iter().take(NAMED_PATHS_MAX).collect();
+        reasons.push(format!(
+            "paths outside the project's folder are not copied ({})",
+            named.join(", ")
+        ));
+    }
+    let reasons = reasons.join("; ");
     warn_once(mounts, problems, |others| {
         format!(
-            "is a path of the node that runs the service, and does not travel with the deployment{others}: {first_reason}. Have it on \
+            "is a path of the node that runs the service, and does not travel with the deployment{others}: {reasons}. Have it on \
              all nodes, or say which one in `deploy.placement.constraints`"
         )
     });
+}
+
+/// A bind mount of a path that may have data.
+struct DataMount {
+    /// The index among the service's `volumes`.
+    index: usize,
+    position: Position,
+    /// The normalized path on the host.
+    path: String,
+    read_only: bool,
+}
+
+/// The bind mounts of a service that may have data. A global service has none, as it has its own data on each node.
+fn data_mounts(service: &Node) -> Vec<DataMount> {
+    if is_global(service) {
+        return vec![];
+    }
+    let volumes = service.get("volumes").and_then(Node::as_list).unwrap_or_default();
+    let mounts = volumes.iter().enumerate().filter_map(|(index, volume)| {
+        let source = volume.get("source").filter(|_| has_text(volume, "type", "bind"))?;
+        let path = lexical::clean(source.as_text()?);
+        Some(DataMount { index, position: source.position, path, read_only: is_read_only(volume) })
+    });
+    mounts.filter(|mount| may_have_data(&mount.path)).collect()
+}
+
+/// The paths that services write to. Each ties all services that mount it to one node.
+fn written_data_paths(root: &Node) -> BTreeSet<String> {
+    let mut paths = BTreeSet::new();
+    for_each_service(root, |service, _| {
+        let written = data_mounts(service).into_iter().filter(|mount| !mount.read_only);
+        paths.extend(written.map(|mount| mount.path));
+    });
+    paths
+}
+
+/// A service's mounts of data outside the project's directory, unless one of `tied_paths` ties the service to a node.
+fn untied_outside_mounts(
+    service: &Node,
+    folder: &Path,
+    tied_paths: &BTreeSet<String>,
+) -> Vec<DataMount> {
+    let mut mounts = data_mounts(service);
+    if mounts.iter().any(|mount| tied_paths.iter().any(|tied| paths_overlap(tied, &mount.path))) {
+        return vec![];
+    }
+    mounts.retain(|mount| {
+        let is_system_path = READ_ONLY_SYSTEM_TREES.iter().any(|tree| is_below(&mount.path, tree));
+        !is_system_path && !Path::new(&mount.path).starts_with(folder)
+    });
+    mounts
 }
 
 /// Warns about services that mount the container runtime's socket, as they only see the containers of their own node.
@@ -183,6 +257,29 @@ mod tests {
             problems.to_string().contains("(and 1 more like it): it is too large."),
             "{problems}"
         );
+    }
+
+    #[test]
+    fn read_only_data_outside_the_project_is_named_unless_the_service_is_tied() {
+        let mount = |source: &str, read_only: bool| json!({"type": "bind", "source": source, "target": "/data", "read_only": read_only});
+        let read = [
+            "/etc/localtime",
+            "/var/run/docker.sock",
+            "/etc/ssl/certs",
+            "/srv/media",
+            "/mnt//books/",
+        ];
+        let root = json!({"services": {
+            "agent": {"volumes": [mount("/var/log", true)], "deploy": {"mode": "global"}},
+            "backup": {"volumes": [mount("/srv/db/dumps", true)]},
+            "db": {"volumes": [mount("/srv/db", false), mount("/srv/seed", true)]},
+            "web": {"volumes": read.map(|source| mount(source, true))},
+        }});
+        let mut problems = Problems::default();
+        check_project_files(&to_tree(&root), Path::new("/srv/shop"), &|_| None, &mut problems);
+        assert_eq!(paths(&problems), ["services.web.volumes[3].source"]);
+        let expected = "(and 1 more like it): paths outside the project's folder are not copied (/mnt/books, /srv/media).";
+        assert!(problems.to_string().contains(expected), "{problems}");
     }
 
     #[test]
