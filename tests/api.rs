@@ -375,3 +375,21 @@ async fn labels_of_a_node_are_set_and_removed() {
     let nodes = harness.get("/v1/nodes?all=true").await.json();
     assert_eq!((&nodes[0]["state"], &nodes[0]["admission"]), (&json!("alive"), &Value::Null));
 }
+
+#[tokio::test]
+async fn the_files_of_another_folder_are_listed_while_its_services_remain() {
+    let harness = Harness::new();
+    for (folder, service, remove_orphans, expected) in [
+        ("/a", "db", false, json!(["/a/compose.yaml"])),
+        ("/b", "web", false, json!(["/b/compose.yaml", "/a/compose.yaml"])),
+        ("/b", "web", false, json!(["/b/compose.yaml", "/a/compose.yaml"])),
+        ("/b", "web", true, json!(["/b/compose.yaml"])),
+    ] {
+        let model = json!({"name": "shop", "services": {service: {"image": service}},
+            "networks": {"default": {"name": "shop_default"}}});
+        let request = json!({"model": model, "working_dir": folder, "remove_orphans": remove_orphans,
+            "files": [format!("{folder}/compose.yaml")]});
+        assert_eq!(harness.post("/v1/deployments", request).await.status, 202);
+        assert_eq!(harness.get("/v1/deployments/shop").await.json()["files"], expected);
+    }
+}

@@ -1,6 +1,9 @@
 //! Deploys a project: builds the request, shows the plan, asks for confirmation, and prepares the images.
 
-use std::io::{self, IsTerminal};
+use std::{
+    io::{self, IsTerminal},
+    path::Path,
+};
 
 use clap::Args;
 
@@ -221,32 +224,57 @@ fn check_plan(
     check_errors(project, &errors)
 }
 
-/// Warns about services that were deployed from another folder. Two folders of the same name may share a project by
-/// mistake.
+/// Warns if the project was deployed from another folder. Two folders of the same name may share a project by mistake.
 async fn note_other_folder(
     invocation: &Invocation,
     request: &Deploy,
     plan: &Plan,
 ) -> Result<(), CliError> {
-    let mut services: Vec<&str> = plan.orphans.iter().map(String::as_str).collect();
-    services.extend(plan::removed_services(plan));
-    if services.is_empty() {
+    if plan.version == 0 {
         return Ok(());
     }
     let route = Route::new(&["deployments", &plan.project]);
     let deployment = deployments::get_optional(&invocation.client, &route).await?;
-    if let Some(deployment) =
-        deployment.filter(|deployment| deployment.working_dir != request.working_dir)
-    {
-        invocation.output.warn(&format!(
-            "project {} was deployed from {}, and {} came from there; if that is another project, give this \
-             one a name of its own with -p, or `name:` in its file",
-            plan.project,
-            deployment.working_dir,
-            services.join(", ")
-        ));
+    let warning = deployment.and_then(|deployment| {
+        other_folder_warning(&deployment.working_dir, &deployment.files, request, plan)
+    });
+    if let Some(warning) = warning {
+        invocation.output.warn(&warning);
     }
     Ok(())
+}
+
+/// The warning for a project that is deployed from `folder` and `files`, if the request comes from elsewhere. `files`
+/// still has the files of an earlier folder while its services remain as orphans.
+fn other_folder_warning(
+    folder: &str,
+    files: &[String],
+    request: &Deploy,
+    plan: &Plan,
+) -> Option<String> {
+    let mut services: Vec<&str> = plan.orphans.iter().map(String::as_str).collect();
+    services.extend(plan::removed_services(plan));
+    let services = services.join(", ");
+    let is_foreign = |file: &&String| {
+        let path = Path::new(file.as_str());
+        path.is_absolute()
+            && !path.starts_with(&request.working_dir)
+            && !request.files.contains(file)
+    };
+    let origin = if !folder.is_empty() && folder != request.working_dir {
+        match services.is_empty() {
+            true => format!("was deployed from {folder}, and this folder takes its place"),
+            false => format!("was deployed from {folder}, and {services} came from there"),
+        }
+    } else {
+        let file = files.iter().find(is_foreign).filter(|_| !services.is_empty())?;
+        format!("was also deployed from {file}, and {services} may have come from there")
+    };
+    Some(format!(
+        "project {} {origin}; if that is another project, give this one a name of its own with -p, or `name:` in \
+         its file",
+        plan.project
+    ))
 }
 
 /// Prints which keys of a project are ignored.
@@ -382,5 +410,30 @@ mod tests {
             differences(&planned, &deployed),
             ["  ~ service a: replaced, its image changed"]
         );
+    }
+
+    #[test]
+    fn a_project_from_another_folder_gets_a_warning() {
+        let files = ["/b/shop/compose.yaml".to_owned(), "/a/shop/compose.yaml".to_owned()];
+        let request = Deploy {
+            working_dir: "/b/shop".into(),
+            files: files[..1].to_vec(),
+            ..Deploy::default()
+        };
+        let plan = Plan { project: "shop".into(), ..Plan::default() };
+        let with_orphan = Plan { orphans: vec!["db".into()], ..plan.clone() };
+        for (folder, files, plan, expected) in [
+            ("/a/shop", &files[1..], &plan, Some("was deployed from /a/shop, and this folder")),
+            ("/a/shop", &files[1..], &with_orphan, Some("from /a/shop, and db came from there")),
+            ("/b/shop", &files[..], &with_orphan, Some("from /a/shop/compose.yaml, and db may")),
+            ("/b/shop", &files[..], &plan, None),
+            ("/b/shop", &files[..1], &with_orphan, None),
+            ("", &files[..0], &plan, None),
+        ] {
+            let warning = other_folder_warning(folder, files, &request, plan);
+            assert_eq!(warning.is_some(), expected.is_some(), "{warning:?}");
+            let warning = warning.unwrap_or_default();
+            assert!(warning.contains(expected.unwrap_or_default()), "{warning}");
+        }
     }
 }

@@ -5,6 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    path::Path,
     sync::Arc,
 };
 
@@ -37,6 +38,9 @@ use crate::{
     },
     state::{Intent, SealedSecret, SecretPath, ServiceRecord, Stage, Template},
 };
+
+/// The most Compose files of other folders that a deployment keeps.
+const EARLIER_FILES_MAX: usize = 8;
 
 /// The model to deploy.
 struct Model<'a> {
@@ -112,7 +116,7 @@ pub(in crate::node) fn deploy(
             spec: Some(project),
             parsed: Some(parsed).filter(|_| applies_all),
             working_dir: &request.working_dir,
-            files: &request.files,
+            files: &compose_files(store, project, request, &planned.orphans),
             version: version + 1,
             rollback_to: None,
             overlay,
@@ -122,6 +126,29 @@ pub(in crate::node) fn deploy(
         apply(store, &name, deployment, decisions, &removed, now);
     }
     Ok(Response::Planned(Box::new(planned)))
+}
+
+/// The Compose files of a new deployment. While it has orphans, it keeps the files of other folders, so that a client
+/// can still tell where the orphans came from.
+fn compose_files(
+    store: &Store,
+    project: &ProjectSpec,
+    request: &DeployRequest,
+    orphans: &[ServiceName],
+) -> Vec<String> {
+    let mut files = request.files.clone();
+    if let Some(current) =
+        store.state.deployments().get(&project.name).filter(|_| !orphans.is_empty())
+    {
+        let earlier = current.files.iter().filter(|file| {
+            let path = Path::new(file.as_str());
+            path.is_absolute()
+                && !path.starts_with(&request.working_dir)
+                && !request.files.contains(file)
+        });
+        files.extend(earlier.take(EARLIER_FILES_MAX).cloned());
+    }
+    files
 }
 
 /// The reasons why the selected services cannot run in the cluster as it is.
