@@ -28,7 +28,7 @@ pub(super) struct ConfigArgs {
     /// The format to print in
     #[arg(long, value_enum)]
     format: Option<Format>,
-    /// Only check what `up` would refuse, print nothing
+    /// Only check the files, without the daemon, and print nothing; `up --dry-run` also checks the cluster
     #[arg(short, long)]
     quiet: bool,
     /// Print the names of the services, one per line
@@ -167,7 +167,7 @@ fn load_project(args: &ConfigArgs, invocation: &Invocation) -> Result<LoadedProj
 }
 
 /// Adds the problems of what Fizz cannot run. They are errors only for `--quiet`, which checks whether `up` would
-/// refuse the project. Otherwise they are warnings, as other tools may run the printed model.
+/// refuse the files on any cluster. Otherwise they are warnings, as other tools may run the printed model.
 fn add_unsupported(project: &LoadedProject, as_errors: bool, problems: &mut Problems) {
     let mut model = project.model.clone();
     let mut unsupported = problems.empty_with_same_sources();
