@@ -30,6 +30,9 @@ use crate::api::wire::{Container, EventKind, LogLine};
 /// The interval of reading the project again while no events arrive.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+/// How long further events are shown after one that may affect the condition. One read of the project covers them all.
+const EVENT_BATCH_WINDOW: Duration = Duration::from_millis(20);
+
 /// How many of the last log lines of a failed container are shown.
 const LAST_LINES: usize = 10;
 
@@ -200,7 +203,8 @@ impl<'a> ProjectWatcher<'a> {
         if failing_since.elapsed() < ROLLBACK_WAIT { ConditionStatus::Waiting } else { status }
     }
 
-    /// Shows events until one may affect the condition, or until [`POLL_INTERVAL`] has passed.
+    /// Shows events until [`EVENT_BATCH_WINDOW`] after the first that may affect the condition, or until
+    /// [`POLL_INTERVAL`] has passed.
     async fn wait_for_event(
         &mut self,
         events: &mut Events,
@@ -216,7 +220,8 @@ impl<'a> ProjectWatcher<'a> {
                         self.screen.show(&row);
                     }
                     if !matches!(event.kind, EventKind::ImageProgress | EventKind::ContainerDoing) {
-                        return Ok(());
+                        let deadline = pause.deadline().min(Instant::now() + EVENT_BATCH_WINDOW);
+                        pause.as_mut().reset(deadline);
                     }
                 }
                 () = &mut pause => return Ok(()),

@@ -52,6 +52,9 @@ const TIMERS_AHEAD_MS: u64 = 1_000;
 /// A host port that another program uses, so that containers that publish it fail to start.
 pub(crate) const TAKEN_PORT: u16 = 18_099;
 
+/// The service whose containers exit with status 0 as soon as they start.
+pub(crate) const FINISHING_SERVICE: &str = "finishing";
+
 /// Numbers the directories of the harnesses of this process.
 static HARNESS_COUNT: AtomicU32 = AtomicU32::new(0);
 
@@ -343,6 +346,9 @@ fn operation_finished(container: ContainerId, observed: Option<ObservedContainer
 
 fn observed_container(launch: &Launch) -> ObservedContainer {
     let running = RuntimeState::Running { started_at: WallTime(1), paused: false };
+    let exited = RuntimeState::Exited { code: 0, oom_killed: false, finished_at: WallTime(2) };
+    let started =
+        if launch.service.service.as_str() == FINISHING_SERVICE { exited } else { running };
     ObservedContainer {
         runtime_id: RuntimeId(format!("rt-{}", launch.name).into()),
         name: launch.name.to_string(),
@@ -354,7 +360,7 @@ fn observed_container(launch: &Launch) -> ObservedContainer {
         one_off: launch.one_off,
         command: String::new(),
         image: ImageId("sha256:0".into()),
-        state: if launch.no_start { RuntimeState::Created } else { running },
+        state: if launch.no_start { RuntimeState::Created } else { started },
         created: WallTime(1),
         addresses: BTreeMap::new(),
         networks: None,

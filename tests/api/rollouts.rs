@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 use crate::{
     client::TIMEOUT,
-    harness::{Harness, TAKEN_PORT},
+    harness::{FINISHING_SERVICE, Harness, TAKEN_PORT},
 };
 
 /// A node that runs `web` with the first image, and has started to update it to the second. The node's clock advances too
@@ -213,4 +213,20 @@ async fn a_node_in_no_cluster_has_nothing_to_rebalance_and_cant_be_drained() {
     set_availability("closed").await.expect_problem(422, "invalid");
     let there = json!({"availability": "open"});
     harness.post("/v1/nodes/there/availability", there).await.expect_problem(404, "not-found");
+}
+
+#[tokio::test]
+async fn a_finished_job_counts_as_updated_and_each_service_counts_its_own_containers() {
+    let harness = Harness::new();
+    let job = json!({"image": "job", "deploy": {"mode": "replicated-job"}});
+    harness
+        .deploy("shop", json!({FINISHING_SERVICE: job, "web": {"image": "web", "scale": 2}}))
+        .await;
+    harness.deploy("blog", json!({"web": {"image": "web"}})).await;
+    let deployment = harness.get("/v1/deployments/shop").await.json();
+    let counts = |index: usize| {
+        ["replicas", "running", "updated"].map(|field| deployment["services"][index][field].clone())
+    };
+    assert_eq!(counts(0), [1, 0, 1], "{deployment}");
+    assert_eq!(counts(1), [2, 2, 2], "{deployment}");
 }

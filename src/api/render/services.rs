@@ -15,9 +15,22 @@ use crate::{
     state::{ContainerRecord, DeploymentRecord, Intent, ServiceRecord, Stage},
 };
 
+/// The containers of each service, without one-off containers.
+type ContainersByService<'a> = BTreeMap<&'a ServiceKey, Vec<&'a Arc<ContainerRecord>>>;
+
+/// Groups the containers once for a response, so that its cost does not grow with services times containers.
+pub(in crate::api) fn containers_by_service(view: &View) -> ContainersByService<'_> {
+    let mut by_service = ContainersByService::new();
+    for container in view.state.containers().filter(|container| container.one_off.is_none()) {
+        by_service.entry(&container.service).or_default().push(container);
+    }
+    by_service
+}
+
 /// A deployment and its services.
 pub(in crate::api) fn deployment(
     view: &View,
+    by_service: &ContainersByService<'_>,
     name: &ProjectName,
     record: &DeploymentRecord,
     now: WallTime,
@@ -29,7 +42,7 @@ pub(in crate::api) fn deployment(
         working_dir: record.working_dir.clone(),
         files: record.files.clone(),
         updated_ms: record.updated.0,
-        services: services.map(|(key, entry)| service(view, key, entry, now)).collect(),
+        services: services.map(|(key, entry)| service(view, by_service, key, entry, now)).collect(),
         removing: record.removal.is_some(),
     }
 }
@@ -37,6 +50,7 @@ pub(in crate::api) fn deployment(
 /// A service, with the numbers of its containers by state.
 pub(in crate::api) fn service(
     view: &View,
+    by_service: &ContainersByService<'_>,
     key: &ServiceKey,
     record: &ServiceRecord,
     now: WallTime,
@@ -49,18 +63,15 @@ pub(in crate::api) fn service(
     );
     // Containers on dead nodes do not count, as other nodes replace them.
     let is_alive = |node| view.unreachable_state(node) != Some(NodeState::Dead);
-    let containers: Vec<&Arc<ContainerRecord>> = view
-        .state
-        .containers()
-        .filter(|container| container.service == *key && container.one_off.is_none())
-        .filter(|container| is_alive(container.node))
-        .collect();
+    let all_containers = by_service.get(key).into_iter().flatten().copied();
+    let containers: Vec<&Arc<ContainerRecord>> =
+        all_containers.clone().filter(|container| is_alive(container.node)).collect();
     let to_u32 = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
     let current = || {
         containers.iter().copied().filter(|container| container.matches_template(&record.template))
     };
     let is_ready = view.ready.contains(key);
-    let cron = cron(view, key, now);
+    let cron = cron_with_runs(view, key, all_containers, now);
     // In a ready service, containers that have stopped are completed jobs or cron runs, which are up to date.
     let is_updated = |container: &&Arc<ContainerRecord>| {
         container.is_healthy() || (is_ready && container.state == ContainerState::Stopped)
@@ -134,6 +145,20 @@ pub(in crate::api) fn stage(stage: Stage) -> wire::RolloutStage {
 
 /// The schedule of a cron service, with its next and its last run.
 pub(in crate::api) fn cron(view: &View, key: &ServiceKey, now: WallTime) -> Option<wire::Cron> {
+    let runs = view
+        .state
+        .containers()
+        .filter(|container| container.service == *key && container.one_off.is_none());
+    cron_with_runs(view, key, runs, now)
+}
+
+/// The same, for a caller that already has the service's containers.
+fn cron_with_runs<'a>(
+    view: &View,
+    key: &ServiceKey,
+    runs: impl Iterator<Item = &'a Arc<ContainerRecord>>,
+    now: WallTime,
+) -> Option<wire::Cron> {
     let cron = spec_of(view, key)?.extension.cron.as_ref()?;
     let record = view.state.services().get(key)?;
     let is_active = record.intent == Intent::Run && record.replicas != 0;
@@ -141,10 +166,6 @@ pub(in crate::api) fn cron(view: &View, key: &ServiceKey, now: WallTime) -> Opti
         .schedule
         .next_after(&cron.time_zone, ScheduledTime::from_time(now))
         .filter(|_| is_active);
-    let runs = view
-        .state
-        .containers()
-        .filter(|container| container.service == *key && container.one_off.is_none());
     let last = runs.filter_map(|container| ScheduledTime::from_slot(container.slot)).max();
     Some(wire::Cron {
         schedule: cron.schedule.to_string(),

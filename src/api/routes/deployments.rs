@@ -47,9 +47,9 @@ const RUNTIME_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) async fn list(State(app): State<App>) -> Json<Vec<wire::Deployment>> {
     let view = app.backend.view();
     let all = view.state.deployments().iter().filter(|(name, _)| app.projects.includes(name));
+    let (containers, now) = (render::containers_by_service(&view), (app.backend.clock)().wall);
     Json(
-        all.map(|(name, entry)| render::deployment(&view, name, entry, (app.backend.clock)().wall))
-            .collect(),
+        all.map(|(name, entry)| render::deployment(&view, &containers, name, entry, now)).collect(),
     )
 }
 
@@ -61,7 +61,8 @@ pub(super) async fn get_one(
     let name = lookup::parse_project(&project)?;
     let not_found = || ApiError::NotFound { kind: "deployment", name: project };
     let record = view.state.deployments().get(&name).ok_or_else(not_found)?;
-    Ok(Json(render::deployment(&view, &name, record, (app.backend.clock)().wall)))
+    let containers = render::containers_by_service(&view);
+    Ok(Json(render::deployment(&view, &containers, &name, record, (app.backend.clock)().wall)))
 }
 
 pub(super) async fn deploy(

@@ -43,10 +43,8 @@ pub(super) async fn list(
         app.projects.includes(&key.project)
             && project.as_ref().is_none_or(|project| *project == key.project)
     });
-    Ok(Json(
-        all.map(|(key, entry)| render::service(&view, key, entry, (app.backend.clock)().wall))
-            .collect(),
-    ))
+    let (containers, now) = (render::containers_by_service(&view), (app.backend.clock)().wall);
+    Ok(Json(all.map(|(key, entry)| render::service(&view, &containers, key, entry, now)).collect()))
 }
 
 pub(super) async fn get_one(
@@ -57,7 +55,8 @@ pub(super) async fn get_one(
     let key = parse_key(&project, &service)?;
     let not_found = || ApiError::NotFound { kind: "service", name: key.to_string() };
     let record = view.state.services().get(&key).ok_or_else(not_found)?;
-    Ok(Json(render::service(&view, &key, record, (app.backend.clock)().wall)))
+    let containers = render::containers_by_service(&view);
+    Ok(Json(render::service(&view, &containers, &key, record, (app.backend.clock)().wall)))
 }
 
 /// Parses the names of a project and a service.
