@@ -97,10 +97,16 @@ fn mounts_text(container: &Container, no_trunc: bool) -> String {
     container.mounts.iter().map(text).collect::<Vec<_>>().join(",")
 }
 
-/// The state by its name in Docker.
+/// Whether a container was running when the container runtime of its node stopped answering.
+fn is_unknown(container: &Container) -> bool {
+    container.node_state.is_none() && container.runtime_away && is_running(container)
+}
+
+/// The state by its name in Docker, or `unknown`, as in Podman.
 fn state(container: &Container) -> &'static str {
     let operation = operation::from_container(container).map(|operation| operation.kind);
     match operation {
+        _ if is_unknown(container) => "unknown",
         Some(OperationKind::Removing) => "removing",
         _ if container.node_state == Some(NodeState::Dead) => "dead",
         _ if is_running(container) => "running",
@@ -110,8 +116,11 @@ fn state(container: &Container) -> &'static str {
     }
 }
 
-/// `healthy`, `unhealthy` or `starting`. Empty without a health check.
+/// `healthy`, `unhealthy` or `starting`. Empty without a health check, and while the state is unknown.
 fn health(container: &Container) -> &str {
+    if is_unknown(container) {
+        return "";
+    }
     match &container.state {
         health @ (ContainerState::Healthy | ContainerState::Unhealthy) => health.as_str(),
         ContainerState::Running if container.checked => "starting",
@@ -174,7 +183,7 @@ fn status(container: &Container, now: WallTime) -> String {
     match &container.node_state {
         Some(NodeState::Dead) => return format!("Lost: node {} is dead", container.node_name),
         Some(state) => text.push_str(&format!(", node {state}")),
-        None if container.runtime_away && is_running(container) => {
+        None if is_unknown(container) => {
             return format!("Unknown: the container runtime of {} is away", container.node_name);
         }
         None => {}
@@ -242,6 +251,8 @@ mod tests {
             ),
             ("healthy", json!({"doing": "removing"}), ["removing", "healthy", "0"]),
             ("running", json!({"node_state": "dead"}), ["dead", "", "0"]),
+            ("healthy", json!({"runtime_away": true}), ["unknown", "", "0"]),
+            ("stopped", json!({"runtime_away": true, "exit_code": 0}), ["exited", "", "0"]),
         ] {
             let row = row(container("web", 1, state, overrides.clone()));
             let fields = ["State", "Health", "ExitCode"]
