@@ -43,7 +43,7 @@ use super::{
 use crate::{
     model::{NodeId, NodeState},
     node::View,
-    state::ContainerRecord,
+    state::{ClusterState, ContainerRecord},
 };
 
 /// How long a member may take to send a list.
@@ -87,6 +87,16 @@ impl<S: Sync> FromRequestParts<S> for Scope {
             Some(Peer::Local(_) | Peer::Client(_)) | None => Self::Cluster,
         })
     }
+}
+
+/// The number of members other than `me`, including those that do not answer.
+pub(super) fn other_members(state: &ClusterState, me: NodeId) -> usize {
+    state.nodes().iter().filter(|(id, _)| **id != me && !state.has_left(**id)).count()
+}
+
+/// Whether this node is the only member.
+pub(super) fn is_single_node(view: &View) -> bool {
+    other_members(&view.state, view.me) == 0
 }
 
 /// The other members that are alive or suspicious.
@@ -421,12 +431,34 @@ impl<F: MemberStreamSource> MergedMemberStreams<F> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
+    use crate::{
+        model::WallTime,
+        state::{Change, NodeRecord, WriterId},
+    };
 
     #[test]
     fn a_warning_with_any_characters_becomes_a_valid_header() {
         let headers = warning_headers(&["node b: größer\r\nX: 1".to_owned(), "two".to_owned()]);
         let values: Vec<_> = headers.get_all(wire::header::WARNING).iter().collect();
         assert_eq!(values, ["node b: gr??er??X: 1", "two"]);
+    }
+
+    #[test]
+    fn a_node_that_has_left_is_no_member() {
+        let mut cluster = ClusterState::new(WriterId(1));
+        for (id, name, state, others) in [
+            (1, "a", NodeState::Alive, 0),
+            (2, "b", NodeState::Left, 0),
+            (3, "c", NodeState::Alive, 1),
+        ] {
+            let record =
+                NodeRecord::without_machine_facts(name.parse().unwrap(), state, WallTime(0));
+            let _update =
+                cluster.write(Change::Node(NodeId(id), Some(Arc::new(record))), WallTime(1));
+            assert_eq!(other_members(&cluster, NodeId(1)), others, "{name}");
+        }
     }
 }

@@ -8,6 +8,7 @@ use tracing::warn;
 use crate::{
     api::{
         app::App,
+        fan_out,
         problem::{ApiError, ApiResult},
     },
     model::spec::{NetworkMode, ProjectSpec, ServiceSpec},
@@ -19,7 +20,7 @@ use crate::{
 /// together with its first container, which also reports any error.
 pub(super) async fn create(app: &App, request: &DeployRequest) -> ApiResult<Vec<String>> {
     // With several nodes, it is not known yet which of their runtimes need the networks.
-    let is_single_node = app.backend.view().state.nodes().iter().count() < 2;
+    let is_single_node = fan_out::is_single_node(&app.backend.view());
     let Some(ParsedModel { project, .. }) = request.parsed_model.as_deref() else {
         return Ok(vec![]);
     };

@@ -21,7 +21,7 @@ use crate::{
             Mount, MountKind, NamespaceMode, NetworkMode, ProjectSpec, ServiceSpec, VolumeSpec,
         },
     },
-    node::{DeploymentPlan, FieldError, PlannedAction, View},
+    node::{DeploymentPlan, FieldError, PlannedAction},
     runtime::{RuntimeError, RuntimeInfo},
 };
 
@@ -35,7 +35,7 @@ pub(super) async fn check(
     let services: Vec<&ServiceSpec> =
         applied.filter_map(|service| Some(&**project.services.get(&service.service)?)).collect();
     let mut errors = check_external_volumes(app, project, &services).await;
-    let is_single_node = other_members(&app.backend.view()) == 0;
+    let is_single_node = fan_out::is_single_node(&app.backend.view());
     if let Ok(info) = app.backend.runtime.info().await
         && is_single_node
     {
@@ -54,12 +54,6 @@ pub(super) async fn check(
     errors
 }
 
-/// The number of other members, including those that do not answer.
-fn other_members(view: &View) -> usize {
-    let nodes = view.state.nodes().iter();
-    nodes.filter(|(id, _)| **id != view.me && !view.state.has_left(**id)).count()
-}
-
 async fn check_external_volumes(
     app: &App,
     project: &ProjectSpec,
@@ -75,7 +69,9 @@ async fn check_external_volumes(
     let external: Vec<_> = external.filter(|(_, volume)| volume.external).collect();
     let view = app.backend.view();
     // A member that does not answer may have the volumes.
-    if external.is_empty() || fan_out::living_members(&view).len() < other_members(&view) {
+    if external.is_empty()
+        || fan_out::living_members(&view).len() < fan_out::other_members(&view.state, view.me)
+    {
         return vec![];
     }
     let listed = volumes::list_all(app, Scope::Cluster, None, true).await;
