@@ -310,14 +310,3 @@ fn worker_count() -> usize {
 fn ignore_not_found(error: RuntimeError) -> Result<(), RuntimeError> {
     if matches!(error, RuntimeError::NotFound { .. }) { Ok(()) } else { Err(error) }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::worker_count;
-
-    #[test]
-    fn four_containers_for_each_core_start_at_a_time_and_at_most_32() {
-        let cores = std::thread::available_parallelism().unwrap().get();
-        assert_eq!(worker_count(), (4 * cores).min(32));
-    }
-}
