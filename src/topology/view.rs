@@ -358,6 +358,7 @@ impl<'a> TopologyView<'a> {
                     .map(|network| (network.clone(), addresses(&network)))
                     .collect(),
                 healthy: record.is_serving(),
+                starting: record.is_starting(),
                 reachable: self.reaches(record.node),
             })
         };

@@ -91,6 +91,7 @@ fn zone_inputs() -> ZoneInputs {
                 )]
                 .into(),
                 healthy: true,
+                starting: false,
                 reachable: true,
             }
         })

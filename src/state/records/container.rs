@@ -145,6 +145,12 @@ impl ContainerRecord {
         }
     }
 
+    /// Whether it runs, is not terminating, and its health check has no verdict yet.
+    #[must_use]
+    pub fn is_starting(&self) -> bool {
+        self.state == ContainerState::Running && self.has_health_check && !self.is_terminating()
+    }
+
     /// Whether it is healthy and not terminating: it gets connections and DNS names, and other replicas may stop.
     #[must_use]
     pub fn is_serving(&self) -> bool {

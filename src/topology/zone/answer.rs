@@ -268,8 +268,10 @@ impl ClientView<'_> {
         self.answer_existing(records, additional, apex)
     }
 
-    /// Calls a function for each ready replica of a set, on each network that the client shares with it.
+    /// Calls a function for each ready replica of a set, on each network that the client shares with it. The client
+    /// itself counts as ready, as its health check may connect to it by name.
     fn for_each_ready(&self, replica_set: ReplicaSet, mut visit: impl FnMut(&ReadyReplica)) {
+        self.unready_client_in(replica_set).iter().for_each(&mut visit);
         match replica_set {
             ReplicaSet::Service(service) => {
                 let ready = &self.zone.services[service].ready;
@@ -295,6 +297,21 @@ impl ClientView<'_> {
                 });
             }
         }
+    }
+
+    /// The client with its first address, if it is a container that belongs to a set and is not ready.
+    fn unready_client_in(&self, replica_set: ReplicaSet) -> Option<ReadyReplica> {
+        let Client::Container(replica) = self.client else { return None };
+        let client = Some(&self.zone.replicas[replica]).filter(|client| !client.ready)?;
+        let is_member = match replica_set {
+            // A one-off container has no full name, and is no replica of its service.
+            ReplicaSet::Service(service) | ReplicaSet::Alias(service, _) => {
+                client.service == Some(service) && client.fqdn.is_some()
+            }
+            ReplicaSet::Replica(other) => other == replica,
+        };
+        let (_, addresses) = client.addresses.first().filter(|_| is_member)?;
+        Some(ReadyReplica { replica, node: client.node, addresses: addresses.published() })
     }
 
     /// Rotates the items, so that each comes first in turn. Near ones come before the others if that is configured.

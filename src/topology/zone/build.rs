@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    Addresses, DOMAIN, DnsName, NetworkName, Service, Zone, ZoneInputs,
+    Addresses, DOMAIN, DnsName, NetworkName, Replica, Service, Zone, ZoneInputs,
     index::{
         ContainerEntry, HostEntry, NameEntry, NameTarget, NetworkIndex, Owner, ReadyReplica,
         ServiceEntry,
@@ -149,6 +149,10 @@ impl<'a> Builder<'a> {
     }
 
     fn add_replicas(&mut self, inputs: &ZoneInputs) {
+        let is_available = |replica: &&Replica| replica.healthy && replica.reachable;
+        let available = inputs.replicas.iter().filter(is_available);
+        let available_services: BTreeSet<&ServiceKey> =
+            available.filter_map(|replica| replica.slot.and(Some(&replica.key))).collect();
         for replica in &inputs.replicas {
             let index = self.zone.replicas.len();
             let network_address = |(name, addresses): (&NetworkName, &Addresses)| {
@@ -159,7 +163,9 @@ impl<'a> Builder<'a> {
             for address in addresses.iter().flat_map(|entry| entry.1.iter()) {
                 self.set_owner(address, index);
             }
-            let ready = replica.healthy && replica.reachable;
+            // Programs such as nginx exit if a name has no address when they start.
+            let is_fallback = replica.starting && !available_services.contains(&replica.key);
+            let ready = (replica.healthy || is_fallback) && replica.reachable;
             let networks: BTreeSet<NetworkIndex> = addresses.iter().map(|entry| entry.0).collect();
             let internal_only =
                 replica.networks.keys().all(|network| inputs.internal_networks.contains(network));

@@ -47,6 +47,7 @@ pub(super) struct ContainerEntry {
     pub(super) addresses: Vec<(NetworkIndex, Addresses)>,
     /// Whether all its networks are internal.
     pub(super) internal_only: bool,
+    /// Whether others find it: it is reachable, and healthy or a starting replica of a service without healthy ones.
     pub(super) ready: bool,
     /// Its full name in the domain.
     pub(super) fqdn: Option<Arc<str>>,

@@ -101,6 +101,8 @@ pub struct Replica {
     pub networks: BTreeMap<NetworkName, Addresses>,
     /// Whether it is healthy, or has no health check.
     pub healthy: bool,
+    /// Whether it runs, and its health check has no verdict yet.
+    pub starting: bool,
     /// Whether its node can be reached.
     pub reachable: bool,
 }

@@ -58,6 +58,7 @@ fn replica(full: &str, slot: u32, node: NodeId, network_addresses: &[(&str, [u8;
             .map(|(text, bytes)| (network(text), addresses(*bytes)))
             .collect(),
         healthy: true,
+        starting: false,
         reachable: true,
         key,
     }
@@ -232,6 +233,26 @@ fn only_healthy_reachable_replicas_are_returned_and_a_service_without_any_still_
     assert_eq!(a_records(&zone, WEB_BLOG, "gone"), "no data", "it was scaled to nothing");
     let srv = ask(&zone, DB_SHOP, "_http._tcp.web", RecordKind::Srv, 0);
     assert_eq!(answer_text(&srv), "no data");
+}
+
+#[test]
+fn a_container_that_is_not_healthy_finds_itself() {
+    let mut inputs = inputs();
+    inputs.replicas[2].healthy = false;
+    let zone = Zone::new(&inputs);
+    for name in ["db", "1.db", "shop-db-1", "db.shop.fizz.internal"] {
+        assert_eq!(a_records(&zone, DB_SHOP, name), "2.21", "{name}");
+        assert_eq!(a_records(&zone, WEB_SHOP, name), "no data", "{name}");
+    }
+}
+
+#[test]
+fn starting_replicas_are_returned_while_their_service_has_no_healthy_one() {
+    let mut inputs = inputs();
+    (inputs.replicas[0].healthy, inputs.replicas[0].starting) = (false, true);
+    assert_eq!(a_records(&Zone::new(&inputs), DB_SHOP, "web"), "2.11");
+    inputs.replicas[1].healthy = false;
+    assert_eq!(a_records(&Zone::new(&inputs), DB_SHOP, "web"), "1.11");
 }
 
 #[test]
@@ -507,7 +528,7 @@ fn names() -> impl Strategy<Value = String> {
 }
 
 proptest! {
-    /// No answer has an address on a network that the client is not on, or one of a replica that is not ready. No name of the
+    /// No answer has an address on a network that the client is not on, or one of another replica that is not ready. No name of the
     /// cluster is forwarded.
     #[test]
     fn no_answer_leaves_the_clients_networks_and_no_cluster_name_is_forwarded(
@@ -532,7 +553,7 @@ proptest! {
         let Answer::Found { records, additional } = answer else { return Ok(()) };
         prop_assert!(!records.is_empty());
         let is_ready_by_address: BTreeMap<IpAddr, bool> = inputs.replicas.iter().flat_map(|replica| {
-            let is_ready = replica.healthy && replica.reachable;
+            let is_ready = (replica.healthy && replica.reachable) || std::ptr::eq(replica, client_replica);
             let shared_networks = replica.networks.iter().filter(|(net, _)| client_replica.networks.contains_key(net));
             shared_networks.flat_map(move |(_, addresses)| {
                 [(IpAddr::V4(addresses.v4.unwrap()), is_ready), (IpAddr::V6(addresses.v6.unwrap()), is_ready)]

@@ -235,6 +235,7 @@ pub(super) fn replica(service_name: &str, slot: u32, address: Ipv4Addr) -> Repli
         networks: [(network, Addresses { v4: Some(address), v6: Some(v6), publish_aaaa: true })]
             .into(),
         healthy: true,
+        starting: false,
         reachable: true,
     }
 }
