@@ -38,8 +38,8 @@ fn lines_with_paths(plan: &Plan, exists_here: impl Fn(&str) -> bool) -> Vec<Stri
         let (run, their) = if services.len() == 1 { ("runs", "its") } else { ("run", "their") };
         if by_image {
             return format!(
-                "  {names} {run} only on {node}, which has the image: `fizz image push` gives it to \
-                 all nodes"
+                "  {names} {run} only on {node} and other nodes that have the image: `fizz image push` \
+                 gives it to all nodes"
             );
         }
         let mut paths: Vec<&str> =

@@ -147,8 +147,9 @@ pub fn check_engine_socket(root: &Node, problems: &mut Problems) {
     });
     warn_once(mounts, problems, |others| {
         format!(
-            "shows the containers of one node only{others}, at addresses that other nodes can't reach: give a proxy fixed \
-             upstreams by name, such as `http://web:80`, and run what looks after each node by `deploy.mode: global`"
+            "is the container engine's socket, which shows the containers of one node only{others}. Run a service that \
+             watches each node, such as a log collector, with `deploy.mode: global`. A proxy needs fixed upstreams by name, \
+             such as `http://web:80`; or remove it, as Fizz reads the labels for Traefik, Caddy and nginx-proxy itself"
         )
     });
 }
