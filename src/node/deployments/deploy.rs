@@ -76,7 +76,7 @@ pub(in crate::node) fn deploy(
     // Networks change only for all services at once, as a service in the old network could not reach the others.
     let applies_all = selected.len() == project.services.len() && !request.no_recreate;
     let overlay = current.as_ref().is_some_and(|deployment| deployment.overlay)
-        || (applies_all && can_use_overlay(store));
+        || ((applies_all || current.is_none()) && can_use_overlay(store));
     let errors = deployment_errors(store, project, &selected, request, overlay);
     if !request.dry_run {
         preflight::refuse_errors(&errors)?;

@@ -6,6 +6,7 @@ mod capture;
 mod disconnected_node;
 mod draining;
 mod failures;
+mod first_deployment;
 mod five_nodes;
 mod http;
 mod ingress;
