@@ -315,7 +315,7 @@ impl SimulatedNode {
                 Some(Event::OperationFinished(launch.container, Err(failure), None))
             }
             Effect::Launch(launch) | Effect::Start(launch) | Effect::ReconnectNetworks(launch) => {
-                let observed = observed_container(&launch);
+                let observed = observed_container(&launch, WallTime(self.time_ms));
                 self.containers.insert(observed.runtime_id.clone(), observed.clone());
                 Some(operation_finished(launch.container, Some(observed)))
             }
@@ -344,9 +344,10 @@ fn operation_finished(container: ContainerId, observed: Option<ObservedContainer
     Event::OperationFinished(container, Ok(()), Some(observation))
 }
 
-fn observed_container(launch: &Launch) -> ObservedContainer {
+fn observed_container(launch: &Launch, now: WallTime) -> ObservedContainer {
     let running = RuntimeState::Running { started_at: WallTime(1), paused: false };
-    let exited = RuntimeState::Exited { code: 0, oom_killed: false, finished_at: WallTime(2) };
+    let finished_at = WallTime(now.0 + 1);
+    let exited = RuntimeState::Exited { code: 0, oom_killed: false, finished_at };
     let started =
         if launch.service.service.as_str() == FINISHING_SERVICE { exited } else { running };
     ObservedContainer {

@@ -38,8 +38,6 @@ fn a_first_run_finds_its_dependencies_and_the_next_up_keeps_them() {
     let db = || nodes.run("a", &["-p", "chat", "ps", "-q", "db"]);
     let before = db();
     nodes.run("a", &["-f", &file.0, "up", "--wait", "db", "other"]);
-    let plan = nodes.run_json("a", &["-f", &file.0, "up", "--dry-run"]);
-    let mut services = plan["services"].as_array().unwrap().iter();
-    assert!(services.all(|service| service["action"] != "replace"), "{plan:#}");
+    nodes.run("a", &["-f", &file.0, "up", "-d"]);
     assert_eq!(db(), before);
 }
