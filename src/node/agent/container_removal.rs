@@ -1,4 +1,4 @@
-//! Removes single containers on a client's request, as by `fizz rm`.
+//! Removes single containers on a client's request, as at the end of `fizz run --rm`.
 
 use std::collections::BTreeSet;
 
