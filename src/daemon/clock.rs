@@ -7,7 +7,7 @@ use crate::{
     node::Now,
 };
 
-/// Reads the time. Its [`Moment`]s are relative to the start of the clock.
+/// Reads the time. A [`Moment`] is a monotonic time, in milliseconds since the start of the clock.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     start: Instant,
@@ -21,7 +21,7 @@ impl Clock {
         Self { start: Instant::now() }
     }
 
-    /// The current time, as a monotonic moment and as wall time.
+    /// The current time, on the monotonic clock and on the wall clock.
     #[must_use]
     #[expect(clippy::disallowed_methods, reason = "this is the only clock")]
     pub fn now(self) -> Now {
@@ -30,7 +30,7 @@ impl Clock {
         Now { moment: Moment(millis(since_start)), wall: WallTime(millis(since_epoch)) }
     }
 
-    /// Waits until a moment. Returns at once if it has passed.
+    /// Waits until a monotonic time. Returns at once if it has passed.
     pub async fn sleep_until(self, moment: Moment) {
         let instant = self.start + Duration::from_millis(moment.0);
         tokio::time::sleep_until(instant.into()).await;

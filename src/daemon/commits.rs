@@ -1,7 +1,7 @@
 //! Commits to the disk, and the actions that are deferred until a commit is durable.
 //!
 //! Group commit: one commit runs at a time, and later updates join the next one. So a slow disk makes the groups
-//! larger, but delays nothing else: a member whose disk stalls still answers the others.
+//! larger, but delays nothing else: a node whose disk stalls still answers the others.
 //!
 //! An outage begins when a write fails, for example because the disk is full. The write is retried each second. During
 //! the outage no action is deferred, so that running containers are still managed. If the daemon ends during that time,
@@ -66,7 +66,8 @@ pub(super) struct Commits<T> {
     suspended: Option<(FailedWrite, Instant)>,
     /// The last batch that is durable.
     last_durable_batch: u64,
-    /// The last batch whose updates were visible in the view before they were durable.
+    /// The last batch whose updates were visible to readers (in the published snapshot of the state) before they were
+    /// durable.
     last_early_read_batch: u64,
 }
 

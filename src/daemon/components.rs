@@ -1,4 +1,6 @@
-//! Creates the components of a running daemon, and connects them by bounded queues.
+//! Creates the components of a running daemon, and connects them by bounded queues. The [`Node`] is the state machine
+//! that makes all decisions. The other components read its *view*, a snapshot of its state. *Members* are the nodes of
+//! the cluster.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -136,7 +138,7 @@ pub(super) async fn assemble(
 
 fn certificate_context(shared: &ExecutorContext) -> Arc<CertificateContext> {
     Arc::new(CertificateContext {
-        members: shared.member_context.clone(),
+        daemon: shared.member_context.clone(),
         views: shared.view.clone(),
         vault: Arc::clone(&shared.vault),
         runtime: Arc::clone(&shared.runtime),
@@ -144,7 +146,8 @@ fn certificate_context(shared: &ExecutorContext) -> Arc<CertificateContext> {
     })
 }
 
-/// Starts to keep copies of images and to remove unused ones. A trial of a new binary does neither.
+/// Starts to keep copies of images and to remove unused ones. A new binary that an upgrade runs as a test (a trial)
+/// does neither.
 fn start_image_tasks(config: &Config, shared: &ExecutorContext, tasks: &Tasks) {
     if upgrade::is_trial() {
         return;
@@ -196,7 +199,8 @@ fn api_backend(
     }
 }
 
-/// Opens this node's part of the mesh, if its cluster has one. Otherwise removes what an earlier mesh has left.
+/// Opens this node's part of the WireGuard mesh, if its cluster has one. Otherwise removes what an earlier mesh has
+/// left.
 async fn open_mesh(
     config: &Config,
     data: &DataDirectory,

@@ -1,4 +1,6 @@
-//! Inspects containers, the health checks of their images, and the local resources of this node.
+//! Inspects containers, the health checks of their images, and this node's *inventory*: the volumes, bind-mounted
+//! paths, built images and devices that it has. The node *advertises* these in its replicated record, so that services
+//! are placed where their data is.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -39,7 +41,7 @@ const IMAGE_QUERIES_MAX: usize = 8;
 const IMAGES_TIMEOUT: Duration = Duration::from_secs(2);
 const IMAGE_QUERY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Inspects containers and local resources.
+/// Inspects containers and the inventory.
 pub(super) struct ContainerInspector {
     runtime: Arc<dyn Runtime>,
     view: watch::Receiver<Arc<View>>,
@@ -70,16 +72,18 @@ impl ContainerInspector {
         let Some(container) = self.runtime.observe(id).await? else {
             return Ok(Observation::default());
         };
-        if matches!(container.state, RuntimeState::Exited { .. }) && self.is_in_mesh(&container) {
-            // This must happen before the node knows of the end, as its ingress then forwards no more packets of the
-            // container.
+        if matches!(container.state, RuntimeState::Exited { .. })
+            && self.has_overlay_address(&container)
+        {
+            // This must happen before the node learns that the container has exited, as its published ports then
+            // forward no more packets of the container.
             sandbox::reset_connections(&*self.runtime, container.container).await;
         }
         let image_health = self.image_health_check(&container.image).await?;
         Ok(Observation { container: Some(Box::new(container)), image_health })
     }
 
-    fn is_in_mesh(&self, container: &ObservedContainer) -> bool {
+    fn has_overlay_address(&self, container: &ObservedContainer) -> bool {
         let view = self.view.borrow();
         view.state
             .ip_allocations()
@@ -101,17 +105,17 @@ impl ContainerInspector {
         Ok((containers, health))
     }
 
-    /// The resources that only this machine has: volumes, and those of the services' paths and images that are here.
-    pub(super) async fn local_resources(&self) -> Result<NodeInventory, RuntimeError> {
-        let resources = self.runtime_resources().await?;
-        Ok(self.with_paths_and_images(resources).await)
+    /// The inventory: volumes, and those of the services' paths and images that are here.
+    pub(super) async fn inventory(&self) -> Result<NodeInventory, RuntimeError> {
+        let inventory = self.runtime_inventory().await?;
+        Ok(self.with_paths_and_images(inventory).await)
     }
 
-    /// Adds paths and images to the resources of the runtime. If the disks or the runtime do not answer in time, the
-    /// last answer stays valid.
+    /// Adds paths and images to the result of [`Self::runtime_inventory`]. If the disks or the runtime do not answer in
+    /// time, the last answer stays valid.
     pub(super) async fn with_paths_and_images(
         &self,
-        mut resources: NodeInventory,
+        mut inventory: NodeInventory,
     ) -> NodeInventory {
         let view = self.view.borrow().clone();
         let me = view.state.nodes().get(&view.me);
@@ -125,14 +129,14 @@ impl ContainerInspector {
             let Some(resource) = built_image_resource(image) else { continue };
             let was_present = image_presence.get(image).and_then(|entry| entry.1);
             if missing.contains(image) {
-                resources.missing.insert(resource);
+                inventory.missing.insert(resource);
             } else if was_present.unwrap_or_else(|| advertised.contains(&resource)) {
-                resources.images.insert(resource);
+                inventory.images.insert(resource);
             }
         }
-        resources.missing.extend(path_status.missing.into_iter().flatten());
-        resources.network_mounts = path_status.network_paths;
-        resources
+        inventory.missing.extend(path_status.missing.into_iter().flatten());
+        inventory.network_mounts = path_status.network_paths;
+        inventory
     }
 
     /// Checks the advertised paths, and returns their status.
@@ -196,8 +200,8 @@ impl ContainerInspector {
         image_presence.insert(image.clone(), (Instant::now(), is_present.or(previous)));
     }
 
-    /// The names and ports that services need and that other programs use on this machine. Includes the needs of a
-    /// planned project.
+    /// The container names and host ports that services need, but that programs other than Fizz have taken on this
+    /// machine. `planned` is a project that is about to be deployed, whose needs count, too.
     pub(super) async fn external_uses(
         &self,
         planned: Option<&ProjectSpec>,
@@ -212,7 +216,7 @@ impl ContainerInspector {
     }
 
     /// The volumes whose data is only on this machine, its devices, and the names and ports that other programs use.
-    pub(super) async fn runtime_resources(&self) -> Result<NodeInventory, RuntimeError> {
+    pub(super) async fn runtime_inventory(&self) -> Result<NodeInventory, RuntimeError> {
         let volumes = self.runtime.volumes(None).await?;
         let local = volumes
             .into_iter()

@@ -29,11 +29,11 @@ pub enum DataError {
 /// The content of the data directory.
 pub(super) struct DataDirectory {
     pub(super) identity: Arc<Identity>,
-    /// Decrypts the keys that other members have wrapped for this node.
+    /// Decrypts the keys that other nodes have encrypted for this node.
     pub(super) node_vault: Arc<Vault>,
     /// Encrypts and decrypts the cluster's secrets.
     pub(super) vault: Arc<SharedVault>,
-    /// The private key of the cluster's authority.
+    /// The private key of the cluster's certificate authority.
     pub(super) authority_key: Zeroizing<[u8; 32]>,
     pub(super) store: Arc<Store>,
     /// The credentials of the node's cluster, if it is in one.

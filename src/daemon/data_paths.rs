@@ -1,5 +1,5 @@
-//! Checks the paths with containers' data that this node has announced: whether they are missing, or on a network file
-//! system.
+//! Checks the bind-mounted paths that this node advertises to the cluster as holding containers' data: whether they are
+//! missing, or on a network file system.
 
 use std::{
     collections::BTreeSet,
@@ -41,13 +41,13 @@ const NETWORK_FILE_SYSTEMS: [&str; 16] = [
 const AUTOMOUNT: &str = "autofs";
 
 /// Allows one check at a time in the whole process, so that a hanging disk blocks one thread, and not all of those that
-/// commits need.
+/// database commits need.
 static CHECK_PERMIT: Semaphore = Semaphore::const_new(1);
 
 /// Whether the last check timed out. Then the next one does not wait for it.
 static HAS_TIMED_OUT: AtomicBool = AtomicBool::new(false);
 
-/// The status of the announced paths.
+/// The status of the advertised paths.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PathStatus {
     /// The missing paths. `None` if the disks do not answer, and then the earlier result stays valid.
@@ -70,7 +70,7 @@ pub(super) async fn inspect(
             return None;
         }
     };
-    let (network_paths, local_paths) = sort_paths(paths, known_network_paths, &mounts);
+    let (network_paths, local_paths) = partition_paths(paths, known_network_paths, &mounts);
     Some(PathStatus { missing: find_missing(local_paths).await, network_paths })
 }
 
@@ -101,7 +101,7 @@ fn is_missing(path: &str) -> bool {
 }
 
 /// Returns the mount points and paths of network file systems, and the paths on local disks.
-fn sort_paths(
+fn partition_paths(
     paths: BTreeSet<String>,
     known_network_paths: &BTreeSet<String>,
     mountinfo: &str,
@@ -167,7 +167,8 @@ mod tests {
         let paths = ["/mnt/my data/db", "/mnt/my data/local/db", "/mnt/my database"];
         let paths =
             paths.map(str::to_owned).into_iter().chain([existing_path, missing_path.clone()]);
-        let (network_paths, local_paths) = sort_paths(paths.collect(), &BTreeSet::new(), mounts);
+        let (network_paths, local_paths) =
+            partition_paths(paths.collect(), &BTreeSet::new(), mounts);
         assert_eq!(network_paths, ["/mnt/my data", "/mnt/my data/db"].map(str::to_owned).into());
         let expected =
             ["/mnt/my data/local/db".to_owned(), "/mnt/my database".to_owned(), missing_path];
@@ -185,7 +186,7 @@ mod tests {
         let known_network_paths = ["/fizz-test/auto", "/fizz-test/auto/db"].map(str::to_owned);
         let known_network_paths = BTreeSet::from(known_network_paths);
         assert_eq!(
-            sort_paths(paths.into(), &known_network_paths, mounts),
+            partition_paths(paths.into(), &known_network_paths, mounts),
             (known_network_paths.clone(), vec![])
         );
     }

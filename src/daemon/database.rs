@@ -1,5 +1,5 @@
-//! The database file of a node. After a failed write it is reopened, as redb requires. While the disk is not writable,
-//! a copy in memory is read instead.
+//! The database file of a node. After a failed write it is reopened, as redb (the embedded key-value store) requires.
+//! While the disk is not writable, a copy in memory is read instead.
 
 use std::{
     path::{Path, PathBuf},

@@ -18,7 +18,7 @@ use crate::{
 /// The most devices that a node publishes.
 const DEVICES_MAX: usize = 256;
 
-/// The first version of Docker that applies CDI specs.
+/// The first version of Docker that applies specs of the Container Device Interface (CDI).
 const DOCKER_WITH_CDI: u32 = 25;
 
 /// Finds devices.
@@ -33,7 +33,7 @@ impl DeviceDiscovery {
         Self { settings, logged_problems: Mutex::default() }
     }
 
-    /// The devices that are there now, and the configured generic resources.
+    /// The devices that are there now, and the configured generic resources (countable ones, as in Docker Swarm).
     pub(super) async fn discover(
         &self,
         runtime: &dyn Runtime,

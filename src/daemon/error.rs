@@ -23,10 +23,10 @@ pub enum DaemonError {
     /// The API's socket cannot be opened.
     #[error(transparent)]
     Socket(#[from] SocketError),
-    /// The sockets for other members cannot be opened.
+    /// The sockets for the cluster's other nodes cannot be opened.
     #[error(transparent)]
     Members(#[from] MembersError),
-    /// This node cannot take part in the mesh.
+    /// This node cannot take part in the WireGuard mesh.
     #[error(
         "can't be in the cluster's mesh: {0}; set `network.driver: bridge` for a cluster whose networks are each of one node"
     )]

@@ -1,4 +1,4 @@
-//! Publishes events of the node and the executor in the API's event log.
+//! Publishes events about nodes, projects, containers and other objects in the API's event log.
 
 use crate::{
     api::{

@@ -1,8 +1,10 @@
-//! The event loop: passes events to the node and carries out its effects, after its writes are durable.
+//! The event loop: passes events to the node (the state machine that makes all decisions) and carries out the effects
+//! that it returns, after its writes are durable.
 //!
 //! All queued events are handled as one batch, and a commit includes all writes since the last one began. Only durable
-//! state becomes visible: first in the view, then to the client, then to the executor. SWIM messages are sent without
-//! waiting for the disk. During an outage of the disk, no effect waits for it (see `commits`).
+//! state becomes visible: first in the view (the snapshot of the node that other tasks read), then to the client, then
+//! to the executor. SWIM messages are sent without waiting for the disk. During an outage of the disk, no effect waits
+//! for it (see `commits`).
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -43,7 +45,7 @@ const STEP_TIME_MAX: Millis = Millis(10);
 /// The shortest time between two ticks, so that a node whose next tick is always due does not keep a CPU core busy.
 const TICK_INTERVAL: Millis = Millis(2);
 
-/// The shortest time between two views that differ only in the round-trip times to other members.
+/// The shortest time between two views that differ only in the round-trip times to other members (the cluster's nodes).
 const VIEW_INTERVAL: Millis = Millis(1_000);
 
 /// Steps that take longer are logged, in milliseconds.
@@ -77,7 +79,7 @@ pub(super) struct EventLoop {
     pub(super) events: mpsc::Receiver<Event>,
     /// Datagrams of other members.
     pub(super) datagrams: mpsc::Receiver<(SocketAddr, Vec<u8>)>,
-    /// How often to notify the service manager's watchdog, if it has one.
+    /// How often to notify systemd's watchdog, if it has one.
     pub(super) watchdog: Option<Duration>,
 }
 

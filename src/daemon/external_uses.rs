@@ -1,5 +1,5 @@
 //! External uses: the container names and host ports that services need and that programs other than Fizz use on this
-//! machine.
+//! machine. Each is an [`ExternalReservation`], which keeps the scheduler from placing such a service here.
 
 use std::{collections::BTreeSet, net::IpAddr};
 

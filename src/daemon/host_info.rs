@@ -1,4 +1,4 @@
-//! The facts about this machine that the node's record has.
+//! Collects the facts about this machine for the node's record in the replicated state.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,8 @@ pub fn host_name() -> Option<NodeName> {
     name.split('.').next()?.parse().ok()
 }
 
-/// The version that this node announces to other members, with the newest encoding version that it reads.
+/// The version that this node advertises to other nodes: its release, and the newest encoding version (format of the
+/// replicated records) that it reads.
 #[must_use]
 pub fn announced_version() -> String {
     EncodingVersion::NEWEST.announced_version(env!("CARGO_PKG_VERSION"))

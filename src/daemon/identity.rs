@@ -1,7 +1,8 @@
 //! The node's keys, which are created at its first start and stored in its data directory.
 //!
 //! The ed25519 key (RFC 8032) identifies the node: its [`NodeId`] is the first 128 bits of the SHA-256 of the public
-//! key, so that no other node can claim it. Secrets are encrypted with age identities, which are separate keys.
+//! key, so that no other node can claim it. Secrets are encrypted with separate keys: identities (private keys) of the
+//! age encryption format. A *vault* holds one such identity, and seals (encrypts) and opens (decrypts) values with it.
 
 use std::{
     fmt::{self, Write},
@@ -23,13 +24,13 @@ use crate::{
 
 const NODE_KEY_FILE: &str = "node.key";
 
-/// The private key of the mesh's WireGuard device.
+/// The private key of the node's device in the WireGuard mesh.
 const MESH_KEY_FILE: &str = "mesh.key";
 
 /// The identity of the cluster's vault, to which the deployments' secrets are sealed.
 pub(super) const SECRETS_KEY_FILE: &str = "secrets.key";
 
-/// The identity of this node's own vault, to which other members wrap the cluster's keys for it.
+/// The identity of this node's own vault, to which other nodes encrypt the cluster's keys for it.
 const MEMBER_KEY_FILE: &str = "member.key";
 
 const HEADER: &str = "fizz node key v1: whoever reads this can pass for this node";
@@ -118,13 +119,13 @@ pub fn load_or_create_identity(data_dir: &Path) -> Result<Identity, IdentityErro
     Ok(Identity::new(key))
 }
 
-/// Loads the node's own vault, or creates it at the first start. Other members wrap the cluster's keys for it.
+/// Loads the node's own vault, or creates it at the first start. Other nodes encrypt the cluster's keys for it.
 pub fn load_or_create_node_vault(data_dir: &Path, cluster: &str) -> Result<Vault, IdentityError> {
     load_or_create(data_dir, MEMBER_KEY_FILE, |text| Vault::new(text, cluster))
 }
 
-/// Loads the vault of the cluster's secrets, or creates it at the first start. If the secrets are locked, the disk does
-/// not have the vault's identity.
+/// Loads the vault of the cluster's secrets, or creates it at the first start. If the secrets are locked (`fizz secret
+/// lock`), the disk does not have the vault's identity.
 pub fn load_or_create_vault(data_dir: &Path, cluster: &str) -> Result<StoredVault, IdentityError> {
     load_or_create(data_dir, SECRETS_KEY_FILE, |text| StoredVault::parse(text, cluster))
 }
@@ -162,8 +163,8 @@ pub fn write_vault(data_dir: &Path, text: Option<&str>) -> Result<(), DiskError>
 pub struct MeshKey {
     /// The key.
     pub secret: SecretKey,
-    /// The epoch of the cluster's newest key when this key was created. Each rotation of the cluster's key also
-    /// replaces this key.
+    /// The epoch (generation) of the cluster's newest key when this key was created. Each rotation of the cluster's key
+    /// also replaces this key.
     pub epoch: Epoch,
 }
 

@@ -1,4 +1,5 @@
-//! Statistics of this node's published ports and their backends.
+//! Statistics of this node's published ports and their backends. In the WireGuard mesh, eBPF programs or the firewall
+//! forward these ports. Without a mesh, the container runtime does.
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
@@ -34,7 +35,7 @@ impl IngressStats {
         let (carried_by, snapshot, ports) = match &self.mesh {
             Some(mesh) => {
                 let snapshot = mesh.ingress_snapshot(&view).await;
-                let carrier = if snapshot.uses_programs {
+                let forwarder = if snapshot.uses_programs {
                     IngressCarrier::Programs
                 } else {
                     IngressCarrier::Firewall
@@ -49,7 +50,7 @@ impl IngressStats {
                     wire::IngressPort { taken_by, ..ingress_port(port, pool, replicas.collect()) }
                 });
                 let ports = ports.collect();
-                (carrier, snapshot, ports)
+                (forwarder, snapshot, ports)
             }
             None => (IngressCarrier::Runtime, IngressSnapshot::default(), runtime_ports(&view)),
         };

@@ -5,7 +5,7 @@ use crate::model::ContainerId;
 /// The bridge that is the gateway of this node's containers.
 pub(super) const GATEWAY: &str = "fizz0";
 
-/// The WireGuard device of the mesh.
+/// The WireGuard device of the mesh, the overlay network between all nodes.
 pub(super) const MESH: &str = "fizz-mesh";
 
 /// The prefix of the names of containers' links.

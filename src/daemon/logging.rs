@@ -1,7 +1,7 @@
 //! Logs on standard error, as text for people or as one JSON document a line.
 //!
 //! A separate thread writes them, as standard error may be slow or blocked, and the node must still answer the other
-//! members. If the thread's queue is full, lines are dropped, and their number is logged.
+//! nodes. If the thread's queue is full, lines are dropped, and their number is logged.
 
 use std::{
     io::{self, Write},

@@ -1,4 +1,4 @@
-//! `cluster.membership` of the configuration: the timing of the failure detector.
+//! `cluster.membership` of the configuration: the timing of the SWIM failure detector.
 
 use serde::{Deserialize, Deserializer};
 
@@ -16,30 +16,42 @@ pub(super) enum Profile {
     Wan,
 }
 
-/// The section as it is written in the file. `None`: the profile's value.
+/// The section as it is written in the file. `None`: the profile's value. [`swim::Config`] has the ranges.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct MembershipFile {
     pub(super) profile: Option<Profile>,
+    /// The time between two probes by one node.
     #[serde(deserialize_with = "parse_duration")]
     pub(super) period: Option<Millis>,
+    /// The shortest timeout for an ack.
     #[serde(deserialize_with = "parse_duration")]
     pub(super) answer_min: Option<Millis>,
+    /// The longest timeout for an ack.
     #[serde(deserialize_with = "parse_duration")]
     pub(super) answer_max: Option<Millis>,
+    /// How many nodes are asked for an indirect probe (ping-req).
     pub(super) helpers: Option<usize>,
+    /// How many nodes must suspect a node before it becomes unreachable at once.
     pub(super) accusers: Option<usize>,
+    /// The suspicion timeout.
     #[serde(deserialize_with = "parse_duration")]
     pub(super) doubt: Option<Millis>,
+    /// How long a node is unreachable before it is declared dead.
     #[serde(deserialize_with = "parse_duration")]
     pub(super) dead_after: Option<Millis>,
+    /// How many nodes keep probing an unreachable one.
     pub(super) watchers: Option<usize>,
+    /// The time between two such probes by one node.
     #[serde(deserialize_with = "parse_duration")]
     pub(super) watch_interval: Option<Millis>,
+    /// The time between two probes of a dead node.
     #[serde(deserialize_with = "parse_duration")]
     pub(super) dead_interval: Option<Millis>,
+    /// For how long a dead node is probed.
     #[serde(deserialize_with = "parse_duration")]
     pub(super) dead_probed: Option<Millis>,
+    /// How often a membership update is retransmitted.
     pub(super) repeats: Option<u8>,
 }
 

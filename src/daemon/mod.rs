@@ -1,4 +1,4 @@
-//! `fizz daemon`: the event loop around a [`Node`](crate::node::Node).
+//! `fizz daemon`: the event loop around a [`Node`](crate::node::Node), the state machine that makes all decisions.
 //!
 //! The [event loop](event_loop) is connected by bounded queues to the API, to the [observer] that follows the container
 //! runtime, and to the [executor] and the [prober], which carry out what the node decides. Containers keep running when
@@ -92,7 +92,7 @@ use event_loop::StopReason;
 use members::MemberContext;
 use socket::ApiSocket;
 use tasks::Tasks;
-use upgrade::{Candidate, CandidateSlot, TrialResult, Upgrader};
+use upgrade::{Candidate, PendingCandidate, TrialResult, Upgrader};
 use volume_manager::VolumeManager;
 
 /// The threads that run tasks, and the threads for blocking work: commits and small files.
@@ -102,7 +102,7 @@ const BLOCKING_THREADS_MAX: usize = 8;
 /// Tasks that last as long as the daemon.
 const LASTING_TASKS_MAX: usize = 32;
 
-/// The capacity of the API's queue of streams from other members.
+/// The capacity of the API's queue of streams from other members (the cluster's nodes).
 const STREAMS_QUEUED_MAX: usize = 16;
 
 /// The capacity of the API's queue of remote clients.
@@ -178,8 +178,8 @@ fn async_runtime() -> Result<tokio::runtime::Runtime, std::io::Error> {
         .build()
 }
 
-/// Runs the node until the daemon must stop. Stops the node for an upgrade, and tests its binary in a trial. If the
-/// binary is ready, returns its path: it must replace this process.
+/// Runs the node until the daemon must stop. Stops the node for an upgrade, and tests the new binary in a *trial*: a
+/// run as a child process. If the binary is ready, returns its path: it must replace this process.
 async fn run_and_upgrade(config: &Config) -> Result<Option<PathBuf>, DaemonError> {
     let (clock, binaries) = (Clock::start(), BinaryStore::at(&config.data_dir));
     disk::make_directory(&config.data_dir, 0o700)?;
@@ -201,15 +201,16 @@ async fn run_and_upgrade(config: &Config) -> Result<Option<PathBuf>, DaemonError
     Ok(None)
 }
 
-/// Runs one incarnation of the node after the other: the node restarts when it joins or leaves a cluster. Returns the
-/// binary to test in a trial, or `None` if the daemon must stop.
+/// Runs one incarnation (a run from start to stop) of the node after the other: the node restarts when it joins or
+/// leaves a cluster. Returns the binary to test in a trial, or `None` if the daemon must stop.
 async fn run_node(config: &Config, clock: Clock) -> Result<Option<Candidate>, DaemonError> {
     let _lock = DirectoryLock::acquire(&config.data_dir)?;
     let mut socket = socket::listen(&config.api)?;
-    let (mut outage, slot) = (None, CandidateSlot::default());
+    let (mut outage, pending_candidate) = (None, PendingCandidate::default());
     loop {
-        match run_incarnation(config, clock, &mut socket, &slot, outage.take()).await? {
-            StopReason::Restart => match slot.take() {
+        match run_incarnation(config, clock, &mut socket, &pending_candidate, outage.take()).await?
+        {
+            StopReason::Restart => match pending_candidate.take() {
                 Some(candidate) => return Ok(Some(candidate)),
                 None => info!("the node restarts"),
             },
@@ -224,13 +225,13 @@ async fn run_node(config: &Config, clock: Clock) -> Result<Option<Candidate>, Da
     Ok(None)
 }
 
-/// Runs one incarnation of the node. If it stops for a trial, it puts the binary into `slot`. `outage` is the write
-/// that failed in the previous incarnation, if there was one.
+/// Runs one incarnation of the node. If it stops for a trial, it puts the binary into `pending_candidate`. `outage` is
+/// the write that failed in the previous incarnation, if there was one.
 async fn run_incarnation(
     config: &Config,
     clock: Clock,
     socket: &mut ApiSocket,
-    slot: &CandidateSlot,
+    pending_candidate: &PendingCandidate,
     outage: Option<FailedWrite>,
 ) -> Result<StopReason, DaemonError> {
     let (data, state) = DataDirectory::open(config)?;
@@ -249,7 +250,7 @@ async fn run_incarnation(
     event_loop.commits.set_outage(outage);
     tasks.spawn("observer", observer.run());
     if !upgrade::is_trial() {
-        let (binaries, candidate) = (BinaryStore::at(&config.data_dir), slot.clone());
+        let (binaries, candidate) = (BinaryStore::at(&config.data_dir), pending_candidate.clone());
         VolumeManager::new(context.clone(), &backend, &config.data_dir, clock).start(&tasks);
         tasks.spawn("upgrade", Upgrader { context, view: view.clone(), binaries, candidate }.run());
         tasks.spawn("certificates", certificate_manager.run());

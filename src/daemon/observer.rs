@@ -37,13 +37,13 @@ const LIST_ATTEMPTS_MAX: u32 = 4;
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(3);
 
-/// Reports the containers of the runtime to the node.
+/// Reports the containers of the runtime to the node, the state machine that makes all decisions.
 pub(super) struct Observer {
     /// The node whose containers to observe.
     pub(super) node: NodeId,
     /// The runtime.
     pub(super) runtime: Arc<dyn Runtime>,
-    /// Inspects containers and the node's inventory.
+    /// Inspects containers and the node's inventory: its volumes, images and devices.
     pub(super) inspector: Arc<ContainerInspector>,
     /// Where events for the node are sent.
     pub(super) events: mpsc::Sender<Event>,
@@ -153,10 +153,10 @@ impl Observer {
 
     /// Asks for the node's volumes, images, devices and taken ports, as there are no events for these.
     async fn query_inventory(&self) -> Result<NodeInventory, Disconnected> {
-        let resources = timeout(ANSWER_TIMEOUT, self.inspector.runtime_resources())
+        let inventory = timeout(ANSWER_TIMEOUT, self.inspector.runtime_inventory())
             .await
             .map_err(|_| timeout_error())??;
-        Ok(self.inspector.with_paths_and_images(resources).await)
+        Ok(self.inspector.with_paths_and_images(inventory).await)
     }
 
     /// Reports the runtime and the inventory to the node.

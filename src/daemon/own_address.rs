@@ -1,11 +1,11 @@
-//! Determines the address at which other members reach this node.
+//! Determines the address at which the cluster's other nodes reach this node.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use super::config::ClusterSettings;
 use crate::{model::NodeId, network::host, state::ClusterState};
 
-/// The address at which other members reach this node, if it can be determined.
+/// The address at which other nodes reach this node, if it can be determined.
 pub(super) fn advertised(
     settings: &ClusterSettings,
     state: &ClusterState,

@@ -1,4 +1,5 @@
-//! Pauses containers so that they are always unpaused: their ids are on the disk first, for the next daemon.
+//! Pauses and unpauses containers. Their ids are written to the disk first, so that the next daemon unpauses them if
+//! this one dies.
 
 use std::{io, path::PathBuf, sync::Arc};
 

@@ -27,7 +27,8 @@ const PUBLISHERS: [&str; 5] = ["conmon", "docker-proxy", "dockerd", "rootlesskit
 /// How long a port stays reserved for a program that has stopped listening, as the program may only be restarting.
 pub(super) const RESERVATION_TIME: Duration = Duration::from_secs(30);
 
-/// The ports on which this node listens according to its configuration, with their current holders.
+/// The ports on which this node listens according to its configuration, with the processes that hold them now. `mesh`
+/// tells whether the WireGuard mesh needs its port.
 pub(super) fn inspect(config: &Config, mesh: MeshMode) -> Vec<PortFacts> {
     let members = config.cluster.listen;
     let device = SocketAddr::new([0, 0, 0, 0].into(), config.network.port);

@@ -2,7 +2,7 @@
 
 use nix::unistd::geteuid;
 
-/// The message instead of a fact that only root can read.
+/// The message that `fizz doctor` shows instead of a value that only root can read.
 pub(super) const ONLY_ROOT: &str = "only root can look at this: run it with sudo";
 
 /// Whether this process runs as root, and so can read everything.

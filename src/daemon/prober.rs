@@ -55,7 +55,7 @@ pub(super) struct ProbeTarget {
     pub(super) container: ContainerId,
     /// The runtime's id of the container.
     pub(super) runtime_id: RuntimeId,
-    /// Its address in the overlay, if it is there.
+    /// Its address in the overlay network, if it has one.
     pub(super) address: Option<Ipv4Addr>,
 }
 
@@ -74,7 +74,7 @@ impl Prober {
         Self { runtime, events, tasks: tasks.group(PROBES_MAX) }
     }
 
-    /// Starts a check. The node gets the result as [`Event::HealthChecked`].
+    /// Starts a check. This node's state machine gets the result as [`Event::HealthChecked`].
     pub(super) fn start_probe(&self, target: ProbeTarget, test: HealthTest, time_limit: Millis) {
         let prober = self.clone();
         self.tasks.spawn("probe", async move {

@@ -1,8 +1,8 @@
-//! The *vault*, which holds the age identity that encrypts and decrypts the cluster's secrets. All components of the
-//! daemon share it.
+//! The *vault*, which holds the *identity* (a private key of the age encryption format) that encrypts and decrypts the
+//! cluster's secrets. All components of the daemon share it.
 //!
-//! While the secrets are locked, the identity is not on disk. The vault is then *closed* until this node gets the
-//! lock's key.
+//! While the secrets are locked (`fizz secret lock`), the identity is not on disk. The vault is then *closed* until
+//! this node gets the lock's key.
 
 use std::{
     path::Path,
@@ -45,12 +45,12 @@ impl SharedVault {
         vault.clone().ok_or(VaultError::Locked)
     }
 
-    /// Like [`Vault::seal`]. Fails while the vault is closed.
+    /// Encrypts a secret, like [`Vault::seal`]. Fails while the vault is closed.
     pub(super) fn seal(&self, path: &SecretPath, value: &[u8]) -> Result<SealedSecret, VaultError> {
         self.get()?.seal(path, value)
     }
 
-    /// Like [`Vault::open`]. Fails while the vault is closed.
+    /// Decrypts a secret, like [`Vault::open`]. Fails while the vault is closed.
     pub(super) fn open(
         &self,
         path: &SecretPath,

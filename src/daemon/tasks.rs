@@ -12,7 +12,7 @@ use tracing::{debug, error, warn};
 pub struct Tasks {
     tracker: TaskTracker,
     stop: CancellationToken,
-    slots: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 impl Tasks {
@@ -22,14 +22,14 @@ impl Tasks {
         Self {
             tracker: TaskTracker::new(),
             stop: CancellationToken::new(),
-            slots: Arc::new(Semaphore::new(running_max)),
+            permits: Arc::new(Semaphore::new(running_max)),
         }
     }
 
     /// Another group of the same daemon, with its own limit.
     #[must_use]
     pub fn group(&self, running_max: usize) -> Self {
-        Self { slots: Arc::new(Semaphore::new(running_max)), ..self.clone() }
+        Self { permits: Arc::new(Semaphore::new(running_max)), ..self.clone() }
     }
 
     /// Cancelled when the daemon stops.
@@ -60,9 +60,9 @@ impl Tasks {
 
     /// All tasks have the same type here, so that Tokio's generic code is compiled only once.
     fn spawn_boxed(&self, name: &'static str, task: BoxFuture<'static, ()>) {
-        let (stop, slots) = (self.stop.clone(), Arc::clone(&self.slots));
+        let (stop, permits) = (self.stop.clone(), Arc::clone(&self.permits));
         self.tracker.spawn(async move {
-            let Ok(_slot) = slots.acquire().await else { return };
+            let Ok(_permit) = permits.acquire().await else { return };
             if AssertUnwindSafe(task).catch_unwind().await.is_err() {
                 error!(name, "task panicked; stopping");
                 stop.cancel();

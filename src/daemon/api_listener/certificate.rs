@@ -1,4 +1,5 @@
-//! The TLS certificate for remote clients of the API: the user's own, or one that the cluster's authority issues.
+//! The TLS certificate for remote clients of the API: the user's own, or one that the cluster's certificate authority
+//! issues.
 //!
 //! It is read or issued when a client connects, and then cached for an hour. So a certificate that was renewed on the
 //! disk takes effect without a restart, and issued certificates can be short-lived.
@@ -47,7 +48,7 @@ pub(in crate::daemon) struct Certificates {
     clock: Clock,
     /// The current configuration.
     current: Option<Arc<ServerConfig>>,
-    /// When the certificate is read or issued again.
+    /// When the certificate is read or issued again, on the monotonic clock.
     next_update: Moment,
 }
 

@@ -1,7 +1,7 @@
 //! Accepts remote clients of the API, at the TCP address `api.listen` and with TLS 1.3.
 //!
 //! Clients are not authenticated yet at this point. So the number of connections, the number of handshakes and the
-//! duration of a handshake are limited. Most of the API's connections stay free for the Unix socket and other members.
+//! duration of a handshake are limited. Most of the API's connections stay free for the Unix socket and other nodes.
 
 mod certificate;
 

@@ -1,4 +1,6 @@
-//! Collects everything that users made in a cluster from its replicated state.
+//! Collects everything that users made in a cluster from its replicated state. A *deployment* is a deployed Compose
+//! project, and a *revision* is one of its versions. A service's *template* is the definition that its containers are
+//! created from. A *grant* holds the permissions of an API token.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +21,7 @@ use crate::{
     },
 };
 
-/// The origin of a backup.
+/// Where and when a backup is made.
 pub(in crate::daemon) struct Origin {
     /// The cluster's name.
     pub(in crate::daemon) cluster: String,
@@ -28,7 +30,8 @@ pub(in crate::daemon) struct Origin {
 }
 
 /// Collects everything that users made in a cluster, with its secrets in plain text. Fails if a secret cannot be
-/// decrypted, as a backup without it would be incomplete.
+/// decrypted, as a backup without it would be incomplete. A stored secret has two layers of encryption: `keys` remove
+/// the outer one, and `vault` the inner one.
 pub(in crate::daemon) fn collect(
     state: &ClusterState,
     keys: WrappingKeys<'_>,

@@ -8,4 +8,4 @@ mod restore;
 mod tests;
 
 pub(super) use collect::{Origin, collect};
-pub(super) use restore::{Founder, restore};
+pub(super) use restore::{RestoringNode, restore};

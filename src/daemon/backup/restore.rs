@@ -1,6 +1,8 @@
 //! Creates the state of a new cluster from a backup.
 //!
-//! The *founder* is the node that restores the backup. It is the only member of the new cluster.
+//! The restoring node is the only node of the new cluster. Secrets are sealed (encrypted) with the key in a [`Vault`].
+//! A *deployment* is a deployed Compose project, and a *revision* is one of its versions. A *grant* holds the
+//! permissions of an API token.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,7 +33,7 @@ use crate::{
 };
 
 /// The node that creates the cluster.
-pub(in crate::daemon) struct Founder {
+pub(in crate::daemon) struct RestoringNode {
     /// Its id.
     pub(in crate::daemon) id: NodeId,
     /// Its name.
@@ -47,9 +49,9 @@ pub(in crate::daemon) struct Founder {
 pub(in crate::daemon) fn restore(
     backup: &Backup,
     vault: &Vault,
-    founder: &Founder,
+    restorer: &RestoringNode,
 ) -> Result<Vec<StateUpdate>, String> {
-    let (mut cluster_changes, earlier_id) = node_changes(backup, founder)?;
+    let (mut cluster_changes, earlier_id) = node_changes(backup, restorer)?;
     for login in &backup.registries {
         cluster_changes.push(login_change(login, vault)?);
     }
@@ -74,7 +76,7 @@ pub(in crate::daemon) fn restore(
         // The record of the current version is the last write of a deployment (`docs/protocol/state.md`).
         let (current, earlier): (Vec<_>, Vec<_>) =
             saved.history.iter().partition(|revision| revision.version == saved.version);
-        let current_id = |id| if Some(id) == earlier_id { founder.id } else { id };
+        let current_id = |id| if Some(id) == earlier_id { restorer.id } else { id };
         let revision_batches = |revisions: Vec<&SavedRevision>| -> Result<Vec<_>, String> {
             revisions
                 .into_iter()
@@ -82,11 +84,11 @@ pub(in crate::daemon) fn restore(
                 .collect()
         };
         batches.extend(revision_batches(earlier)?);
-        batches.push(deployment_changes(&name, saved, vault, founder.now)?);
+        batches.push(deployment_changes(&name, saved, vault, restorer.now)?);
         batches.extend(revision_batches(current)?);
     }
-    let mut state = ClusterState::new(founder.writer);
-    Ok(batches.into_iter().map(|changes| state.write_batch(changes, founder.now)).collect())
+    let mut state = ClusterState::new(restorer.writer);
+    Ok(batches.into_iter().map(|changes| state.write_batch(changes, restorer.now)).collect())
 }
 
 /// Parses a value of the backup's section or field `key`.
@@ -94,29 +96,30 @@ fn parse<T: FromStr<Err: Display>>(key: &str, text: &str) -> Result<T, String> {
     text.parse().map_err(|error| format!("{key}: {error}"))
 }
 
-/// The records of the founder and of the backup's other nodes. The others are recorded as having left, which keeps
-/// their settings until they join. Also returns the founder's id in the backup, if the backup has that node.
+/// The records of the restoring node and of the backup's other nodes. The others are recorded as having left, which
+/// keeps their settings until they join. Also returns the restoring node's id in the backup, if the backup has that
+/// node.
 fn node_changes(
     backup: &Backup,
-    founder: &Founder,
+    restorer: &RestoringNode,
 ) -> Result<(Vec<Change>, Option<NodeId>), String> {
-    let has_same_name = |(_, saved): &(&String, &SavedNode)| saved.name == founder.name.as_str();
-    let has_same_id = |(id, _): &(&String, &SavedNode)| **id == founder.id.to_string();
-    let saved_founder =
+    let has_same_name = |(_, saved): &(&String, &SavedNode)| saved.name == restorer.name.as_str();
+    let has_same_id = |(id, _): &(&String, &SavedNode)| **id == restorer.id.to_string();
+    let saved_restorer =
         backup.nodes.iter().find(has_same_name).or_else(|| backup.nodes.iter().find(has_same_id));
-    let founder_record = NodeRecord {
-        settings: saved_founder
+    let restorer_record = NodeRecord {
+        settings: saved_restorer
             .map(|(_, saved)| node_settings(saved))
             .transpose()?
             .unwrap_or_default(),
-        writer: founder.writer,
-        ..NodeRecord::without_machine_facts(founder.name.clone(), NodeState::Alive, founder.now)
+        writer: restorer.writer,
+        ..NodeRecord::without_machine_facts(restorer.name.clone(), NodeState::Alive, restorer.now)
     };
-    let mut changes = vec![Change::Node(founder.id, Some(Arc::new(founder_record)))];
-    let earlier_id = saved_founder.map(|(id, _)| parse("nodes", id)).transpose()?;
+    let mut changes = vec![Change::Node(restorer.id, Some(Arc::new(restorer_record)))];
+    let earlier_id = saved_restorer.map(|(id, _)| parse("nodes", id)).transpose()?;
     for (id, saved) in &backup.nodes {
         let id = parse("nodes", id)?;
-        if id == founder.id || Some(id) == earlier_id {
+        if id == restorer.id || Some(id) == earlier_id {
             continue;
         }
         let record = NodeRecord {
@@ -124,7 +127,7 @@ fn node_changes(
             ..NodeRecord::without_machine_facts(
                 parse("nodes", &saved.name)?,
                 NodeState::Left,
-                founder.now,
+                restorer.now,
             )
         };
         changes.push(Change::Node(id, Some(Arc::new(record))));
@@ -234,8 +237,8 @@ fn deployment_changes(
     Ok(changes)
 }
 
-/// The record of a restored service. It has no containers yet, so all replicas start from the saved template, as after
-/// the first `fizz up`.
+/// The record of a restored service. It has no containers yet, so all replicas start from the saved template (the
+/// container definition), as after the first `fizz up`.
 fn service_record(saved: &SavedService, now: WallTime) -> Result<ServiceRecord, String> {
     let intent = match &saved.intent {
         ServiceIntent::Run => Intent::Run,

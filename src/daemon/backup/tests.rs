@@ -158,13 +158,17 @@ fn create_backup(state: &ClusterState, vault: &Vault) -> Backup {
     Backup::read(&json).unwrap()
 }
 
-/// The state of a new cluster from a backup, as its founder loads it.
+/// The state of a new cluster from a backup, as the restoring node loads it.
 fn restore_state(backup: &Backup, vault: &Vault, id: u128, name: &str) -> ClusterState {
-    let founder =
-        Founder { id: NodeId(id), name: name.parse().unwrap(), writer: WriterId(9), now: NOW };
+    let restorer = RestoringNode {
+        id: NodeId(id),
+        name: name.parse().unwrap(),
+        writer: WriterId(9),
+        now: NOW,
+    };
     // The database has the last row of each key.
     let mut rows = BTreeMap::new();
-    for update in restore(backup, vault, &founder).unwrap() {
+    for update in restore(backup, vault, &restorer).unwrap() {
         rows.extend(encode_rows(&update).unwrap().into_iter().map(|row| (row.key, row.value)));
     }
     let mut state = ClusterState::new(WriterId(9));
@@ -217,7 +221,7 @@ fn a_restored_cluster_has_the_same_projects_secrets_and_versions() {
             .collect()
     };
     assert_eq!(history(&restored), history(&original));
-    // The founder's earlier id is its new one.
+    // The restoring node's earlier id is its new one.
     let author_ids: Vec<u128> =
         restored.revisions_of(&project).map(|(_, record)| record.created_by.0).collect();
     assert_eq!(author_ids, [2, 50, 2]);
@@ -255,15 +259,15 @@ fn restored_services_start_without_containers_and_rollout_history() {
 fn the_founder_keeps_its_labels_and_the_other_nodes_may_join() {
     let vault = Vault::new(&Vault::new_identity(), "home").unwrap();
     let backup = create_backup(&cluster(&vault), &vault);
-    // The founder is recognised by its name on another machine, and by its id under another name.
+    // The restoring node is recognised by its name on another machine, and by its id under another name.
     for (id, name, label) in [(50, "kitchen", "ssd"), (2, "attic", "hdd")] {
         let restored = restore_state(&backup, &vault, id, name);
-        let founder = restored.nodes().get(&NodeId(id)).unwrap();
+        let restorer = restored.nodes().get(&NodeId(id)).unwrap();
         assert_eq!(
-            (founder.name.as_str(), founder.settings.labels["disk"].as_str()),
+            (restorer.name.as_str(), restorer.settings.labels["disk"].as_str()),
             (name, label)
         );
-        assert!(founder.is_member() && !founder.is_backup_placeholder());
+        assert!(restorer.is_member() && !restorer.is_backup_placeholder());
         let others = restored.nodes().iter().filter(|(_, node)| node.is_backup_placeholder());
         let others: Vec<_> = others
             .map(|(id, node)| (*id, restored.has_left(*id), node.settings.availability))
@@ -278,8 +282,8 @@ fn an_invalid_value_is_named_in_the_error() {
     let vault = Vault::new(&Vault::new_identity(), "home").unwrap();
     let mut backup = create_backup(&cluster(&vault), &vault);
     backup.projects.get_mut("shop").unwrap().history[0].content = "x".into();
-    let founder =
-        Founder { id: NodeId(1), name: "a".parse().unwrap(), writer: WriterId(9), now: NOW };
-    let error = restore(&backup, &vault, &founder).unwrap_err();
+    let restorer =
+        RestoringNode { id: NodeId(1), name: "a".parse().unwrap(), writer: WriterId(9), now: NOW };
+    let error = restore(&backup, &vault, &restorer).unwrap_err();
     assert!(error.starts_with("history: `x` can't be a revision"), "{error}");
 }

@@ -1,4 +1,5 @@
-//! Checks whether a binary may run on this node: its signature, and whether it is Fizz for this machine's architecture.
+//! Checks whether a binary may run on this node: its minisign signature, and whether it is Fizz for this machine's
+//! architecture.
 
 use std::{
     fs::File,
@@ -21,7 +22,7 @@ use crate::model::BlobDigest;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The pause between two attempts to execute a file that another process has open for writing.
-const PAUSE: Duration = Duration::from_millis(50);
+const BUSY_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// How many bytes are read at a time.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -67,7 +68,9 @@ async fn ask_version(binary: &Path) -> io::Result<Output> {
     command.arg("--version").env_clear().stdin(Stdio::null()).kill_on_drop(true);
     loop {
         match command.output().await {
-            Err(error) if error.kind() == io::ErrorKind::ExecutableFileBusy => sleep(PAUSE).await,
+            Err(error) if error.kind() == io::ErrorKind::ExecutableFileBusy => {
+                sleep(BUSY_RETRY_DELAY).await
+            }
             answer => return answer,
         }
     }

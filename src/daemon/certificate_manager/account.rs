@@ -1,4 +1,4 @@
-//! Shows and sets the cluster's ACME account, for the API.
+//! Shows and sets the cluster's ACME account, for the API. The account is stored as a sealed (encrypted) secret.
 
 use futures_util::future::BoxFuture;
 

@@ -15,11 +15,11 @@ use crate::{
 
 /// The parts of the daemon that certificate orders and the ACME account need.
 pub(in crate::daemon) struct CertificateContext {
-    /// Sends requests to the node and to other members.
-    pub(in crate::daemon) members: MemberContext,
-    /// The node's view.
+    /// Sends requests to this node's state machine and to other nodes.
+    pub(in crate::daemon) daemon: MemberContext,
+    /// The latest snapshot of this node's state.
     pub(in crate::daemon) views: watch::Receiver<Arc<View>>,
-    /// Seals and opens keys.
+    /// Encrypts and decrypts the stored private keys.
     pub(in crate::daemon) vault: Arc<SharedVault>,
     /// Provides the logs of jobs for DNS records.
     pub(in crate::daemon) runtime: Arc<dyn Runtime>,
@@ -32,9 +32,9 @@ impl CertificateContext {
         self.views.borrow().clone()
     }
 
-    /// Sends a request about certificates to the node.
+    /// Sends a request about certificates to this node's state machine.
     pub(super) async fn request(&self, request: CertificateRequest) -> Result<(), Refusal> {
-        self.members.execute(Request::Certificate(Box::new(request))).await.map(drop)
+        self.daemon.ask_local_node(Request::Certificate(Box::new(request))).await.map(drop)
     }
 
     /// The cluster's ACME account, if it has one.

@@ -1,7 +1,7 @@
 //! Runs the user's job that publishes the TXT record of a DNS-01 challenge (RFC 8555, section 8.4).
 //!
 //! The job runs as with `fizz run JOB present NAME VALUE`, and afterwards with `cleanup`. These are the arguments of
-//! lego's `exec` provider, so that its scripts work unchanged.
+//! the `exec` provider of the ACME client lego, so that its scripts work unchanged.
 
 use std::{sync::Arc, time::Duration};
 
@@ -66,7 +66,7 @@ impl DnsRecord {
             |why: &dyn std::fmt::Display| HookError::Failed(format!("{}: {why}", self.job));
         let request =
             self.request(&context.view(), verb).ok_or_else(|| failed(&"it is not deployed"))?;
-        let container = match context.members.execute(Request::Run(Box::new(request))).await {
+        let container = match context.daemon.ask_local_node(Request::Run(Box::new(request))).await {
             Ok(Response::Recorded(container)) => container,
             Ok(_) => return Err(failed(&"the node did not tell the container's id")),
             Err(Refusal::Elsewhere(node)) => return Err(HookError::Elsewhere(node)),
@@ -74,7 +74,7 @@ impl DnsRecord {
         };
         let result = wait_for_success(context, container).await;
         let removal = Request::Remove { container, force: true, volumes: true };
-        if let Err(error) = context.members.execute(removal).await {
+        if let Err(error) = context.daemon.ask_local_node(removal).await {
             warn!(%error, %container, "the container of a job for DNS records was not removed");
         }
         result.map_err(|why| failed(&why))

@@ -25,7 +25,7 @@ pub(super) async fn run(
             suggested_renewal(&context, &key, issued).await
         }
         (Some(CertificateSource::Ordered(_)), _) => None,
-        (_, _) => has_run_out(&record, context.clock.now().wall)
+        (_, _) => is_removable(&record, context.clock.now().wall)
             .then(|| CertificateRequest::Remove(key.clone())),
     };
     if let Some(request) = request
@@ -36,7 +36,7 @@ pub(super) async fn run(
 }
 
 /// Whether a record can be removed: it has no valid certificate, no running backoff and no order in progress.
-fn has_run_out(record: &CertificateRecord, now: WallTime) -> bool {
+fn is_removable(record: &CertificateRecord, now: WallTime) -> bool {
     record.issued.as_ref().is_none_or(|issued| issued.not_after <= now)
         && record.failure.as_ref().is_none_or(|failure| failure.retry_at <= now)
         && record.attempt.is_none_or(|attempt| attempt.started + ORDER_TIME_MAX <= now)

@@ -1,4 +1,6 @@
-//! Obtains and renews certificates when it is this node's turn ([`View::order_delay`]), and manages the ACME [account].
+//! Obtains and renews certificates, and manages the ACME [account]. Each node waits for its own delay
+//! ([`View::order_delay`]) before it starts an order that is due, so that usually only one node does. A [`View`] is a
+//! snapshot of this node's state.
 
 mod account;
 mod context;
@@ -40,9 +42,10 @@ pub(super) struct CertificateManager {
     /// The running orders and checks. Each returns its host, and a host has at most one.
     jobs: FuturesUnordered<BoxFuture<'static, HostName>>,
     busy_hosts: BTreeSet<HostName>,
-    /// For each due order: when this node first saw that it is due.
+    /// For each due order: when this node first saw that it is due, on the monotonic clock.
     due_since: BTreeMap<HostName, Moment>,
-    /// For each managed certificate: the end of its validity, and when it was last maintained.
+    /// For each managed certificate (one that the cluster orders itself): the end of its validity, and when it was last
+    /// maintained.
     maintained: BTreeMap<HostName, (Option<WallTime>, Moment)>,
 }
 
@@ -82,17 +85,17 @@ impl CertificateManager {
 
     fn start_orders(&mut self, view: &View, needs: &BTreeMap<HostName, CertificateNeed>, now: Now) {
         let due_before = std::mem::take(&mut self.due_since);
-        let mut turns = vec![];
+        let mut ready_orders = vec![];
         for (host, need) in needs {
             let CertificateSource::Ordered(issuer) = &need.source else { continue };
             let Some(delay) = view.order_delay(host, now.wall) else { continue };
             let since = due_before.get(host).copied().unwrap_or(now.moment);
             self.due_since.insert(host.clone(), since);
-            turns.extend((since + delay <= now.moment).then_some((since, host, issuer)));
+            ready_orders.extend((since + delay <= now.moment).then_some((since, host, issuer)));
         }
         // The longest wait comes first, so that many slow orders of one project do not hold back the others for ever.
-        turns.sort_by_key(|(since, ..)| *since);
-        for (_, host, issuer) in turns {
+        ready_orders.sort_by_key(|(since, ..)| *since);
+        for (_, host, issuer) in ready_orders {
             if self.has_capacity_for(host) {
                 self.start(
                     host,

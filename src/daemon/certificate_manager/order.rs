@@ -25,7 +25,8 @@ use crate::{
 /// How long an order may take. It ends well before its claim does.
 const ORDER_TIMEOUT: Duration = Duration::from_millis(ORDER_TIME_MAX.0 - 30_000);
 
-/// The pause after the node has refused a write, as it does while its disk is full or its secrets are locked.
+/// The pause after this node's state machine has refused a write, as it does while its disk is full or its secrets are
+/// locked (`fizz secret lock`).
 const REFUSAL_PAUSE: Duration = Duration::from_secs(10);
 
 /// Why an order ended without a certificate.
@@ -88,7 +89,7 @@ impl OrderJob {
         view.state.certificates().get(&self.key)?.attempt.filter(|attempt| attempt.node == view.me)
     }
 
-    /// The directory of the account's authority.
+    /// The URL of the ACME directory of the account's authority.
     fn directory(&self) -> Option<String> {
         self.context.stored_account().ok().flatten().map(|account| account.directory)
     }
@@ -97,7 +98,7 @@ impl OrderJob {
     /// this node still has the claim. If several nodes claim at once, the same claim wins on all nodes.
     async fn confirm(&self) -> bool {
         let Some(attempt) = self.own_attempt() else { return false };
-        self.context.members.confirm_order(&self.key.name, attempt).await;
+        self.context.daemon.confirm_order(&self.key.name, attempt).await;
         self.own_attempt().is_some()
     }
 
@@ -181,7 +182,8 @@ impl OrderJob {
         Ok(order.finish().await?)
     }
 
-    /// The request that stores a new certificate. It `is_outdated` if the user has chosen another authority meanwhile.
+    /// The request that stores a new certificate, sealed (encrypted). It `is_outdated` if the user has chosen another
+    /// authority meanwhile.
     fn issued(&self, bundle: Bundle, is_outdated: bool) -> Result<CertificateRequest, OrderError> {
         let path = SecretPath::Certificate(self.key.clone());
         let sealed =

@@ -5,10 +5,10 @@ use std::{collections::BTreeMap, path::PathBuf};
 use super::{error::ConfigError, file::DevicesFile};
 use crate::runtime::cdi::CdiDirs;
 
-/// Where this node finds its devices, and its generic resources.
+/// Where this node finds its devices, and its generic resources (countable resources, as in Docker Swarm).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeviceSettings {
-    /// The directories with CDI specs.
+    /// The directories with specs of the Container Device Interface (CDI).
     pub cdi_dirs: CdiDirs,
     /// The directory in which NVIDIA's driver lists its GPUs.
     pub nvidia_dir: PathBuf,

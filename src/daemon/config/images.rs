@@ -13,7 +13,7 @@ const KEEP_MIN: Duration = Duration::from_secs(1);
 /// Copies and garbage collection of images.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ImageSettings {
-    /// How many nodes keep a copy of each deployed image of the cluster.
+    /// How many nodes keep a copy of each deployed image that the cluster stores itself, without a registry.
     pub copies: u8,
     /// How long an image that Fizz pulled may be unused before it is removed. `None`: it stays.
     pub keep: Option<Duration>,

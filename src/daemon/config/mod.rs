@@ -87,7 +87,7 @@ pub struct NodeSettings {
     pub labels: BTreeMap<String, String>,
 }
 
-/// The cluster, and the addresses between its members.
+/// The cluster, and the addresses at which its members (nodes) reach each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterSettings {
     /// The name for a new cluster. An existing cluster keeps its name.
@@ -107,9 +107,9 @@ pub struct NetworkSettings {
     pub driver: NetworkDriver,
     /// The address range of all containers of the cluster.
     pub overlay: Ipv4Net,
-    /// The prefix length of the nodes' blocks in that range.
+    /// The prefix length of the address block that each node gets from that range.
     pub node_prefix: u8,
-    /// The UDP port of the mesh's device.
+    /// The UDP port of the WireGuard device of the mesh, the overlay network between all nodes.
     pub port: u16,
     /// The MTU of the mesh's networks. `None`: it is derived from the host's links.
     pub mtu: Option<u32>,
@@ -141,7 +141,7 @@ pub struct ApiSettings {
     pub mode: u32,
     /// The address for remote clients, which use TLS. `None`: there is only the socket.
     pub listen: Option<SocketAddr>,
-    /// The certificate for remote clients. `None`: the cluster's own authority issues one.
+    /// The certificate for remote clients. `None`: the cluster's own certificate authority issues one.
     pub tls: Option<TlsFiles>,
 }
 
@@ -164,7 +164,7 @@ pub struct MetricsSettings {
 /// Upgrades of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UpgradeSettings {
-    /// The keys of which one must have signed a new program. If there are none, it needs no signature.
+    /// The keys of which one must have signed a new Fizz binary. If there are none, it needs no signature.
     pub trusted_keys: Vec<PublicKey>,
 }
 

@@ -1,4 +1,4 @@
-//! Collects the facts about this node's HTTP proxy.
+//! Collects the facts about this node's HTTP proxy that `fizz doctor` evaluates.
 
 use crate::{
     api::{

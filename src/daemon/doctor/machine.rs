@@ -1,5 +1,5 @@
-//! Facts about the kernel, the clock, the machine's id, the file systems and the container runtime: bpf(2),
-//! adjtimex(2), machine-id(5), statvfs(3).
+//! The facts that `fizz doctor` evaluates about the kernel, the clock, the machine's id, the file systems and the
+//! container runtime: bpf(2), adjtimex(2), machine-id(5), statvfs(3).
 
 use std::{
     fs, io,

@@ -1,4 +1,4 @@
-//! Collects the facts that [`doctor`] evaluates, from this machine and from the other members.
+//! Collects the facts that [`doctor`] evaluates, from this machine and from the other members (the cluster's nodes).
 //!
 //! A running daemon collects them itself, with its own access to files, links and sockets. Without a daemon, the
 //! command `fizz doctor` runs the same code, but has no facts about other members. No check leaves a lasting change.
@@ -43,7 +43,7 @@ pub struct Doctor {
     daemon: Option<DaemonContext>,
 }
 
-/// What the checks use of a running daemon.
+/// What the checks use of a running daemon. `mesh` controls the WireGuard overlay network, if there is one.
 pub(super) struct DaemonContext {
     me: NodeId,
     admin: Arc<ClusterAdmin>,

@@ -1,4 +1,5 @@
-//! Facts about this machine's network: WireGuard, the MTU, routes, forwarding and its firewalls, and DNS.
+//! The facts that `fizz doctor` evaluates about this machine's network: the WireGuard mesh between the nodes, the MTU,
+//! routes, forwarding and its firewalls, and DNS.
 
 use std::{
     collections::BTreeSet,
@@ -67,7 +68,7 @@ async fn query_as_root<T>(query: impl Future<Output = Result<T, NetworkError>>) 
     }
 }
 
-/// The configured MTU, and that of the link to the other members.
+/// The configured MTU, and that of the link to the other nodes.
 pub(super) async fn mtu_facts(config: &Config) -> MtuFacts {
     let advertised = config.cluster.advertise.map(|address| address.ip());
     let outbound_mtu = async { host::outbound_mtu(&Namespace::current()?, advertised).await };
@@ -105,15 +106,15 @@ pub(super) async fn forwarding_facts(has_mesh: bool) -> ForwardingFacts {
         if is_root() { find_blocking_chains().await } else { Err(ONLY_ROOT.to_owned()) };
     ForwardingFacts {
         has_mesh,
-        ipv4: read_switch("/proc/sys/net/ipv4/ip_forward").map(|is_on| is_on.unwrap_or(false)),
-        ipv6: read_switch("/proc/sys/net/ipv6/conf/all/forwarding"),
+        ipv4: read_sysctl_flag("/proc/sys/net/ipv4/ip_forward").map(|is_on| is_on.unwrap_or(false)),
+        ipv6: read_sysctl_flag("/proc/sys/net/ipv6/conf/all/forwarding"),
         blocking_chains,
         has_iptables: is_installed("iptables"),
     }
 }
 
-/// Whether a setting of the kernel is on. `None` if the kernel does not have it.
-fn read_switch(path: &str) -> FactResult<Option<bool>> {
+/// Whether a boolean sysctl is on. `None` if the kernel does not have it.
+fn read_sysctl_flag(path: &str) -> FactResult<Option<bool>> {
     match fs::read_to_string(path) {
         Ok(text) => Ok(Some(text.trim() != "0")),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -1,5 +1,5 @@
-//! Checks of the other members: each gets a request by datagram and by stream, and answers with its observations of
-//! this node.
+//! The checks of `fizz doctor` for the other members (the cluster's nodes): each gets a request by UDP datagram and by
+//! TCP stream, and answers with its observations of this node.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -22,7 +22,8 @@ const CONCURRENT_CHECKS_MAX: usize = 32;
 /// How long to wait for the answer to a datagram before another is sent.
 const DATAGRAM_TIMEOUT: Duration = Duration::from_millis(1_000);
 
-/// How long to wait for a view of the node that has the received datagrams. Views are published each second.
+/// How long to wait for a view (a snapshot of this node's state) that reflects the received datagrams. Views are
+/// published each second.
 const VIEW_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// How recent a datagram must be to count. This covers a whole check of a member by the times above.
@@ -103,8 +104,8 @@ impl DaemonContext {
         }
     }
 
-    /// Makes the node probe a member by datagram. If the node's queue is full, the probe is skipped, and the next call
-    /// repeats it.
+    /// Makes this node's state machine probe a member by datagram. If its queue is full, the probe is skipped, and the
+    /// next call repeats it.
     async fn probe_by_datagram(&self, id: NodeId) {
         drop(timeout(DATAGRAM_TIMEOUT, self.events.send(Event::ProbeMembers(vec![id]))).await);
     }
@@ -132,7 +133,7 @@ impl DaemonContext {
         let (peer_check, sent, received) = result.unwrap_or_else(|_| timeout_error())?;
         // The clock's offset and the round-trip time as in NTP (RFC 5905, section 8).
         let (request_offset, response_offset) =
-            (signed(peer_check.asked_ms) - sent, signed(peer_check.answers_ms) - received);
+            (to_i64(peer_check.asked_ms) - sent, to_i64(peer_check.answers_ms) - received);
         let processing_ms = peer_check.answers_ms.saturating_sub(peer_check.asked_ms);
         let round_trip_ms =
             u64::try_from(received - sent).unwrap_or(0).saturating_sub(processing_ms);
@@ -156,13 +157,13 @@ impl DaemonContext {
         address: Option<SocketAddr>,
     ) -> Result<(wire::PeerCheck, i64, i64), String> {
         let stream = self.admin.open_api_stream_at(id, address).await?;
-        let sent = signed(self.clock.now().wall.0);
+        let sent = to_i64(self.clock.now().wall.0);
         let path = format!("/v1/nodes/{id}/sight?of={}", self.me);
         let peer_check = api::get_from_member(stream, &path).await?;
-        Ok((peer_check, sent, signed(self.clock.now().wall.0)))
+        Ok((peer_check, sent, to_i64(self.clock.now().wall.0)))
     }
 
-    /// The path to a member through the mesh. `None` unless both are in it.
+    /// The path to a member through the WireGuard mesh. `None` unless both are in it.
     async fn mesh_path(&self, id: NodeId) -> Option<MeshPath> {
         let mesh_controller = self.mesh.as_ref()?;
         let record = self.admin.view().state.nodes().get(&id).cloned()?;
@@ -240,6 +241,6 @@ fn is_recent(time: Option<Moment>, now: Moment) -> bool {
     time.is_some_and(|time| now - time <= DATAGRAM_AGE_MAX)
 }
 
-fn signed(millis: u64) -> i64 {
+fn to_i64(millis: u64) -> i64 {
     i64::try_from(millis).unwrap_or(i64::MAX)
 }

@@ -1,4 +1,4 @@
-//! Collects the facts about the servers of deployed NFS and CIFS volumes.
+//! Collects the facts about the servers of deployed NFS and CIFS volumes, which `fizz doctor` evaluates.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -38,13 +38,13 @@ struct ServerUse {
 pub(super) async fn facts(runtime: &dyn Runtime, view: &View) -> Vec<FileServerFacts> {
     // The check `runtime` reports a runtime that does not answer.
     let answers = async { tokio::try_join!(runtime.info(), runtime.volumes(None)) };
-    let (uses_helpers, existing) = match timeout(RUNTIME_TIMEOUT, answers).await {
-        // Docker calls mount(2) itself.
+    let (uses_mount_helpers, existing) = match timeout(RUNTIME_TIMEOUT, answers).await {
+        // Docker calls mount(2) itself. The other runtimes need a mount helper, such as mount.nfs(8).
         Ok(Ok((info, existing))) => (info.name != "docker", existing),
         Ok(Err(_)) | Err(_) => (false, Vec::new()),
     };
     let servers = stream::iter(deployed_servers(view, &existing));
-    let facts = servers.map(|(server, uses)| server_facts(server, uses, uses_helpers));
+    let facts = servers.map(|(server, uses)| server_facts(server, uses, uses_mount_helpers));
     facts.buffered(PROBES_MAX).collect().await
 }
 
@@ -67,17 +67,22 @@ fn deployed_servers(view: &View, existing: &[VolumeInfo]) -> BTreeMap<FileServer
     servers
 }
 
-async fn server_facts(server: FileServer, uses: ServerUse, uses_helpers: bool) -> FileServerFacts {
+async fn server_facts(
+    server: FileServer,
+    uses: ServerUse,
+    uses_mount_helpers: bool,
+) -> FileServerFacts {
     let name = server.protocol.file_system();
     let has_file_system = tasks::blocking(move || has_file_system(name)).await;
-    let has_helper = |folder: &&str| Path::new(folder).join(format!("mount.{name}")).exists();
+    let has_mount_helper = |folder: &&str| Path::new(folder).join(format!("mount.{name}")).exists();
     FileServerFacts {
         error: probe(&server).await.err().map(|error| error.to_string()),
         server,
         volumes: uses.volumes.into_iter().collect(),
         is_used_here: uses.is_used_here,
         has_file_system: has_file_system.unwrap_or_else(|error| Err(error.to_string())),
-        lacks_mount_helper: uses_helpers && !["/sbin", "/usr/sbin"].iter().any(has_helper),
+        lacks_mount_helper: uses_mount_helpers
+            && !["/sbin", "/usr/sbin"].iter().any(has_mount_helper),
     }
 }
 

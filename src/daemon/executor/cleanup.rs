@@ -36,7 +36,7 @@ impl Inner {
                 let result = runtime.remove_volume(&volume.name).await;
                 self.report_removal(project, ResourceKind::Volume, &volume.name, result)?;
             }
-            self.report_local_resources().await;
+            self.report_inventory().await;
         }
         for image in images {
             let result = runtime.remove_image(image).await;

@@ -42,19 +42,19 @@ fn fetch_failure(view: &View, digest: BlobDigest, error: &RegistryError) -> Fail
             is_transient: true,
         };
     };
-    let away = view.unreachable().chain(failed.iter().map(|(node, _)| *node));
-    let mut away: Vec<String> = away.map(|node| view.name_of(node)).collect();
-    away.sort();
-    away.dedup();
+    let unavailable = view.unreachable().chain(failed.iter().map(|(node, _)| *node));
+    let mut unavailable: Vec<String> = unavailable.map(|node| view.name_of(node)).collect();
+    unavailable.sort();
+    unavailable.dedup();
     let remedy =
         "`fizz up --build`, or `fizz image push` and `fizz up`, gives it to the cluster again";
-    let reason = if away.is_empty() {
+    let reason = if unavailable.is_empty() {
         format!("no node has image {image}; {remedy}")
     } else {
         format!(
             "waits for image {image}, which only nodes that are away or failing can have: {}; {remedy}",
-            away.join(", ")
+            unavailable.join(", ")
         )
     };
-    Failure { reason: reason.into(), is_transient: !away.is_empty() }
+    Failure { reason: reason.into(), is_transient: !unavailable.is_empty() }
 }

@@ -16,8 +16,8 @@ use crate::{
 };
 
 impl Inner {
-    /// Resolves the container's device requests to devices of this node. The caller holds the returned lock until the
-    /// container exists, so that the next assignment sees which devices are taken.
+    /// Resolves the device requests of the container to create (`launch`) to devices of this node. The caller holds the
+    /// returned lock until the container exists, so that the next assignment sees which devices are taken.
     pub(super) async fn assign_devices(
         &self,
         launch: &Launch,
@@ -35,7 +35,8 @@ impl Inner {
         )
         .map_err(runtime_failure)?;
         let view = self.context.view.borrow().clone();
-        let holders = containers.iter().filter_map(|container| holder(container, launch, &view));
+        let holders =
+            containers.iter().filter_map(|container| device_holder(container, launch, &view));
         let names = assign(resources, &node.devices, holders.collect(), info.name == "docker");
         if !names.is_empty() {
             request.spec.labels.insert(labels::DEVICES.to_owned(), names.join(","));
@@ -44,7 +45,11 @@ impl Inner {
     }
 }
 
-fn holder(container: &ContainerSummary, launch: &Launch, view: &View) -> Option<DeviceHolder> {
+fn device_holder(
+    container: &ContainerSummary,
+    launch: &Launch,
+    view: &View,
+) -> Option<DeviceHolder> {
     let devices = container.labels.get(labels::DEVICES)?.split(',').map(str::to_owned).collect();
     let record = view.state.container(container.labels.get(labels::CONTAINER)?.parse().ok()?)?;
     let is_replica =
@@ -81,7 +86,7 @@ fn assign(
             Some(first) if is_docker && has_docker_driver(&request, first) => {
                 resources.device_requests.push(with_ids(request, &selected));
             }
-            // CDI has no options.
+            // The Container Device Interface (CDI) has no options.
             Some(_) if request.options.is_empty() => {
                 resources.devices.extend(selected.iter().map(|device| DeviceSpec {
                     source: device.qualified_name(),

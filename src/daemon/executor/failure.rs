@@ -1,4 +1,4 @@
-//! Converts errors to the node's type for failed operations.
+//! Converts errors to [`Failure`], the result of a failed operation on a container.
 
 use crate::{node::Failure, runtime::RuntimeError, secrets::VaultError};
 
@@ -12,8 +12,8 @@ pub(super) fn permanent_failure(reason: impl AsRef<str>) -> Failure {
     Failure { reason: reason.as_ref().into(), is_transient: false }
 }
 
-/// The failure for a secret that cannot be decrypted. It is transient if only the key is missing: another node may
-/// send it, or operators may unlock the secrets with their key shares.
+/// The failure for a secret that cannot be decrypted. It is transient if only the key is missing: another node may send
+/// it, or operators may unlock the secrets by entering their Shamir shares of the key.
 pub(super) fn secret_failure(secret: &str, error: &VaultError) -> Failure {
     let is_transient = matches!(error, VaultError::UnknownKey(_) | VaultError::Locked);
     Failure { reason: format!("{secret}: {error}").into(), is_transient }

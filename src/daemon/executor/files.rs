@@ -60,7 +60,8 @@ impl MountFiles {
         Self { configs_dir: data_dir.join("configs"), secrets_dir: run_dir.join("secrets") }
     }
 
-    /// Writes a container's configs and secrets, in place of earlier ones.
+    /// Writes a container's configs and secrets, in place of earlier ones. `launch` describes the container, `view` has
+    /// the encrypted secrets, and `vault` decrypts them.
     pub(super) async fn write(
         &self,
         launch: &Launch,

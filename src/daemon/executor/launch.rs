@@ -1,6 +1,7 @@
 //! Creates and starts containers. Each step is idempotent, so that a repeated launch continues an earlier attempt.
 //!
-//! A *launch* is the node's instruction to create or start one container, with its spec, name, image and address.
+//! A *launch* is the instruction of this node's state machine to create or start one container, with its spec, name,
+//! image and address in the WireGuard mesh. A *view* is a snapshot of that state machine's state.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -209,7 +210,7 @@ impl Inner {
             has_volumes = true;
         }
         if has_volumes {
-            self.report_local_resources().await;
+            self.report_inventory().await;
         }
         Ok(())
     }
@@ -274,8 +275,8 @@ impl Inner {
         self.until(|view| !should_exist(view, launch)).await;
     }
 
-    /// Resolves when the service is stopped or gets another template. The node neither stops nor replaces a container
-    /// during its launch, so a hook that never ends would hold back both.
+    /// Resolves when the service is stopped or gets another template (container definition). The node neither stops nor
+    /// replaces a container during its launch, so a hook that never ends would hold back both.
     async fn until_stopped_or_updated(&self, launch: &Launch) {
         let template = |view: &View| {
             view.state.services().get(&launch.service).map(|service| service.template.hash)
@@ -300,7 +301,8 @@ impl Inner {
     }
 }
 
-/// Whether the container should still exist. The user's intent may have changed since the node requested the launch.
+/// Whether the container should still exist. The service's desired state (`intent`) may have changed since the node
+/// requested the launch.
 fn should_exist(view: &View, launch: &Launch) -> bool {
     match view.state.services().get(&launch.service).map(|service| service.intent) {
         Some(Intent::Run | Intent::Stop) => true,

@@ -1,5 +1,6 @@
-//! Selects the credentials for image pulls. This node's credential helper for the registry is asked first, if one is
-//! configured. The fallback is the *deployed* credentials, which `fizz up` stored in the cluster.
+//! Selects the credentials for image pulls. This node's Docker credential helper (`docker-credential-*`) for the
+//! registry is asked first, if one is configured. The fallback is the *deployed* credentials, which `fizz up` stored in
+//! the cluster.
 
 use std::collections::BTreeMap;
 

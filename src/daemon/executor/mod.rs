@@ -52,9 +52,9 @@ pub(super) struct ExecutorContext {
     pub(super) node: NodeId,
     /// The runtime.
     pub(super) runtime: Arc<dyn Runtime>,
-    /// The mesh, if this node is in one.
+    /// The WireGuard mesh between the nodes, if this node is in one.
     pub(super) mesh: Option<MeshController>,
-    /// Sends requests to other members.
+    /// Sends requests to other members (the cluster's nodes).
     pub(super) member_context: MemberContext,
     /// Inspects containers.
     pub(super) inspector: Arc<ContainerInspector>,
@@ -62,7 +62,7 @@ pub(super) struct ExecutorContext {
     pub(super) vault: Arc<SharedVault>,
     /// The node's latest view, which has the encrypted secrets.
     pub(super) view: watch::Receiver<Arc<View>>,
-    /// This node's own credential helpers, by registry.
+    /// This node's own Docker credential helpers, by registry.
     pub(super) credential_helpers: BTreeMap<String, String>,
     /// Remembers when images were pulled.
     pub(super) pull_times: Arc<PullTimes>,
@@ -169,7 +169,7 @@ impl Executor {
             Effect::Inspect(container, id) => {
                 let inner = Arc::clone(&self.0);
                 self.0.tasks.spawn("inspect", async move {
-                    // The observer reports a runtime that does not answer.
+                    // If the runtime does not answer, the task that follows its events (`observer`) reports that.
                     if let Ok(observation) = inner.context.inspector.inspect(&id).await {
                         inner.send_event(Event::ContainerObserved(container, observation)).await;
                     }
@@ -247,7 +247,7 @@ impl Inner {
         };
         if result.as_ref().is_err_and(|error| !error.is_transient) {
             // Another program may use the container's name or port. Then the container must move to another node.
-            self.report_local_resources().await;
+            self.report_inventory().await;
         }
         let observation = match id {
             Some(id) => self.context.inspector.inspect(&id).await.ok(),
@@ -286,11 +286,11 @@ impl Inner {
         self.files.remove(container).await
     }
 
-    /// Reports the local resources to the node: volumes, images, and the ports and names that other programs use.
-    async fn report_local_resources(&self) {
+    /// Reports this machine's inventory to the node: volumes, images, and the ports and names that other programs use.
+    async fn report_inventory(&self) {
         // The observer reports a runtime that does not answer.
-        if let Ok(resources) = self.context.inspector.local_resources().await {
-            self.send_event(Event::NodeInventory(resources)).await;
+        if let Ok(inventory) = self.context.inspector.inventory().await {
+            self.send_event(Event::NodeInventory(inventory)).await;
         }
     }
 

@@ -11,8 +11,8 @@ use crate::{
 };
 
 impl Inner {
-    /// Fails if a server does not answer. The failure is transient, so the container stays pending with the reason, and
-    /// the node tries again.
+    /// Fails if a server of the container to create or start (`launch`) does not answer. The failure is transient, so
+    /// the container stays pending with the reason, and the node tries again.
     pub(super) async fn probe_file_servers(&self, launch: &Launch) -> Result<(), Failure> {
         let volumes: Vec<_> = mounted_volumes(&launch.spec, &launch.project).collect();
         let existing = match volumes.iter().any(|volume| volume.external) {

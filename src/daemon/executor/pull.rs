@@ -36,13 +36,13 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 enum Source {
     /// The registry in its name.
     Registry,
-    /// The nodes of the cluster, by this digest.
+    /// The image stores of the cluster's nodes, by this digest.
     Cluster(BlobDigest),
 }
 
 impl Inner {
-    /// Makes sure that a launch's images are present. Returns another reference for the container's image if the
-    /// specified one refers to a different image now.
+    /// Makes sure that the images of the container to create (`launch`) are present. Returns another reference for the
+    /// container's image if the specified one refers to a different image now.
     pub(super) async fn ensure_images(
         self: &Arc<Self>,
         launch: &Launch,

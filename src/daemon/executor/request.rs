@@ -18,7 +18,8 @@ use crate::{
 /// containerd.
 const ANONYMOUS_NAME_CHARS: [usize; 2] = [64, 32];
 
-/// The request to create a container.
+/// The request to create a container. Its `slot` is the replica number, and its `template_hash` identifies the version
+/// of the service's definition.
 pub(super) fn container_request(
     node: NodeId,
     launch: &Launch,

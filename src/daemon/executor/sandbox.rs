@@ -41,7 +41,8 @@ struct DesiredSandbox<'a> {
 }
 
 impl Inner {
-    /// Changes the request for a new container, so that it starts in its network namespace.
+    /// Changes the runtime's request for the container to create (`launch`), so that it starts in its network
+    /// namespace.
     pub(super) async fn put_into_sandbox(
         &self,
         launch: &Launch,
@@ -53,7 +54,7 @@ impl Inner {
         request.networks.clear();
         request.spec.ports.clear();
         request.spec.mac_address = None;
-        // The node's DNS server resolves links.
+        // The node's DNS server resolves Compose's `links`.
         request.spec.links.clear();
         request.spec.external_links.clear();
         request.links.clear();

@@ -1,5 +1,5 @@
-//! The addresses at which the proxy listens. It leaves a port to a service that publishes it, and to any other program
-//! that was there first: that is usually the user's own proxy.
+//! The addresses at which Fizz's HTTP proxy listens. It leaves a port to a service that publishes it, and to any other
+//! program that was there first: that is usually the user's own proxy.
 
 use std::{collections::BTreeMap, io, net::SocketAddr, time::Duration};
 

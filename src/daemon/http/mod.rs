@@ -51,7 +51,7 @@ struct Inner {
     name: NodeName,
     settings: HttpSettings,
     client: proxy::Client,
-    /// The view that the proxy's configuration matches.
+    /// The view (snapshot of this node's state) that the proxy's configuration matches.
     applied: watch::Sender<Option<Arc<View>>>,
     state: Mutex<ProxyState>,
 }

@@ -1,4 +1,4 @@
-//! Opens (decrypts) the stored certificates that the proxy serves, and prepares its answers to ACME challenges.
+//! Opens (decrypts) the stored certificates that the HTTP proxy serves, and prepares its answers to ACME challenges.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -60,7 +60,8 @@ impl ServedCertificates {
         Self { vault, inputs: None, current, opened: BTreeMap::new() }
     }
 
-    /// The certificates of a view. `None`: this node lacks a key to open them, and the proxy keeps those that it has.
+    /// The certificates of a view (a snapshot of this node's state). `None`: this node lacks a key to open them, and
+    /// the proxy keeps those that it has.
     pub(super) async fn update(
         &mut self,
         view: &Arc<View>,
@@ -86,7 +87,8 @@ struct Opener {
 }
 
 impl Opener {
-    /// Opens the certificates that are not `known`. Fails only if the secrets are locked, or a cluster key is missing.
+    /// Opens the certificates that are not `known`. Fails only if the secrets are locked (`fizz secret lock`), or a
+    /// cluster key is missing.
     fn open_all(
         &self,
         inputs: &Inputs,

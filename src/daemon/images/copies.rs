@@ -1,4 +1,5 @@
 //! Fetches the deployed images of which this node must keep a copy, so that they survive the node that built them.
+//! These are images that the cluster stores itself, without a registry server.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -13,7 +14,7 @@ use crate::{
     registry::Registry,
 };
 
-/// The shortest time between two looks at the state.
+/// The shortest time between two checks of the replicated state.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The time before an image that could not be fetched is tried again.

@@ -1,4 +1,5 @@
-//! Removes images that nothing needs: those of the cluster after a day, pulled ones after `images.keep`.
+//! Removes images that nothing needs: those that the cluster stores itself after a day, pulled ones after
+//! `images.keep`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -98,12 +99,14 @@ impl ImageCollector {
         Ok(())
     }
 
-    /// The ids of the engine's images that containers, deployments or their past versions use.
+    /// The ids of the runtime's images that containers use, or the templates (container definitions) of deployed
+    /// services and of their past versions.
     async fn needed_ids(&self, view: &View) -> Result<BTreeSet<ImageId>, RuntimeError> {
         let mut references = BTreeSet::new();
         for template in retained_templates(&view.state) {
-            let pin = template.image.as_ref().filter(|pin| !ClusterImage::is_claimed_by(pin));
-            references.extend(pin.map(ToString::to_string));
+            let pinned_image =
+                template.image.as_ref().filter(|id| !ClusterImage::is_claimed_by(id));
+            references.extend(pinned_image.map(ToString::to_string));
             let definition = serde_json::from_str::<Definition>(&template.definition);
             references.extend(definition.ok().map(|definition| definition.image));
         }

@@ -1,4 +1,4 @@
-//! The context of requests to and from other members.
+//! Handles to the parts of the daemon that requests to and from other members (the cluster's nodes) need.
 
 use std::sync::Arc;
 
@@ -19,22 +19,25 @@ use crate::{
 pub(in crate::daemon) struct MemberContext {
     /// The node's identity and keys, and the replicated state.
     pub(in crate::daemon) admin: Arc<ClusterAdmin>,
-    /// Sends events to the node.
+    /// Sends events to this node's state machine.
     pub(in crate::daemon) events: mpsc::Sender<Event>,
-    /// The mesh of this node, if it has one.
+    /// This node's part of the WireGuard mesh, if it has one.
     pub(in crate::daemon) mesh: Option<MeshController>,
     /// The HTTP proxy of this node.
     pub(in crate::daemon) http: HttpController,
-    /// The volumes and data paths of this node.
+    /// The volumes and bind-mounted paths of this node.
     pub(in crate::daemon) volumes: Arc<VolumeStore>,
-    /// The images of the cluster on this node.
+    /// This node's copies of the images that the cluster stores itself.
     pub(in crate::daemon) images: NodeImages,
 }
 
 impl MemberContext {
-    /// Sends a request to the node.
-    pub(in crate::daemon) async fn execute(&self, request: Request) -> Result<Response, Refusal> {
-        self.admin.execute(request).await
+    /// Sends a request to this node's state machine, and waits for the response.
+    pub(in crate::daemon) async fn ask_local_node(
+        &self,
+        request: Request,
+    ) -> Result<Response, Refusal> {
+        self.admin.ask_local_node(request).await
     }
 
     /// The public keys of which one must have signed the binary of an upgrade. If there are none, no signature is
@@ -54,7 +57,7 @@ impl MemberContext {
         living.map(|(id, _)| *id).filter(|id| *id != view.me).collect()
     }
 
-    /// Sends an event to the node.
+    /// Sends an event to this node's state machine.
     pub(super) async fn send_event(&self, event: Event) {
         // This fails only if the node has stopped.
         let _ = self.events.send(event).await;

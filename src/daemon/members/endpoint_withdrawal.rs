@@ -19,7 +19,7 @@ use crate::{
 struct WithdrawalRequest(u128);
 
 impl MemberContext {
-    /// Waits until neither this node nor any other living node routes clients to a container.
+    /// Waits until neither this node nor any other node that is not dead routes clients to a container.
     pub(in crate::daemon) async fn withdraw_endpoint(&self, container: ContainerId) {
         let withdrawn = self.until_withdrawn(container);
         let missing = match self.mesh {
@@ -31,7 +31,7 @@ impl MemberContext {
                 )
                 .await
             }
-            // Without a mesh, no other node reaches the container.
+            // Without a WireGuard mesh, no other node reaches the container.
             None => usize::from(!is_in_time(withdrawn).await),
         };
         if missing != 0 {
@@ -51,7 +51,7 @@ impl MemberContext {
     }
 }
 
-/// Serves a member that is about to stop a container.
+/// Serves another node that is about to stop a container.
 pub(super) async fn serve(context: &MemberContext, mut stream: SecureStream) -> Result<(), String> {
     let WithdrawalRequest(container) = receive(&mut stream).await?;
     confirm(&mut stream, context.until_withdrawn(ContainerId(container))).await

@@ -1,4 +1,5 @@
-//! Joins a cluster: the side of the joining node, and the side of its introducer.
+//! Joins a cluster: the side of the joining node, and the side of its *introducer*, the member (a node already in the
+//! cluster) that it contacts.
 //!
 //! The joining node introduces itself to a member. That member admits it by a write to the replicated state, so that
 //! all members know it, and only then sends it the cluster's keys and the whole state. The joining node stores all of
@@ -32,7 +33,8 @@ pub(super) enum JoinCredential {
     Secret(ClusterSecret),
 }
 
-/// Admits a joining node, and sends it the keys and the state.
+/// Admits a joining node, and sends it the keys and the state. `prelude` is the stream's unencrypted header, which
+/// names the token or secret that the node has.
 pub(super) async fn introduce(
     context: &MemberContext,
     mut stream: SecureStream,
@@ -53,10 +55,10 @@ pub(super) async fn introduce(
     let admin = &context.admin;
     let credentials = admin.credentials().ok_or("this node is in no cluster")?;
     let (id, name) = (credentials.id.0, credentials.name.clone());
-    let vault = admin.stored_vault().map_err(|error| error.to_string())?;
-    let welcome = Welcome::new(id, name, &admin.keys(), &vault);
+    let secrets_key_file = admin.stored_vault().map_err(|error| error.to_string())?;
+    let welcome = Welcome::new(id, name, &admin.keys(), &secrets_key_file);
     sync::send(&mut stream, &JoinResponse::Welcome(welcome)).await?;
-    // The view includes the write that admitted the node, as that request was answered.
+    // This snapshot includes the write that admitted the node, as that request was answered.
     let state = admin.state();
     sync::send_state(&mut stream, peer.id, &state, &Default::default(), true).await?;
     // The node confirms that it has stored everything.
@@ -109,7 +111,7 @@ async fn admit(
         address,
         admission,
     };
-    match admin.execute(Request::Admit(Box::new(request))).await {
+    match admin.ask_local_node(Request::Admit(Box::new(request))).await {
         Ok(_) => Ok(()),
         Err(refusal) => Err(refusal.to_string()),
     }
@@ -163,10 +165,11 @@ pub(super) async fn join(
         ));
     }
     let updates = receive_state(&mut stream, writer, admin.clock().now().wall).await?;
-    let (id, vault) = (ClusterId(welcome.cluster), welcome.vault());
+    let (id, secrets_key_file) = (ClusterId(welcome.cluster), welcome.vault());
     let credentials = Credentials { id, name: name.clone(), keys };
     let data_dir = admin.config().data_dir.clone();
-    let create = move || Store::create_joined(&data_dir, &credentials, &vault, writer, &updates);
+    let create =
+        move || Store::create_joined(&data_dir, &credentials, &secrets_key_file, writer, &updates);
     let created = crate::daemon::tasks::blocking(create).await;
     created.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
     // The introducer may have closed the stream already.

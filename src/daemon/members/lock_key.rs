@@ -1,5 +1,5 @@
-//! Fetches the key that the cluster's secrets are locked with. It is on no disk, so a node that starts asks the other
-//! members.
+//! Fetches the key that the cluster's secrets are locked with (`fizz secret lock`). It is on no disk, so a node that
+//! starts asks the other members (the cluster's nodes).
 
 use std::{collections::BTreeSet, time::Duration};
 

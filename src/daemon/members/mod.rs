@@ -1,4 +1,5 @@
-//! Communication with the other members: datagrams for short and frequent messages, streams for long ones.
+//! Communication with the other members (the cluster's nodes): UDP datagrams for short and frequent messages, encrypted
+//! TCP streams for long ones.
 //!
 //! Both use one port. A datagram that cannot be sent or queued is dropped; anti-entropy repairs the loss.
 
@@ -50,7 +51,8 @@ const STREAMS_MAX: usize = 256;
 /// The limit of concurrent requests of this node to other members.
 const REQUESTS_MAX: usize = 16;
 
-/// The limit of locks whose keys are fetched concurrently. There is more than one only after a partition.
+/// The limit of concurrent fetches of lock keys: the keys, on no disk, with which `fizz secret lock` encrypts the
+/// secrets. There is more than one only after a partition.
 const LOCK_KEYS_MAX: usize = 8;
 
 /// The length of the kernel's queue of connections that are not accepted yet.
@@ -92,8 +94,8 @@ pub(super) struct MemberListener {
     listeners: Vec<TcpListener>,
 }
 
-/// Opens the sockets for datagrams and streams. If the node has an address in the mesh, it also accepts streams there,
-/// so that members can reach it behind a NAT.
+/// Opens the sockets for datagrams and streams. If the node has an address in the WireGuard mesh, it also accepts
+/// streams there, so that members can reach it behind a NAT.
 pub(super) async fn open(
     config: &Config,
     mesh_address: Option<Ipv6Addr>,
@@ -159,7 +161,7 @@ impl MemberClient {
         }
     }
 
-    /// Fetches state from a member and passes it to the node.
+    /// Fetches state from a member and passes it to this node's state machine.
     pub(super) fn fetch(&self, fetch: Fetch) {
         let context = self.context.clone();
         self.requests.spawn("fetch", async move {
@@ -175,7 +177,7 @@ impl MemberClient {
         });
     }
 
-    /// Decrypts one of the cluster's keys, and stores it.
+    /// Decrypts the cluster's key of an epoch (a generation of keys), and stores it.
     pub(super) fn unwrap_key(&self, epoch: Epoch, sealed: Arc<SealedSecret>) {
         let context = self.context.clone();
         self.requests.spawn("unwrap", async move {
@@ -195,7 +197,7 @@ impl MemberClient {
         self.lock_key_fetches.spawn("lock key", async move { context.fetch_lock_key(lock).await });
     }
 
-    /// Opens the vault of the cluster's secrets.
+    /// Loads the private key that decrypts the cluster's secrets into the vault, which holds it in memory.
     pub(super) fn open_vault(&self, opened: OpenVault) {
         let context = self.context.clone();
         self.requests.spawn("vault", async move {

@@ -1,5 +1,6 @@
-//! Confirms the claim to a certificate's order with all members. An authority may send its challenge to any node, so
-//! the proxies of all must be able to answer it first.
+//! Confirms with all members (the cluster's nodes) that they know this node's *claim*: its lease on the ACME order of a
+//! certificate. A certificate authority may send its challenge to any node, so the HTTP proxies of all must be able to
+//! answer it first.
 
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -32,7 +33,7 @@ fn account_version(view: &View) -> Option<u128> {
 }
 
 impl ClaimRequest {
-    /// Whether a view has the claim, its account and a route for its host.
+    /// Whether a view (a snapshot of a node's state) has the claim, its account and a route for its host.
     fn is_known_in(&self, view: &View) -> bool {
         let Ok(host) = self.host.parse() else { return false };
         let record = view.state.certificates().get(&CertificateId::managed(&host));

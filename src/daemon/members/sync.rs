@@ -1,4 +1,5 @@
-//! Transfers state by stream, for members that lack more than fits into datagrams.
+//! Sends the replicated state over a TCP stream, for members (the cluster's nodes) that lack more writes than fit into
+//! UDP datagrams.
 //!
 //! The sender streams one durable snapshot of the state, so the version vector at its end covers exactly the writes
 //! before it. The receiver applies the batches one by one, and a slow receiver slows the sender down.
@@ -72,7 +73,7 @@ pub(super) async fn serve(
     let seen = sync_request.version_vector().map_err(|error| error.to_string())?;
     if let Some(writer) = sync_request.rejoin_as() {
         let readmission = Request::Readmit(peer.id, writer);
-        if let Err(refusal) = context.admin.execute(readmission).await {
+        if let Err(refusal) = context.admin.ask_local_node(readmission).await {
             return send(&mut stream, &SyncResponse::Refused(refusal.to_string())).await;
         }
     }
@@ -82,7 +83,7 @@ pub(super) async fn serve(
 }
 
 /// Sends a member all writes of a state that its version vector `seen` does not cover. `is_full` ends the exchange with
-/// an inventory of the state instead of a version vector.
+/// an inventory (the ids of all live writes) instead of only a version vector.
 pub(super) async fn send_state(
     stream: &mut SecureStream,
     peer: NodeId,

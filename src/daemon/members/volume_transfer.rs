@@ -1,4 +1,5 @@
-//! Copies volumes between members. Each *pass*, one run of rsync over a volume, has its own stream:
+//! Copies volumes between members (the cluster's nodes). Each *pass*, one run of rsync over a volume, has its own TCP
+//! stream:
 //!
 //! ```text
 //! sender     Offer             rsync's options   rsync's bytes
@@ -45,7 +46,7 @@ struct PassOffer {
     began_ms: u64,
     /// Whether nothing writes to the files during the pass, so that it completes the copy.
     is_last: bool,
-    /// The time of the receiver's standby copy in the sender's record.
+    /// The time of the receiver's standby copy (a periodic copy, kept for failover) in the sender's record.
     standby_copy_ms: Option<u64>,
 }
 
@@ -56,7 +57,7 @@ pub(in crate::daemon) struct Source {
     pub(in crate::daemon) facts: VolumeFacts,
 }
 
-/// A pass over the volumes of a group.
+/// A pass over a group of volumes that move together.
 pub(in crate::daemon) struct OutgoingPass<'a> {
     pub(in crate::daemon) to: NodeId,
     pub(in crate::daemon) began: WallTime,
@@ -74,7 +75,7 @@ impl MemberContext {
         volume: &str,
     ) -> Result<(), String> {
         let offered = self.offer(to, &Offer { volume: volume.to_owned(), pass: None }).await;
-        offered.map(drop).map_err(self.on_node(to))
+        offered.map(drop).map_err(self.prefix_with_node_name(to))
     }
 
     /// Sends a pass over a volume. Errors name the node that has them.
@@ -83,7 +84,8 @@ impl MemberContext {
         source: &Source,
         pass: &OutgoingPass<'_>,
     ) -> Result<Outcome, String> {
-        let (here, there) = (self.on_node(self.admin.view().me), self.on_node(pass.to));
+        let (local_error, remote_error) =
+            (self.prefix_with_node_name(self.admin.view().me), self.prefix_with_node_name(pass.to));
         let offer = PassOffer {
             facts: source.facts.clone(),
             began_ms: pass.began.0,
@@ -91,24 +93,28 @@ impl MemberContext {
             standby_copy_ms: self.standby_copy(&source.volume, pass.to).map(|time| time.0),
         };
         let offer = Offer { volume: source.volume.clone(), pass: Some(offer) };
-        let mut stream = self.offer(pass.to, &offer).await.map_err(&there)?;
+        let mut stream = self.offer(pass.to, &offer).await.map_err(&remote_error)?;
         let run_dir = &self.admin.config().run_dir;
         let sender = rsync::Sender::start(&source.path, source.facts.is_directory, run_dir).await;
-        let sender = sender.map_err(&here)?;
-        send(&mut stream, &sender.receiver_options).await.map_err(&there)?;
+        let sender = sender.map_err(&local_error)?;
+        send(&mut stream, &sender.receiver_options).await.map_err(&remote_error)?;
         let sent = sender.run(&mut stream, pass.sent_bytes).await;
-        let sent = sent.map_err(|error| there(format!("the copy has broken off: {error}")))?;
+        let sent =
+            sent.map_err(|error| remote_error(format!("the copy has broken off: {error}")))?;
         // Only the receiver's answer has the reason for a failure on its side.
-        match (read_answer(&mut stream).await.map_err(&there), sent.map_err(&here)) {
+        match (read_answer(&mut stream).await.map_err(&remote_error), sent.map_err(&local_error)) {
             (Err(why), Ok(_)) | (Ok(()), Err(why)) => Err(why),
             (Err(received), Err(sent)) => Err(format!("{received}; {sent}")),
-            (Ok(()), Ok(Outcome::Partial(why))) => Ok(Outcome::Partial(here(why))),
+            (Ok(()), Ok(Outcome::Partial(why))) => Ok(Outcome::Partial(local_error(why))),
             (Ok(()), Ok(outcome @ (Outcome::Complete | Outcome::Vanished))) => Ok(outcome),
         }
     }
 
     /// Prefixes an error with the node that has it.
-    pub(in crate::daemon) fn on_node(&self, node: NodeId) -> impl Fn(String) -> String + use<> {
+    pub(in crate::daemon) fn prefix_with_node_name(
+        &self,
+        node: NodeId,
+    ) -> impl Fn(String) -> String + use<> {
         let name = self.admin.view().name_of(node);
         move |why| format!("on {name}: {why}")
     }
@@ -132,7 +138,7 @@ impl MemberContext {
         record.is_some_and(|record| record.owner == sender && record.is_copied_to(view.me))
     }
 
-    /// Waits until a condition on the node's view holds.
+    /// Waits until a condition on the node's view (the snapshot of its state) holds.
     async fn until(&self, condition: impl Fn() -> bool) {
         while !condition() {
             // The timeout covers a view that was published just before the wait.

@@ -1,4 +1,4 @@
-//! Attaches this node's containers to the mesh: a veth pair for each, and their common gateway.
+//! Attaches this node's containers to the WireGuard mesh: a veth pair for each, and their common gateway.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,7 +30,7 @@ pub(super) struct Attachment {
     pub(super) container: ContainerId,
     /// The path of its network namespace.
     pub(super) namespace: PathBuf,
-    /// The cookie of its network namespace, if the kernel supports cookies.
+    /// The cookie of its network namespace (the kernel's id for it, `SO_NETNS_COOKIE`), if the kernel supports cookies.
     netns_cookie: Option<u64>,
 }
 
@@ -111,7 +111,8 @@ impl Attachments {
         Ok(())
     }
 
-    /// The attached containers that still have their addresses, with the view in which they have them.
+    /// The attached containers that still have their addresses, with the view (snapshot of this node's state) in which
+    /// they have them.
     pub(super) fn current(
         &self,
         view: &watch::Receiver<Arc<View>>,

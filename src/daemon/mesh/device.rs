@@ -1,4 +1,5 @@
-//! The mesh's WireGuard device, in the kernel or in a process, and its key.
+//! This node's WireGuard device, in the kernel or in a userspace process, and its key. The devices of all nodes form
+//! the *mesh*, the cluster's overlay network.
 
 use std::{
     net::SocketAddr,
@@ -63,7 +64,7 @@ impl MeshDevice {
             Device::Userspace(_) => Device::Kernel,
         };
         other.remove(host, MESH).await?;
-        // Packets to other members may use another link than the default route.
+        // Packets to other nodes may use another link than the default route.
         let advertised = config.cluster.advertise.map(|address| address.ip());
         let outbound_mtu = host::outbound_mtu(host, advertised).await?;
         let default_mtu = outbound_mtu.saturating_sub(WIREGUARD_BYTES).max(MTU_BYTES_MIN);
@@ -93,7 +94,8 @@ impl MeshDevice {
         self.key().secret.public()
     }
 
-    /// Renews the device's key if it belongs to an older epoch of the cluster's keys. Returns whether it did.
+    /// Renews the device's key if it belongs to an older epoch (generation) of the cluster's keys. Returns whether it
+    /// did.
     pub(super) async fn renew_key(&self, key_epoch: Epoch) -> bool {
         if key_epoch <= self.key().epoch {
             return false;

@@ -1,4 +1,5 @@
-//! WireGuard endpoints: this node's own, the choice among a peer's, and the report for the other members.
+//! WireGuard endpoints: this node's own, the choice among a peer's, and the report for the other members (the cluster's
+//! nodes). The *mesh* is the overlay network that the WireGuard devices of all nodes form.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,11 +17,11 @@ use crate::{
     topology::{AddressPlan, Mesh, Peer},
 };
 
-/// The largest number of endpoints that a node announces.
+/// The largest number of endpoints that a node advertises.
 const OWN_ENDPOINTS_MAX: usize = 8;
 
 /// How long an endpoint is tried before the next: WireGuard sends the first packet of a handshake every five seconds
-/// (the paper, section 6.4).
+/// (the WireGuard paper, section 6.4).
 const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// How long the first handshake with a peer may take. If both nodes are behind a NAT, the peer counts as unreachable at
@@ -60,7 +61,7 @@ pub(super) fn own_endpoints(
 /// What this node reports about its peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PeerReport {
-    /// The endpoints of the peers that this node sees at an endpoint that they do not announce.
+    /// The endpoints of the peers that this node sees at an endpoint that they do not advertise.
     pub(super) observed_endpoints: BTreeMap<NodeId, SocketAddr>,
     /// The peers that are alive and that this node cannot reach.
     pub(super) peers_without_direct_path: BTreeSet<NodeId>,
@@ -131,7 +132,7 @@ impl PeerStates {
                 .extend(observed_endpoint.map(|endpoint| (peer.node, endpoint)));
             state.is_unreachable = unreachable.contains(&peer.node);
             let has_no_path = if state.is_unreachable {
-                // After its return it has as much time as a new peer.
+                // Once it is reachable again, it has as much time as a new peer.
                 (state.tracked_since, state.last_heard) =
                     (now, state.last_heard.filter(|_| is_live));
                 had_no_path
@@ -148,8 +149,8 @@ impl PeerStates {
         Some(report)
     }
 
-    /// Whether no peer needs frequent checks: each was heard, is unreachable for all members, or has been silent for
-    /// long.
+    /// Whether no peer needs frequent checks: each has sent traffic, is unreachable for all members, or has been silent
+    /// for long.
     pub(super) fn are_settled(&self) -> bool {
         let is_new = |state: &PeerState| state.tracked_since.elapsed() < NEW_PEER_PERIOD;
         let is_settled = |state: &PeerState| {
@@ -173,8 +174,8 @@ async fn send_echo_request(from: Ipv6Addr, to: Ipv6Addr, node: NodeId) {
 }
 
 impl PeerState {
-    /// The state of a new peer. One that completed a handshake before this daemon started counts as heard, unless the
-    /// last report says that there is no path to it (`had_no_path`).
+    /// The state of a new peer. One that completed a handshake before this daemon started counts as having sent
+    /// traffic, unless the last report says that there is no path to it (`had_no_path`).
     fn new(peer: &Peer, status: &PeerStatus, had_no_path: bool, now: Instant) -> Self {
         Self {
             tracked_since: now,
@@ -225,8 +226,8 @@ impl PeerState {
     ) -> Option<SocketAddr> {
         let has_changed = self.endpoints != peer.endpoints;
         let previous = std::mem::replace(&mut self.endpoints, peer.endpoints.clone());
-        // The current endpoint is outdated only if it was announced and is no longer. One that the device has learned
-        // from packets stays.
+        // The current endpoint is outdated only if the peer advertised it and no longer does. One that the device has
+        // learned from packets stays.
         let is_outdated = |endpoint: SocketAddr| {
             previous.contains(&endpoint) && !peer.endpoints.contains(&endpoint)
         };

@@ -1,4 +1,4 @@
-//! The errors of the mesh controller.
+//! The errors of the controller of the WireGuard mesh.
 
 use super::ingress::IngressProgramsError;
 use crate::{

@@ -1,4 +1,5 @@
-//! The firewall's tables: network isolation in the mesh, and the published ports that the eBPF programs do not forward.
+//! Fizz's nftables tables: network isolation in the WireGuard mesh, and the published ports that the eBPF programs do
+//! not forward.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -67,8 +68,8 @@ impl FirewallTables {
     }
 }
 
-/// The desired rules. `member_ports`: the ports for traffic between members. `pools`: all published ports. `published`:
-/// those that the firewall forwards. `links`: all links of the host.
+/// The desired rules. `member_ports`: the ports for Fizz's own traffic between nodes. `pools`: all published ports,
+/// with their backends. `published`: those that the firewall forwards. `links`: all links of the host.
 pub(super) fn desired_rules(
     member_ports: &BTreeSet<(Protocol, u16)>,
     view: &View,

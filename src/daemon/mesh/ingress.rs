@@ -1,4 +1,6 @@
-//! This node's published ports. eBPF programs forward them if the kernel accepts the programs, else the firewall does.
+//! This node's published ports, which forward to replicas anywhere in the WireGuard mesh. eBPF programs forward them if
+//! the kernel accepts the programs, else the firewall does. A *pool* is the set of backends of one port. `member_ports`
+//! are the ports of Fizz's own traffic between nodes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -51,7 +53,7 @@ pub(super) struct IngressPrograms {
     programs: Option<Ingress>,
     host_netns_cookie: u64,
     port_conflicts: PortConflicts,
-    /// The backends that the programs have ejected, as last reported.
+    /// The backends that the programs have ejected (taken out of rotation after failed connections), as last reported.
     ejected: BTreeMap<SocketAddr, BackendHealth>,
     /// Why the programs could not be loaded or updated.
     degraded: Option<String>,
@@ -169,7 +171,7 @@ impl IngressPrograms {
         };
         let result = programs.attach(&attach_points).and_then(|()| programs.apply(&desired));
         if let Err(error) = result {
-            // Incomplete programs would be worse than none, so the firewall forwards all ports from the next pass on.
+            // Incomplete programs would be worse than none, so the firewall forwards all ports from the next update on.
             *self = Self::without_programs(&error.to_string());
             Ingress::remove()?;
             return Err(error.into());
@@ -315,8 +317,8 @@ fn ingress_health(health: BackendHealth) -> IngressHealth {
     }
 }
 
-/// Loads the programs. Also returns the cookie of the host's network namespace, and whether the programs for sockets
-/// could not be attached.
+/// Loads the programs. Also returns the cookie (the kernel's id) of the host's network namespace, and whether the
+/// programs for sockets could not be attached.
 fn load_programs() -> Result<(Ingress, u64, bool), IngressError> {
     let mut programs = Ingress::open(FLOWS_MAX)?;
     let host_netns_cookie = host::netns_cookie()

@@ -1,6 +1,6 @@
-//! The mesh controller of this node: makes the kernel, the firewall and DNS match the replicated state. Each of these
-//! has a module: the WireGuard [device] with its key, the [attachments] of containers, the [firewall], the published
-//! ports ([ingress]) and [dns].
+//! The controller of this node's part of the *mesh*, the WireGuard overlay network between all nodes. It makes the
+//! kernel, the firewall and DNS match the replicated state. Each of these has a module: the WireGuard [device] with its
+//! key, the [attachments] of containers, the [firewall], the published ports ([ingress]) and [dns].
 //!
 //! It is level-triggered: on each change, and periodically, the whole desired configuration is applied, and only
 //! differences are changed. A restarted daemon adopts the existing configuration, so that containers lose no packets.
@@ -85,7 +85,7 @@ struct Inner {
     host: Arc<Namespace>,
     device: MeshDevice,
     attachments: Attachments,
-    /// The ports for traffic between members.
+    /// The ports for Fizz's own traffic between members (the cluster's nodes).
     member_ports: BTreeSet<(Protocol, u16)>,
     /// The configured ingress driver.
     ingress_driver: IngressDriver,
@@ -141,7 +141,7 @@ impl MeshController {
         Ok(Some(Self(Arc::new(inner))))
     }
 
-    /// The mesh configuration for the node.
+    /// The mesh configuration for this node's state machine.
     pub(super) fn config(&self, advertised: Option<SocketAddr>) -> MeshConfig {
         MeshConfig {
             plan: self.0.plan,
@@ -205,7 +205,8 @@ impl MeshController {
         tokio::join!(self.run_loop(view, &events, tasks, &stop), ingress_health, ip_families);
     }
 
-    /// Applies changes of the state, and reports changes of the underlay to the node.
+    /// Applies each new view (snapshot of this node's state), and reports changes of the underlay (the physical
+    /// network) to the node.
     async fn run_loop(
         &self,
         mut views: watch::Receiver<Arc<View>>,
@@ -387,7 +388,7 @@ impl MeshController {
     }
 }
 
-/// The epoch of the cluster's newest key that this node's record has.
+/// The epoch (generation) of the cluster's newest key that this node's record has.
 fn key_epoch(view: &View) -> Epoch {
     let record = view.state.nodes().get(&view.me);
     record.map_or(Epoch(0), |node| Epoch(node.key_epoch))

@@ -23,8 +23,8 @@ pub(super) struct PortConflicts {
 /// A program that listens on a published port.
 struct PortHolder {
     program: String,
-    /// Whether it is the runtime, which publishes the port for a container of Fizz that a container in the mesh will
-    /// replace.
+    /// Whether it is the runtime, which publishes the port for a container of Fizz that a container in the WireGuard
+    /// mesh will replace.
     is_runtime: bool,
     /// When it was found to have stopped listening.
     stopped_at: Option<Instant>,
@@ -48,8 +48,9 @@ impl PortConflicts {
     }
 
     /// Finds the programs that listen on newly published ports, which is logged once, and checks whether known ones
-    /// still do. `member_ports`: the ports for traffic between members. `runtime_ports`: see [`runtime_ports`].
-    /// `ignores_loopback`: whether to ignore programs that listen at a loopback address only.
+    /// still do. `pools`: the published ports with their backends. `member_ports`: the ports of Fizz's own traffic
+    /// between nodes. `runtime_ports`: see [`runtime_ports`]. `ignores_loopback`: whether to ignore programs that
+    /// listen at a loopback address only.
     pub(super) async fn update(
         &mut self,
         pools: &BTreeMap<PublishedPort, Pool>,

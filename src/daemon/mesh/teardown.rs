@@ -1,5 +1,5 @@
-//! Removes the mesh from a host. Its configuration stays in the kernel when the daemon stops, for the next daemon, so
-//! it must be removed explicitly.
+//! Removes the WireGuard mesh from a host. Its configuration stays in the kernel when the daemon stops, for the next
+//! daemon, so it must be removed explicitly.
 
 use tracing::{info, warn};
 
@@ -28,7 +28,7 @@ pub(in crate::daemon) async fn remove_stale_mesh(config: &Config) {
     }
 }
 
-/// Removes the mesh's device, in the kernel or in a process, and its tables and programs. Containers keep
+/// Removes the mesh's device, in the kernel or in a process, and its nftables tables and eBPF programs. Containers keep
 /// their links, but reach nothing through them.
 pub(in crate::daemon) async fn remove_mesh(config: &Config) -> Result<(), MeshError> {
     let host = Namespace::current()?;

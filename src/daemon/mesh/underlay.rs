@@ -1,5 +1,5 @@
-//! The underlay of the mesh: this machine's addresses, the peers' endpoints and the device's key. Changes are passed to
-//! the node, which publishes them.
+//! The underlay (physical network) of the WireGuard mesh: this machine's addresses, the peers' endpoints and the
+//! device's key. Changes are passed to this node's state machine, which publishes them.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -19,7 +19,7 @@ use crate::{
     topology::{AddressPlan, Mesh},
 };
 
-/// The interval of checking the peers: while one of them is not settled, and otherwise.
+/// The interval of checking the peers: short while a new or moved peer has not answered yet, and long otherwise.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(5);
 

@@ -4,7 +4,8 @@
 //! times of image pulls. A commit batches the writes of many events, and is synced to disk before it returns.
 //!
 //! An *incarnation* is one run of the node, from a start to the next stop or restart. The *view* is the snapshot of the
-//! node's state that the API and other tasks read. The *vault* encrypts the cluster's secrets with an age identity.
+//! node's state that the API and other tasks read. The *vault* encrypts the cluster's secrets with its *identity*, a
+//! private key of the age encryption format.
 
 mod error;
 mod tables;
@@ -241,7 +242,7 @@ impl Store {
     }
 
     /// Whether the node's view has writes that are not durable, as on a full disk. Such writes must not be sent to
-    /// other members.
+    /// other nodes.
     pub(super) fn has_uncommitted_view(&self) -> bool {
         self.has_uncommitted_view.load(Ordering::SeqCst)
     }

@@ -27,11 +27,12 @@ pub(super) type LocalTable<'a> = Table<'a, &'static str, &'static [u8]>;
 
 /// The id of the cluster that this node is in.
 pub(super) const CLUSTER_ID: &str = "cluster-id";
-/// The cluster's keys, with their epochs.
+/// The cluster's keys, with their epochs (generations).
 pub(super) const KEYS: &str = "keys";
-/// The age identity that encrypts secrets. Only earlier releases store it here.
+/// The private key (an identity of the age encryption format) that encrypts secrets. Only earlier releases store it
+/// here.
 pub(super) const VAULT: &str = "vault";
-/// The number of the node's last incarnation.
+/// The number of the node's last incarnation: one run, from a start to the next stop or restart.
 pub(super) const INCARNATION: &str = "life";
 /// The id with which this node writes to the replicated state.
 pub(super) const WRITER_ID: &str = "replica";

@@ -1,4 +1,5 @@
-//! Why a stream could not be opened. The initiator gets advice for its user, the responder a line for its log.
+//! Why an encrypted TCP stream between two nodes could not be opened. The initiator gets advice for its user, the
+//! responder a line for its log.
 
 use std::io;
 
@@ -56,7 +57,7 @@ pub enum DialProblem {
         "the node there is of another cluster: check the address, or get a token of that cluster"
     )]
     OtherCluster,
-    /// The node does not have the cluster's key of this epoch.
+    /// The node does not have the cluster's key of this epoch (generation).
     #[error(
         "the node there does not know key {0} of the cluster, as keys were changed: to join, get a new token \
          from `fizz token create`"
@@ -111,7 +112,7 @@ pub enum DialProblem {
 /// Why a stream that another node opened was not accepted.
 #[derive(Debug, thiserror::Error)]
 pub enum AcceptError {
-    /// The prelude is not valid, or is of an unknown version.
+    /// The prelude (the stream's unencrypted header) is not valid, or is of an unknown version.
     #[error(transparent)]
     Prelude(#[from] PreludeError),
     /// The initiator was refused, and was told the reason.

@@ -1,4 +1,5 @@
-//! The handshake of a stream: a prelude, three messages of Noise, and a proof of identity from each side.
+//! The handshake of an encrypted TCP stream between nodes: an unencrypted header (the *prelude*), three messages of the
+//! Noise protocol, and a *proof* of identity from each side: a signature by the node's key.
 //!
 //! `Noise_XXpsk0_25519_ChaChaPoly_SHA256` (Noise revision 34; the prelude is its prologue). With `psk0`, the pre-shared
 //! key already authenticates the first message, so the responder knows before it answers whether the initiator has the
@@ -233,8 +234,8 @@ fn finish_handshake(noise: HandshakeState) -> Result<(TransportState, Vec<u8>), 
     Ok((noise.into_transport_mode()?, hash))
 }
 
-/// Snow's own algorithms, but with the random numbers that the rest of Fizz uses. Snow's feature for random numbers
-/// would link one more version of `getrandom`.
+/// The algorithms of `snow`, the Noise library, but with the random numbers that the rest of Fizz uses. Snow's feature
+/// for random numbers would link one more version of `getrandom`.
 struct Resolver;
 
 struct SystemRandom;

@@ -1,4 +1,5 @@
-//! Messages in a stream. Each is encoded by postcard, and preceded by its length in four bytes.
+//! Messages in a stream between two nodes. Each is encoded by postcard (a binary serde format), and preceded by its
+//! length in four bytes.
 //!
 //! A stream has one reader and one writer, which handle one message after the other. If the future of a read or write
 //! is dropped, part of a message may be left, so the stream must be dropped, too.

@@ -43,8 +43,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 /// How many addresses of a host name are tried.
 const ADDRESSES_MAX: usize = 8;
 
-/// Opens a stream to an address (`HOST:PORT`). `psk` is the key for the prelude's credential. `expected` is the node
-/// that must answer there, if that is known.
+/// Opens a stream to an address (`HOST:PORT`). `prelude` is the stream's unencrypted header, and `psk` the pre-shared
+/// key for the credential that it names. `expected` is the node that must answer there, if that is known.
 pub async fn connect(
     address: &str,
     prelude: Prelude,

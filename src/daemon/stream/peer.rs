@@ -1,4 +1,4 @@
-//! The node at the other end of a stream.
+//! The node at the other end of an encrypted TCP stream.
 
 use crate::model::NodeId;
 
@@ -7,6 +7,6 @@ use crate::model::NodeId;
 pub struct Peer {
     /// The node.
     pub id: NodeId,
-    /// The node's Fizz version, with the newest encoding version that it reads.
+    /// The node's Fizz version, with the newest encoding version (format of the replicated records) that it reads.
     pub version: String,
 }

@@ -5,7 +5,9 @@
 //! magic `fizz` (4) | wire version (1) | purpose (1) | credential's kind (1) | credential
 //! ```
 //!
-//! A credential is a token's public fields (29), or cluster hash (6) and key epoch (4).
+//! A credential is a token's public fields (29), or cluster hash (6) and key epoch (4). The *cluster hash* is a short
+//! hash of the cluster's id. All keys derive from the cluster's *root key*, and each rotation of it begins a new
+//! *epoch*.
 
 use std::fmt;
 
@@ -25,7 +27,7 @@ const CLUSTER_AND_EPOCH_BYTES: usize = 6 + 4;
 /// What a stream is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// To become a member.
+    /// To join the cluster, and so become a member.
     Join,
     /// To exchange state.
     Sync,
@@ -35,9 +37,9 @@ pub enum Purpose {
     WithdrawEndpoint,
     /// To fetch the binary of an upgrade.
     Binary,
-    /// To fetch the key that the cluster's secrets are locked with.
+    /// To fetch the key that the cluster's secrets are locked with (`fizz secret lock`).
     LockKey,
-    /// To wait until the node's HTTP proxy can answer the challenge of a certificate's order.
+    /// To wait until the node's HTTP proxy can answer the ACME challenge of a certificate's order.
     ConfirmOrder,
     /// To send a copy of a volume.
     Volume,
@@ -48,20 +50,20 @@ pub enum Purpose {
 /// The secret that the initiator of a stream knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Credential {
-    /// The secret of a token.
+    /// The secret of a join token.
     Token(TokenFields),
     /// The cluster's own secret, used by a node that is no member yet.
     Secret {
         /// The cluster's hash.
         cluster: ClusterHash,
-        /// The epoch of the root that the key comes from.
+        /// The epoch of the root key that the key comes from.
         epoch: Epoch,
     },
     /// The members' key.
     Member {
         /// The cluster's hash.
         cluster: ClusterHash,
-        /// The epoch of the root that the key comes from.
+        /// The epoch of the root key that the key comes from.
         epoch: Epoch,
     },
 }
@@ -85,7 +87,7 @@ pub enum Refusal {
     /// This node is of another cluster.
     #[error("it is of another cluster")]
     OtherCluster,
-    /// This node does not have that root.
+    /// This node does not have the root key of that epoch.
     #[error("its key is not known here")]
     UnknownEpoch,
     /// This node has too many handshakes under way.
@@ -161,7 +163,7 @@ impl Credential {
         }
     }
 
-    /// The key for this credential, as a member of `cluster` derives it.
+    /// The pre-shared key for this credential, as a member of `cluster` derives it.
     pub fn psk(&self, cluster: ClusterHash, keys: &Keyring) -> Result<Key, Refusal> {
         if self.cluster() != cluster {
             return Err(Refusal::OtherCluster);

@@ -1,4 +1,5 @@
-//! Proofs of identity: a signature over the handshake, which only the holder of a node's key can make.
+//! Proofs of identity: a signature over the Noise handshake of a stream between nodes, which only the holder of a
+//! node's key can make.
 //!
 //! ```text
 //! ed25519 public key (32) | signature (64) | version of fizz, at most 64 printable ASCII characters

@@ -1,4 +1,4 @@
-//! The encrypted stream after the handshake. Its bytes are sent in frames.
+//! The encrypted stream between two nodes, after the handshake of the Noise protocol. Its bytes are sent in frames.
 //!
 //! ```text
 //! length (2) | sealed bytes and tag (length)

@@ -1,9 +1,9 @@
-//! Upgrades this node when its turn comes in an upgrade of the cluster.
+//! Upgrades this node during a rolling upgrade of the cluster's Fizz binary, which handles one node at a time.
 //!
-//! Each node derives whose turn it is from the upgrade's replicated record ([`View::upgrade_step`]). In its turn, a
-//! node fetches the new binary from another member and checks it. Then the daemon stops its node and starts a [trial]:
-//! the new binary runs as a child process until it is ready. Only then does the new binary replace the daemon's
-//! process. Later starts also run it instead of the installed binary ([`BinaryStore`]).
+//! Each node derives which node is next from the upgrade's replicated record ([`View::upgrade_step`]). That node
+//! fetches the new binary from another one and checks it. Then its daemon stops the node's state machine and starts a
+//! [trial]: the new binary runs as a child process until it is ready. Only then does the new binary replace the
+//! daemon's process. Later starts also run it instead of the installed binary ([`BinaryStore`]).
 
 mod step;
 mod trial;
@@ -30,8 +30,8 @@ use crate::{
 use step::{Step, next_step};
 pub(super) use trial::{TrialResult, encoding_version, is_trial, run_trial};
 
-/// How long to wait for a progress report to reach the other members. They must know that this node is upgrading
-/// before its daemon stops.
+/// How long to wait for a progress report to reach the other nodes. They must know that this node is upgrading before
+/// its daemon stops.
 const REPORT_PROPAGATION: Duration = Duration::from_secs(1);
 
 /// How long to wait after a report before the record is read again.
@@ -47,9 +47,9 @@ pub(super) struct Candidate {
 
 /// Passes a candidate from the [`Upgrader`] to the daemon, which stops the node for the trial.
 #[derive(Clone, Debug, Default)]
-pub(super) struct CandidateSlot(Arc<Mutex<Option<Candidate>>>);
+pub(super) struct PendingCandidate(Arc<Mutex<Option<Candidate>>>);
 
-impl CandidateSlot {
+impl PendingCandidate {
     fn put(&self, candidate: Candidate) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(candidate);
     }
@@ -60,16 +60,16 @@ impl CandidateSlot {
     }
 }
 
-/// Follows the upgrade's record, and upgrades this node in its turn.
+/// Follows the upgrade's record, and upgrades this node once it is next.
 pub(super) struct Upgrader {
-    /// Sends requests to the node and to other members.
+    /// Sends requests to this node's state machine and to other nodes.
     pub(super) context: MemberContext,
     /// The latest snapshot of the node's state.
     pub(super) view: watch::Receiver<Arc<View>>,
     /// The binaries on this node's disk.
     pub(super) binaries: BinaryStore,
     /// Receives the candidate just before the node stops for its trial.
-    pub(super) candidate: CandidateSlot,
+    pub(super) candidate: PendingCandidate,
 }
 
 impl Upgrader {
@@ -80,10 +80,10 @@ impl Upgrader {
         let mut last_failure = None;
         loop {
             let view = Arc::clone(&self.view.borrow_and_update());
-            let is_own_turn = |upgrade: &&Arc<UpgradeRecord>| {
+            let is_this_node_next = |upgrade: &&Arc<UpgradeRecord>| {
                 view.upgrade_step(upgrade) == UpgradeStep::Node(view.me)
             };
-            let Some(upgrade) = view.state.upgrade().filter(is_own_turn) else {
+            let Some(upgrade) = view.state.upgrade().filter(is_this_node_next) else {
                 match self.view.changed().await {
                     Ok(()) => continue,
                     Err(_) => return,
@@ -98,7 +98,7 @@ impl Upgrader {
                 Step::Report(progress) => {
                     let report = UpgradeRequest::Report(upgrade.started, progress);
                     if let Err(error) =
-                        self.context.execute(Request::Upgrade(Box::new(report))).await
+                        self.context.ask_local_node(Request::Upgrade(Box::new(report))).await
                     {
                         warn!(%error, "the others do not learn how far this node's upgrade is");
                     }
@@ -147,7 +147,7 @@ impl Upgrader {
         self.binaries.check(*binary, signature.as_deref(), keys).await.map(drop)
     }
 
-    /// Whether this upgrade is still under way, and it is still this node's turn.
+    /// Whether this upgrade is still under way, and this node is still the one to be upgraded.
     fn is_still_due(&self, upgrade: &UpgradeRecord) -> bool {
         let view = self.view.borrow();
         let current = view.state.upgrade().filter(|current| current.started == upgrade.started);

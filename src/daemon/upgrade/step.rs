@@ -1,4 +1,4 @@
-//! Decides this node's next step in an upgrade of the cluster. Pure.
+//! Decides this node's next step in a rolling upgrade of the cluster's Fizz binary. It does no I/O.
 
 use crate::{
     daemon::binaries::Failure,
@@ -9,14 +9,14 @@ use crate::{
 /// A step of this node in an upgrade.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Record this node's progress, so that the other members know it.
+    /// Record this node's progress, so that the other nodes know it.
     Report(NodeUpgrade),
-    /// Fetch the new binary and test it.
+    /// Fetch the new binary and test it by running it as a child process.
     StartTrial,
 }
 
-/// The next step of this node, whose turn it is. `running` is the binary that it runs, `failure` the last upgrade that
-/// failed on this node.
+/// The next step of this node, once the upgrade has reached it. `running` is the binary that it runs, `failure` the
+/// last upgrade that failed on this node.
 pub(super) fn next_step(
     upgrade: &UpgradeRecord,
     me: NodeId,
@@ -29,7 +29,7 @@ pub(super) fn next_step(
     if let Some(failure) = failure.filter(|failure| failure.started == upgrade.started.0) {
         return Step::Report(NodeUpgrade::Failed(failure.why.into()));
     }
-    // The other members must know that this node is upgrading before its daemon stops.
+    // The other nodes must know that this node is upgrading before its daemon stops.
     match upgrade.node_upgrade(me) {
         Some(NodeUpgrade::Upgrading) => Step::StartTrial,
         Some(NodeUpgrade::Waiting | NodeUpgrade::Upgraded | NodeUpgrade::Failed(_)) | None => {

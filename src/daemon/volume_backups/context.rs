@@ -1,4 +1,4 @@
-//! What backups and restores share: the daemon's components, and how a repository is opened.
+//! What backups and restores of volumes share: the daemon's components, and how a restic repository is opened.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -21,7 +21,8 @@ pub(super) struct Context {
     pub(super) node: NodeId,
     pub(super) node_name: String,
     pub(super) runtime: Arc<dyn Runtime>,
-    pub(super) members: MemberContext,
+    /// The volumes of this node, and requests to its state machine.
+    pub(super) daemon: MemberContext,
     pub(super) views: watch::Receiver<Arc<View>>,
     pub(super) vault: Arc<SharedVault>,
     pub(super) clock: Clock,
@@ -67,7 +68,8 @@ impl Context {
         let open = |key: &String| {
             let secret = backup.project.secrets.get(key);
             let secret = secret.ok_or_else(|| format!("the project has no secret `{key}`"))?;
-            // A rotation deploys only the projects that mount a secret, so the model's version may be outdated.
+            // Rotating a secret redeploys only the projects that mount a secret, so the version in the deployed Compose
+            // model may be outdated.
             let version = secret.version.filter(|_| !secret.external);
             let secret = SecretSpec { version, ..secret.clone() };
             let services = backup.source.services(backup.project);

@@ -1,8 +1,8 @@
-//! Makes a backup.
+//! Makes a backup of a volume or bind mount with restic.
 //!
-//! A first pass of restic copies the data while containers run. Then the containers that can write to it are paused,
-//! and a last pass reads what has changed. So the snapshot is crash-consistent. If `x-fizz.backup` has a `before` hook,
-//! that command writes a dump instead, and one pass follows without a pause.
+//! A first *pass* (one run of `restic backup`) copies the data while containers run. Then the containers that can write
+//! to it are paused, and a last pass reads what has changed. So the snapshot is crash-consistent. If `x-fizz.backup`
+//! has a `before` hook, that command writes a dump instead, and one pass follows without a pause.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -36,7 +36,7 @@ struct Backup<'a> {
     context: &'a Context,
     restic: &'a Restic,
     data: &'a Data,
-    /// The template for all passes: a last pass without a pause, whose parent is the previous backup.
+    /// The defaults for all passes: a last pass without a pause, whose parent is the previous backup.
     pass: Pass<'a>,
     pause_timeout: Duration,
     result: VolumeBackedUp,
@@ -177,9 +177,10 @@ impl Backup<'_> {
         }
     }
 
-    /// Whether containers write to the data. The pause of a standby copy does not count.
+    /// Whether containers can write to the data. A pause for a standby copy (the volume's periodic copy to another
+    /// node) does not count, so this waits for its end.
     async fn has_unpaused_writers(&self) -> Result<bool, BackupError> {
-        let _guard = self.context.members.volumes.lock_pauses().await;
+        let _guard = self.context.daemon.volumes.lock_pauses().await;
         Ok(!self.writers(None).await?.iter().all(ObservedContainer::is_paused))
     }
 
@@ -189,7 +190,7 @@ impl Backup<'_> {
         parent: Option<&str>,
         flushed: WallTime,
     ) -> Result<Summary, BackupError> {
-        let guard = self.context.members.volumes.lock_pauses().await;
+        let guard = self.context.daemon.volumes.lock_pauses().await;
         let writers = self.writers(None).await?.into_iter().filter(|writer| !writer.is_paused());
         let ids: Vec<_> = writers.map(|writer| writer.runtime_id).collect();
         let started = Instant::now();

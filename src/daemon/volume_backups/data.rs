@@ -24,7 +24,7 @@ pub(super) struct Data {
 }
 
 /// A container that mounts the data.
-pub(super) struct User {
+pub(super) struct MountingContainer {
     pub(super) container: ObservedContainer,
     pub(super) can_write: bool,
 }
@@ -60,7 +60,7 @@ impl Data {
         runtime: &dyn Runtime,
         node: NodeId,
         since: Option<WallTime>,
-    ) -> Result<Vec<User>, BackupError> {
+    ) -> Result<Vec<MountingContainer>, BackupError> {
         let volumes = runtime.volumes(None).await?;
         let mut users = Vec::new();
         for container in runtime.list_containers(node).await? {
@@ -82,18 +82,18 @@ impl Data {
                 let volume = volumes.iter().find(|volume| volume.mountpoint == source);
                 let device = volume.and_then(|v| volume_path(&v.driver, &v.options, source));
                 let path = tokio::fs::canonicalize(device.unwrap_or(source)).await;
-                if path.is_ok_and(|path| self.is_reached_by(&path)) {
+                if path.is_ok_and(|path| self.is_accessible_through(&path)) {
                     access = access.max(Some(is_writable));
                 }
             }
-            users.extend(access.map(|can_write| User { container, can_write }));
+            users.extend(access.map(|can_write| MountingContainer { container, can_write }));
         }
         Ok(users)
     }
 
     /// Whether a container that mounts this path uses the data. Mounts of `/` and of the runtime's directory do not
     /// count, as monitoring agents have them.
-    fn is_reached_by(&self, mounted: &Path) -> bool {
+    fn is_accessible_through(&self, mounted: &Path) -> bool {
         let is_in_runtime = self.volume.as_ref().is_some_and(|volume| volume.options.is_empty());
         mounted.starts_with(&self.path)
             || (self.path.starts_with(mounted) && mounted.parent().is_some() && !is_in_runtime)

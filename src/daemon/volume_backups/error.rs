@@ -1,4 +1,4 @@
-//! Why a backup or a restore failed.
+//! Why a backup or a restore of a volume failed.
 
 use std::{io, path::Path};
 

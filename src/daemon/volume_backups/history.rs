@@ -1,4 +1,4 @@
-//! The persistent state of this node's scheduled backups. A *tick* is a time at which a cron schedule fires.
+//! The persistent state of this node's scheduled backups of volumes. A *tick* is a time at which a cron schedule fires.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -40,7 +40,7 @@ impl History {
         Self { file, saved: entries.clone(), entries }
     }
 
-    /// Updates the entries from the deployments, and returns the backup that has been due for longest.
+    /// Updates the entries from the deployed projects, and returns the backup that has been due for longest.
     pub(super) fn next_due(&mut self, view: &View, now: WallTime) -> Option<BackupSource> {
         let own = ConfiguredBackup::all(view).filter(|b| b.source.holders(view).contains(&view.me));
         let (mut entries, mut due) = (BTreeMap::new(), Vec::new());

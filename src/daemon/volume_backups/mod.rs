@@ -35,7 +35,7 @@ use history::History;
 /// How often schedules are checked, and containers that are left paused are unpaused.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The number of requests that are in progress or wait for their turn, and the capacity of their queue.
+/// The number of requests that are in progress or waiting, and the capacity of their queue.
 const JOBS_MAX: usize = 16;
 
 /// Runs backups and restores.
@@ -60,7 +60,7 @@ pub(super) fn start(
             node: shared.node,
             node_name: config.node.name.to_string(),
             runtime: Arc::clone(&runtime),
-            members: shared.member_context.clone(),
+            daemon: shared.member_context.clone(),
             views: shared.view.clone(),
             vault: Arc::clone(&shared.vault),
             clock: shared.clock,
@@ -116,7 +116,7 @@ impl VolumeBackups {
         let due = is_ready.then(|| history.next_due(&view, self.context.clock.now().wall));
         history.publish(&self.metrics).await;
         if let Some(source) = due.flatten() {
-            // The result is an event.
+            // `create` publishes the result as an event.
             drop(self.create(&mut history, &source, None, true).await);
         }
     }

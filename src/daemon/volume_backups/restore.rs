@@ -1,4 +1,4 @@
-//! Restores a backup.
+//! Restores a restic backup of a volume or bind mount.
 //!
 //! The snapshot is written and verified beside the data, at `NAME.before-TIME`. Then the two are exchanged in one step
 //! (renameat2(2)). So the present data is never changed or removed, wherever the restore fails.
@@ -45,11 +45,11 @@ pub(super) async fn restore(
 ) -> Result<VolumeRestored, BackupError> {
     let snapshots = restic.snapshots(from.as_str()).await?;
     let snapshot = select(&snapshots, from, id)?;
-    // The lock keeps a move or a standby copy from starting to send the data meanwhile.
-    let _lock = context.members.volumes.lock(target.as_str()).await;
+    // The lock keeps the data from being sent to another node meanwhile, for a move or a periodic copy.
+    let _lock = context.daemon.volumes.lock(target.as_str()).await;
     let suffix = former_owner_copy_name("", context.clock.now().wall);
     let restore = Restore { context, restic, snapshot, target, suffix };
-    restore.refuse_users().await?;
+    restore.refuse_if_in_use().await?;
     let existing = Data::find(&*context.runtime, target).await?;
     let previous = match target {
         BackupSource::Path(path) => {
@@ -90,17 +90,18 @@ fn select<'a>(
 }
 
 impl Restore<'_> {
-    /// Makes the node advertise the data, so that its services run here. Returns the running containers that mount it.
+    /// Makes the node advertise to the cluster that it has the data, so that its services run here. Returns the running
+    /// containers that mount it.
     async fn advertise(&self) -> Result<Option<String>, BackupError> {
-        let users = self.running_users().await?;
+        let users = self.mounting_container_names().await?;
         let request = Request::Volume(Box::new(VolumeRequest::Restored(self.target.to_string())));
-        let response = self.context.members.execute(request).await;
+        let response = self.context.daemon.ask_local_node(request).await;
         response.map_err(|refusal| BackupError::Other(refusal.to_string()))?;
         Ok(users)
     }
 
     /// The names of the running containers that mount the target, if there are any.
-    async fn running_users(&self) -> Result<Option<String>, BackupError> {
+    async fn mounting_container_names(&self) -> Result<Option<String>, BackupError> {
         let Context { runtime, node, .. } = self.context;
         let Some(data) = Data::find(&**runtime, self.target).await? else { return Ok(None) };
         let users = data.users(&**runtime, *node, None).await?;
@@ -108,8 +109,8 @@ impl Restore<'_> {
         Ok((!names.is_empty()).then(|| names.join(", ")))
     }
 
-    async fn refuse_users(&self) -> Result<(), BackupError> {
-        self.running_users().await?.map_or(Ok(()), |names| {
+    async fn refuse_if_in_use(&self) -> Result<(), BackupError> {
+        self.mounting_container_names().await?.map_or(Ok(()), |names| {
             Err(BackupError::Other(format!(
                 "it is in use by {names}; `fizz stop` the service first"
             )))
@@ -130,7 +131,7 @@ impl Restore<'_> {
         let staging = with_suffix(&path, ".fizz-restoring");
         let moved = async {
             let staged = self.download(&staging).await?;
-            self.refuse_users().await?;
+            self.refuse_if_in_use().await?;
             if fs::symlink_metadata(&path).is_err() {
                 return rename(&staged, &path, RenameFlags::NOREPLACE).map(|()| None);
             }
@@ -184,7 +185,7 @@ impl Restore<'_> {
                 ));
             }
             rename(&staged, &aside_path, RenameFlags::EXCHANGE)?;
-            self.refuse_users().await?;
+            self.refuse_if_in_use().await?;
             // A missing volume is created last, as waiting services start once it exists.
             let path = match existing {
                 Some(data) => data.path,
@@ -203,7 +204,7 @@ impl Restore<'_> {
         Ok(removed.map(|()| None)?)
     }
 
-    /// The spec and labels of a volume: those of its deployment, or else the labels that it had at the backup.
+    /// The spec and labels of a volume: those of its deployed project, or else the labels that it had at the backup.
     fn volume_definition(
         &self,
         name: &str,

@@ -1,7 +1,8 @@
-//! Carries out the node's tasks with local data ([`View::volume_tasks`]), and reports their results to it.
+//! Copies volumes and bind-mounted paths to other nodes, and puts received copies in place. This node's state machine
+//! decides on these tasks ([`View::volume_tasks`]), and gets their results.
 //!
-//! The node *lists* the tasks that it wants in each view. A task is retried until it is *unlisted*: missing from the
-//! latest view.
+//! The state machine *lists* the tasks that it wants in each view (snapshot of its state). A task is retried until it
+//! is *unlisted*: missing from the latest view.
 
 mod outgoing;
 mod standby;
@@ -25,20 +26,23 @@ use crate::{
     storage::LockedVolume,
 };
 
-/// The limits on concurrent pre-copies and on concurrent cleanups. Last passes of moves and installations have no
-/// limit, as stopped services wait for them.
+/// The limits on concurrent pre-copies (rsync runs while the services still write) and on concurrent cleanups. Two
+/// steps of a move have no limit, as stopped services wait for them: the last rsync pass, and the installation, which
+/// renames the received copy into place.
 const COPIES_MAX: usize = 2;
 const CLEANUPS_MAX: usize = 1;
 
 /// The time after which a task that is still listed runs again.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// The longest retry delay for a standby copy. An attempt may pause containers, so it is retried only after `every`.
+/// The longest retry delay for a standby copy, which is kept on another node for failover and refreshed periodically.
+/// An attempt may pause containers, so it is retried only after its refresh interval, `every`.
 const REFRESH_RETRY_DELAY_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// Runs the tasks that the node lists.
 pub(super) struct VolumeManager {
-    members: MemberContext,
+    /// The volumes of this node, and requests to its state machine and to other nodes.
+    daemon: MemberContext,
     views: watch::Receiver<Arc<View>>,
     clock: Clock,
     copy_permits: Semaphore,
@@ -49,14 +53,14 @@ pub(super) struct VolumeManager {
 
 impl VolumeManager {
     pub(super) fn new(
-        members: MemberContext,
+        daemon: MemberContext,
         backend: &Backend,
         data_dir: &Path,
         clock: Clock,
     ) -> Self {
         let runtime = Arc::clone(&backend.runtime);
         Self {
-            members,
+            daemon,
             views: backend.view.clone(),
             clock,
             copy_permits: Semaphore::new(COPIES_MAX),
@@ -140,7 +144,7 @@ impl VolumeManager {
         }
     }
 
-    /// One attempt of a task. `None` if the task was unlisted. That interrupts a transfer, but no rename or removal.
+    /// One attempt of a task. `None` if the task was unlisted. That interrupts rsync, but no rename or removal.
     async fn attempt(
         &self,
         task: &VolumeTask,
@@ -188,13 +192,13 @@ impl VolumeManager {
         change: impl Fn(LockedVolume<'a>) -> Change,
     ) -> Option<Result<WallTime, String>> {
         for name in &task.with_files {
-            let volume = self.members.volumes.lock(name).await;
+            let volume = self.daemon.volumes.lock(name).await;
             let view = self.view();
             if !view.volume_tasks.contains(task) {
                 return None;
             }
             if let Err(why) = change(volume).await {
-                return Some(Err(self.members.on_node(view.me)(why)));
+                return Some(Err(self.daemon.prefix_with_node_name(view.me)(why)));
             }
         }
         Some(Ok(self.clock.now().wall))
@@ -205,7 +209,7 @@ impl VolumeManager {
     }
 
     async fn report(&self, request: VolumeRequest) -> Result<(), String> {
-        let response = self.members.execute(Request::Volume(Box::new(request))).await;
+        let response = self.daemon.ask_local_node(Request::Volume(Box::new(request))).await;
         response.map(drop).map_err(|refusal| refusal.to_string())
     }
 }

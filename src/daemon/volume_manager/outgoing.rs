@@ -36,14 +36,14 @@ impl VolumeManager {
         task: &VolumeTask,
         to: NodeId,
     ) -> Result<(Vec<Source>, Millis), String> {
-        let here = self.members.on_node(self.view().me);
-        rsync::check_installed().await.map_err(&here)?;
+        let local_error = self.daemon.prefix_with_node_name(self.view().me);
+        rsync::check_installed().await.map_err(&local_error)?;
         let sources = self.open_sources(task).await?;
         let mut progress = CopyProgress::default();
         for source in &sources {
-            self.members.check_receiver(to, &source.volume).await?;
-            let volume = self.members.volumes.lock(&source.volume).await;
-            progress.total_bytes += volume.measure(&source.path).await.map_err(&here)?;
+            self.daemon.check_receiver(to, &source.volume).await?;
+            let volume = self.daemon.volumes.lock(&source.volume).await;
+            progress.total_bytes += volume.measure(&source.path).await.map_err(&local_error)?;
         }
         let mut previous = Millis(u64::MAX);
         loop {
@@ -91,8 +91,9 @@ impl VolumeManager {
     async fn open_sources(&self, task: &VolumeTask) -> Result<Vec<Source>, String> {
         let mut sources = vec![];
         for volume in &task.with_files {
-            let opened = self.members.volumes.lock(volume).await.open_source().await;
-            let (path, facts) = opened.map_err(self.members.on_node(self.view().me))?;
+            let opened = self.daemon.volumes.lock(volume).await.open_source().await;
+            let (path, facts) =
+                opened.map_err(self.daemon.prefix_with_node_name(self.view().me))?;
             sources.push(Source { volume: volume.clone(), path, facts });
         }
         Ok(sources)
@@ -102,7 +103,7 @@ impl VolumeManager {
     async fn send(&self, sources: &[Source], pass: &OutgoingPass<'_>) -> Result<Outcome, String> {
         let mut worst = Outcome::Complete;
         for source in sources {
-            worst = worst.max(self.members.send_pass(source, pass).await?);
+            worst = worst.max(self.daemon.send_pass(source, pass).await?);
         }
         Ok(worst)
     }

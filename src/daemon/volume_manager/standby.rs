@@ -1,5 +1,6 @@
-//! Renews a standby copy. Its last pass runs while the containers are paused, so the copy has the data of one moment, as
-//! after a power failure.
+//! Refreshes a *standby copy*: a periodic copy of a volume on another node, for failover. Pre-copy *passes* (runs of
+//! rsync) send most of the data while the containers run. The last pass runs while they are paused, so the copy is
+//! crash-consistent.
 
 use std::time::Duration;
 
@@ -18,7 +19,8 @@ use crate::{
 const PAUSE_MAX: Millis = Millis::from_secs(30);
 
 impl VolumeManager {
-    /// Makes a new copy once it is `due`, and returns its time. `None` if the task is no longer listed.
+    /// Makes a new copy once it is `due`, and returns its time. `None` if `unlisted` is cancelled: the node no longer
+    /// wants the task.
     pub(super) async fn refresh(
         &self,
         task: &VolumeTask,
@@ -34,7 +36,7 @@ impl VolumeManager {
                     "a pass takes {duration}, and containers are paused for {PAUSE_MAX} at most"
                 ));
             }
-            Ok((sources, self.members.volumes.lock_pauses().await))
+            Ok((sources, self.daemon.volumes.lock_pauses().await))
         };
         let (sources, _guard) = match unlisted.run_until_cancelled(precopy).await? {
             Ok(precopied) => precopied,

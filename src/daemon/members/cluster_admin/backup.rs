@@ -8,7 +8,7 @@ use super::{ClusterAdmin, requests::new_cluster};
 use crate::{
     api::wire::Backup,
     daemon::{
-        backup::{Founder, Origin, collect, restore},
+        backup::{Origin, RestoringNode, collect, restore},
         store::Store,
         tasks,
     },
@@ -19,8 +19,8 @@ use crate::{
 };
 
 impl ClusterAdmin {
-    /// Creates a backup of everything that users have created. It is an age file that each of the recipients can
-    /// decrypt. The plain text never leaves the daemon.
+    /// Creates a backup of everything that users have created. It is a file in the format of age (age-encryption.org)
+    /// that each of the recipients can decrypt. The plain text never leaves the daemon.
     pub(super) async fn create_backup(
         &self,
         recipients: Vec<x25519::Recipient>,
@@ -57,7 +57,7 @@ impl ClusterAdmin {
         let identity = Zeroizing::new(identity);
         let (credentials, secret) = new_cluster(name);
         let id = credentials.id;
-        let founder = Founder {
+        let restorer = RestoringNode {
             id: self.identity.id(),
             name: self.config.node.name.clone(),
             writer: WriterId(OsRng.next_u64()),
@@ -68,8 +68,8 @@ impl ClusterAdmin {
             let invalid_backup = |why: String| format!("the backup can't be restored: {why}");
             let vault = Vault::new(&identity, &credentials.name);
             let vault = vault.map_err(|error| invalid_backup(error.to_string()))?;
-            let updates = restore(&backup, &vault, &founder).map_err(invalid_backup)?;
-            let writer = founder.writer;
+            let updates = restore(&backup, &vault, &restorer).map_err(invalid_backup)?;
+            let writer = restorer.writer;
             let result = Store::create_joined(&data_dir, &credentials, &identity, writer, &updates);
             result.map_err(|error| error.to_string())
         });

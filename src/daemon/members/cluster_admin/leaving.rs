@@ -34,7 +34,7 @@ impl ClusterAdmin {
     }
 
     /// Drains this node, and waits until all its containers have moved to other nodes. If that takes too long, restores
-    /// the node's availability.
+    /// the node's availability (schedulable, cordoned or draining).
     pub(super) async fn drain(&self, drain_timeout: Millis) -> Result<(), Refusal> {
         let me = self.identity.id();
         let (availability, unique_data) = {
@@ -51,7 +51,7 @@ impl ClusterAdmin {
                 if unique_data.len() == 1 { "its service has" } else { "their services have" },
             )));
         }
-        self.execute(Request::SetAvailability(Availability::Draining)).await?;
+        self.ask_local_node(Request::SetAvailability(Availability::Draining)).await?;
         tracing::info!(node = %me, "this node is to leave its cluster: what runs here moves");
         let mut view = self.view.clone();
         let drained = view.wait_for(|view| remaining_containers(me, &view.state).next().is_none());
@@ -60,7 +60,7 @@ impl ClusterAdmin {
             return Ok(());
         }
         let why = self.explain_remaining(me).await;
-        self.execute(Request::SetAvailability(availability)).await?;
+        self.ask_local_node(Request::SetAvailability(availability)).await?;
         Err(Refusal::Conflict(format!(
             "not all that runs here has moved within {} s: {why}. The node goes on as before. Try again \
              with a longer --timeout, or leave with --force: what is left is stopped then",
@@ -68,7 +68,7 @@ impl ClusterAdmin {
         )))
     }
 
-    /// The containers that have not moved, each with the reasons against the other nodes, as text.
+    /// The containers that have not moved, each with the reasons why the other nodes cannot run it, as text.
     async fn explain_remaining(&self, me: NodeId) -> String {
         let view = Arc::clone(&self.view.borrow());
         let mut by_service: BTreeMap<&ServiceKey, &Arc<ContainerRecord>> = BTreeMap::new();
@@ -77,7 +77,7 @@ impl ClusterAdmin {
         }
         let mut explanations = vec![];
         for (&key, container) in by_service.iter().take(SERVICES_EXPLAINED_MAX) {
-            let reasons = match self.execute(Request::Explain(key.clone())).await {
+            let reasons = match self.ask_local_node(Request::Explain(key.clone())).await {
                 Ok(Response::Explained(explanation)) => {
                     format_reasons(&view, me, &explanation.nodes)
                 }
@@ -110,7 +110,7 @@ fn remaining_containers(
     local.filter(|container| !container.state.has_ended())
 }
 
-/// The reasons against the other nodes in parentheses, or an empty text if there are none.
+/// The reasons why the other nodes cannot run a container, in parentheses, or an empty text if there are none.
 fn format_reasons(view: &View, me: NodeId, nodes: &[(NodeId, Vec<String>)]) -> String {
     let name = |id: NodeId| {
         view.state.nodes().get(&id).map_or_else(|| id.short(), |node| node.name.to_string())
@@ -121,7 +121,7 @@ fn format_reasons(view: &View, me: NodeId, nodes: &[(NodeId, Vec<String>)]) -> S
     if texts.is_empty() { String::new() } else { format!(" ({})", texts.join("; ")) }
 }
 
-/// Finds the volumes and data paths that services need and that no other member has. Each is described as text.
+/// Finds the volumes and data paths that services need and that no other node has. Each is described as text.
 fn find_unique_data(
     me: NodeId,
     state: &ClusterState,

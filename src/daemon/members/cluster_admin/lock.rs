@@ -1,7 +1,8 @@
 //! Locks the cluster's secrets, and unlocks them with shares of the lock's key.
 //!
 //! While secrets are *locked*, decrypting them also needs the lock's key, which is on no disk. Users keep Shamir shares
-//! of it. The *vault* holds the age identity that decrypts the secrets, and opens once this node has that key.
+//! of it. The *vault* holds the private key (an identity of the age encryption format) that decrypts the secrets, and
+//! opens once this node has that key.
 
 use std::{
     sync::{Arc, PoisonError},
@@ -23,7 +24,8 @@ use crate::{
     secrets::{self, SHARES, Share, THRESHOLD},
 };
 
-/// The maximum time to wait until the vault is open with the key of a lock, or until other members have a key.
+/// The maximum time to wait until the vault is open with the key of a lock, or until the other members (the cluster's
+/// nodes) have a key.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl ClusterAdmin {
@@ -106,7 +108,7 @@ impl ClusterAdmin {
         wait_until(|| is_key_replicated(&self.state(), self.identity.id(), self.keys().newest()))
             .await;
         let request = LockRequest { key, is_locked, identity: vault.identity() };
-        let answer = self.execute(Request::LockSecrets(Box::new(request))).await?;
+        let answer = self.ask_local_node(Request::LockSecrets(Box::new(request))).await?;
         let Response::SecretsLocked(lock) = answer else {
             return Err(Refusal::Conflict(format!("this is no lock: {answer:?}")));
         };
@@ -143,7 +145,7 @@ impl ClusterAdmin {
             combined_key
         };
         if let Some(key) = combined_key {
-            let result = self.execute(Request::UnlockSecrets(lock, key)).await;
+            let result = self.ask_local_node(Request::UnlockSecrets(lock, key)).await;
             result.map_err(|error| {
                 conflict(&format!(
                     "the {THRESHOLD} shares do not open the secrets, so one of them is forged ({error}): begin again"

@@ -1,4 +1,6 @@
-//! Administration of the cluster by this node: its identity and keys, requests of users, and streams to other members.
+//! Administration of the cluster by this node: its identity and keys, requests of users, and encrypted TCP streams to
+//! other members (the cluster's nodes). Each rotation of the cluster's key begins a new *epoch*. A *vault* holds a
+//! private key of the age encryption format, with which it seals (encrypts) and opens (decrypts).
 
 mod backup;
 mod leaving;
@@ -44,12 +46,12 @@ const LEAVE_REQUESTS_MAX: usize = 4;
 pub(in crate::daemon) struct ClusterAdmin {
     config: Config,
     identity: Arc<Identity>,
-    /// Decrypts the keys that other members have wrapped for this node.
+    /// Decrypts the keys that other members have wrapped (encrypted) for this node.
     node_vault: Arc<Vault>,
     /// Encrypts and decrypts the cluster's secrets.
     vault: Arc<SharedVault>,
     authority_key: Zeroizing<[u8; 32]>,
-    /// The shares of the lock's key that people have entered so far, to unlock the cluster's secrets.
+    /// The Shamir shares that people have entered so far, to unlock the cluster's secrets after `fizz secret lock`.
     shares: Arc<Mutex<Vec<Share>>>,
     store: Arc<Store>,
     credentials: Option<Credentials>,
@@ -148,8 +150,8 @@ impl ClusterAdmin {
         self.state().is_admitted(node)
     }
 
-    /// The key for a stream that another node opens. A node that is no member yet must know a secret of the newest
-    /// epoch.
+    /// The pre-shared key for a stream that another node opens, chosen by the stream's unencrypted header (`prelude`).
+    /// A node that is no member yet must know a secret of the newest epoch.
     pub(super) fn psk(&self, prelude: &Prelude) -> Result<Key, StreamRefusal> {
         let keys = self.keys();
         let is_stale = match prelude.credential {
@@ -170,8 +172,8 @@ impl ClusterAdmin {
         Some((epoch, keys.stream_key(epoch)?))
     }
 
-    /// Sends a request to the node.
-    pub(super) async fn execute(&self, request: Request) -> Result<Response, Refusal> {
+    /// Sends a request to this node's state machine, and waits for the response.
+    pub(super) async fn ask_local_node(&self, request: Request) -> Result<Response, Refusal> {
         let stopping = || Refusal::Conflict("the daemon is stopping".to_owned());
         let (reply, answer) = oneshot::channel();
         self.requests.send(PendingRequest { request, reply }).await.map_err(|_| stopping())?;
@@ -185,9 +187,10 @@ impl ClusterAdmin {
         sealed: &SealedSecret,
     ) -> Result<Key, String> {
         let path = SecretPath::ClusterKey(epoch.0, self.identity.id());
-        let root = self.node_vault.open(&path, sealed).map_err(|error| error.to_string())?;
-        let root: [u8; 32] = root.as_slice().try_into().map_err(|_| "its length is wrong")?;
-        let key = Zeroizing::new(root);
+        let key_bytes = self.node_vault.open(&path, sealed).map_err(|error| error.to_string())?;
+        let key_bytes: [u8; 32] =
+            key_bytes.as_slice().try_into().map_err(|_| "its length is wrong")?;
+        let key = Zeroizing::new(key_bytes);
         self.store_key(epoch, &key).await.map(|()| key)
     }
 
@@ -199,11 +202,11 @@ impl ClusterAdmin {
         age_recipient: &str,
     ) -> Result<(), String> {
         let keys = self.keys();
-        let root = keys.get(epoch).ok_or("this node does not have it")?;
+        let key_bytes = keys.get(epoch).ok_or("this node does not have it")?;
         let path = SecretPath::ClusterKey(epoch.0, node);
-        let sealed = self.node_vault.seal_for(age_recipient, &path, &**root);
+        let sealed = self.node_vault.seal_for(age_recipient, &path, &**key_bytes);
         let sealed = sealed.map_err(|error| error.to_string())?;
-        let stored = self.execute(Request::PutSecret(path, Some(sealed))).await;
+        let stored = self.ask_local_node(Request::PutSecret(path, Some(sealed))).await;
         stored.map(drop).map_err(|refusal| refusal.to_string())
     }
 
@@ -227,8 +230,8 @@ impl ClusterAdmin {
         result.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
 
-    /// The addresses at which a member may be reached: its own address and its address in the mesh. The latter comes
-    /// first for a member behind a NAT.
+    /// The addresses at which a member may be reached: its own address and its address in the WireGuard mesh. The
+    /// latter comes first for a member behind a NAT.
     pub(in crate::daemon) fn addresses_of(
         &self,
         node: NodeId,
@@ -281,7 +284,7 @@ impl ClusterAdmin {
         result.map(|(stream, _)| stream).map_err(|error| error.to_string())
     }
 
-    /// The node's current view.
+    /// The node's current view: a snapshot of its state.
     pub(in crate::daemon) fn view(&self) -> Arc<View> {
         Arc::clone(&self.view.borrow())
     }

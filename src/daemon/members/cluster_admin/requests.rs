@@ -1,4 +1,5 @@
-//! Requests of users about the cluster: to create, join and leave it, to remove members, and to rotate its key.
+//! Requests of users about the cluster: to create, join and leave it, to remove members (nodes), and to rotate its key.
+//! Each rotation begins a new key *epoch*.
 
 use std::{collections::BTreeMap, io};
 
@@ -26,8 +27,8 @@ impl ClusterAdmin {
     /// node's disk.
     async fn create_rotation(&self, excluded: Option<NodeId>) -> Result<KeyRotation, Refusal> {
         let conflict = Refusal::Conflict;
-        let root = random_key();
-        let epoch = self.keys().newest().next_with_root(&root);
+        let new_key = random_key();
+        let epoch = self.keys().newest().next_with_root(&new_key);
         let state = self.state();
         let mut wrapped = BTreeMap::new();
         for (&id, node) in state.nodes().iter() {
@@ -35,11 +36,11 @@ impl ClusterAdmin {
                 continue;
             }
             let path = SecretPath::ClusterKey(epoch.0, id);
-            let sealed = self.node_vault.seal_for(&node.age_recipient, &path, &*root);
+            let sealed = self.node_vault.seal_for(&node.age_recipient, &path, &*new_key);
             wrapped.insert(id, sealed.map_err(|error| conflict(error.to_string()))?);
         }
-        self.store_key(epoch, &root).await.map_err(conflict)?;
-        Ok(KeyRotation { epoch, key: root, wrapped })
+        self.store_key(epoch, &new_key).await.map_err(conflict)?;
+        Ok(KeyRotation { epoch, key: new_key, wrapped })
     }
 
     /// Removes the new key from the disk if the request to use it was refused. Otherwise the next start would load it.
@@ -86,7 +87,7 @@ impl ClusterAdmin {
         Ok((id, secret))
     }
 
-    /// Refuses if this node has deployments, as the request would replace its state.
+    /// Refuses if this node has deployments (deployed Compose projects), as the request would replace its state.
     pub(super) fn require_no_deployments(&self) -> Result<(), Refusal> {
         let deployed: Vec<String> =
             self.state().deployments().iter().map(|(name, _)| name.to_string()).collect();
@@ -100,16 +101,21 @@ impl ClusterAdmin {
         )))
     }
 
-    async fn join_cluster(&self, address: &str, ticket: &str) -> Result<String, Refusal> {
+    async fn join_cluster(&self, address: &str, token_or_secret: &str) -> Result<String, Refusal> {
         self.require_no_cluster()?;
         let conflict = Refusal::Conflict;
         self.require_no_deployments()?;
-        let ticket = if ticket.trim_start().to_ascii_lowercase().starts_with("fizz-secret-") {
-            JoinCredential::Secret(ticket.parse().map_err(|error| conflict(format!("{error}")))?)
-        } else {
-            JoinCredential::Token(ticket.parse().map_err(|error| conflict(format!("{error}")))?)
-        };
-        join::join(self, address, ticket).await.map_err(conflict)
+        let credential =
+            if token_or_secret.trim_start().to_ascii_lowercase().starts_with("fizz-secret-") {
+                JoinCredential::Secret(
+                    token_or_secret.parse().map_err(|error| conflict(format!("{error}")))?,
+                )
+            } else {
+                JoinCredential::Token(
+                    token_or_secret.parse().map_err(|error| conflict(format!("{error}")))?,
+                )
+            };
+        join::join(self, address, credential).await.map_err(conflict)
     }
 
     pub(super) async fn leave_cluster(
@@ -147,7 +153,7 @@ impl ClusterAdmin {
             )));
         }
         tracing::info!(node = %me, "this node leaves its cluster");
-        self.execute(Request::Leave).await.map(drop)
+        self.ask_local_node(Request::Leave).await.map(drop)
     }
 
     pub(super) fn alive_peers(&self) -> Vec<NodeId> {
@@ -167,9 +173,9 @@ impl ClusterAdmin {
 
 /// Creates the credentials of a new cluster, and the secret with which other nodes can join it.
 pub(super) fn new_cluster(name: String) -> (Credentials, Zeroizing<String>) {
-    let root = random_key();
+    let new_key = random_key();
     let id = ClusterId(u128::from(OsRng.next_u64()) << 64 | u128::from(OsRng.next_u64()));
-    let keys = Keyring::new(Epoch(0), root);
+    let keys = Keyring::new(Epoch(0), new_key);
     let secret =
         ClusterSecret::from_keyring(id, &keys).map(|secret| secret.text()).unwrap_or_default();
     (Credentials { id, name, keys }, secret)
@@ -205,9 +211,9 @@ impl api::Cluster for ClusterAdmin {
     fn join<'a>(
         &'a self,
         address: &'a str,
-        ticket: &'a str,
+        token_or_secret: &'a str,
     ) -> BoxFuture<'a, Result<String, Refusal>> {
-        Box::pin(self.join_cluster(address, ticket))
+        Box::pin(self.join_cluster(address, token_or_secret))
     }
 
     fn restart(&self) {
@@ -235,7 +241,7 @@ impl api::Cluster for ClusterAdmin {
             self.require_cluster()?;
             let rotation = self.create_rotation(None).await?;
             let epoch = rotation.epoch;
-            let rotated = self.execute(Request::Rotate(Box::new(rotation))).await;
+            let rotated = self.ask_local_node(Request::Rotate(Box::new(rotation))).await;
             self.drop_key_if_refused(Some(epoch), rotated).await.map(|_| epoch)
         })
     }
@@ -251,7 +257,7 @@ impl api::Cluster for ClusterAdmin {
             let rotation =
                 if rotate { Some(Box::new(self.create_rotation(Some(node)).await?)) } else { None };
             let epoch = rotation.as_ref().map(|rotation| rotation.epoch);
-            let removed = self.execute(Request::RemoveNode { node, force, rotation }).await;
+            let removed = self.ask_local_node(Request::RemoveNode { node, force, rotation }).await;
             self.drop_key_if_refused(epoch, removed).await.map(drop)
         })
     }

@@ -1,4 +1,5 @@
-//! Join tokens: creates, lists, checks and revokes them.
+//! Join tokens: creates, lists, checks and revokes them. A token is valid only in the *epoch* in which it was created:
+//! until the cluster's key is next rotated. Its record is stored as a sealed (encrypted) secret.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use crate::{
 
 /// The stored form of a token. It has no secret, as that is derived from the token's fields and the cluster's key.
 #[derive(Serialize, Deserialize)]
-struct TokenForm {
+struct StoredToken {
     epoch: u32,
     expires: u64,
     uses: u16,
@@ -39,9 +40,9 @@ impl ClusterAdmin {
             ));
         }
         let path = SecretPath::Token(fields.id);
-        let form = state.secrets().get(&path).and_then(|secret| self.read_token(&path, secret));
-        match form {
-            Some(form) if form.revoked => {
+        let stored = state.secrets().get(&path).and_then(|secret| self.read_token(&path, secret));
+        match stored {
+            Some(stored) if stored.revoked => {
                 Err("the token was revoked: get a new one from `fizz token create`".to_owned())
             }
             // During a partition, this side may not know a token that the other side has created. Its secret proves
@@ -68,7 +69,7 @@ impl ClusterAdmin {
         };
         let missing = || Refusal::Conflict("this node has no keys".to_owned());
         let token = Token::mint(&keys, fields).ok_or_else(missing)?;
-        let form = TokenForm {
+        let stored = StoredToken {
             epoch: fields.epoch.0,
             expires: fields.expires,
             uses,
@@ -76,7 +77,7 @@ impl ClusterAdmin {
             created_by: self.identity.id().0,
             revoked: false,
         };
-        self.store_token(fields.id, &form).await?;
+        self.store_token(fields.id, &stored).await?;
         Ok(NewToken { id: fields.id, text: token.text() })
     }
 
@@ -86,17 +87,17 @@ impl ClusterAdmin {
         let now = self.clock.now().wall;
         let token_status = |(path, sealed): (&SecretPath, &Arc<SealedSecret>)| {
             let SecretPath::Token(id) = path else { return None };
-            let form = self.read_token(path, sealed)?;
-            let expires = WallTime(form.expires.saturating_mul(1000));
+            let stored = self.read_token(path, sealed)?;
+            let expires = WallTime(stored.expires.saturating_mul(1000));
             Some(TokenStatus {
                 id: *id,
-                created: WallTime(form.created),
-                created_by: NodeId(form.created_by),
+                created: WallTime(stored.created),
+                created_by: NodeId(stored.created_by),
                 expires,
-                uses: form.uses,
+                uses: stored.uses,
                 used: uses.get(id).copied().unwrap_or_default(),
-                revoked: form.revoked,
-                stale: Epoch(form.epoch) != newest,
+                revoked: stored.revoked,
+                stale: Epoch(stored.epoch) != newest,
                 expired: expires <= now,
             })
         };
@@ -109,20 +110,20 @@ impl ClusterAdmin {
         let state = self.state();
         let missing = || Refusal::NotFound { what: "token", name: id.to_string() };
         let sealed = state.secrets().get(&path).ok_or_else(missing)?;
-        let form = self.read_token(&path, sealed).ok_or_else(missing)?;
-        self.store_token(id, &TokenForm { revoked: true, ..form }).await
+        let stored = self.read_token(&path, sealed).ok_or_else(missing)?;
+        self.store_token(id, &StoredToken { revoked: true, ..stored }).await
     }
 
-    fn read_token(&self, path: &SecretPath, sealed: &SealedSecret) -> Option<TokenForm> {
+    fn read_token(&self, path: &SecretPath, sealed: &SealedSecret) -> Option<StoredToken> {
         let sealed = self.view.borrow().unwrap_secret(sealed).ok()?.into_owned();
         postcard::from_bytes(&self.vault.open(path, &sealed).ok()?).ok()
     }
 
-    async fn store_token(&self, id: TokenId, form: &TokenForm) -> Result<(), Refusal> {
+    async fn store_token(&self, id: TokenId, stored: &StoredToken) -> Result<(), Refusal> {
         let conflict = |error: String| Refusal::Conflict(error);
         let path = SecretPath::Token(id);
-        let bytes = postcard::to_stdvec(form).map_err(|error| conflict(error.to_string()))?;
+        let bytes = postcard::to_stdvec(stored).map_err(|error| conflict(error.to_string()))?;
         let sealed = self.vault.seal(&path, &bytes).map_err(|error| conflict(error.to_string()))?;
-        self.execute(Request::PutSecret(path, Some(sealed))).await.map(drop)
+        self.ask_local_node(Request::PutSecret(path, Some(sealed))).await.map(drop)
     }
 }
