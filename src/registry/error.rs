@@ -1,4 +1,4 @@
-//! The errors of this layer, and the helpers for work that blocks.
+//! The errors of the built-in image registry, and functions for blocking work and locks.
 
 use std::{
     io,
@@ -19,7 +19,7 @@ pub enum RegistryError {
         digest: Digest,
         /// The nodes that were asked, including those that failed.
         asked: Vec<NodeId>,
-        /// The nodes that did not answer or whose transfer failed, each with the reason.
+        /// The nodes that did not answer or from which the download failed, each with the reason.
         failed: Vec<(NodeId, String)>,
     },
     /// An archive is damaged, or of another kind.

@@ -17,7 +17,7 @@ pub(super) const MANIFEST_BYTES_MAX: u64 = 4 << 20;
 /// The maximum number of manifests in one image. It also bounds the nesting of indexes.
 pub(super) const MANIFESTS_MAX: usize = 256;
 
-/// The maximum number of layers in one manifest. Engines run up to 128.
+/// The maximum number of layers in one manifest. Container engines run up to 128.
 pub(super) const LAYERS_MAX: usize = 512;
 
 /// A reference to a blob.

@@ -1,4 +1,4 @@
-//! The names of images, by the grammar of distribution's `reference` package.
+//! The names of images, by the grammar of the Go package `distribution/reference`, which Docker uses.
 
 use std::{fmt, str::FromStr};
 
@@ -10,7 +10,7 @@ use crate::model::{
 const REPOSITORY_BYTES_MAX: usize = 255;
 const TAG_BYTES_MAX: usize = 128;
 
-/// A repository and a tag in their familiar form: `docker.io/library/app` is `app:latest`.
+/// A repository and a tag in their short form, which Docker calls familiar: `docker.io/library/app` is `app:latest`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ImageName {
     repository: String,

@@ -1,8 +1,9 @@
-//! Moves images between the store and the node's container engine.
+//! Moves images between the node's image store and its container engine (Docker, Podman or containerd).
 //!
-//! For each transfer the registry listens on a port of loopback, with a new password. The engine pushes to it or
-//! pulls from it, and so sends or takes only the layers that are missing. In the engine an image of the cluster is named
-//! `fizz.internal/cluster/NAME:DIGITS`, so that it replaces none of the user's names.
+//! For each *transfer*, one push or pull by the engine, the built-in registry listens on a loopback port, with a new
+//! password. The engine pushes to it or pulls from it, and so sends or takes only the layers that are missing. In the
+//! engine an *image of the cluster* (one that the nodes store themselves) is named `fizz.internal/cluster/NAME:DIGITS`,
+//! so that it replaces none of the user's names.
 
 use std::{
     collections::BTreeSet,
@@ -208,14 +209,14 @@ impl NodeImages {
         let collected = store.collect_garbage(&keep, grace).await?;
         // The engine is listed before the store: a new image is stored before it is named, so it can't look unused.
         let names = self.runtime.image_names().await.unwrap_or_default();
-        let is_idle = self.transfers.try_write().is_ok();
+        let has_no_transfers = self.transfers.try_write().is_ok();
         let stored = store.images().await?.into_iter().map(|image| BlobDigest::from(&image.digest));
         let kept: BTreeSet<String> =
             stored.chain(retained.iter().copied()).map(|digest| digest.short()).collect();
         for name in names {
             let digits = reference::split_tag(&name).1.split('-').next().unwrap_or_default();
             let is_unused = name.starts_with(ENGINE_PREFIX) && !kept.contains(digits);
-            if is_unused || (is_idle && transfer::is_reference(&name)) {
+            if is_unused || (has_no_transfers && transfer::is_reference(&name)) {
                 self.remove_from_engine(&name).await;
             }
         }

@@ -1,4 +1,5 @@
-//! A store with its two protocols: for the node's engine, and for the other members.
+//! An image store with its two protocols: for the node's container engine, and for the other members (the cluster's
+//! nodes).
 
 use std::sync::Arc;
 

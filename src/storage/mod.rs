@@ -1,5 +1,5 @@
-//! The data of volumes and bind mounts: copies between nodes by rsync, and backups by restic. `node` decides what
-//! happens to the data.
+//! The data of volumes and bind mounts: copies between nodes by rsync, and backups by restic. The module `node` decides
+//! what happens to the data.
 
 mod copies;
 pub mod restic;

@@ -66,7 +66,7 @@ pub enum Outcome {
     Complete,
     /// All files were copied, except those that were removed meanwhile.
     Vanished,
-    /// Some files were not copied, for this reason. Files that change during the pass can cause that.
+    /// Some files were not copied, for this reason. Files that change during the run can cause that.
     Partial(String),
 }
 

@@ -36,7 +36,7 @@ pub struct VolumeFacts {
     pub labels: BTreeMap<String, String>,
 }
 
-/// The volumes and data paths of this node.
+/// The volumes and bind-mounted paths of this node.
 pub struct VolumeStore {
     node: NodeId,
     runtime: Arc<dyn Runtime>,
@@ -65,8 +65,8 @@ impl VolumeStore {
         LockedVolume { store: self, name: name.to_owned(), guard }
     }
 
-    /// Waits until no backup and no standby copy pauses containers. Otherwise each takes the other's pause for a user's,
-    /// and reads files that are being written again.
+    /// Waits until containers are paused neither for a backup nor for a standby copy (a periodic copy to another node).
+    /// Otherwise one could mistake the other's pause for a user's, and still be reading when the other unpauses them.
     pub async fn lock_pauses(&self) -> OwnedMutexGuard<()> {
         Arc::clone(&self.pause_lock).lock_owned().await
     }
@@ -179,7 +179,7 @@ impl LockedVolume<'_> {
         .await
     }
 
-    /// Checks that a copy could be installed: this node has no data of the name.
+    /// Checks that a copy could be installed (renamed to the data's own path): this node has no data of the name.
     pub async fn check_vacant(&self) -> Result<(), String> {
         let Some(path) = self.store.path_of(&self.name).await? else { return Ok(()) };
         self.refuse_mount_point(path.clone()).await?;
@@ -192,7 +192,8 @@ impl LockedVolume<'_> {
         }
     }
 
-    /// Prepares a pass, and returns the directory for [`super::rsync::receive`]. The complete copy `keep` is untouched.
+    /// Prepares a pass, and returns the directory for [`super::rsync::receive`]. The complete copy from the time `keep`
+    /// is untouched.
     pub async fn begin_pass(
         &self,
         facts: &VolumeFacts,

@@ -1,4 +1,4 @@
-//! The tags under which engines have pushed manifests, until the daemon asks for them.
+//! The tags under which container engines have pushed manifests, until the daemon asks for them.
 
 use std::{collections::VecDeque, sync::Mutex, time::Duration};
 
@@ -11,7 +11,7 @@ const TAGS_MAX: usize = 256;
 
 const TAG_TTL: Duration = Duration::from_secs(600);
 
-/// The tags in the order of their pushes. Each keeps its image from garbage collection.
+/// The tags in the order of their pushes. The [`Pin`] of each protects its image from garbage collection.
 #[derive(Default)]
 pub(in crate::registry) struct PushedTags(Mutex<VecDeque<(String, Pin, Instant)>>);
 

@@ -1,4 +1,5 @@
-//! Answers the requests of the distribution protocol: pulls and pushes of blobs and manifests.
+//! Answers the requests of a container engine in the OCI distribution protocol: pulls and pushes of blobs and
+//! manifests.
 
 use std::{sync::Arc, time::Duration};
 
@@ -189,7 +190,8 @@ impl Handler {
         Ok(respond(status, &headers, Body::from_stream(chunks)))
     }
 
-    /// Opens a blob and leases it. A push skips a blob that is present, so the blob must stay until the manifest comes.
+    /// Opens a blob and leases it, which protects it from garbage collection for a while. A push skips a blob that is
+    /// present, so the blob must stay until the manifest comes.
     async fn find_for_push(&self, digest: &Digest) -> Result<Option<BlobReader>, Refusal> {
         let _pin = self.store.blobs.pins.pin(digest);
         let reader = BlobReader::open(&self.store.blobs, digest).await?;

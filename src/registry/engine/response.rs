@@ -1,4 +1,4 @@
-//! Responses, and the errors of the distribution specification ("Error Codes").
+//! Responses, and the errors of the OCI distribution specification ("Error Codes").
 
 use axum::{
     body::Body,
@@ -64,7 +64,7 @@ impl From<RegistryError> for Refusal {
             RegistryError::InvalidManifest(_) => Self::bad_request("MANIFEST_INVALID", error),
             RegistryError::MissingBlob(_) => Self::bad_request("MANIFEST_BLOB_UNKNOWN", error),
             RegistryError::DigestMismatch(_) => Self::bad_request("DIGEST_INVALID", error),
-            // Engines show the message of this status, and do not try again.
+            // Container engines show the message of this status, and do not try again.
             RegistryError::Full(_) => Self::new(StatusCode::FORBIDDEN, "DENIED", error),
             RegistryError::Unavailable { .. }
             | RegistryError::InvalidArchive(_)

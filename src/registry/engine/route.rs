@@ -1,4 +1,4 @@
-//! Parses the paths, queries and ranges of the distribution protocol.
+//! Parses the paths, queries and ranges of the OCI distribution protocol.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! The uploads of blobs that engines have started.
+//! The uploads of blobs that container engines have started. Each writes a [`Partial`], an incomplete blob.
 
 use std::{
     collections::BTreeMap,

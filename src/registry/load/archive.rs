@@ -1,4 +1,5 @@
-//! Reads a tar stream into staged blobs. The manifests of an archive may come last, so every file is staged.
+//! Reads a tar stream into *staged* blobs: temporary files that are not in the image store yet. The manifests of an
+//! archive may come last, so every file is staged.
 //!
 //! Paths and links of the archive are only keys of a map: none of them reaches the file system.
 

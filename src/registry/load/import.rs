@@ -87,7 +87,8 @@ pub(super) struct Import<'a> {
     store: &'a Store,
     archive: &'a Archive,
     cancelled: &'a CancellationToken,
-    /// The files to store as they are. They are committed last, as a file may be read more than once.
+    /// The staged (temporary) files to store as they are. They are moved into the store last, as a file may be read
+    /// more than once.
     files: BTreeMap<&'a Digest, &'a Staged>,
     /// The stored form of each manifest of an OCI layout, by its original digest. `None` if the archive lacks a part.
     manifests: BTreeMap<Digest, Option<Stored>>,
@@ -144,7 +145,7 @@ impl<'a> Import<'a> {
     }
 
     /// Stores a manifest with all that it names. `None` if the archive lacks a part of it, as it does for the platforms
-    /// that an engine has not pulled.
+    /// that a container engine has not pulled.
     fn oci_manifest(
         &mut self,
         descriptor: &Descriptor,

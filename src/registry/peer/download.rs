@@ -1,4 +1,5 @@
-//! Fetches the missing blobs of an image from other members.
+//! Fetches the missing blobs of an image from the cluster's other nodes. Pins protect the blobs from garbage collection
+//! meanwhile. [`Holders`] are the nodes that have sent blobs of the image.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

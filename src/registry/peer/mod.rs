@@ -1,4 +1,4 @@
-//! Transfers of blobs between members (`docs/protocol/images.md`).
+//! Sends the blobs of images between the cluster's nodes (`docs/protocol/images.md`).
 
 mod download;
 mod search;

@@ -1,4 +1,4 @@
-//! Finds a member from which this node can download a blob.
+//! Finds a node from which this one can download a blob of an image.
 //!
 //! *Holders*, the nodes that have sent other blobs of the image, are asked first. Then the other nodes are *probed*:
 //! asked whether they have the blob. The order is a hash of the blob and both node ids, which spreads the load.
@@ -40,7 +40,7 @@ const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);
 /// The nodes that have sent blobs of one image.
 pub(super) type Holders = Mutex<BTreeSet<NodeId>>;
 
-/// A member that is sending a blob to this node.
+/// A node that is sending a blob to this node.
 pub(super) struct Source {
     pub(super) node: NodeId,
     pub(super) stream: PeerStream,

@@ -1,4 +1,4 @@
-//! Answers other members' requests for blobs.
+//! Answers other nodes' requests for the blobs of images.
 //!
 //! A node sends a blob to two *receivers* at a time. Further nodes get a *referral*: they are told to ask those two,
 //! which forward the blob while they still receive it. So the nodes that want a blob form a distribution tree. A node
@@ -91,8 +91,8 @@ impl Uploads {
         if request.method == Method::Probe {
             return found.write(stream).await;
         }
-        let mut slot = match self.admit(request) {
-            Ok(slot) => slot,
+        let mut receiver_guard = match self.admit(request) {
+            Ok(receiver_guard) => receiver_guard,
             Err(receivers) => return Reply::Referral(receivers).write(stream).await,
         };
         found.write(stream).await?;
@@ -102,7 +102,7 @@ impl Uploads {
             self.sent_bytes.fetch_add(chunk.len() as u64, Ordering::Relaxed);
             send(stream, &chunk).await?;
         }
-        slot.is_finished = true;
+        receiver_guard.is_finished = true;
         Ok(())
     }
 
@@ -135,7 +135,7 @@ impl Uploads {
     }
 
     /// Counts the asking node as a receiver, or returns the receivers that it shall ask instead.
-    fn admit(&self, request: &Request) -> Result<Slot<'_>, Vec<NodeId>> {
+    fn admit(&self, request: &Request) -> Result<ReceiverGuard<'_>, Vec<NodeId>> {
         let mut receivers = lock(&self.receivers);
         let is_full = receivers.len() >= RECEIVERS_MAX;
         receivers.retain(|_, end| end.is_none_or(|end| !is_full && end.elapsed() < REFERRAL_TTL));
@@ -147,18 +147,19 @@ impl Uploads {
             return Err(others);
         }
         receivers.insert(key(request.from), None);
-        Ok(Slot { uploads: self, key: key(request.from), is_finished: false })
+        Ok(ReceiverGuard { uploads: self, key: key(request.from), is_finished: false })
     }
 }
 
-/// A node's place among the receivers of a blob. A transfer that breaks frees it.
-struct Slot<'a> {
+/// Counts a node among the receivers of a blob. If it is dropped before the transfer has finished, the node no longer
+/// counts.
+struct ReceiverGuard<'a> {
     uploads: &'a Uploads,
     key: (Digest, NodeId),
     is_finished: bool,
 }
 
-impl Drop for Slot<'_> {
+impl Drop for ReceiverGuard<'_> {
     fn drop(&mut self) {
         let mut receivers = lock(&self.uploads.receivers);
         if self.is_finished {

@@ -1,4 +1,5 @@
-//! The streams between members, and the messages on them: one request and one reply. Numbers are big-endian.
+//! The streams on which members (the cluster's nodes) exchange the blobs of images, and the messages on them: one
+//! request and one reply. Numbers are big-endian.
 
 use std::{io, time::Duration};
 
@@ -23,7 +24,7 @@ pub trait Peers: Send + Sync + 'static {
     /// The id of this node.
     fn me(&self) -> NodeId;
 
-    /// The other living members.
+    /// The other members that are alive.
     fn reachable(&self) -> Vec<NodeId>;
 
     /// Opens an authenticated stream to a member, which passes its end to
@@ -52,7 +53,7 @@ pub struct Transferred {
 pub(super) enum Method {
     /// Asks whether the node has bytes after the offset.
     Probe = 0,
-    /// Asks for the bytes, or for a referral.
+    /// Asks for the bytes, or for a referral: a list of other nodes to ask.
     Get = 1,
     /// Like `Get`, after a referral: the node's own download may have only just started, so it waits for it.
     GetReferred = 2,

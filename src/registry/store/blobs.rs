@@ -1,6 +1,6 @@
-//! The files of the store. All functions here block.
+//! The files of the image store. All functions here block.
 //!
-//! A blob is written under `partial/`, synchronised, and renamed to `blobs/` and its digest. So a crash leaves only
+//! A blob is written under `partial/`, synced to disk, and renamed to `blobs/` and its digest. So a crash leaves only
 //! whole blobs, and files under `partial/`, which the next start removes.
 
 use std::{
@@ -106,11 +106,11 @@ impl Blobs {
     pub(in crate::registry) fn commit(&self, staged: &Staged) -> Result<Pin, RegistryError> {
         let pin = self.pins.pin(&staged.digest);
         if self.size(&staged.digest)? != Some(staged.size) {
-            synchronise(&staged.path.0)?;
+            fsync(&staged.path.0)?;
             let path = self.path(&staged.digest);
             fs::rename(&staged.path.0, &path).map_err(RegistryError::file("create", &path))?;
         }
-        synchronise(&self.directory.join(BLOBS))?;
+        fsync(&self.directory.join(BLOBS))?;
         Ok(pin)
     }
 
@@ -124,9 +124,9 @@ impl Blobs {
     pub(super) fn replace_file(&self, path: &Path, bytes: &[u8]) -> Result<(), RegistryError> {
         let temporary = self.temporary();
         fs::write(&temporary.0, bytes).map_err(RegistryError::file("write", path))?;
-        synchronise(&temporary.0)?;
+        fsync(&temporary.0)?;
         fs::rename(&temporary.0, path).map_err(RegistryError::file("replace", path))?;
-        synchronise(path.parent().unwrap_or(&self.directory))
+        fsync(path.parent().unwrap_or(&self.directory))
     }
 
     /// The blob that is the compressed form of this layer, and its size, if it is present.
@@ -150,7 +150,8 @@ impl Blobs {
         fs::write(&path, blob.to_string()).map_err(RegistryError::file("write", &path))
     }
 
-    /// Removes the blobs that are neither needed nor pinned, and returns the sum of their sizes.
+    /// Removes the blobs that are neither needed nor pinned (in use by a load, fetch or push), and returns the sum of
+    /// their sizes.
     pub(super) fn sweep(&self, is_needed: impl Fn(&Digest) -> bool) -> Result<u64, RegistryError> {
         let mut bytes = 0;
         for digest in self.list(BLOBS)?.iter().filter(|digest| !is_needed(digest)) {
@@ -262,8 +263,8 @@ fn create_folders(directory: &Path) -> Result<(), RegistryError> {
     }
     fs::set_permissions(directory, Permissions::from_mode(0o700))
         .map_err(RegistryError::file("protect", directory))?;
-    synchronise(directory)?;
-    directory.parent().filter(|parent| parent.is_dir()).map_or(Ok(()), synchronise)
+    fsync(directory)?;
+    directory.parent().filter(|parent| parent.is_dir()).map_or(Ok(()), fsync)
 }
 
 fn read_document(path: &Path) -> io::Result<Option<Vec<u8>>> {
@@ -272,7 +273,7 @@ fn read_document(path: &Path) -> io::Result<Option<Vec<u8>>> {
     Ok((bytes.len() as u64 <= MANIFEST_BYTES_MAX).then_some(bytes))
 }
 
-fn synchronise(path: &Path) -> Result<(), RegistryError> {
+fn fsync(path: &Path) -> Result<(), RegistryError> {
     File::open(path).and_then(|file| file.sync_all()).map_err(RegistryError::file("write", path))
 }
 

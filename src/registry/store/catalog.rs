@@ -35,7 +35,7 @@ pub(super) struct Entry {
 }
 
 impl Catalog {
-    /// Reads the file. A damaged one is set aside and does not stop the node: deployments name images by digest.
+    /// Reads the file. A damaged one is renamed and does not stop the node: deployed projects name images by digest.
     pub(super) fn read(path: &Path) -> Result<Self, RegistryError> {
         let bytes = if_found(fs::read(path)).map_err(RegistryError::file("read", path))?;
         let Some(bytes) = bytes else { return Ok(Self::default()) };

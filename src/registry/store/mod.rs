@@ -36,7 +36,7 @@ pub struct StoredImage {
     pub digest: Digest,
     /// Its names on this node, each with the time at which it was given.
     pub names: Vec<(ImageName, WallTime)>,
-    /// The digest of its configuration, which is the engines' image id. `None` for an index.
+    /// The digest of its configuration, which is the image id in container engines. `None` for an index.
     pub config: Option<Digest>,
     /// The sum of its blobs as they are stored, present or not.
     pub size_bytes: u64,
@@ -62,7 +62,7 @@ pub struct Collected {
 pub struct Store {
     pub(super) blobs: Arc<Blobs>,
     /// Locked only on threads that may block. A garbage collection holds it from start to end, so it sees either an
-    /// image's entry, or the pins that are held until that entry is written.
+    /// image's entry, or the pins that protect its blobs until that entry is written.
     catalog: Arc<Mutex<Catalog>>,
     catalog_path: Arc<PathBuf>,
 }

@@ -1,7 +1,8 @@
 //! Protects blobs from garbage collection while no stored image refers to them yet.
 //!
-//! A load or a fetch holds a [`Pin`] on each of its blobs. An engine's push consists of independent requests, so each
-//! blob that it uploads or finds present gets a *lease* instead, which expires.
+//! A load from an archive or a fetch from other nodes holds a [`Pin`] on each of its blobs. A container engine's push
+//! consists of independent requests, so each blob that it uploads or finds present gets a *lease* instead, which
+//! expires.
 
 use std::{
     collections::BTreeMap,
