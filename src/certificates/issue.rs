@@ -1,4 +1,5 @@
-//! Creates certificates on this node: signed by a user's authority, or by themselves. All keys are ECDSA P-256.
+//! Creates certificates on this node: signed by a certificate authority (CA) that a user has added, or self-signed. All
+//! keys are ECDSA P-256.
 
 use std::time::Duration;
 

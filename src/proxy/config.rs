@@ -1,4 +1,4 @@
-//! What the daemon tells the proxy: routes and certificates. The proxy has no other state.
+//! What the daemon tells the HTTP proxy: routes and certificates. The proxy has no other state.
 
 use std::{collections::BTreeMap, fmt, net::SocketAddr};
 
@@ -29,7 +29,7 @@ impl Scheme {
 /// An address at which the proxy accepts connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Listen {
-    /// What clients speak there.
+    /// The protocol that clients use there.
     pub scheme: Scheme,
     /// The address. `[::]` stands for all addresses of both families, also on a host without IPv6.
     pub address: SocketAddr,
@@ -46,7 +46,7 @@ pub struct Routes {
     pub trusted_proxies: Vec<String>,
 }
 
-/// A route with its backends. [`HttpRoute`](crate::model::spec::HttpRoute) explains the fields that it has, too.
+/// A route with its backends. [`HttpRoute`](crate::model::spec::HttpRoute) explains the fields that both types have.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Route {
     /// The route's name in metrics and logs: its host and path.
@@ -55,9 +55,9 @@ pub struct Route {
     pub service: String,
     /// The host in lower case, which may be a wildcard. `None`: any host.
     pub host: Option<String>,
-    /// The paths.
+    /// The request paths that it matches.
     pub path: PathMatch,
-    /// The schemes.
+    /// Whether it serves HTTP, HTTPS or both.
     pub tls: RouteTls,
     /// The protocol of the backends.
     pub protocol: BackendProtocol,

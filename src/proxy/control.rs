@@ -1,7 +1,7 @@
-//! The protocol on the control socket: the daemon sends a request, and the proxy answers it.
+//! The protocol on the HTTP proxy's control socket: the daemon sends a request, and the proxy answers it.
 //!
-//! A message is its length as four bytes in big-endian order, and a value in postcard's format. Sockets travel with the
-//! length, as `SCM_RIGHTS` (unix(7)).
+//! A message is its length as four bytes in big-endian order, and a value in postcard, a binary serde format. Sockets
+//! travel with the length, as `SCM_RIGHTS` (unix(7)).
 //!
 //! In a *takeover*, a proxy of a new build replaces the running one. The framing and the requests of a takeover are the
 //! same in all builds. The other requests are sent only to a proxy of the sender's build.

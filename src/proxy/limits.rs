@@ -1,5 +1,5 @@
-//! The bounds on what clients and backends can make the proxy hold or wait for. `docs/guide/http-proxy.md` lists them
-//! for users.
+//! The bounds on what clients and backends can make the HTTP proxy hold or wait for. `docs/guide/http-proxy.md` lists
+//! them for users.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ pub(super) const WORKERS_MAX: usize = 8;
 pub(super) const CONNECTIONS_MAX: u32 = 30_000;
 /// The listening sockets. One control message carries them all.
 pub(super) const LISTENERS_MAX: usize = 64;
-/// How long a draining proxy waits for its last requests and tunnels.
+/// How long a draining proxy waits for its last requests and tunnels (upgraded connections, such as WebSockets).
 pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long a draining proxy keeps an idle HTTP/1 connection. If it closed it at once, a request on its way would fail.
 pub(super) const DRAIN_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -28,7 +28,7 @@ pub(super) const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a connection may have no request. It is longer than the 60 s of common load balancers, so that they close
 /// first.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
-/// How long a connection without a request may take to close in order.
+/// How long a connection without a request may take to close gracefully.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the rest of a refused request is read and discarded.
 pub(super) const LINGER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,5 +1,5 @@
-//! The listening sockets, on the daemon's side. The daemon keeps a copy of each, so that connections queue while no
-//! proxy runs.
+//! The HTTP proxy's listening sockets, on the daemon's side. The daemon keeps a copy of each, so that connections queue
+//! while no proxy runs.
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,4 @@
-//! The proxy's process, from the daemon's side: starts, adopts, configures, replaces and stops it.
+//! The HTTP proxy's process, from the daemon's side: starts, adopts, configures, replaces and stops it.
 //!
 //! A new proxy starts with its own control socket, and is configured before it gets the listening sockets. Then its
 //! control socket is renamed over its predecessor's. A proxy whose control socket is gone drains by itself. So if the
@@ -48,7 +48,8 @@ pub struct Supervisor {
     program: PathBuf,
     directory: PathBuf,
     listeners: Listeners,
-    /// The certificates that were given last. A restarted proxy gets them even if the secrets are locked by then.
+    /// The certificates that were given last. A restarted proxy gets them even if the daemon can no longer decrypt them
+    /// by then.
     certificates: Option<Certificates>,
     /// Taken out during each call, so that a failed or cancelled call leaves no half-used channel.
     proxy: Option<Proxy>,
@@ -82,8 +83,9 @@ impl Supervisor {
         Client::new(self.directory.join(CONTROL_SOCKET))
     }
 
-    /// Makes a proxy of this build listen at exactly these addresses, with these routes. Without `certificates`, the
-    /// proxy keeps its own or its predecessor's. Once this returns, it sends no new request to an unlisted backend.
+    /// Makes a proxy of this build (the same binary file) listen at exactly these addresses, with these routes. Without
+    /// `certificates`, the proxy keeps its own or its predecessor's. Once this returns, it sends no new request to an
+    /// unlisted backend.
     ///
     /// If nothing has changed, this costs one round trip, which detects a dead or hung proxy. It is cancel safe.
     pub async fn apply(

@@ -1,4 +1,4 @@
-//! The cluster's account with an ACME authority (RFC 8555, section 7.3).
+//! The cluster's account with an ACME certificate authority (RFC 8555, section 7.3).
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use instant_acme::{AccountCredentials, CertificateIdentifier, ExternalAccountKey, NewAccount};

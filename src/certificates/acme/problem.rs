@@ -32,7 +32,7 @@ pub(super) fn from_problem(problem: &Problem) -> OrderError {
     let kind = kind.strip_prefix("urn:ietf:params:acme:error:").unwrap_or(kind);
     let detail = problem.detail.as_deref().unwrap_or(kind);
     let problem = match kind {
-        // Pebble uses other types for these two.
+        // Pebble, the ACME test server of Let's Encrypt, uses other types for these two.
         _ if detail.starts_with("Could not resolve") => OrderProblem::NoAddress,
         _ if detail.starts_with("Failed to connect") => OrderProblem::PortClosed,
         "dns" => OrderProblem::NoAddress,

@@ -33,7 +33,7 @@ pub(super) struct Workers {
     server: &'static Server,
     /// At least one.
     workers: Vec<Worker>,
-    /// A permit for each further connection of a client.
+    /// One permit for each client connection that may still be accepted.
     capacity: Arc<Semaphore>,
     connections_max: u32,
 }

@@ -1,4 +1,5 @@
-//! Selects the backend of a request: in turn by weight, or by weighted rendezvous hashing of the client's address.
+//! Selects the backend of a request: by weighted round robin, or by weighted rendezvous hashing of the client's
+//! address.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -12,7 +13,7 @@ use tokio::time::Instant;
 
 use super::upstream::Upstream;
 
-/// 2^64 divided by the golden ratio. Its multiples spread a backend's turns evenly for all weights.
+/// 2^64 divided by the golden ratio. Its multiples spread a backend's requests evenly for all weights.
 const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 
 #[derive(Debug)]
@@ -31,7 +32,7 @@ pub(super) struct Member {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Tier {
     Active,
-    /// Its weight is 0.
+    /// Its weight is 0, so it gets requests only if no active backend can.
     Standby,
     Ejected,
     /// This request has failed there.
@@ -65,8 +66,8 @@ impl Member {
 }
 
 impl Balancer {
-    /// `turn` is the number of requests that the route has had, so that frequent changes do not favour the first
-    /// backend.
+    /// The round-robin counter `turn` starts at the number of requests that the route has had, so that frequent changes
+    /// do not favour the first backend.
     pub(super) fn new(members: Vec<Member>, turn: u64) -> Self {
         Self { members, turn: AtomicU64::new(turn) }
     }

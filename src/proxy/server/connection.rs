@@ -1,4 +1,4 @@
-//! The connection of a client, from the handshake to its orderly end.
+//! The connection of a client, from the handshake to its graceful close.
 //!
 //! A connection has one timer for all its timeouts. Requests only record their [`Activity`]. When the timer fires, it
 //! checks which timeout has expired.
@@ -56,7 +56,7 @@ pub(in crate::proxy) async fn serve_connection(
     }
 }
 
-/// Returns `None` after a TLS-ALPN-01 challenge, which ends with the handshake.
+/// Returns `None` after an ACME TLS-ALPN-01 challenge, which ends with the handshake.
 async fn handshake(
     server: &Server,
     scheme: Scheme,

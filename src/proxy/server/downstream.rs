@@ -1,4 +1,5 @@
-//! The connection of a client, as its requests see it: its addresses, and what it has been doing.
+//! The connection of a client (the downstream, in Envoy's terms), as its requests see it: its addresses, and what it
+//! has been doing.
 
 use std::{
     net::SocketAddr,
@@ -10,7 +11,7 @@ use tokio::{sync::OwnedSemaphorePermit, time::Instant};
 
 use crate::proxy::{config::Scheme, sync::lock};
 
-/// A connection's share of the proxy: it counts towards the limit on connections, and towards the load of a worker.
+/// A guard that counts a connection towards the limit on connections, and towards the load of a worker.
 #[derive(Debug)]
 pub(in crate::proxy) struct Slot {
     worker: usize,

@@ -124,7 +124,7 @@ impl Exchange {
         if origin.scheme == Scheme::Http && !route.tls.forwards_http() {
             return redirect(&host.name, router.https_port, &self.uri);
         }
-        // A slow request must not keep a whole table alive.
+        // A slow request must not keep a whole routing table alive.
         drop(router);
         if !route.basic_auth.is_empty() {
             let credentials = head.headers.get(AUTHORIZATION);
@@ -159,8 +159,8 @@ fn check_framing(head: &Parts) -> Result<(), Error> {
     }
 }
 
-/// The key authorization for an HTTP-01 challenge (RFC 8555, section 8.3). It depends on no order, so every node can
-/// answer.
+/// The key authorization for an HTTP-01 challenge (RFC 8555, section 8.3). It does not depend on the certificate's
+/// order, so every node can answer.
 fn answer_challenge(server: &Server, router: &Router, host: &str, path: &str) -> Option<String> {
     let token = path.strip_prefix(ACME_CHALLENGE_PREFIX)?;
     // The token is echoed, so it must not be markup.

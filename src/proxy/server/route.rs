@@ -1,4 +1,4 @@
-//! A route in the form that requests use: parsed, and linked to its upstreams and counters.
+//! A route in the form that requests use: parsed, and linked to its backends and counters.
 
 use std::{borrow::Cow, collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 

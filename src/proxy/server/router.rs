@@ -1,4 +1,5 @@
-//! The table of routes. It is immutable; the next one inherits its upstreams and counters.
+//! The table of routes. It is immutable; the next one inherits its upstreams (the backends with their connection pools)
+//! and counters.
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
