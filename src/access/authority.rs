@@ -1,6 +1,6 @@
 //! The cluster's own certificate authority (RFC 5280). It issues a certificate for the API to each node.
 //!
-//! The authority's key is derived from the age identity (private key) that decrypts the cluster's secrets. All members
+//! The authority's key is derived from the age identity (private key) that decrypts the cluster's secrets. All nodes
 //! share that identity, so each computes the same authority without coordination. A cluster that is restored from a
 //! backup has the same authority as before.
 //!
@@ -56,9 +56,9 @@ pub enum ServerName {
 /// The period in which a certificate is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validity {
-    /// The first moment.
+    /// The start of the period.
     pub not_before: WallTime,
-    /// The last moment.
+    /// The end of the period, inclusive.
     pub not_after: WallTime,
 }
 

@@ -54,7 +54,7 @@ pub fn find_grant<'a>(
 pub enum Target<'a> {
     /// One project.
     Project(&'a ProjectName),
-    /// Nothing that belongs to a project, or only resources of the token's projects.
+    /// What any token may access: data of no project, or data that is filtered to the token's projects.
     Common,
     /// All projects, or the cluster that they run on.
     Cluster,
