@@ -1,4 +1,7 @@
-//! The state that all handlers share: the backend, the limits, and the streams that are open.
+//! The state that all handlers share: the backend (their access to the rest of the daemon), the limits, and the streams
+//! that are open.
+//!
+//! "The node" is this daemon's state machine, which decides about every change. Handlers send it [`Request`]s.
 
 use std::{fmt::Display, io, sync::Arc, time::Duration};
 
@@ -35,7 +38,7 @@ pub struct Limits {
     /// The maximum number of connections. Further ones get an error and are closed. It is at least twice `streams_max`,
     /// so that streams always leave connections for short requests.
     pub connections_max: usize,
-    /// The maximum number of open streams: logs, events, stats, sessions, transfers.
+    /// The maximum number of open streams: logs, events, stats, exec and attach sessions, uploads and downloads.
     pub streams_max: usize,
     /// The maximum size of a request's line and headers together; at least 8192.
     pub head_bytes_max: usize,
@@ -94,7 +97,7 @@ pub(super) struct App {
     pub(super) shutdown: CancellationToken,
     /// The OpenAPI document.
     pub(super) document: Arc<str>,
-    /// The right that each route requires of a remote client.
+    /// The role and the projects that each route requires of an access token.
     pub(super) rights: Arc<Rights>,
     /// The node that answers each route.
     pub(super) responders: Arc<Responders>,
@@ -148,9 +151,9 @@ impl App {
             .map_err(|_| ApiError::NodeSlow(node_timeout.as_secs()))?
     }
 
-    /// Sends a request to the node, and ignores what a successful response contains. Returns the id of the last event
-    /// before the request.
-    pub(super) async fn execute(&self, request: Request) -> ApiResult<u64> {
+    /// Asks the node for a change, waits until it is durable, and ignores what a successful response contains. Returns
+    /// the id of the last event before the request.
+    pub(super) async fn send_change(&self, request: Request) -> ApiResult<u64> {
         let event = self.backend.events.last();
         match self.send_request(request).await? {
             NodeResponse::Done

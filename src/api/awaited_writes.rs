@@ -1,7 +1,11 @@
-//! Read-your-writes consistency between members: a request names writes, and is answered once they have arrived.
+//! Read-your-writes consistency between nodes: a request names writes to the replicated state, and is answered once
+//! they have arrived.
 //!
 //! A forwarded request may arrive before the gossiped writes, and its response would then be stale. Likewise the
 //! response to a forwarded change may arrive before the change's writes, and the client's next request would miss them.
+//!
+//! As in CRDTs, a *dot* identifies one write by its writer (a node) and a sequence number, and a version vector has the
+//! last dot of each writer. A [`View`] is a snapshot of this node's state.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,7 +18,7 @@ use crate::{
     state::{Dot, VersionVector, WriterId},
 };
 
-/// How long a member waits for the writes before it answers without them. It is less than the timeout of a list request.
+/// How long a node waits for the writes before it answers without them. It is less than the timeout of a list request.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The headers of a request that waits for these writes, and for all earlier ones of their writers.

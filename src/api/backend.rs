@@ -1,5 +1,9 @@
-//! The API's backend: the node's view for reads, its event queue for requests, and the runtime for
-//! streams.
+//! The API's backend: everything that handlers use of the daemon. They read from a [`View`], a snapshot of the node's
+//! state, send changes to the event queue of the node's state machine, and get logs and sessions from the container
+//! runtime.
+//!
+//! A *member* is a node of the cluster. To *seal* a secret is to encrypt it. The cluster's secrets can be *locked*:
+//! decrypting them then needs a key that is on no disk, and of which users keep Shamir *shares*.
 
 use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc};
 
@@ -42,8 +46,8 @@ pub struct PendingRequest {
 /// another cluster or under another path.
 pub type Sealer = Arc<dyn Fn(&SecretPath, &[u8]) -> Result<SealedSecret, VaultError> + Send + Sync>;
 
-/// Finds the resources of this machine that containers need and that other programs already use. The given project is
-/// taken into account even if it is not deployed yet.
+/// Finds the host ports and container names that containers need on this machine, and that programs other than Fizz
+/// already use. The given project is taken into account even if it is not deployed yet.
 pub type ExternalUses = Arc<
     dyn Fn(ProjectSpec) -> BoxFuture<'static, Result<BTreeSet<ExternalReservation>, RuntimeError>>
         + Send
@@ -73,11 +77,11 @@ pub struct NewToken {
 /// Whether the cluster's secrets are locked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LockStatus {
-    /// They are locked, so that no disk has what opens them.
+    /// They are locked: the key that decrypts them is on no disk.
     pub is_locked: bool,
-    /// This node can open them.
+    /// This node can decrypt them.
     pub is_open: bool,
-    /// The number of shares that people have given to this node since it was started.
+    /// The number of key shares that users have given to this node since it was started.
     pub shares: usize,
 }
 
@@ -99,7 +103,8 @@ pub trait Cluster: Send + Sync {
     /// Takes effect with [`Cluster::restart`].
     fn init(&self) -> BoxFuture<'_, Result<(ClusterId, Zeroizing<String>), Refusal>>;
 
-    /// What people made in the cluster, with all secrets, as an age file that each of the recipients opens.
+    /// A backup of everything that users created in the cluster, with all secrets, as an age file that each of the
+    /// recipients can decrypt.
     fn backup(&self, recipients: Vec<x25519::Recipient>)
     -> BoxFuture<'_, Result<Vec<u8>, Refusal>>;
 
@@ -109,8 +114,8 @@ pub trait Cluster: Send + Sync {
         backup: wire::Backup,
     ) -> BoxFuture<'_, Result<(ClusterId, Zeroizing<String>), Refusal>>;
 
-    /// Joins a cluster through one of its members, with a token or the cluster's secret. Returns the cluster's name.
-    /// Takes effect with [`Cluster::restart`].
+    /// Joins a cluster through one of its members, with `ticket`: a join token or the cluster's secret. Returns the
+    /// cluster's name. Takes effect with [`Cluster::restart`].
     fn join<'a>(
         &'a self,
         address: &'a str,
@@ -124,16 +129,16 @@ pub trait Cluster: Send + Sync {
     /// With `force` it leaves at once, and even if no other member can be told. The daemon then restarts by itself.
     fn leave(&self, force: bool, drain_timeout: Millis) -> BoxFuture<'_, Result<(), Refusal>>;
 
-    /// Makes a token.
+    /// Creates a join token.
     fn create_token(&self, ttl: Millis, uses: u16) -> BoxFuture<'_, Result<NewToken, Refusal>>;
 
-    /// All tokens.
+    /// All join tokens.
     fn tokens(&self) -> Vec<TokenStatus>;
 
-    /// Revokes a token.
+    /// Revokes a join token.
     fn revoke_token(&self, id: TokenId) -> BoxFuture<'_, Result<(), Refusal>>;
 
-    /// Rotates the cluster's key, and returns the new epoch.
+    /// Rotates the cluster's key, and returns the epoch (generation) of the new key.
     fn rotate(&self) -> BoxFuture<'_, Result<Epoch, Refusal>>;
 
     /// Removes a node from the cluster. With `rotate`, the other members get a new key.
@@ -143,14 +148,14 @@ pub trait Cluster: Send + Sync {
     /// Whether the cluster's secrets are locked.
     fn lock_status(&self) -> LockStatus;
 
-    /// Locks the cluster's secrets with a new key, and returns its shares, each sealed to one of the recipients if there
-    /// are any.
+    /// Locks the cluster's secrets with a new key, and returns its shares, each encrypted to one of the recipients if
+    /// there are any.
     fn lock_secrets(
         &self,
         recipients: Vec<x25519::Recipient>,
     ) -> BoxFuture<'_, Result<Vec<Zeroizing<String>>, Refusal>>;
 
-    /// Takes the lock off the cluster's secrets.
+    /// Removes the lock, so that nodes decrypt the secrets without shares.
     fn remove_lock(&self) -> BoxFuture<'_, Result<(), Refusal>>;
 
     /// Takes one share of the key that the cluster's secrets are locked with. Enough of them unlock the secrets.
@@ -173,7 +178,7 @@ pub trait Cluster: Send + Sync {
     fn dial(&self, node: NodeId) -> BoxFuture<'_, Result<MemberStream, String>>;
 }
 
-/// Diagnoses this node and its machine.
+/// Diagnoses this node and its machine, for `fizz doctor`.
 pub trait Doctor: Send + Sync {
     /// Runs all checks.
     fn examine(&self) -> BoxFuture<'_, wire::Examination>;
@@ -221,7 +226,7 @@ pub trait Acme: Send + Sync {
     /// The account, if there is one.
     fn account(&self) -> Result<Option<wire::AcmeAccount>, Refusal>;
 
-    /// Creates an account with its authority, or changes the current one.
+    /// Creates an account with its certificate authority, or changes the current one.
     fn register(
         &self,
         registration: Registration,
@@ -241,13 +246,13 @@ pub struct Backend {
     pub requests: mpsc::Sender<PendingRequest>,
     /// Sends requests about backups of volumes to the daemon.
     pub backup_jobs: mpsc::Sender<BackupJob>,
-    /// The node's view.
+    /// The latest snapshot of the node's state.
     pub view: watch::Receiver<Arc<View>>,
     /// The event log.
     pub events: Arc<EventLog>,
     /// The container runtime.
     pub runtime: Arc<dyn Runtime>,
-    /// Finds the resources of this machine that other programs use.
+    /// Finds the host ports and container names that other programs use.
     pub external_uses: ExternalUses,
     /// Encrypts secrets as soon as a request has been read.
     pub seal: Sealer,
@@ -269,7 +274,7 @@ pub struct Backend {
     pub acme: Arc<dyn Acme>,
     /// Measures this machine.
     pub host: Arc<dyn Host>,
-    /// The images of the cluster on this node.
+    /// This node's part of the images that the cluster stores itself, without a registry.
     pub images: NodeImages,
     /// Records when images were pulled.
     pub pull_times: Arc<dyn PullTimes>,
@@ -278,7 +283,7 @@ pub struct Backend {
 }
 
 impl Backend {
-    /// The node's current view.
+    /// The current snapshot of the node's state.
     pub(super) fn view(&self) -> Arc<View> {
         self.view.borrow().clone()
     }

@@ -4,6 +4,10 @@
 //! `privileged`. A confined client must not deploy such a container. If a project already has one, the client may not
 //! deploy to it, roll it back or run commands in it: a user who can write to the volumes of a privileged container
 //! gains the container's privileges.
+//!
+//! A *model* is a Compose project as JSON, after interpolation and merging. A *definition* is one service of it, and a
+//! *template* is the stored definition from which containers are created. A *grant* is the cluster's record of an
+//! access token.
 
 use std::{collections::BTreeMap, convert::Infallible};
 
@@ -50,7 +54,7 @@ impl Trust {
     }
 }
 
-/// Clients of the Unix socket have all rights. Other members have checked their clients already.
+/// Clients of the Unix socket have all rights. Other nodes have checked their clients already.
 impl<S: Sync> FromRequestParts<S> for Trust {
     type Rejection = Infallible;
 
@@ -85,7 +89,7 @@ pub(super) struct ExistingNames {
     /// The other projects that own resources, by the resources' names.
     pub(super) owners: ResourceOwners,
     /// Volumes with a driver or options of their own, by name, in the form that a model has.
-    pub(super) special_volumes: BTreeMap<String, Value>,
+    pub(super) custom_volumes: BTreeMap<String, Value>,
 }
 
 impl ExistingNames {
@@ -93,10 +97,10 @@ impl ExistingNames {
     fn check(&self, project: &ProjectSpec) -> Problems {
         let mut problems = check_shared(project, &self.owners);
         // An existing volume keeps the options that it was created with, whatever the model says.
-        let special_volumes = project.volumes.iter().filter_map(|(key, volume)| {
-            Some((key.clone(), self.special_volumes.get(&volume.name)?.clone()))
+        let custom_volumes = project.volumes.iter().filter_map(|(key, volume)| {
+            Some((key.clone(), self.custom_volumes.get(&volume.name)?.clone()))
         });
-        let model = json!({"volumes": special_volumes.collect::<Map<_, _>>()});
+        let model = json!({"volumes": custom_volumes.collect::<Map<_, _>>()});
         problems.add_unless_reported(check_confinement(&json::to_tree(&model), &project.name));
         problems
     }
@@ -173,14 +177,18 @@ fn parse_definition(definition: &str) -> ApiResult<Value> {
     definition.parse().map_err(|why| ApiError::Internal(format!("a stored definition: {why}")))
 }
 
-/// Refuses a one-off container that reaches beyond its project. `added` is the part of its definition that differs from
-/// the service's.
-pub(super) fn check_run(state: &ClusterState, run: &RunRequest, added: &Value) -> ApiResult<()> {
+/// Refuses a one-off container that reaches beyond its project. `overrides` is the part of its definition that differs
+/// from the service's.
+pub(super) fn check_run(
+    state: &ClusterState,
+    run: &RunRequest,
+    overrides: &Value,
+) -> ApiResult<()> {
     require_confined_project(state, &run.project)?;
     let service = run.service.as_str();
     let service_tree =
         |definition: &Value| json::to_tree(&json!({"services": {service: definition}}));
-    let mut problems = check_confinement(&service_tree(added), &run.project);
+    let mut problems = check_confinement(&service_tree(overrides), &run.project);
     problems.add_unless_reported(check_processes(&service_tree(&run.definition), &run.project));
     refuse_violations("the container", &problems)
 }
@@ -233,8 +241,8 @@ mod tests {
         let project = ParsedModel::parse(&model).unwrap().project;
         let problems = |name: &str, driver_options: Value| {
             let volume = json!({"driver": "local", "driver_opts": driver_options});
-            let special_volumes = [(name.to_owned(), volume)].into();
-            ExistingNames { special_volumes, ..ExistingNames::default() }.check(&project)
+            let custom_volumes = [(name.to_owned(), volume)].into();
+            ExistingNames { custom_volumes, ..ExistingNames::default() }.check(&project)
         };
         assert!(!problems("shop_data", json!({"size": "1g"})).has_errors());
         let root = json!({"type": "none", "o": "bind", "device": "/"});

@@ -1,4 +1,6 @@
 //! Connections to the API: the peer, its access token, and what runs on the connection after a response.
+//!
+//! A *grant* is the cluster's record of an access token: its hash, role, projects and expiry.
 
 use std::{
     net::SocketAddr,
@@ -25,7 +27,8 @@ pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The longest wait before a token's expiry is checked again, as the wall clock may be set.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The task that a connection runs after its last response: the session after an upgrade, or a restart of the daemon.
+/// The task that a connection runs after its last response: the exec or attach session after an HTTP upgrade, or a
+/// restart of the daemon.
 #[derive(Clone, Default)]
 pub(super) struct AfterResponse(Arc<Mutex<Option<BoxFuture<'static, ()>>>>);
 
@@ -44,7 +47,7 @@ impl AfterResponse {
 pub(super) enum Peer {
     /// A process of this machine, with the credentials that the kernel reports.
     Local(Option<UCred>),
-    /// Another member.
+    /// Another node of the cluster.
     Member(NodeId),
     /// A remote client, which has the rights of its access token.
     Client(SocketAddr),
@@ -90,6 +93,7 @@ impl TokenInUse {
                 }
                 continue;
             };
+            // The latest snapshot of the replicated state.
             let view = views.borrow_and_update().clone();
             let grant = view.state.grants().get(&name).filter(|grant| grant.token == id);
             let remaining =

@@ -39,7 +39,7 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of a request's line and headers together.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 
-/// How long a text is cached.
+/// How long the encoded metrics are cached.
 const CACHE_TTL: Duration = Duration::from_secs(1);
 
 /// Responds with the current metrics, in the format that the client accepts. Samples of projects that the client may
@@ -78,7 +78,7 @@ pub async fn serve_metrics(listener: TcpListener, backend: Backend) {
 /// Caches the metrics for all connections.
 struct MetricsCache {
     backend: Backend,
-    /// The last text, and when it was created.
+    /// The last encoded metrics, and when it was created.
     last: Mutex<Option<(Instant, String)>>,
 }
 

@@ -63,7 +63,7 @@ impl<T: DeserializeOwned> FromRequest<App> for Json<T> {
     }
 }
 
-/// A backup as the body. It contains all projects, and so may be larger than other bodies.
+/// A backup of the cluster as the body. It contains all projects, and so may be larger than other bodies.
 pub(super) struct Backup(pub(super) wire::Backup);
 
 impl FromRequest<App> for Backup {
@@ -88,7 +88,7 @@ pub(super) async fn read_body(body: Body, app: &App, bytes_max: usize) -> Result
     match timeout(limits.body_timeout, collected).await {
         Err(_) => Err(ApiError::TooSlow(limits.body_timeout.as_secs())),
         Ok(Err(why)) if why.is::<LengthLimitError>() => Err(ApiError::TooLarge(bytes_max)),
-        Ok(Err(why)) => Err(ApiError::BrokenOff(why.to_string())),
+        Ok(Err(why)) => Err(ApiError::IncompleteBody(why.to_string())),
         Ok(Ok(body)) => Ok(body.to_bytes()),
     }
 }

@@ -1,7 +1,9 @@
-//! Fans a request out to several nodes and merges their responses.
+//! Fans a request out to other members (nodes) of the cluster and merges their responses.
 //!
 //! A request from another member is answered with this node's data only, so that requests are not forwarded again. If a
 //! node does not answer, the response has a warning.
+//!
+//! The members and their containers come from a [`View`], a snapshot of this node's state.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -70,9 +72,9 @@ pub(super) enum Scope {
 
 impl Scope {
     /// The other members that a request for data of all nodes is sent to.
-    pub(super) fn members(self, view: &View) -> Vec<NodeId> {
+    pub(super) fn members_to_ask(self, view: &View) -> Vec<NodeId> {
         match self {
-            Self::Cluster => living_members(view),
+            Self::Cluster => live_members(view),
             Self::Node => Vec::new(),
         }
     }
@@ -90,17 +92,17 @@ impl<S: Sync> FromRequestParts<S> for Scope {
 }
 
 /// The number of members other than `me`, including those that do not answer.
-pub(super) fn other_members(state: &ClusterState, me: NodeId) -> usize {
+pub(super) fn other_member_count(state: &ClusterState, me: NodeId) -> usize {
     state.nodes().iter().filter(|(id, _)| **id != me && !state.has_left(**id)).count()
 }
 
 /// Whether this node is the only member.
 pub(super) fn is_single_node(view: &View) -> bool {
-    other_members(&view.state, view.me) == 0
+    other_member_count(&view.state, view.me) == 0
 }
 
-/// The other members that are alive or suspicious.
-pub(super) fn living_members(view: &View) -> Vec<NodeId> {
+/// The other members that are alive, or only suspected of having failed.
+pub(super) fn live_members(view: &View) -> Vec<NodeId> {
     let members = view.cluster.iter().flat_map(|cluster| cluster.members.iter());
     let living = members.filter(|(_, member)| match member.state {
         NodeState::Alive | NodeState::Unreachable => true,
@@ -402,7 +404,7 @@ impl<F: MemberStreamSource> MergedMemberStreams<F> {
     /// Reopens the failed streams of living members.
     fn reconnect(&mut self) {
         let view = self.app.backend.view();
-        for node in living_members(&view) {
+        for node in live_members(&view) {
             if self.states.get(&node) == Some(&StreamState::Failed) {
                 self.open_stream(node, true);
             }
@@ -458,7 +460,7 @@ mod tests {
                 NodeRecord::without_machine_facts(name.parse().unwrap(), state, WallTime(0));
             let _update =
                 cluster.write(Change::Node(NodeId(id), Some(Arc::new(record))), WallTime(1));
-            assert_eq!(other_members(&cluster, NodeId(1)), others, "{name}");
+            assert_eq!(other_member_count(&cluster, NodeId(1)), others, "{name}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Decodes and encodes the frames of a session (see [`wire::frame`](super::wire::frame)).
+//! Decodes and encodes the frames of an exec or attach session (see [`wire::frame`](super::wire::frame)).
 //!
 //! A frame's length is checked before a buffer is allocated for it.
 
@@ -32,7 +32,7 @@ pub(super) enum FrameError {
     Length(usize),
     /// A frame of this kind has another length.
     #[error("a frame of kind {0} with {1} bytes")]
-    Shape(u8, usize),
+    WrongLength(u8, usize),
     /// The connection failed.
     #[error("the connection failed: {0}")]
     Io(#[from] std::io::Error),
@@ -54,7 +54,9 @@ impl Decoder for ClientFrames {
         match (kind, length) {
             (frame::STDIN, 0..=frame::BYTES_MAX) | (frame::RESIZE, 4) | (frame::STDIN_END, 0) => {}
             (frame::STDIN, _) => return Err(FrameError::Length(length)),
-            (frame::RESIZE | frame::STDIN_END, _) => return Err(FrameError::Shape(kind, length)),
+            (frame::RESIZE | frame::STDIN_END, _) => {
+                return Err(FrameError::WrongLength(kind, length));
+            }
             _ => return Err(FrameError::Kind(kind)),
         }
         if buffer.len() < HEADER_BYTES + length {

@@ -1,9 +1,11 @@
 //! Authenticates and authorizes the requests of remote clients by their access tokens, before anything else is done.
 //!
-//! This happens on the node where a request enters the cluster. When that node forwards the request to other members, a
-//! header lists the projects that the client may see.
+//! This happens on the node where a request enters the cluster. When that node forwards the request to other members
+//! (nodes) of the cluster, a header lists the projects that the client may see.
 //!
-//! A *grant* is the cluster's record of an access token: its hash, role, projects and expiry.
+//! A *grant* is the cluster's record of an access token: its hash, role, projects and expiry. Unless the token is
+//! marked as *trusted*, its client is *confined*: it gets no access to the node or to other projects through
+//! containers.
 
 use axum::{
     body::Body,
@@ -104,7 +106,8 @@ fn bearer_token(headers: &HeaderMap) -> ApiResult<AccessToken> {
     token.parse().map_err(|why| ApiError::Unauthenticated(format!("{why}")))
 }
 
-/// Returns the request, if the grant has the right that its route needs.
+/// Returns the request, if the grant has the role and covers the projects that its route needs. `view` is a snapshot of
+/// the replicated state.
 async fn check_right(
     app: &App,
     view: &View,
@@ -207,7 +210,7 @@ fn queried_project(parts: &Parts) -> ApiResult<Option<ProjectName>> {
     query.project.as_deref().map(lookup::parse_project).transpose()
 }
 
-/// The project of a `Deploy`. A body with two models or two names is refused.
+/// The project that a deploy request names in its Compose model. A body with two models or two names is refused.
 fn deployed_project(json: &[u8]) -> ApiResult<ProjectName> {
     #[derive(Deserialize)]
     struct Deploy {

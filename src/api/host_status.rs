@@ -22,7 +22,7 @@ pub struct DiskSpace {
     pub size_bytes: u64,
 }
 
-/// A WireGuard peer of this node, which is another member.
+/// A WireGuard peer of this node, which is another member (node) of the cluster.
 #[derive(Clone, Debug)]
 pub struct MeshPeer {
     /// The member's name.

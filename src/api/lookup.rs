@@ -1,5 +1,5 @@
-//! Finds the containers, nodes and secrets that a client names: by id, by name, or by the prefix of an id. A container
-//! has two ids: Fizz's, and that of the container runtime.
+//! Finds the containers, nodes and secrets that a client names, in a [`View`] (a snapshot of this node's state): by id,
+//! by name, or by the prefix of an id. A container has two ids: Fizz's, and that of the container runtime.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -47,7 +47,7 @@ pub(super) fn node<'a>(view: &'a View, text: &str) -> ApiResult<(NodeId, &'a Nod
     let candidate = |(id, record): (&NodeId, &'a Arc<NodeRecord>)| {
         (vec![id.to_string()], record.name.to_string(), (*id, record.as_ref()))
     };
-    // Current members have precedence over nodes that have left.
+    // Nodes that are in the cluster have precedence over nodes that have left.
     match find_one("node", text, all().filter(|(id, _)| !has_left(**id)).map(candidate)) {
         Err(ApiError::NotFound { .. } | ApiError::Misspelled { .. }) => {
             find_one("node", text, all().map(candidate))
@@ -56,7 +56,8 @@ pub(super) fn node<'a>(view: &'a View, text: &str) -> ApiResult<(NodeId, &'a Nod
     }
 }
 
-/// Finds a secret by its name. The scope is needed if several secrets have the name.
+/// Finds a secret by its name. The scope (the cluster, a project or a service) is needed if several secrets have the
+/// name.
 pub(super) fn secret(
     view: &View,
     text: &str,
@@ -152,7 +153,7 @@ pub(super) struct Filter {
     pub(super) services: BTreeSet<ServiceName>,
     /// Only this container.
     pub(super) container: Option<ContainerId>,
-    /// Also containers of `fizz run`. `container` may always be one of them.
+    /// Also one-off containers, those of `fizz run`. `container` may always be one of them.
     pub(super) includes_one_offs: bool,
 }
 
@@ -191,7 +192,7 @@ impl Filter {
         Ok(filter)
     }
 
-    /// The filter as query parameters, for a request to another member. Names need no escapes.
+    /// The filter as query parameters, for a request to another node. Names need no escapes.
     pub(super) fn to_query(&self) -> String {
         let mut query = String::new();
         if let Some(project) = &self.project {
@@ -245,7 +246,7 @@ impl Filter {
             && (self.includes_one_offs || self.container.is_some() || record.one_off.is_none())
     }
 
-    /// The matching containers, sorted by project, service and slot.
+    /// The matching containers, sorted by project, service and slot (replica number).
     pub(super) fn containers(&self, view: &View) -> Vec<Arc<ContainerRecord>> {
         let mut found: Vec<_> = view
             .state

@@ -1,4 +1,4 @@
-//! A client for the API of other members. Both nodes of a stream are authenticated.
+//! A client for the API of other members (nodes) of the cluster. Both nodes of a stream are authenticated.
 //!
 //! A connection has no task of its own: it is polled by the future or body that depends on it, and closed when that is
 //! dropped. So when a client disconnects, the requests to other members on its behalf end, too.
@@ -98,7 +98,8 @@ pub(super) fn member_lost(app: &App, node: NodeId) -> MemberLost {
     })
 }
 
-/// Why a member is lost, if it is. A member that is only suspected may still respond.
+/// Why a member is lost, if this snapshot of the node's state says so. A member that the failure detector only suspects
+/// may still respond.
 fn loss_reason(view: &View, node: NodeId) -> Option<String> {
     let member = view.cluster.as_ref().and_then(|cluster| cluster.members.get(&node));
     match member.map(|member| member.state) {

@@ -1,10 +1,11 @@
-//! The HTTP interface: wire types, routes, events, metrics.
+//! The HTTP interface: the JSON types of requests and responses ([`wire`]), routes, events, metrics.
 //!
 //! [`routes`] has the table of all routes. The router, the OpenAPI document and the table in the guide are generated
 //! from it.
 //!
-//! Any node answers requests about the whole cluster from its own view. A request that only one node can answer is
-//! [forwarded](proxy) to that node. A request for data that several nodes have is sent to all of them ([fan_out]).
+//! Any node answers requests about the whole cluster from its own copy of the replicated state. A request that only one
+//! node can answer is [forwarded](proxy) to that node. A request for data that several nodes have is sent to all of
+//! them ([fan_out]).
 
 mod app;
 mod awaited_writes;

@@ -1,4 +1,5 @@
-//! DNS lookups as the node's DNS server answers them, and the nodes' data in the mesh.
+//! DNS lookups as the node's DNS server answers them, and each node's key, endpoints and addresses in the mesh, the
+//! WireGuard network between the nodes. Both are derived from a [`View`], a snapshot of this node's state.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -55,7 +56,8 @@ impl NameQuestion {
     }
 }
 
-/// Answers a question of a container or, without one, of the node itself.
+/// Answers a DNS question of a container or, without one, of the node itself. `plan` has the address ranges of the
+/// mesh.
 pub(super) fn answer(
     view: &View,
     plan: AddressPlan,
@@ -78,6 +80,7 @@ pub(super) fn answer(
             || node_name().unwrap_or_default(),
             |container| container.name.to_string(),
         ),
+        // The outcome for a client that has no address yet.
         outcome: NameOutcome::Stranger,
         records: vec![],
         resolvers: vec![],
@@ -123,8 +126,10 @@ pub(super) struct MeshSnapshot<'a> {
     view: &'a View,
     plan: AddressPlan,
     nodes: Vec<MeshNode>,
+    /// The source addresses from which other nodes receive each node's packets.
     observed_endpoints: BTreeMap<NodeId, BTreeSet<SocketAddr>>,
     unreachable: BTreeSet<NodeId>,
+    /// The subnets for the containers of each node.
     blocks: Blocks,
 }
 
@@ -149,14 +154,14 @@ pub(super) fn node_mesh(
     record: &NodeRecord,
 ) -> Option<NodeMesh> {
     let (MeshSnapshot { plan, blocks, .. }, mesh) = (snapshot, record.mesh.as_ref()?);
-    let heard_at = snapshot.observed_endpoints.get(&id).into_iter().flatten();
+    let observed_endpoints = snapshot.observed_endpoints.get(&id).into_iter().flatten();
     let relays = relays(id, &snapshot.nodes, &snapshot.unreachable).into_iter();
     Some(NodeMesh {
         driver: if mesh.degraded { MeshDriver::Userspace } else { MeshDriver::Wireguard },
         degraded: degradations(mesh),
         key: BASE64.encode(mesh.key.0),
         endpoints: mesh.endpoints.iter().map(ToString::to_string).collect(),
-        heard_at: heard_at.map(ToString::to_string).collect(),
+        heard_at: observed_endpoints.map(ToString::to_string).collect(),
         relayed: relays.map(|(peer, relay)| (snapshot.name(peer), snapshot.name(relay))).collect(),
         address: plan.node_address(id).to_string(),
         blocks: blocks.of_node(id).map(|block| block.to_string()).collect(),

@@ -16,7 +16,7 @@ pub(super) type ApiResult<T> = Result<T, ApiError>;
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ApiError {
-    /// The node refused the request.
+    /// The node's state machine refused the request.
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// The node refused an operation on the cluster itself.
@@ -81,7 +81,7 @@ pub(super) enum ApiError {
     /// The request needs another node, and there is none.
     #[error("this node is in no cluster: what runs here can run nowhere else")]
     NoOtherNode,
-    /// The request needs a mesh, and this node is in none.
+    /// The request needs the mesh (the WireGuard network between nodes), and this node is in none.
     #[error("this node is in no mesh: its runtime answers names")]
     NoMesh,
     /// A request about certificates was refused.
@@ -126,7 +126,7 @@ pub(super) enum ApiError {
     TooSlow(u64),
     /// The connection failed before the end of the body.
     #[error("the body broke off: {0}")]
-    BrokenOff(String),
+    IncompleteBody(String),
     /// A browser sent the request for a web page.
     #[error("the request comes from the web page `{0}`")]
     Origin(String),
@@ -141,21 +141,22 @@ pub(super) enum ApiError {
         /// The missing right.
         why: Denied,
     },
-    /// The request reaches beyond its project, and the client's access token is not trusted.
+    /// The request would give access to the node or to other projects, and the client's access token was not created
+    /// with `--trusted`.
     #[error("{subject} leaves the project, and the access token is not trusted")]
     LeavesProject {
-        /// The part of the request, or of the deployed project, that reaches beyond the project.
+        /// The part of the request, or of the deployed project, that would give this access.
         subject: String,
-        /// Each violation with its place in the model; none if the request as a whole is not allowed.
+        /// Each violation with its place in the Compose model; none if the request as a whole is not allowed.
         violations: Vec<String>,
     },
-    /// A session needs an upgrade of the connection.
+    /// An exec or attach session needs an upgrade of the connection.
     #[error(
         "this is a session: the request must ask for the upgrade to `{}`",
         wire::frame::PROTOCOL
     )]
     NeedsUpgrade,
-    /// A client's frame is invalid.
+    /// A client's frame in a session is invalid.
     #[error("the session was ended: {0}")]
     Frame(String),
     /// Too many streams are open. The value is the maximum.
@@ -163,7 +164,7 @@ pub(super) enum ApiError {
     TooManyStreams(usize),
     /// A secret could not be encrypted.
     #[error("`{name}` could not be sealed: {why}")]
-    Seal {
+    Encryption {
         /// The secret's key.
         name: String,
         /// The reason.
@@ -172,7 +173,7 @@ pub(super) enum ApiError {
     /// The node did not answer within this many seconds.
     #[error("the node did not answer within {0} s")]
     NodeSlow(u64),
-    /// The node's loop has ended.
+    /// The node's event loop has ended.
     #[error("the node is stopping")]
     NodeStopping,
     /// The node can't serve requests yet, for these reasons.
@@ -258,7 +259,9 @@ impl ApiError {
             ),
             Self::TooLarge(_) => (S::PAYLOAD_TOO_LARGE, K::TooLarge, "too large", SEND_LESS.into()),
             Self::TooSlow(_) => (S::REQUEST_TIMEOUT, K::TooSlow, "too slow", RETRY.into()),
-            Self::BrokenOff(_) => (S::BAD_REQUEST, K::BrokenOff, "incomplete", RETRY.into()),
+            Self::IncompleteBody(_) => {
+                (S::BAD_REQUEST, K::IncompleteBody, "incomplete", RETRY.into())
+            }
             Self::Origin(_) => (S::FORBIDDEN, K::Origin, "from a web page", NO_BROWSER.into()),
             Self::Unauthenticated(_) => {
                 (S::UNAUTHORIZED, K::Unauthenticated, "not authenticated", GET_TOKEN.into())
@@ -275,7 +278,7 @@ impl ApiError {
             Self::TooManyStreams(_) => {
                 (S::SERVICE_UNAVAILABLE, K::TooManyStreams, "busy", CLOSE_STREAMS.into())
             }
-            Self::Seal { why, .. } => seal_problem(why),
+            Self::Encryption { why, .. } => encryption_problem(why),
             Self::NodeSlow(_) => {
                 (S::GATEWAY_TIMEOUT, K::NodeSlow, "no answer", CHECK_BEFORE_RETRY.into())
             }
@@ -340,12 +343,13 @@ fn remote_problem(problem: &wire::Problem) -> ProblemType {
     (status, problem.kind.clone(), "another node refused", problem.hint.clone())
 }
 
-/// A secret was not encrypted. If the cluster's secrets are locked, that is no fault of the daemon.
-fn seal_problem(why: &VaultError) -> ProblemType {
+/// A secret was not encrypted. If users have locked the cluster's secrets (`fizz secret lock`), that is no fault of the
+/// daemon.
+fn encryption_problem(why: &VaultError) -> ProblemType {
     if *why == VaultError::Locked {
         return (StatusCode::CONFLICT, K::Conflict, "locked", UNLOCK.into());
     }
-    (StatusCode::INTERNAL_SERVER_ERROR, K::Seal, "not sealed", SEE_LOG.into())
+    (StatusCode::INTERNAL_SERVER_ERROR, K::Encryption, "not sealed", SEE_LOG.into())
 }
 
 /// An object of this kind does not exist. The hint is the similar name, or how to list the objects.
@@ -390,7 +394,7 @@ fn refusal_problem(refusal: &Refusal) -> ProblemType {
         }
         Refusal::StorageUnavailable(_) => (
             S::INSUFFICIENT_STORAGE,
-            K::Unkept,
+            K::StorageUnavailable,
             "the node's disk takes no changes",
             "make room on the disk of its `data_dir`, or have it take writes; then ask again"
                 .into(),

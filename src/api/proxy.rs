@@ -1,5 +1,5 @@
-//! Forwards requests to the nodes that must answer them. Bodies are streamed in both directions, and a session's bytes
-//! are copied until both ends close.
+//! Forwards requests to the members (nodes) of the cluster that must answer them. Bodies are streamed in both
+//! directions, and the bytes of an exec or attach session are copied until both ends close.
 //!
 //! A request from another member is never forwarded again, as two nodes that disagree about which of them has a
 //! container would send it back and forth.
@@ -78,7 +78,8 @@ pub(super) async fn proxy(State(app): State<App>, request: Request, next: Next) 
     response.unwrap_or_else(IntoResponse::into_response)
 }
 
-/// Answers a request that only this node can answer. A member that has forwarded a change is told its writes.
+/// Answers a request that only this node can answer. The response to a forwarded change names this node's writes to the
+/// replicated state, so that the forwarding member can wait for them.
 async fn answer(app: &App, request: Request, next: Next) -> Response {
     let is_forwarded = matches!(request.extensions().get::<Peer>(), Some(Peer::Member(_)));
     let is_change = !request.method().is_safe();
@@ -89,8 +90,8 @@ async fn answer(app: &App, request: Request, next: Next) -> Response {
     response
 }
 
-/// Finds the node that must answer a request. `None` if this node can answer, or if the object is missing or ambiguous,
-/// which the route itself reports.
+/// Finds the node that must answer a request, in a snapshot of the replicated state. `None` if this node can answer, or
+/// if the object is missing or ambiguous, which the route itself reports.
 async fn find_target(app: &App, view: &View, parts: &mut Parts) -> Option<ProxyTarget> {
     let route = parts.extensions.get::<MatchedPath>()?.as_str().to_owned();
     let params = RawPathParams::from_request_parts(parts, &()).await.ok()?;

@@ -1,4 +1,5 @@
-//! The right that each route requires of a remote client, and where a request names its project.
+//! The right (a role, and the projects to cover) that each route requires of a remote client's access token, and where
+//! a request names its project.
 
 use serde_json::json;
 
@@ -25,7 +26,7 @@ pub(super) enum RouteScope {
     Processes,
     /// As `Processes`. The body is a command to run, which is checked, too.
     Command,
-    /// The project of the model in the body.
+    /// The project of the Compose model in the body.
     Model,
     /// Several projects. The response is limited to the token's projects, and to the one that the query names as
     /// `project`, if any.

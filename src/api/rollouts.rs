@@ -1,4 +1,8 @@
-//! Converts versions, explanations of placements, and moves to wire types. Pure functions, like [`super::render`].
+//! Converts the versions (revisions) of deployments, explanations of placements, and moves of replicas to the API's
+//! types. Pure functions, like [`super::render`].
+//!
+//! A [`View`] is a snapshot of a node's state. A [`Template`] is what a service's containers are created from, and a
+//! *slot* is a replica's number.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,9 +1,10 @@
-//! Serves the API to local clients on a Unix socket, to other members over their streams, and to remote clients. The
-//! protocol is HTTP/1.1 with upgrades. Each connection has its own task, and [`Limits`] bounds all resources.
+//! Serves the API to local clients on a Unix socket, to other members (nodes) of the cluster over their authenticated
+//! streams, and to remote clients. The protocol is HTTP/1.1 with upgrades. Each connection has its own task, and
+//! [`Limits`] bounds all resources.
 //!
-//! A connection that is upgraded to a session keeps its task and counts as a connection until the session ends: the
-//! handler stores the session in [`AfterResponse`], and the task runs it. Work that must wait until a response has been
-//! sent is stored there, too.
+//! A connection that is upgraded to an exec or attach session keeps its task and counts as a connection until the
+//! session ends: the handler stores the session in [`AfterResponse`], and the task runs it. Work that must wait until a
+//! response has been sent is stored there, too.
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -124,7 +125,7 @@ fn add_middleware(router: Router<App>, app: &App) -> Router {
         .method_not_allowed_fallback(wrong_method)
         .layer(from_fn_with_state(app.clone(), proxy))
         .layer(from_fn_with_state(app.clone(), guard))
-        .layer(from_fn_with_state(app.clone(), observe))
+        .layer(from_fn_with_state(app.clone(), observe_request))
         .with_state(app.clone())
 }
 
@@ -138,7 +139,7 @@ async fn wrong_method(request: Request) -> ApiError {
 }
 
 /// The middleware that refuses requests of web pages, counts all requests, and logs those that are not `GET` or `HEAD`.
-async fn observe(State(app): State<App>, request: Request, next: Next) -> Response {
+async fn observe_request(State(app): State<App>, request: Request, next: Next) -> Response {
     let started = Instant::now();
     let method = request.method().clone();
     let path = request.uri().path().to_owned();

@@ -1,5 +1,5 @@
-//! Builds the router, the OpenAPI document (3.1) and the rights of remote clients from one table of routes, so that
-//! they can't differ. A route without a right does not compile.
+//! Builds the router, the OpenAPI document (3.1) and the rights (the role and projects that an access token needs) from
+//! one table of routes, so that they can't differ. A route without a right does not compile.
 
 use std::sync::Arc;
 
@@ -134,12 +134,12 @@ impl Route {
         route.add_schema::<wire::Problem>().add_response("default", problem.build())
     }
 
-    /// Has the node that `{id}` names answer.
+    /// Forwards requests to the node that `{id}` names.
     pub(super) fn on_named_node(self) -> Self {
         Self { responder: Responder::Named, ..self }
     }
 
-    /// Has the node of the container that `{id}` names answer.
+    /// Forwards requests to the node of the container that `{id}` names.
     pub(super) fn on_containers_node(self) -> Self {
         Self { responder: Responder::OfContainer, ..self }
     }

@@ -10,9 +10,9 @@ pub type BackupReply<T> = oneshot::Sender<Result<T, String>>;
 
 /// A request that this node must carry out. Once it has begun, it continues without its client.
 pub struct BackupJob {
-    /// The data.
+    /// The volume or bind-mounted path.
     pub source: BackupSource,
-    /// The repository. `None`: the one of `x-fizz.backup`.
+    /// The restic repository. `None`: the one under `x-fizz.backup` in the Compose file.
     pub repository: Option<(BackupRepository, Credentials)>,
     /// What to do.
     pub action: BackupAction,
@@ -20,13 +20,13 @@ pub struct BackupJob {
 
 /// What to do with a volume's backups.
 pub enum BackupAction {
-    /// Make one.
+    /// Create a backup.
     Create(BackupReply<wire::VolumeBackedUp>),
-    /// List them.
+    /// List the backups.
     List(BackupReply<Vec<wire::VolumeSnapshot>>),
-    /// Restore one.
+    /// Restore a backup.
     Restore {
-        /// The data that the snapshot was made of.
+        /// The volume or path that the snapshot was made of.
         from: BackupSource,
         /// The first digits of its id. `None`: the newest.
         snapshot: Option<String>,

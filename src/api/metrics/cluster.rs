@@ -1,4 +1,5 @@
-//! Metrics of the cluster, from the node's view.
+//! Metrics of the cluster's members (nodes) and of the gossip between them (SWIM with Lifeguard), from a [`View`], a
+//! snapshot of this node's state.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -35,7 +36,7 @@ pub(super) struct ClusterMetrics {
     local_health_score: Gauge<u64, AtomicU64>,
     clock_error: FloatGauge,
     key_epoch: Gauge<u64, AtomicU64>,
-    agreed_age: FloatGauge,
+    last_in_sync_age: FloatGauge,
     ready: Gauge,
 }
 
@@ -134,7 +135,7 @@ impl ClusterMetrics {
             "state_agreed_age",
             help,
             Unit::Seconds,
-            self.agreed_age.clone(),
+            self.last_in_sync_age.clone(),
         );
         let help = "Whether this node has compared its state with the others' and writes";
         registry.register("cluster_ready", help, self.ready.clone());
@@ -148,7 +149,7 @@ impl ClusterMetrics {
         self.clock_error.set(cluster.clock_error_ms.unwrap_or(0) as f64 / 1000.0);
         self.key_epoch.set(u64::from(cluster.keys.newest().number()));
         let age = now.moment.0.saturating_sub(cluster.last_in_sync.0);
-        self.agreed_age.set(age as f64 / 1000.0);
+        self.last_in_sync_age.set(age as f64 / 1000.0);
         self.ready.set(i64::from(cluster.ready));
     }
 

@@ -1,4 +1,5 @@
-//! Metrics of this machine: its disks, and its device in the mesh.
+//! Metrics of this machine: its disks, and its WireGuard tunnels to the other members (nodes) of the cluster, which
+//! form the *mesh*.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

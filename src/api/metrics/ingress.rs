@@ -13,10 +13,11 @@ use prometheus_client::{
 
 use crate::api::wire::{IngressCarrier, IngressReplicaState, NodeIngress};
 
-/// The metrics of the published ports. All are zero where the firewall forwards the ports, as it counts nothing.
+/// The metrics of the published ports. All are zero where nftables rules forward the ports instead of eBPF programs, as
+/// the rules count nothing.
 #[derive(Debug, Default)]
 pub(super) struct IngressMetrics {
-    uses_programs: Gauge,
+    uses_ebpf: Gauge,
     backends: Family<PortLabel, Gauge>,
     open_connections: Family<ReplicaLabel, Gauge>,
     connections: Family<ReplicaLabel, Counter>,
@@ -51,7 +52,7 @@ struct ReasonLabel {
 impl IngressMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
         let help = "Whether eBPF programs forward the published ports";
-        registry.register("ingress_programs", help, self.uses_programs.clone());
+        registry.register("ingress_programs", help, self.uses_ebpf.clone());
         let help = "How many replicas accept a published port's new connections";
         registry.register("ingress_backends", help, self.backends.clone());
         let help = "Connections that are open to a replica through this node";
@@ -93,7 +94,7 @@ impl IngressMetrics {
     }
 
     pub(super) fn update(&self, node: &NodeIngress) {
-        self.uses_programs.set(i64::from(node.carried_by == IngressCarrier::Programs));
+        self.uses_ebpf.set(i64::from(node.carried_by == IngressCarrier::Programs));
         // Without this, removed replicas would keep their last values.
         self.backends.clear();
         for family in [&self.open_connections, &self.ejected] {

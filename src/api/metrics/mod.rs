@@ -1,7 +1,7 @@
 //! Fizz's metrics, in the OpenMetrics text format or the older one of Prometheus.
 //!
-//! Metrics of the node's loop and of the API are counted as events happen. Metrics of containers, services, deployments
-//! and the cluster are read from the node's view when a client requests them.
+//! Metrics of the node's event loop and of the API are counted as events happen. Metrics of containers, services,
+//! deployments and the cluster are read from a [`View`], a snapshot of the node's state, when a client requests them.
 
 mod backups;
 mod cluster;
@@ -84,7 +84,7 @@ impl Format {
 /// The histogram buckets for requests. Most are answered from memory, a few wait for the disk or the runtime.
 const REQUEST_BUCKETS: [f64; 9] = [0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 30.0];
 
-/// The histogram buckets for making writes durable.
+/// The histogram buckets for commits, which make writes to the replicated state durable.
 const COMMIT_BUCKETS: [f64; 8] = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.05, 0.25, 1.0];
 
 type Histograms<L> = Family<L, Histogram, fn() -> Histogram>;
@@ -259,7 +259,7 @@ impl Metrics {
         self.requests.get_or_create(&RequestLabel { route, method, status }).inc();
     }
 
-    /// Sets the bytes of images that were exchanged with other members so far.
+    /// Sets the bytes of images that were exchanged with other nodes so far.
     pub(super) fn record_image_transfers(&self, transferred: &Transferred) {
         self.image_received.inner().store(transferred.received_bytes, Ordering::Relaxed);
         self.image_sent.inner().store(transferred.sent_bytes, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! Metrics of all services and of this node's containers, from the node's view.
+//! Metrics of all services and of this node's containers, from a [`View`], a snapshot of the node's state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -69,6 +69,7 @@ impl ServiceMetrics {
         registry.register("service_replicas_healthy", help, self.healthy.clone());
         let help = "How many of a service's healthy replicas are of its newest version";
         registry.register("service_replicas_updated", help, self.updated.clone());
+        // `going` means progressing, and `returning` means rolling back.
         let help = "1 for the stage of a service's update: going, canary, paused or returning; \
                     absent when it is done";
         registry.register("service_rollout", help, self.rollout.clone());
@@ -145,6 +146,7 @@ impl ServiceMetrics {
             counts.nodes.insert(container.node);
             if container.is_healthy() {
                 let service = view.state.services().get(key);
+                // The template is what the service's new containers are created from.
                 let is_updated =
                     service.is_some_and(|service| container.matches_template(&service.template));
                 counts.healthy += 1;
@@ -162,9 +164,11 @@ fn wanted_replicas(
     counts: &ReplicaCounts,
 ) -> Option<i64> {
     let spec = spec?;
+    // Cron schedules are among the service's `x-fizz` settings.
     if spec.deploy.mode.is_job() || spec.extension.cron.is_some() {
         return None;
     }
+    // A user has stopped or removed the service.
     if record.intent != Intent::Run {
         return Some(0);
     }

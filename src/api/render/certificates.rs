@@ -1,4 +1,9 @@
-//! The certificates that the cluster has or needs.
+//! Lists the TLS certificates that the cluster has, or needs for HTTP routes, from a [`View`] (a snapshot of a node's
+//! state).
+//!
+//! A *managed* certificate is one that the cluster orders and renews. Users add the others from files: their *own*
+//! certificate for a host, or a certificate *authority* that signs managed ones. A host is *covered* if another
+//! certificate is valid for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +16,7 @@ use crate::{
 
 /// What routes need of a certificate.
 #[derive(Default)]
-struct Use {
+struct CertificateUsage {
     services: BTreeSet<ServiceKey>,
     /// For the managed certificate of a host that routes have: where the next one comes from.
     source: Option<CertificateSource>,
@@ -21,8 +26,8 @@ struct Use {
 #[must_use]
 pub fn certificates(view: &View, now: WallTime) -> Vec<wire::Certificate> {
     let stored = view.state.certificates().iter();
-    let mut uses: BTreeMap<CertificateId, Use> =
-        stored.map(|(key, _)| (key.clone(), Use::default())).collect();
+    let mut uses: BTreeMap<CertificateId, CertificateUsage> =
+        stored.map(|(key, _)| (key.clone(), CertificateUsage::default())).collect();
     for (host, need) in view.certificate_needs(now) {
         if let CertificateSource::Covered(key)
         | CertificateSource::Ordered(Issuer::Authority(key)) = &need.source
@@ -41,7 +46,12 @@ pub fn certificates(view: &View, now: WallTime) -> Vec<wire::Certificate> {
         .collect()
 }
 
-fn certificate(view: &View, key: &CertificateId, used: &Use, now: WallTime) -> wire::Certificate {
+fn certificate(
+    view: &View,
+    key: &CertificateId,
+    used: &CertificateUsage,
+    now: WallTime,
+) -> wire::Certificate {
     let none = CertificateRecord::default();
     let record = view.state.certificates().get(key).map_or(&none, AsRef::as_ref);
     let is_ordered = matches!(used.source, Some(CertificateSource::Ordered(_)));
@@ -61,7 +71,7 @@ fn certificate(view: &View, key: &CertificateId, used: &Use, now: WallTime) -> w
     let needs_user =
         [CertificateState::Expiring, CertificateState::Expired, CertificateState::Missing]
             .contains(&state);
-    let replacement = match key.kind {
+    let renewal_advice = match key.kind {
         CertificateKind::Managed if is_ordered => Some(
             "no certificate is ordered while the cluster's secrets are locked: run `fizz secret unlock`",
         ),
@@ -89,7 +99,7 @@ fn certificate(view: &View, key: &CertificateId, used: &Use, now: WallTime) -> w
         ordered_by: attempt.map(|attempt| view.name_of(attempt.node)),
         problem: failure.map(|failure| problem(failure.problem)),
         detail: failure.map(|failure| failure.detail.clone()),
-        advice: advice.or(replacement.filter(|_| needs_user)).map(str::to_owned),
+        advice: advice.or(renewal_advice.filter(|_| needs_user)).map(str::to_owned),
     }
 }
 

@@ -1,4 +1,8 @@
-//! Images of the cluster: those of one node's store, and the merged list of all nodes.
+//! Images that the nodes store themselves, in place of a registry: those of one node's store, and the merged list of
+//! all nodes.
+//!
+//! A [`View`] is a snapshot of a node's state. A service's [`Template`] is what its containers are created from, and
+//! pins their image.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +41,7 @@ pub(in crate::api) fn cluster_images(
 }
 
 /// The images that services run. Each has the name that its service knows it by, since its first deployment. So the
-/// name is known even if the node that gave it is away.
+/// name is known even if the node that named the image is unreachable.
 fn deployed_images(view: &View) -> Vec<wire::ClusterImage> {
     let image_of = |template: &Template| ClusterImage::of_pin(template.image.as_ref()?);
     let mut first_deployed: BTreeMap<BlobDigest, u64> = BTreeMap::new();

@@ -1,4 +1,8 @@
-//! Containers, their resource usage and their logs.
+//! Converts containers, their resource usage and their logs to the API's types.
+//!
+//! A [`View`] is a snapshot of a node's state. A service's *template* is what its containers are created from. It has
+//! the *definition*, the service's part of the Compose model as JSON. A service's *intent* is its desired state, and a
+//! *slot* is a replica's number.
 
 use std::collections::BTreeMap;
 
@@ -98,7 +102,7 @@ impl From<&Activity> for wire::Operation {
     }
 }
 
-/// Whether a replica has a revision that is not promoted yet.
+/// Whether a replica has the new template of a rollout that waits to be promoted.
 fn is_canary(service: &ServiceRecord, replica: &ContainerRecord) -> bool {
     service.rollout.stage == Stage::Canary && replica.matches_template(&service.template)
 }
@@ -120,7 +124,7 @@ fn mounts(view: &View, record: &ContainerRecord, definition: &Value) -> Vec<Stri
     mounts.filter_map(name).collect()
 }
 
-/// The canonical definition that a container is created from: that of its service, or its own with `fizz run`.
+/// The definition that a container is created from: that of its service, or its own with `fizz run`.
 pub(in crate::api) fn definition(view: &View, record: &ContainerRecord) -> Value {
     let service = view.state.services().get(&record.service);
     let one_off = record.one_off.as_ref().map(|one_off| one_off.definition.as_ref());
@@ -138,7 +142,7 @@ fn spec_command(spec: &ServiceSpec) -> String {
     [list(&spec.container.entrypoint), list(&spec.container.command)].concat().join(" ")
 }
 
-/// The command of a canonical definition.
+/// The command of a definition.
 fn defined_command(definition: &Value) -> String {
     let list = |key: &str| match &definition[key] {
         Value::String(line) => line.clone(),

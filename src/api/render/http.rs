@@ -1,4 +1,4 @@
-//! HTTP routes.
+//! Lists the HTTP routes of services, from a [`View`] (a snapshot of a node's state).
 
 use std::collections::BTreeMap;
 
@@ -58,6 +58,7 @@ fn certificate_states(view: &View, now: WallTime) -> BTreeMap<HostName, wire::Ce
     let needs = view.certificate_needs(now).into_iter();
     let host_states = needs.filter_map(|(host, need)| {
         let key = match need.source {
+            // Another certificate is valid for the host. Otherwise it has its own, which the cluster manages.
             CertificateSource::Covered(key) => key,
             CertificateSource::Ordered(_)
             | CertificateSource::NoAccount

@@ -1,4 +1,4 @@
-//! Converts the node's records to wire types. Pure functions.
+//! Converts the records in a [`View`], a snapshot of a node's state, to the API's JSON types (`wire`). Pure functions.
 
 mod certificates;
 mod cluster_images;
@@ -27,7 +27,7 @@ use crate::{
     node::View,
 };
 
-/// A service's spec, if its project is decoded.
+/// A service's spec, if its project's Compose model could be decoded.
 pub(super) fn spec_of<'a>(view: &'a View, key: &ServiceKey) -> Option<&'a ServiceSpec> {
     view.projects.get(&key.project)?.services.get(&key.service).map(AsRef::as_ref)
 }

@@ -1,4 +1,4 @@
-//! Nodes and join tokens.
+//! Converts nodes and join tokens to the API's types, from a [`View`] (a snapshot of this node's state).
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub(in crate::api) fn member_status(
     }
     let member = view.cluster.as_ref().and_then(|cluster| cluster.members.get(&id));
     match (record.state, member) {
-        // The node was admitted, and has not appeared as a member yet.
+        // The node was admitted, and the failure detector does not list it as a member yet.
         (NodeState::Joining, None)
             if record.state_since.0.saturating_add(JOIN_TIMEOUT.0) < now.0 =>
         {
@@ -40,6 +40,7 @@ pub(in crate::api) fn member_status(
 /// Data for rendering nodes that is computed once for all of them.
 struct RenderContext<'a> {
     token_uses: BTreeMap<TokenId, usize>,
+    /// The WireGuard network between the nodes, if this node is in it.
     mesh: Option<names::MeshSnapshot<'a>>,
 }
 
@@ -69,6 +70,7 @@ pub(in crate::api) fn node(
     render_node(view, id, record, &RenderContext::new(view), now)
 }
 
+/// How a node joined: which node admitted it, when, and with which join token.
 fn admission(
     view: &View,
     admission: &Admission,
@@ -106,6 +108,7 @@ fn render_node(
         .count();
     let member = view.cluster.as_ref().and_then(|cluster| cluster.members.get(&id));
     let (state, since) = member_status(view, id, record, now);
+    // A node advertises its devices in one list with its volumes and images.
     let NodeDevices { devices, generic } = NodeDevices::from_resources(&record.local_resources);
     wire::Node {
         id: id.to_string(),

@@ -1,4 +1,5 @@
-//! The changes that a deployment makes.
+//! Converts a deployment's plan, the changes that it makes, to the API's type. The names of nodes come from a [`View`],
+//! a snapshot of this node's state.
 
 use super::super::wire;
 use crate::{
@@ -42,12 +43,12 @@ pub(in crate::api) fn plan(view: &View, project: String, planned: DeploymentPlan
     }
 }
 
-/// An error or a warning about a part of a model.
+/// An error or a warning about a part of a Compose model.
 pub(in crate::api) fn plan_error(error: FieldError) -> wire::PlanError {
     wire::PlanError { path: error.path, message: error.message }
 }
 
-/// The nodes that a service is tied to, by its data and by its image.
+/// The nodes that a service is tied to: it can run only where its data is, or where its image was built.
 fn tied_services(view: &View, required: RequiredNode) -> impl Iterator<Item = wire::TiedService> {
     let RequiredNode { service, data, image, .. } = required;
     let tied_service = |node: NodeId, paths, new| wire::TiedService {

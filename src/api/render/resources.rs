@@ -1,4 +1,4 @@
-//! Images and volumes of this node.
+//! Converts the images and volumes of this node's container runtime to the API's types.
 
 use super::super::wire;
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
 /// An image, and the names of the containers that run it.
 pub(in crate::api) fn image(info: ImageInfo, containers: Vec<String>) -> wire::Image {
     let mut references = info.references;
-    // The user's own names come first.
+    // The user's own names come before those that Fizz gives to the images that the cluster stores.
     references.sort_by_key(|name| name.starts_with(ENGINE_PREFIX));
     wire::Image {
         id: info.id.to_string(),
@@ -25,7 +25,7 @@ pub(in crate::api) fn image(info: ImageInfo, containers: Vec<String>) -> wire::I
     }
 }
 
-/// A volume of this node.
+/// A volume of this node, with its standby copies (those on other nodes, for failover).
 pub(in crate::api) fn volume(view: &View, info: VolumeInfo) -> wire::Volume {
     wire::Volume {
         project: info.labels.get(labels::PROJECT).cloned(),

@@ -1,4 +1,8 @@
-//! Deployments and their services.
+//! Converts deployments (deployed Compose projects) and their services to the API's types.
+//!
+//! A [`View`] is a snapshot of a node's state. A service's *template* is what its containers are created from, and its
+//! *intent* is its desired state. A *slot* is a replica's number; for the run of a cron service it encodes the
+//! scheduled time.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -84,6 +88,7 @@ pub(in crate::api) fn service(
             to_u32(current().filter(is_updated).count().max(completed))
         }
     };
+    // `update_config.monitor` of the Compose file.
     let monitor =
         spec.map_or(UpdateSpec::default().monitor, |spec| record.update_spec(&spec.deploy).monitor);
     let is_failing = |container: &&Arc<ContainerRecord>| {
@@ -111,6 +116,7 @@ pub(in crate::api) fn service(
         stage: stage(record.rollout.stage),
         updated,
         failing: to_u32(current().filter(is_failing).count()),
+        // From the service's `x-fizz` settings.
         canaries: spec.and_then(|spec| spec.extension.canary),
         failed,
         nodes: count_by_node(view, containers.iter().map(|container| container.node)),
@@ -170,8 +176,8 @@ fn cron_with_runs<'a>(
     Some(wire::Cron {
         schedule: cron.schedule.to_string(),
         zone: cron.time_zone.to_string(),
-        next_ms: next.map(|tick| tick.time().0),
-        last_ms: last.map(|tick| tick.time().0),
+        next_ms: next.map(|scheduled| scheduled.time().0),
+        last_ms: last.map(|scheduled| scheduled.time().0),
     })
 }
 

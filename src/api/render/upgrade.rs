@@ -1,4 +1,5 @@
-//! Upgrades of the cluster.
+//! Converts a rolling upgrade of the Fizz binary on all nodes to the API's type, from a [`View`] (a snapshot of this
+//! node's state).
 
 use crate::{
     api::wire::{self, NodeUpgradeState, UpgradeState},
@@ -14,13 +15,13 @@ pub(in crate::api) fn upgrade(view: &View, upgrade: Option<&UpgradeRecord>) -> w
         return wire::Upgrade { state: UpgradeState::None, program, version, reason, nodes };
     };
     let (state, reason) = state(view, &view.upgrade_step(upgrade));
-    let members = upgrade.nodes.iter().filter(|(id, _)| view.readiness(*id).is_some());
+    let current_nodes = upgrade.nodes.iter().filter(|(id, _)| view.readiness(*id).is_some());
     wire::Upgrade {
         state,
         reason,
         program: Some(upgrade.binary.to_string()),
         version: Some(upgrade.version.clone()),
-        nodes: members.map(|(id, progress)| node(view, *id, progress)).collect(),
+        nodes: current_nodes.map(|(id, progress)| node(view, *id, progress)).collect(),
     }
 }
 
@@ -30,17 +31,17 @@ pub(in crate::api) fn planned_upgrade(view: &View, planned: &UpgradeRecord) -> w
         .nodes
         .iter()
         .find(|(id, _)| view.readiness(*id) == Some(UpgradeReadiness::NotReady));
-    let turn = not_ready.map_or_else(
+    let next_step = not_ready.map_or_else(
         || view.upgrade_step(planned),
         |(id, _)| UpgradeStep::Blocked(UpgradeBlocker::NotReady(*id)),
     );
-    let (state, reason) = state(view, &turn);
+    let (state, reason) = state(view, &next_step);
     wire::Upgrade { state, reason, program: None, version: None, ..upgrade(view, Some(planned)) }
 }
 
 /// The state of an upgrade, and the reason if it does not continue.
-fn state(view: &View, turn: &UpgradeStep) -> (UpgradeState, Option<String>) {
-    match turn {
+fn state(view: &View, next_step: &UpgradeStep) -> (UpgradeState, Option<String>) {
+    match next_step {
         UpgradeStep::Finished => (UpgradeState::Done, None),
         UpgradeStep::Node(_) => (UpgradeState::Running, None),
         UpgradeStep::Blocked(UpgradeBlocker::Paused) => (UpgradeState::Paused, None),

@@ -1,4 +1,8 @@
-//! The locations of local data, and its moves.
+//! Lists which node has each local volume or bind-mounted path, and the moves of that data between nodes, from a
+//! [`View`] (a snapshot of a node's state).
+//!
+//! The *owner* is the node that has the current data. A *standby copy* is a periodic copy on another node, which
+//! replaces the data if the owner dies.
 
 use super::super::wire;
 use crate::{
@@ -19,6 +23,8 @@ pub(in crate::api) fn volume_locations(
     let mut locations: Vec<_> =
         owned.map(|(name, record)| owned_location(view, name, record)).collect();
     for (id, node) in view.state.nodes().iter().filter(|(id, _)| !view.state.has_left(**id)) {
+        // Beside its volumes and paths, a node advertises images, devices, and the host ports and container names that
+        // programs other than Fizz use.
         let data = node.local_resources.iter().filter(|name| {
             let is_data = || {
                 !is_image(name)
@@ -47,6 +53,7 @@ fn location(view: &View, name: &str, node: NodeId) -> wire::VolumeLocation {
 /// The standby copies of a node's volume, if it is to have any.
 pub(super) fn standby(view: &View, name: &str, node: NodeId) -> Option<wire::Standby> {
     let mut specs = view.projects.values().flat_map(|project| project.volumes.values());
+    // The volume's `x-fizz` settings ask for them.
     let is_wanted = specs.any(|volume| volume.name == name && volume.extension.standby.is_some());
     let Some(record) = view.state.volume(name) else {
         return is_wanted.then(wire::Standby::default);
@@ -93,8 +100,10 @@ fn volume_move(view: &View, record: &VolumeRecord, moving: &VolumeMove) -> wire:
     };
     let is_current = moving.phase == MovePhase::Done && record.previous_owner == Some(moving.from);
     let source = view.state.nodes().get(&moving.from);
-    let is_set_aside = |name| source.is_none_or(|node| !node.local_resources.contains(name));
+    // After a move, the previous owner renames its copies, and no longer advertises their original names.
+    let is_renamed = |name| source.is_none_or(|node| !node.local_resources.contains(name));
     let has_files = |name: &&String| view.state.volume(name).is_some_and(|record| record.has_files);
+    // The group has the volumes and paths that move together.
     let kept = record.group.iter().filter(has_files).filter(|_| is_current);
     let services = moving.services.iter().filter(|key| view.state.services().get(key).is_some());
     let service = |key: &ServiceKey| {
@@ -121,6 +130,6 @@ fn volume_move(view: &View, record: &VolumeRecord, moving: &VolumeMove) -> wire:
         volumes: record.group.clone(),
         services: services.map(service).collect(),
         kept_as: kept.map(|name| former_owner_copy_name(name, record.since)).collect(),
-        set_aside: is_current && record.group.iter().all(is_set_aside),
+        set_aside: is_current && record.group.iter().all(is_renamed),
     }
 }

@@ -1,4 +1,9 @@
-//! `/v1/certificates`: the certificates of the HTTP proxy. `/v1/acme/account`: the account that they are ordered with.
+//! `/v1/certificates`: the certificates of the HTTP proxy. `/v1/acme/account`: the ACME account that they are ordered
+//! with.
+//!
+//! The cluster orders and renews *managed* certificates. Users add the others from files: their *own* certificate for a
+//! host, or a certificate *authority* that signs managed ones. A host is *covered* if another certificate is valid for
+//! it. Private keys are stored *sealed* (encrypted).
 
 use axum::{Json, extract::State, http::StatusCode};
 use serde::Deserialize;
@@ -52,8 +57,8 @@ pub(super) async fn add(
     let (key, bundle) =
         parse_added(&added, now).map_err(|problem| ApiError::Invalid(vec![problem]))?;
     let sealed = (app.backend.seal)(&SecretPath::Certificate(key.clone()), bundle.pem.as_bytes());
-    let sealed = sealed.map_err(|why| ApiError::Seal { name: key.name.to_string(), why })?;
-    execute(&app, CertificateRequest::Add(key.clone(), bundle.info, sealed)).await?;
+    let sealed = sealed.map_err(|why| ApiError::Encryption { name: key.name.to_string(), why })?;
+    send_change(&app, CertificateRequest::Add(key.clone(), bundle.info, sealed)).await?;
     let is_added = |certificate: &wire::Certificate| {
         certificate.name == key.name.as_str() && certificate.kind == key.kind.into()
     };
@@ -106,7 +111,7 @@ pub(super) async fn renew(
     let need = app.backend.view().certificate_needs((app.backend.clock)().wall).remove(&host);
     let why = match need.map(|need| need.source) {
         Some(CertificateSource::Ordered(_)) => {
-            execute(&app, CertificateRequest::Renew(host)).await?;
+            send_change(&app, CertificateRequest::Renew(host)).await?;
             return Ok(StatusCode::ACCEPTED);
         }
         Some(CertificateSource::Covered(key)) if key.kind == CertificateKind::Managed => {
@@ -131,10 +136,10 @@ pub(super) async fn remove(
 ) -> ApiResult<StatusCode> {
     let (name, view) = (parse_name(&name)?, app.backend.view());
     let keys = view.state.certificates().iter().map(|(key, _)| key);
-    let is_meant = |key: &&CertificateId| {
+    let is_requested = |key: &&CertificateId| {
         key.name == name && query.kind.as_ref().is_none_or(|kind| *kind == key.kind.into())
     };
-    let key = match keys.filter(is_meant).collect::<Vec<_>>()[..] {
+    let key = match keys.filter(is_requested).collect::<Vec<_>>()[..] {
         [] => return Err(not_found(&name)),
         [key] => key.clone(),
         ref several => {
@@ -146,7 +151,7 @@ pub(super) async fn remove(
             return Err(ApiError::Certificate(Refusal::Conflict(why)));
         }
     };
-    execute(&app, CertificateRequest::Remove(key)).await?;
+    send_change(&app, CertificateRequest::Remove(key)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -205,12 +210,12 @@ pub(super) async fn remove_account(State(app): State<App>) -> ApiResult<StatusCo
         .secrets()
         .get(&SecretPath::AcmeAccount)
         .ok_or(ApiError::NoAcmeAccount)?;
-    execute(&app, CertificateRequest::RemoveAccount).await?;
+    send_change(&app, CertificateRequest::RemoveAccount).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn execute(app: &App, request: CertificateRequest) -> ApiResult<()> {
-    match app.execute(Request::Certificate(Box::new(request))).await {
+async fn send_change(app: &App, request: CertificateRequest) -> ApiResult<()> {
+    match app.send_change(Request::Certificate(Box::new(request))).await {
         Err(ApiError::Refused(refusal)) => Err(ApiError::Certificate(refusal)),
         result => result.map(drop),
     }

@@ -1,5 +1,5 @@
-//! `/v1/cluster` and `/v1/tokens`: creates, joins and leaves clusters, manages join tokens, and rotates the cluster's
-//! key.
+//! `/v1/cluster` and `/v1/tokens`: creates, joins, leaves, backs up and restores clusters, manages join tokens, and
+//! rotates the cluster's key.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -60,6 +60,7 @@ pub(super) async fn show(State(app): State<App>) -> Json<wire::Cluster> {
     })
 }
 
+/// The hash of the replicated state in a snapshot. Nodes with the same state have the same hash.
 fn state_hash(view: &View) -> String {
     let hash = view.state.content_hash().unwrap_or_default();
     hash.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -107,7 +108,7 @@ pub(super) async fn backup(
     Ok(([(header::CONTENT_TYPE, AGE)], backup).into_response())
 }
 
-/// The recipients that texts name, or everything that is wrong with them.
+/// Parses the public keys of age recipients. The error lists all problems.
 pub(super) fn age_recipients(texts: &[String]) -> Result<Vec<x25519::Recipient>, Vec<String>> {
     let (mut recipients, mut problems) = (vec![], vec![]);
     for text in texts {

@@ -31,11 +31,11 @@ use crate::{
     registry::{ImageName, RegistryError},
 };
 
-/// The action that needs a trusted access token, as the refusal words it.
-const NAMING: &str =
+/// The action's name in the error for an access token that was not created with `--trusted`.
+const ADD_IMAGE_ACTION: &str =
     "giving an image to the cluster, which can replace the images of all projects,";
 
-/// The path at which members prune their images.
+/// The path at which other nodes prune their images.
 const PRUNE_PATH: &str = "/v1/cluster/images/prune";
 
 /// The rows of these routes in the table.
@@ -73,8 +73,8 @@ async fn list(
 ) -> ApiResult<(HeaderMap, Json<Vec<wire::ClusterImage>>)> {
     require_support(&app)?;
     let view = app.backend.view();
-    // Each `fizz up` asks, and must not wait for nodes that are known to be away.
-    let mut nodes = scope.members(&view);
+    // Each `fizz up` asks, and must not wait for nodes that are known to be unreachable.
+    let mut nodes = scope.members_to_ask(&view);
     nodes.retain(|node| view.unreachable_state(*node).is_none());
     let (stored, (lists, mut warnings)) = tokio::join!(
         app.backend.images.registry().store().images(),
@@ -82,8 +82,8 @@ async fn list(
     );
     let own =
         stored.map_err(store_error)?.into_iter().map(|image| render::stored_image(&view, image));
-    let away = view.unreachable().filter(|_| scope == Scope::Cluster);
-    warnings.extend(away.map(|node| fan_out::no_answer_warning(&view, node, "it is away")));
+    let unreachable = view.unreachable().filter(|_| scope == Scope::Cluster);
+    warnings.extend(unreachable.map(|node| fan_out::no_answer_warning(&view, node, "it is away")));
     let images = match scope {
         Scope::Node => own.collect(),
         Scope::Cluster => {
@@ -107,7 +107,7 @@ async fn load(
     QueryParams(query): QueryParams<LoadQuery>,
     Tar(archive): Tar,
 ) -> ApiResult<Json<Vec<wire::ClusterImage>>> {
-    trust.require_trusted(NAMING)?;
+    trust.require_trusted(ADD_IMAGE_ACTION)?;
     require_support(&app)?;
     let name = query.name.as_deref().map(parse_name).transpose()?;
     let _permit = app.stream_permit()?;
@@ -134,13 +134,14 @@ async fn load(
     Ok(Json(images))
 }
 
+/// Copies an image from a node's container engine to the cluster's image store.
 async fn share(
     State(app): State<App>,
     trust: Trust,
     PathParams(node): PathParams<String>,
     extract::Json(request): extract::Json<wire::ShareImage>,
 ) -> ApiResult<Response> {
-    trust.require_trusted(NAMING)?;
+    trust.require_trusted(ADD_IMAGE_ACTION)?;
     let view = app.backend.view();
     require_this_node(&view, lookup::node(&view, &node)?.0)?;
     require_support(&app)?;
@@ -168,7 +169,7 @@ async fn prune(
         return Err(ApiError::NotReady(vec!["it may not know all deployments yet".into()]));
     }
     let retained = retained_images(&view.state);
-    let members = scope.members(&view);
+    let members = scope.members_to_ask(&view);
     let requests = members.iter().map(|node| {
         fan_out::post_to_member::<Vec<wire::PrunedImages>>(&app, *node, PRUNE_PATH, &())
     });
@@ -193,6 +194,7 @@ async fn prune(
     Ok((fan_out::warning_headers(&warnings), Json(pruned)))
 }
 
+/// Fails if a node runs a version of Fizz without this feature.
 fn require_support(app: &App) -> ApiResult<()> {
     let supported = app.backend.view().state.supports(CLUSTER_IMAGES);
     supported.map_err(|error| ApiError::Cluster(Refusal::Conflict(error.to_string())))

@@ -1,4 +1,4 @@
-//! `/v1/containers`.
+//! `/v1/containers`: lists, shows, removes and waits for containers.
 
 use std::time::Duration;
 
@@ -83,7 +83,7 @@ pub(super) async fn remove(
 ) -> ApiResult<Response> {
     let container = lookup::container(&app.backend.view(), &id)?.id;
     let (force, volumes) = (query.force, query.volumes);
-    let event = app.execute(Request::Remove { container, force, volumes }).await?;
+    let event = app.send_change(Request::Remove { container, force, volumes }).await?;
     Ok((StatusCode::ACCEPTED, Json(wire::Accepted { event })).into_response())
 }
 
@@ -136,8 +136,8 @@ pub(super) async fn wait(
     }
 }
 
-/// Waits until a container has ended, and returns its exit code. It follows the node's view and the events, as a
-/// container that is removed when it ends may never have an exit code in the view.
+/// Waits until a container has ended, and returns its exit code. It follows the events and the views (snapshots of the
+/// node's state), as a container that is removed when it ends may never have an exit code in a view.
 pub(super) async fn wait_for_exit(
     app: &App,
     id: ContainerId,

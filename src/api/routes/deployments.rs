@@ -1,4 +1,8 @@
-//! `/v1/deployments`.
+//! `/v1/deployments`: plans, applies, lists and removes deployments (deployed Compose projects).
+//!
+//! A *model* is a Compose project as JSON, after interpolation and merging. A client whose access token was not created
+//! with `--trusted` is *confined*: its containers must not reach beyond their project, to the node or to other
+//! projects. To *seal* a secret is to encrypt it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -74,7 +78,7 @@ pub(super) async fn deploy(
     let (project, mut request) = deploy_request(deploy, &app.backend.seal)?;
     let state = &app.backend.view().state;
     pin_secret_versions(state, &project, &mut request.model, &request.secrets);
-    let left_out = http_checks::leave_out_derived_routes(state, &mut request.model);
+    let routes_warning = http_checks::leave_out_derived_routes(state, &mut request.model);
     // If the model cannot be parsed, the node reports that together with all other errors.
     let parsed_model = ParsedModel::parse(&request.model).ok().map(Arc::new);
     let spec = parsed_model.as_ref().map(|parsed_model| &parsed_model.project);
@@ -87,6 +91,7 @@ pub(super) async fn deploy(
     }
     request.parsed_model = parsed_model.clone();
     if let Some(spec) = &spec {
+        // The host ports and container names that programs other than Fizz use on this machine.
         let external_uses =
             timeout(RUNTIME_TIMEOUT, (app.backend.external_uses)(ProjectSpec::clone(spec))).await;
         request.external_uses = external_uses.ok().and_then(Result::ok);
@@ -104,7 +109,8 @@ pub(super) async fn deploy(
     let NodeResponse::Planned(mut planned) = response? else {
         return Err(ApiError::Internal("the node did not tell its plan".into()));
     };
-    // After violations the preflight is skipped: its errors would reveal resources outside the project.
+    // The preflight checks that this machine has what the project needs. After violations it is skipped: its errors
+    // would reveal resources outside the project.
     if let Some(spec) = spec.filter(|_| dry_run && has_runtime && violations.is_empty()) {
         let errors = preflight::check(&app, spec, &planned).await;
         planned.errors.extend(errors);
@@ -113,11 +119,12 @@ pub(super) async fn deploy(
         Some(spec) => http_checks::warnings(&app, spec).await,
         None => vec![],
     };
+    // About standby copies, which volumes can have on other nodes for failover.
     warnings.extend(spec.and_then(|spec| standby_warning(state, spec)));
     planned.errors.extend(violations);
     let version = planned.version;
     let mut plan = render::plan(&app.backend.view(), project.to_string(), *planned);
-    plan.warnings = left_out.into_iter().chain(warnings).map(render::plan_error).collect();
+    plan.warnings = routes_warning.into_iter().chain(warnings).map(render::plan_error).collect();
     Ok(if dry_run {
         Json(plan).into_response()
     } else {
@@ -248,7 +255,7 @@ fn seal_bytes(
     bytes: &[u8],
     name: &str,
 ) -> ApiResult<SealedSecret> {
-    seal(path, bytes).map_err(|why| ApiError::Seal { name: name.to_owned(), why })
+    seal(path, bytes).map_err(|why| ApiError::Encryption { name: name.to_owned(), why })
 }
 
 /// A random number, which with 64 bits is practically unique.
@@ -300,7 +307,7 @@ pub(super) async fn remove(
     if query.images == Some(wire::RemovedImages::All) {
         trust.require_trusted("removing images that other projects may use")?;
     }
-    let event = app.execute(Request::Down(down_request(&project, query)?)).await?;
+    let event = app.send_change(Request::Down(down_request(&project, query)?)).await?;
     Ok((StatusCode::ACCEPTED, Json(wire::Accepted { event })).into_response())
 }
 

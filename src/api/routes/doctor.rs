@@ -1,4 +1,5 @@
-//! `/v1/doctor` and `/v1/nodes/{id}/doctor`: diagnoses nodes. Requests about another node have been forwarded to it.
+//! `/v1/doctor` and `/v1/nodes/{id}/doctor`: runs the diagnostic checks of `fizz doctor`. Requests about another node
+//! have been forwarded to it.
 
 use axum::{Json, extract::State};
 
@@ -24,6 +25,7 @@ pub(super) async fn get_one(
     Ok(get_local(State(app)).await)
 }
 
+/// Answers another node that is being diagnosed with what this node observes of it.
 pub(super) async fn check_peer(
     State(app): State<App>,
     PathParams(id): PathParams<String>,

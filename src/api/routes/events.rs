@@ -94,6 +94,7 @@ async fn next(
     }
 }
 
+/// The event that tells a subscriber that it has missed events, as the log no longer keeps them.
 fn gap(id: u64, at_ms: u64) -> wire::Event {
     let reason = format!("events up to {id} are no longer kept: read everything again");
     wire::Event {

@@ -1,5 +1,6 @@
-//! `/v1/grants`: access tokens and their rights. `/v1/authority`: the certificate by which clients authenticate the
-//! nodes.
+//! `/v1/grants`: access tokens. A *grant* is the cluster's record of one: its hash (the *verifier*), role, projects and
+//! expiry, and whether it is *trusted* with access beyond its projects, such as privileged containers. `/v1/authority`:
+//! the CA certificate by which clients authenticate the nodes.
 
 use axum::{
     Json,
@@ -70,7 +71,7 @@ pub(super) async fn create(
         created_by: app.backend.view().me,
         expires: WallTime(now.0.saturating_add(ttl_ms)),
     };
-    app.execute(Request::CreateGrant(name, Box::new(record))).await?;
+    app.send_change(Request::CreateGrant(name, Box::new(record))).await?;
     Ok((StatusCode::CREATED, Json(wire::NewGrant { token: token.text().to_string() })))
 }
 
@@ -123,7 +124,7 @@ pub(super) async fn revoke(
     PathParams(name): PathParams<String>,
 ) -> ApiResult<StatusCode> {
     let name = name.parse().map_err(|why| ApiError::Query(format!("{why}")))?;
-    app.execute(Request::RevokeGrant(name)).await?;
+    app.send_change(Request::RevokeGrant(name)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

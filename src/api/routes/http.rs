@@ -1,4 +1,4 @@
-//! `/v1/http`: the HTTP routes, the proxies of all nodes, and their access log.
+//! `/v1/http`: the HTTP routes of services, the HTTP proxies of all nodes, and their access log.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -47,7 +47,7 @@ pub(super) async fn proxies(
         app.backend.http.status(),
         fan_out::fetch_lists::<wire::HttpProxy>(
             &app,
-            scope.members(&app.backend.view()),
+            scope.members_to_ask(&app.backend.view()),
             "/v1/http/proxies"
         ),
     );
@@ -88,7 +88,7 @@ pub(super) async fn log(
     let host = query.host.map(|host| host.parse()).transpose();
     let host = host.map_err(|why| ApiError::Query(format!("host: {why}")))?;
     let view = app.backend.view();
-    let nodes = scope.members(&view).into_iter().chain([view.me]);
+    let nodes = scope.members_to_ask(&view).into_iter().chain([view.me]);
     let logs: Vec<NodeLog> =
         nodes.map(|node| NodeLog { app: app.clone(), node, host: host.clone() }).collect();
     let tail = query.tail.unwrap_or(TAIL_DEFAULT);

@@ -1,5 +1,5 @@
-//! Checks a deployment against the HTTP proxy: which ports it may publish, and why requests or certificates for its
-//! routes will not arrive.
+//! Checks a deployment against Fizz's HTTP proxy: which ports it may publish, and why its routes would get no requests
+//! or no certificates. A service has its routes in its `x-fizz` settings, under `http`.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -21,8 +21,8 @@ use crate::{
     topology::{deployed_routes, port_publisher},
 };
 
-/// Removes the routes derived from labels, if some members are too old to read routes. So a project with such labels
-/// can still be deployed during an upgrade.
+/// Removes the routes derived from the labels for other proxies (Traefik, Caddy, nginx-proxy), if some nodes are too
+/// old to read routes. So a project with such labels can still be deployed during an upgrade.
 pub(super) fn leave_out_derived_routes(
     state: &ClusterState,
     model: &mut Value,
@@ -68,6 +68,7 @@ pub(super) async fn warnings(app: &App, project: &Arc<ProjectSpec>) -> Vec<Field
     let (mut warnings, addresses) = (vec![], app.backend.http.addresses());
     let mut free_ports = addresses.len();
     for address in addresses {
+        // The service that publishes the proxy's port, if any.
         let Some(publisher) = port_publisher(&projects, address) else { continue };
         free_ports -= 1;
         // Routes from labels are meant for the publisher, which is then a proxy itself.
@@ -135,18 +136,19 @@ fn certificate_warnings(
     routed: &[&ServiceSpec],
     now: WallTime,
 ) -> Vec<FieldError> {
-    let (mut warnings, mut given) = (vec![], BTreeSet::new());
+    let (mut warnings, mut given_advice) = (vec![], BTreeSet::new());
     for service in routed {
         for route in service.extension.http.iter().filter(|route| route.tls.forwards_https()) {
             let Some(host) = &route.host else { continue };
             let stored = view.state.certificates().get(&CertificateId::managed(host));
+            // The job that publishes DNS records for ACME challenges.
             let hook = route
                 .dns_hook
                 .clone()
                 .map(|service| ServiceKey { project: project.name.clone(), service });
             if let Some(advice) = CertificateSource::of(&view.state, host, hook, now).advice()
                 && stored.is_none_or(|record| record.issued.is_none())
-                && given.insert(advice)
+                && given_advice.insert(advice)
             {
                 let path = ["services", service.name.as_str(), "x-fizz", "http"];
                 warnings.push(FieldError::new(

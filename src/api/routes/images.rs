@@ -33,7 +33,7 @@ use crate::{
     runtime::{BuildRequest, Credentials, Progress, RuntimeError},
 };
 
-/// How many steps are queued for a slow client before the runtime has to wait.
+/// How many progress messages (steps) are queued for a slow client before the runtime has to wait.
 pub(super) const QUEUED_STEPS_MAX: usize = 256;
 
 /// The images that the client wants.

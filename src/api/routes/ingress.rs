@@ -22,13 +22,14 @@ pub(super) async fn list(
         awaited_writes::wait(app.backend.view.clone(), &headers).await;
     }
     let view = app.backend.view();
-    // A member that has not heard of a replica yet would list neither its port nor a program that has the port.
+    // Other nodes are told to wait for the gossip about the replicas. A node that does not know a replica yet would
+    // list neither its port nor another program that uses the port.
     let after = awaited_writes::headers(&replica_writes(&view.state));
     let (local_ports, (remote_lists, warnings)) = tokio::join!(
         app.backend.ingress.status(),
         fan_out::fetch_lists_with::<wire::NodeIngress>(
             &app,
-            scope.members(&view),
+            scope.members_to_ask(&view),
             "/v1/ingress",
             &after
         ),
@@ -43,7 +44,7 @@ pub(super) async fn list(
     Ok((fan_out::warning_headers(&warnings), Json(all)))
 }
 
-/// The writes of the containers that publish ports.
+/// The writes to the replicated state that recorded the containers with published ports.
 fn replica_writes(state: &ClusterState) -> VersionVector {
     let replicas = state.containers().filter(|container| !container.ports.is_empty());
     replicas.filter_map(|container| state.container_write(container.id)).collect()

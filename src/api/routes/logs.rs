@@ -1,8 +1,8 @@
 //! `GET /v1/logs`: the output of containers.
 //!
 //! Existing lines of all containers are sorted by time. With `follow`, lines are sent as containers write them, also
-//! those of containers that start later. A client gets the output of all nodes, and another member only that of this
-//! node.
+//! those of containers that start later. A client gets the output of all nodes, and another member (node) of the
+//! cluster only that of this node.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -154,7 +154,7 @@ fn convert_line(
 ) -> Option<Result<wire::LogLine, RuntimeError>> {
     match line {
         Ok(line) => Some(Ok(render::log_line(record, &line))),
-        // The container was removed since the view was read, and its output with it.
+        // The container was removed since the snapshot of the state was taken, and its output with it.
         Err(RuntimeError::NotFound { .. }) => None,
         Err(why) if is_single => Some(Err(why)),
         Err(why) => {

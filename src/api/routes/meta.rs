@@ -22,7 +22,7 @@ use crate::{
     node::{Request, RuntimeStatus},
 };
 
-/// How long the node's loop may take to answer the readiness check.
+/// How long the node's event loop may take to answer the readiness check.
 const READY_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn version(State(app): State<App>) -> Json<wire::Version> {
@@ -80,7 +80,7 @@ pub(super) async fn readiness_problems(app: &App) -> Vec<String> {
     reasons
 }
 
-/// Checks whether the node's loop answers, by a request without effect: no container has the id zero, so the node
+/// Checks whether the node's event loop answers, by a request without effect: no container has the id zero, so the node
 /// refuses it.
 async fn node_answers(app: &App) -> bool {
     let response =

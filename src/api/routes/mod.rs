@@ -1,4 +1,10 @@
 //! The handlers of all routes, and the table of routes.
+//!
+//! Each row has a path, the right that an access token needs, and a handler. The right is a role (`read`, `deploy` or
+//! `ADMIN`) and a scope, which says what the token must cover: the `Project` in the path, that of the `Container` in
+//! the path (`Processes` and `Command` also give access to its processes), that of the Compose `Model` in the body, or
+//! the whole `Cluster`. `Common` routes need no project, and `Filtered` ones show only the token's projects. `wire` has
+//! the JSON types.
 
 mod archive;
 mod certificates;
@@ -101,6 +107,7 @@ fn cluster() -> Vec<Route> {
     ]
 }
 
+/// Access tokens. A grant is the cluster's record of one.
 fn grants() -> Vec<Route> {
     vec![
         Route::get("/v1/grants", ADMIN, grants::list)
@@ -190,7 +197,7 @@ fn deployments() -> Vec<Route> {
             .summary("Removes a deployment, or some of its services")
             .query::<wire::RemoveDeployment>()
             .response::<wire::Accepted>("202", "The change is durable, and is being carried out"),
-        Route::post("/v1/deployments/{project}/actions", deploy(Project), services::act)
+        Route::post("/v1/deployments/{project}/actions", deploy(Project), services::apply_action)
             .summary("Starts, stops, restarts, kills, removes or scales services")
             .json_body::<wire::ServiceAction>()
             .response::<wire::Accepted>("202", "The change is durable, and is being carried out"),
@@ -231,7 +238,7 @@ fn rollouts() -> Vec<Route> {
             .json_body::<wire::Migrate>()
             .response::<wire::Plan>("200", "The plan, with `dry_run`")
             .response::<wire::Deployed>("202", "The change is durable, and is being carried out"),
-        Route::post("/v1/deployments/{project}/rollout", deploy(Project), rollouts::steer)
+        Route::post("/v1/deployments/{project}/rollout", deploy(Project), rollouts::control)
             .summary("Pauses, resumes, promotes or aborts rollouts")
             .json_body::<wire::RolloutAction>()
             .response::<wire::Accepted>("202", "The change is durable, and is being carried out"),
@@ -438,6 +445,7 @@ fn secrets() -> Vec<Route> {
             .summary("Gives a secret another value, and replaces the containers that use it")
             .json_body::<wire::RotateSecret>()
             .response::<wire::SecretRotated>("200", "What it changes"),
+        // While secrets are locked, decrypting them needs a key that is on no disk. Users keep Shamir shares of it.
         Route::get("/v1/cluster/lock", ADMIN, secrets_lock::show)
             .summary("Tells whether the cluster's secrets are locked")
             .response::<wire::SecretsLock>("200", "The lock"),
@@ -445,10 +453,10 @@ fn secrets() -> Vec<Route> {
             .summary("Locks the cluster's secrets with a new key, and sends its shares")
             .json_body::<wire::LockSecrets>()
             .response::<wire::LockShares>("200", "The shares, this once"),
-        Route::delete("/v1/cluster/lock", ADMIN, secrets_lock::take_off)
+        Route::delete("/v1/cluster/lock", ADMIN, secrets_lock::remove_lock)
             .summary("Takes the lock off the cluster's secrets")
             .empty_response("204", "Nodes open them by themselves"),
-        Route::post("/v1/cluster/lock/shares", ADMIN, secrets_lock::give_share)
+        Route::post("/v1/cluster/lock/shares", ADMIN, secrets_lock::add_share)
             .summary(
                 "Gives this node a share of the key that the cluster's secrets are locked with",
             )
@@ -470,7 +478,7 @@ fn upgrades() -> Vec<Route> {
             .summary("Upgrades all nodes to a Fizz binary, one after the other")
             .json_body::<wire::StartUpgrade>()
             .response::<wire::Upgrade>("200", "The upgrade, or with `dry_run` the planned one"),
-        Route::post("/v1/cluster/upgrade/actions", ADMIN, upgrade::steer)
+        Route::post("/v1/cluster/upgrade/actions", ADMIN, upgrade::control)
             .summary("Pauses, resumes or aborts the upgrade of the cluster")
             .json_body::<wire::UpgradeAction>()
             .response::<wire::Upgrade>("200", "The upgrade"),

@@ -1,4 +1,4 @@
-//! `/v1/names`: DNS lookups.
+//! `/v1/names`: DNS lookups, answered as the node's DNS server for containers would answer them.
 
 use axum::{Json, extract::State};
 use serde::Deserialize;
@@ -33,6 +33,7 @@ pub(super) async fn get_one(
     let question = question.map_err(|why| ApiError::Invalid(vec![why]))?;
     let client =
         query.container.map(|container| lookup::container(&view, &container)).transpose()?;
+    // The address ranges of the mesh, the WireGuard network between the nodes.
     let plan = view.address_plan.ok_or(ApiError::NoMesh)?;
     Ok(Json(names::answer(&view, plan, client.as_deref(), &question, app.backend.address_order)))
 }

@@ -29,6 +29,7 @@ pub(super) async fn create(app: &App, request: &DeployRequest) -> ApiResult<Vec<
     }
     let plan = Request::Deploy(Box::new(DeployRequest { dry_run: true, ..request.clone() }));
     let Response::Planned(planned) = app.send_request(plan).await? else { return Ok(vec![]) };
+    // Overlay networks span the nodes, and are not created by the container runtime.
     if planned.overlay {
         return Ok(vec![]);
     }
@@ -44,7 +45,7 @@ pub(super) async fn remove(app: &App, names: &[String]) {
     }
 }
 
-/// The keys of the networks that a plan creates and its services use.
+/// The networks, by their keys in the Compose file, that a deployment plan creates and its services use.
 fn networks_to_create(project: &ProjectSpec, planned: &DeploymentPlan) -> Vec<String> {
     let applied = planned.services.iter().filter(|service| service.action != PlannedAction::Remove);
     let applied = applied.filter_map(|service| project.services.get(&service.service));

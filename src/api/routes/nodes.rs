@@ -1,4 +1,4 @@
-//! `/v1/nodes`.
+//! `/v1/nodes`: lists and removes nodes, and sets their labels and availability.
 
 use axum::{Json, extract::State, http::StatusCode};
 use serde::Deserialize;
@@ -53,7 +53,8 @@ pub(super) async fn remove(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Sets this node's availability. As with labels, a node can change only its own.
+/// Sets this node's availability: open to containers, cordoned or draining. As with labels, a node can change only its
+/// own.
 pub(super) async fn set_availability(
     State(app): State<App>,
     PathParams(id): PathParams<String>,
@@ -75,7 +76,7 @@ pub(super) async fn set_availability(
     if view.cluster.is_none() && availability != Availability::Open {
         return Err(ApiError::NoOtherNode);
     }
-    app.execute(Request::SetAvailability(availability)).await?;
+    app.send_change(Request::SetAvailability(availability)).await?;
     get_one(State(app), PathParams(node.to_string())).await
 }
 
@@ -94,7 +95,7 @@ pub(super) async fn set_labels(
         return Err(ApiError::Invalid(problems));
     }
     require_this_node(&app.backend.view(), node)?;
-    app.execute(Request::SetLabels(labels)).await?;
+    app.send_change(Request::SetLabels(labels)).await?;
     get_one(State(app), PathParams(node.to_string())).await
 }
 

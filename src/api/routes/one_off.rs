@@ -1,4 +1,5 @@
-//! `POST /v1/deployments/{project}/services/{service}/run`: creates a one-off container of a service.
+//! `POST /v1/deployments/{project}/services/{service}/run`: creates a one-off container of a service, as
+//! `docker compose run` does. A *definition* is a service's part of the Compose model, as JSON.
 
 use std::{sync::Arc, time::Duration};
 
@@ -42,9 +43,10 @@ pub(super) async fn run(
     let record = view.state.services().get(&key).ok_or_else(not_found)?;
     let definition = serde_json::from_str(&record.template.definition)
         .map_err(|why| ApiError::Internal(format!("the definition of {key}: {why}")))?;
-    let (request, added) = run_request(key, &definition, run.clone())?;
+    let (request, overrides) = run_request(key, &definition, run.clone())?;
+    // An access token without `--trusted` must not gain access to the node or to other projects.
     if trust == Trust::Confined {
-        confinement::check_run(&view.state, &request, &added)?;
+        confinement::check_run(&view.state, &request, &overrides)?;
     }
     let response = match app.send_request(Request::Run(Box::new(request))).await {
         // Another node has the project's networks and volumes.
@@ -101,8 +103,8 @@ fn run_request(
     let (no_deps, remove, waits_for_attach) = (run.no_deps, run.remove, !run.detach);
     let patch = patch(definition, run, &mut problems);
     let mut definition = definition.clone();
-    let mut added = patch.clone();
-    added["container_name"] = container_name;
+    let mut overrides = patch.clone();
+    overrides["container_name"] = container_name;
     merge(&mut definition, patch);
     if !problems.is_empty() {
         return Err(ApiError::Invalid(problems));
@@ -110,7 +112,7 @@ fn run_request(
     let ServiceKey { project, service } = key;
     let request =
         RunRequest { project, service, name, definition, no_deps, remove, waits_for_attach };
-    Ok((request, added))
+    Ok((request, overrides))
 }
 
 /// The difference between the definitions of the service and the container, as a JSON Merge Patch (RFC 7396): objects

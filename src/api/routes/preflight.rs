@@ -68,9 +68,9 @@ async fn check_external_volumes(
     let external = used.iter().filter_map(|key| Some((key, project.volumes.get(key)?)));
     let external: Vec<_> = external.filter(|(_, volume)| volume.external).collect();
     let view = app.backend.view();
-    // A member that does not answer may have the volumes.
+    // A node that does not answer may have the volumes.
     if external.is_empty()
-        || fan_out::living_members(&view).len() < fan_out::other_members(&view.state, view.me)
+        || fan_out::live_members(&view).len() < fan_out::other_member_count(&view.state, view.me)
     {
         return vec![];
     }

@@ -50,6 +50,7 @@ pub(super) async fn roll_back(
 ) -> ApiResult<Response> {
     let dry_run = payload.dry_run;
     let mut request = rollback_request(&project, payload)?;
+    // An access token without `--trusted` must not gain access to the node or to other projects.
     if trust == Trust::Confined {
         let existing = volumes::existing_names(&app, &request.project).await;
         let state = &app.backend.view().state;
@@ -61,6 +62,7 @@ pub(super) async fn roll_back(
     apply(&app, project, Request::Rollback(Box::new(request)), dry_run).await
 }
 
+/// Migrates a deployment's networks to overlay networks, which span all nodes.
 pub(super) async fn migrate(
     State(app): State<App>,
     PathParams(project): PathParams<String>,
@@ -101,7 +103,8 @@ fn rollback_request(project: &str, payload: wire::Rollback) -> ApiResult<Rollbac
     Ok(RollbackRequest { project, service, version, content, if_version, dry_run })
 }
 
-pub(super) async fn steer(
+/// Pauses, resumes, promotes or aborts rollouts.
+pub(super) async fn control(
     State(app): State<App>,
     PathParams(project): PathParams<String>,
     extract::Json(payload): extract::Json<wire::RolloutAction>,
@@ -113,7 +116,7 @@ pub(super) async fn steer(
     let (Some(verb), true) = (verb, problems.is_empty()) else {
         return Err(ApiError::Invalid(problems));
     };
-    let event = app.execute(Request::Rollout(project, services, verb)).await?;
+    let event = app.send_change(Request::Rollout(project, services, verb)).await?;
     Ok((StatusCode::ACCEPTED, Json(wire::Accepted { event })).into_response())
 }
 

@@ -1,4 +1,5 @@
-//! `/v1/secrets`: the secrets that `fizz secret create` stores in the cluster. No route returns a value.
+//! `/v1/secrets`: the secrets that `fizz secret create` stores in the cluster. No route returns a value: values are
+//! *sealed* (encrypted) on arrival. A secret's *scope* says who may mount it: all services, those of a project, or one.
 
 use std::collections::BTreeSet;
 
@@ -33,8 +34,7 @@ pub(super) struct SecretQuery {
 pub(super) async fn list(State(app): State<App>) -> Json<Vec<wire::Secret>> {
     let view = app.backend.view();
     let all = named_secrets(&view.state);
-    let mut all: Vec<wire::Secret> =
-        all.map(|(scope, name)| rendered(&view, scope, name)).collect();
+    let mut all: Vec<wire::Secret> = all.map(|(scope, name)| to_wire(&view, scope, name)).collect();
     all.sort_by(|one, other| (&one.name, &one.scope).cmp(&(&other.name, &other.scope)));
     Json(all)
 }
@@ -42,56 +42,57 @@ pub(super) async fn list(State(app): State<App>) -> Json<Vec<wire::Secret>> {
 pub(super) async fn get_one(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
-    QueryParams(asked): QueryParams<SecretQuery>,
+    QueryParams(payload): QueryParams<SecretQuery>,
 ) -> ApiResult<Json<wire::Secret>> {
     let view = app.backend.view();
-    let (scope, name) = lookup::secret(&view, &name, asked.scope.as_deref())?;
-    Ok(Json(rendered(&view, &scope, &name)))
+    let (scope, name) = lookup::secret(&view, &name, payload.scope.as_deref())?;
+    Ok(Json(to_wire(&view, &scope, &name)))
 }
 
 pub(super) async fn create(
     State(app): State<App>,
-    extract::Json(asked): extract::Json<wire::CreateSecret>,
+    extract::Json(payload): extract::Json<wire::CreateSecret>,
 ) -> ApiResult<(StatusCode, Json<wire::Secret>)> {
     let view = app.backend.view();
     let invalid = |key: &str, why: InvalidName| ApiError::Invalid(vec![format!("{key}: {why}")]);
-    let name: SecretName = asked.name.parse().map_err(|why| invalid("name", why))?;
-    let scope = asked.scope.as_deref().map(str::parse).transpose();
+    let name: SecretName = payload.name.parse().map_err(|why| invalid("name", why))?;
+    let scope = payload.scope.as_deref().map(str::parse).transpose();
     let scope: SecretScope =
         scope.map_err(|why| invalid("scope", why))?.unwrap_or(SecretScope::Cluster);
-    let taken =
-        named_secrets(&view.state).find(|(own, known)| **known == name && own.overlaps(&scope));
-    if let Some((taken, _)) = taken {
-        let whose = match taken {
+    let existing = named_secrets(&view.state)
+        .find(|(other_scope, other_name)| **other_name == name && other_scope.overlaps(&scope));
+    if let Some((taken, _)) = existing {
+        let suffix = match taken {
             SecretScope::Cluster => String::new(),
             SecretScope::Project(_) | SecretScope::Service(_) => format!(" for {taken}"),
         };
         return Err(ApiError::Refused(Refusal::Conflict(format!(
-            "there is a secret `{name}`{whose} already: give it another value with `fizz secret rotate {name}`, or \
+            "there is a secret `{name}`{suffix} already: give it another value with `fizz secret rotate {name}`, or \
              choose another name"
         ))));
     }
     let path = SecretPath::Named(scope.clone(), name.clone());
-    let sealed = seal(&app, &path, &asked.value)?;
-    app.execute(Request::PutSecret(path, Some(sealed))).await?;
-    Ok((StatusCode::CREATED, Json(rendered(&app.backend.view(), &scope, &name))))
+    let sealed = seal(&app, &path, &payload.value)?;
+    app.send_change(Request::PutSecret(path, Some(sealed))).await?;
+    Ok((StatusCode::CREATED, Json(to_wire(&app.backend.view(), &scope, &name))))
 }
 
 pub(super) async fn rotate(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
-    extract::Json(asked): extract::Json<wire::RotateSecret>,
+    extract::Json(payload): extract::Json<wire::RotateSecret>,
 ) -> ApiResult<Json<wire::SecretRotated>> {
     let view = app.backend.view();
-    let (scope, name) = lookup::secret(&view, &name, asked.scope.as_deref())?;
+    let (scope, name) = lookup::secret(&view, &name, payload.scope.as_deref())?;
     let secret = SecretPath::Named(scope.clone(), name.clone());
-    let sealed = seal(&app, &secret, &asked.value)?;
+    let sealed = seal(&app, &secret, &payload.value)?;
     let deployments = deployments_for_rotation(&view.state, &scope, &name, sealed.version())?;
-    // Dropping a large model would stall the event loop. These references make this task drop the models instead.
+    // Dropping a large parsed Compose model would stall the event loop. These references make this task drop the models
+    // instead.
     let models: Vec<_> =
         deployments.iter().map(|deployment| deployment.parsed_model.clone()).collect();
     let event = app.backend.events.last();
-    let request = RotateSecretRequest { secret, sealed, deployments, dry_run: asked.dry_run };
+    let request = RotateSecretRequest { secret, sealed, deployments, dry_run: payload.dry_run };
     let rotated = app.send_request(Request::RotateSecret(Box::new(request))).await;
     drop(models);
     let NodeResponse::SecretRotated(plans) = rotated? else {
@@ -106,10 +107,10 @@ pub(super) async fn rotate(
 pub(super) async fn remove(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
-    QueryParams(asked): QueryParams<SecretQuery>,
+    QueryParams(payload): QueryParams<SecretQuery>,
 ) -> ApiResult<StatusCode> {
-    let (scope, name) = lookup::secret(&app.backend.view(), &name, asked.scope.as_deref())?;
-    app.execute(Request::PutSecret(SecretPath::Named(scope, name), None)).await?;
+    let (scope, name) = lookup::secret(&app.backend.view(), &name, payload.scope.as_deref())?;
+    app.send_change(Request::PutSecret(SecretPath::Named(scope, name), None)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -118,10 +119,10 @@ fn seal(app: &App, path: &SecretPath, value: &wire::SecretValue) -> ApiResult<Se
         return Err(ApiError::Invalid(vec!["value: it is empty".to_owned()]));
     }
     (app.backend.seal)(path, &value.0)
-        .map_err(|why| ApiError::Seal { name: "value".to_owned(), why })
+        .map_err(|why| ApiError::Encryption { name: "value".to_owned(), why })
 }
 
-fn rendered(view: &View, scope: &SecretScope, name: &SecretName) -> wire::Secret {
+fn to_wire(view: &View, scope: &SecretScope, name: &SecretName) -> wire::Secret {
     let path = SecretPath::Named(scope.clone(), name.clone());
     let users = services_using_secret(&view.state, scope, name).into_iter();
     let users = users.flat_map(|(project, services)| {

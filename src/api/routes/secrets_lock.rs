@@ -16,7 +16,7 @@ use crate::{
 };
 
 pub(super) async fn show(State(app): State<App>) -> Json<wire::SecretsLock> {
-    Json(rendered(&app, app.backend.cluster.lock_status()))
+    Json(to_wire(&app, app.backend.cluster.lock_status()))
 }
 
 pub(super) async fn lock(
@@ -29,20 +29,20 @@ pub(super) async fn lock(
     Ok(Json(wire::LockShares { shares, needed: THRESHOLD }))
 }
 
-pub(super) async fn take_off(State(app): State<App>) -> ApiResult<StatusCode> {
+pub(super) async fn remove_lock(State(app): State<App>) -> ApiResult<StatusCode> {
     app.backend.cluster.remove_lock().await.map_err(ApiError::Cluster)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-pub(super) async fn give_share(
+pub(super) async fn add_share(
     State(app): State<App>,
     extract::Json(request): extract::Json<wire::GiveShare>,
 ) -> ApiResult<Json<wire::SecretsLock>> {
     let status = app.backend.cluster.add_share(&request.share).await;
-    Ok(Json(rendered(&app, status.map_err(ApiError::Cluster)?)))
+    Ok(Json(to_wire(&app, status.map_err(ApiError::Cluster)?)))
 }
 
-fn rendered(app: &App, status: LockStatus) -> wire::SecretsLock {
+fn to_wire(app: &App, status: LockStatus) -> wire::SecretsLock {
     let view = app.backend.view();
     wire::SecretsLock {
         locked: status.is_locked,

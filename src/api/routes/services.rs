@@ -65,7 +65,7 @@ pub(super) fn parse_key(project: &str, service: &str) -> ApiResult<ServiceKey> {
     Ok(ServiceKey { project, service })
 }
 
-pub(super) async fn act(
+pub(super) async fn apply_action(
     State(app): State<App>,
     scope: Scope,
     PathParams(project): PathParams<String>,
@@ -84,9 +84,9 @@ pub(super) async fn act(
     let event = app.backend.events.last();
     if let Some(grace) = stop_grace {
         let stop = ServiceVerb::Stop(Some(grace));
-        app.execute(Request::Services(project.clone(), services.clone(), stop)).await?;
+        app.send_change(Request::Services(project.clone(), services.clone(), stop)).await?;
     }
-    app.execute(Request::Services(project.clone(), services.clone(), verb)).await?;
+    app.send_change(Request::Services(project.clone(), services.clone(), verb)).await?;
     if is_kill && scope == Scope::Cluster {
         // A signal is not part of the replicated state, so the request is sent to each node that has containers.
         let view = app.backend.view();

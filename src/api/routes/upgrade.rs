@@ -1,4 +1,5 @@
-//! `/v1/cluster/upgrade`: upgrades all nodes to the same version.
+//! `/v1/cluster/upgrade`: upgrades the Fizz binary (`program` in JSON) on all nodes, one after the other. The *canary*
+//! is the first node.
 
 use axum::{Json, extract::State};
 
@@ -52,10 +53,10 @@ pub(super) async fn start(
     let info = info.map_err(ApiError::Cluster)?;
     let (bytes, version) = (info.bytes, info.version);
     let start = UpgradeStart { binary, bytes, version, signature, canary };
-    execute(app, UpgradeRequest::Start(start)).await
+    send_change(app, UpgradeRequest::Start(start)).await
 }
 
-pub(super) async fn steer(
+pub(super) async fn control(
     State(app): State<App>,
     extract::Json(payload): extract::Json<wire::UpgradeAction>,
 ) -> ApiResult<Json<wire::Upgrade>> {
@@ -68,12 +69,12 @@ pub(super) async fn steer(
             return Err(ApiError::Invalid(vec![why]));
         }
     };
-    execute(app, UpgradeRequest::Control(verb)).await
+    send_change(app, UpgradeRequest::Control(verb)).await
 }
 
 /// Sends a request to the node, and responds with the state of the upgrade after it.
-async fn execute(app: App, request: UpgradeRequest) -> ApiResult<Json<wire::Upgrade>> {
-    match app.execute(Request::Upgrade(Box::new(request))).await {
+async fn send_change(app: App, request: UpgradeRequest) -> ApiResult<Json<wire::Upgrade>> {
+    match app.send_change(Request::Upgrade(Box::new(request))).await {
         Ok(_) => Ok(show(State(app)).await),
         Err(ApiError::Refused(refusal)) => Err(ApiError::Cluster(refusal)),
         Err(failure) => Err(failure),

@@ -56,7 +56,7 @@ async fn create(
     Json(request): Json<VolumeBackupRequest>,
 ) -> ApiResult<Response> {
     refuse_restore_fields(&request)?;
-    let node = Holders::find(&app.backend.view(), &request)?.for_change(false)?;
+    let node = DataNodes::find(&app.backend.view(), &request)?.choose_node(false)?;
     run(&app, node, CREATE, request, BackupAction::Create).await
 }
 
@@ -66,8 +66,8 @@ async fn list(
 ) -> ApiResult<Response> {
     refuse_restore_fields(&request)?;
     let view = app.backend.view();
-    let holders = Holders::find(&view, &request)?;
-    let node = holders.requested.or(holders.living.first().copied()).unwrap_or(view.me);
+    let data_nodes = DataNodes::find(&view, &request)?;
+    let node = data_nodes.requested.or(data_nodes.living.first().copied()).unwrap_or(view.me);
     run(&app, node, LIST, request, BackupAction::List).await
 }
 
@@ -77,7 +77,7 @@ async fn restore(
 ) -> ApiResult<Response> {
     let from = parse_source(request.from.as_ref().unwrap_or(&request.volume))?;
     let snapshot = request.snapshot.clone().filter(|id| id != "latest");
-    let node = Holders::find(&app.backend.view(), &request)?.for_change(true)?;
+    let node = DataNodes::find(&app.backend.view(), &request)?.choose_node(true)?;
     run(&app, node, RESTORE, request, |reply| BackupAction::Restore { from, snapshot, reply }).await
 }
 
@@ -88,8 +88,8 @@ fn refuse_restore_fields(request: &VolumeBackupRequest) -> ApiResult<()> {
     }
 }
 
-/// The nodes that have a request's data.
-struct Holders<'a> {
+/// The nodes that have a request's volume or path, by a snapshot of the replicated state.
+struct DataNodes<'a> {
     view: &'a View,
     source: BackupSource,
     requested: Option<NodeId>,
@@ -97,7 +97,7 @@ struct Holders<'a> {
     dead: Vec<NodeId>,
 }
 
-impl<'a> Holders<'a> {
+impl<'a> DataNodes<'a> {
     fn find(view: &'a View, request: &VolumeBackupRequest) -> ApiResult<Self> {
         let source = parse_source(&request.volume)?;
         let requested = request.node.as_deref().map(|text| lookup::node(view, text)).transpose()?;
@@ -106,7 +106,7 @@ impl<'a> Holders<'a> {
     }
 
     /// The node for a backup or a restore. Data that no node is known to have is looked for on this one.
-    fn for_change(&self, is_restore: bool) -> ApiResult<NodeId> {
+    fn choose_node(&self, is_restore: bool) -> ApiResult<NodeId> {
         let names = |nodes: &[NodeId]| {
             nodes.iter().map(|id| self.view.name_of(*id)).collect::<Vec<_>>().join(", ")
         };

@@ -1,4 +1,5 @@
-//! `/v1/volume-locations` and `/v1/nodes/{id}/volume-moves`: where local data is, and its moves between nodes.
+//! `/v1/volume-locations` and `/v1/nodes/{id}/volume-moves`: which node has each local volume or bind-mounted path, and
+//! moves of that data between nodes.
 
 use axum::{Json, extract::State};
 use serde::Deserialize;
@@ -66,7 +67,7 @@ async fn start(
     lookup::node(&view, &id)?;
     let (volume, (to, _)) = (normalize(&payload.volume), lookup::node(&view, &payload.to)?);
     let request = VolumeRequest::Move { volume: volume.clone(), to };
-    app.execute(Request::Volume(Box::new(request))).await?;
+    app.send_change(Request::Volume(Box::new(request))).await?;
     let mut locations = render::volume_locations(&app.backend.view(), Some(&volume));
     locations.sort_by_key(|location| location.node != view.me.to_string());
     let location = locations.into_iter().next();

@@ -69,11 +69,11 @@ pub(super) async fn list_all(
     let view = app.backend.view();
     let label = project.map(|project| (labels::PROJECT, project.as_str()));
     let nodes = match scope {
-        Scope::Cluster => fan_out::living_members(&view),
+        Scope::Cluster => fan_out::live_members(&view),
         Scope::Node => Vec::new(),
     };
     let project = project.map(|project| format!("project={project}"));
-    // Members of earlier versions do not know `all`, so it is sent only if needed.
+    // Nodes with earlier versions do not know `all`, so it is sent only if needed.
     let query: Vec<String> = project.into_iter().chain(all.then(|| "all=true".into())).collect();
     let path = format!("/v1/volumes?{}", query.join("&"));
     let (local_volumes, (remote_lists, warnings)) = tokio::join!(
@@ -95,13 +95,14 @@ pub(super) async fn list_all(
 /// How long other nodes may take to list their volumes for [`existing_names`].
 const EXISTING_NAMES_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The existing resources that a project's model can refer to by name. Volumes of nodes that do not answer are missing.
+/// The existing resources that a project's Compose model can refer to by name, with the projects that own them. Volumes
+/// of nodes that do not answer are missing.
 pub(super) async fn existing_names(app: &App, project: &ProjectName) -> ExistingNames {
     let view = app.backend.view();
     let others = view.projects.iter().filter(|(name, _)| *name != project);
     let mut existing = ExistingNames {
         owners: ResourceOwners::of(others.map(|(_, spec)| spec.as_ref())),
-        special_volumes: BTreeMap::new(),
+        custom_volumes: BTreeMap::new(),
     };
     let app = app.clone().limited_to(ProjectSelector::all());
     let volumes = timeout(EXISTING_NAMES_TIMEOUT, list_all(&app, Scope::Cluster, None, true)).await;
@@ -113,7 +114,7 @@ pub(super) async fn existing_names(app: &App, project: &ProjectName) -> Existing
         }
         if volume.driver != "local" || !volume.options.is_empty() {
             let definition = json!({"driver": volume.driver, "driver_opts": volume.options});
-            existing.special_volumes.insert(volume.name, definition);
+            existing.custom_volumes.insert(volume.name, definition);
         }
     }
     existing

@@ -1,4 +1,6 @@
 //! The certificates of the HTTP proxy, and the ACME account.
+//!
+//! An *authority* is a certificate authority, and an *order* is the request for a certificate, as in ACME (RFC 8555).
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

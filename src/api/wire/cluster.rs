@@ -1,4 +1,4 @@
-//! The cluster itself: creation, membership and join tokens.
+//! The cluster itself: creation, membership and join tokens. A *member* is a node of the cluster.
 
 use std::{collections::BTreeMap, fmt};
 

@@ -1,4 +1,5 @@
-//! Images that the nodes of the cluster store themselves.
+//! Images that the nodes of the cluster store themselves, so that no registry is needed. A node's *engine* is its
+//! container runtime.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,4 +1,7 @@
 //! Deployments: requests to deploy, plans, and the state of deployments.
+//!
+//! A *deployment* is a deployed Compose project. Its *canonical model* is its Compose files as JSON, after
+//! interpolation and merging.
 
 use std::collections::BTreeMap;
 

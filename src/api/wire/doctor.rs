@@ -1,4 +1,5 @@
-//! The diagnosis of a node: checks and their findings.
+//! The diagnosis of a node by `fizz doctor`: checks and their findings. A *member* is a node of the cluster, and the
+//! *mesh* is the WireGuard network between the members.
 
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};

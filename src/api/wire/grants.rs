@@ -1,4 +1,5 @@
-//! Access tokens, with which remote clients use the API, and their rights.
+//! Access tokens, with which remote clients use the API, and their rights. A *grant* is the cluster's record of an
+//! access token.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,13 +1,14 @@
 //! The API's own HTTP headers.
 
-/// Between members: the writes that the receiver waits for before it answers its client, as `WRITER:SEQUENCE,...`.
+/// Between nodes: the writes to the replicated state that the receiver waits for before it answers its client, as
+/// `WRITER:SEQUENCE,...`.
 pub const AFTER: &str = "fizz-after";
 
 /// With `POST /v1/images/build`: the credentials for base images, as a JSON list of
 /// [`super::RegistryCredentials`] in base64.
 pub const CREDENTIALS: &str = "fizz-credentials";
 
-/// Between members: the projects that the client may see, in the form of an access token's. Without it, all.
+/// Between nodes: the projects that the client may see, in the form of an access token's. Without it, all.
 pub const PROJECTS: &str = "fizz-projects";
 
 /// In a response with data of several nodes: a warning that a node did not answer. There is one header for each node.

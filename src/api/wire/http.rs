@@ -1,4 +1,4 @@
-//! HTTP routes, the proxies that serve them, and their access log.
+//! The HTTP routes of services, the nodes' HTTP proxies that serve them, and their access log.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

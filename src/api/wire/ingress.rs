@@ -1,4 +1,5 @@
-//! Ingress: the published ports of the nodes, with their replicas and traffic.
+//! Ingress: the published ports of the nodes, with their replicas and traffic. Connections reach replicas on other
+//! nodes through the *mesh*, the WireGuard network between the nodes.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Nodes: their state, their machines and their availability.
+//! Nodes: their state, their machines and their availability. A *member* is a node of the cluster, and the *mesh* is
+//! the WireGuard network between the members.
 
 use std::collections::BTreeMap;
 

@@ -37,7 +37,7 @@ text_enum! {
         /// The client did not send the body in time.
         TooSlow = "urn:fizz:too-slow",
         /// The connection failed before the end of the body.
-        BrokenOff = "urn:fizz:broken-off",
+        IncompleteBody = "urn:fizz:broken-off",
         /// A browser sent the request for a web page.
         Origin = "urn:fizz:origin",
         /// A remote client sent no valid access token.
@@ -53,9 +53,9 @@ text_enum! {
         /// Too many connections are open.
         TooManyConnections = "urn:fizz:too-many-connections",
         /// A secret could not be encrypted.
-        Seal = "urn:fizz:seal",
+        Encryption = "urn:fizz:seal",
         /// The node can't write to its disk.
-        Unkept = "urn:fizz:unkept",
+        StorageUnavailable = "urn:fizz:unkept",
         /// The node did not answer in time.
         NodeSlow = "urn:fizz:node-slow",
         /// The daemon is stopping.

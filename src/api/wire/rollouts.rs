@@ -1,4 +1,5 @@
-//! Versions of deployments, rollbacks, rollouts, and the placement of replicas.
+//! Versions of deployments, rollbacks, rollouts, and the placement of replicas. A *revision* is a stored version, and a
+//! *slot* is a replica's number.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,4 +1,7 @@
-//! Secrets that people keep in the cluster.
+//! Secrets that users store in the cluster.
+//!
+//! Users can *lock* them: to *open* (decrypt) them then needs a key that is on no disk, and of which users keep Shamir
+//! *shares*. *Sealed* means encrypted.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

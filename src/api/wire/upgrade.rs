@@ -1,4 +1,4 @@
-//! Upgrades of the cluster.
+//! Rolling upgrades of the Fizz binary on all nodes.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,4 +1,4 @@
-//! Backups of volumes and of bind-mounted paths.
+//! Backups of volumes and of bind-mounted paths, with restic. A backup can take several *passes* (runs of restic).
 
 use std::collections::BTreeMap;
 

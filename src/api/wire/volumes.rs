@@ -1,4 +1,4 @@
-//! Volumes.
+//! Volumes. A *standby copy* is a periodic copy of one on another node, for failover.
 
 use std::collections::BTreeMap;
 
