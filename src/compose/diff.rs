@@ -1,8 +1,8 @@
-//! The differences between two canonical models of a service, and whether its containers must be replaced because of
-//! them.
+//! The differences between two definitions of a service (its JSON in `fizz config`), and whether its containers must be
+//! replaced because of them.
 //!
-//! The *template hash* of a service covers everything that cannot change in a running container. While it stays equal,
-//! running containers stay. It excludes
+//! The *template hash* of a service, like the `pod-template-hash` of Kubernetes, covers everything that cannot change
+//! in a running container. While it stays equal, running containers stay. It excludes
 //!
 //! - scheduling, scaling, start order, restarts and updates: `scale`, `restart`, `depends_on`, and all of `deploy`
 //!   except `resources`;
@@ -130,9 +130,9 @@ impl DefinitionHash {
     #[must_use]
     pub fn of(service: &Value) -> Self {
         let mut hash = Sha256::new();
-        let members = service.as_object().into_iter().flatten();
+        let entries = service.as_object().into_iter().flatten();
         // `command: null` means the same as a missing key: use the command of the image.
-        let included = members.filter(|(key, value)| {
+        let included = entries.filter(|(key, value)| {
             !EXCLUDED_KEYS.contains(&key.as_str()) && !key.starts_with("x-") && !value.is_null()
         });
         let deploy_keys =
@@ -142,7 +142,7 @@ impl DefinitionHash {
         for (key, value) in included {
             hash_bytes(&mut hash, b'k', key.as_bytes());
             match key {
-                "volumes" => hash_value(&mut hash, &without_extensions(value)),
+                "volumes" => hash_value(&mut hash, &without_x_fizz(value)),
                 _ => hash_value(&mut hash, value),
             }
         }
@@ -173,7 +173,7 @@ pub fn template_hash<'a>(
 }
 
 /// The mounts of a service without their `x-fizz`.
-fn without_extensions(mounts: &Value) -> Value {
+fn without_x_fizz(mounts: &Value) -> Value {
     let mut mounts = mounts.clone();
     for mount in mounts.as_array_mut().into_iter().flatten().filter_map(Value::as_object_mut) {
         mount.shift_remove("x-fizz");
@@ -198,9 +198,9 @@ fn hash_value(hash: &mut Sha256, value: &Value) {
             hash_bytes(hash, b'l', &(items.len() as u64).to_be_bytes());
             items.iter().for_each(|item| hash_value(hash, item));
         }
-        Value::Object(members) => {
-            hash_bytes(hash, b'm', &(members.len() as u64).to_be_bytes());
-            let sorted: BTreeMap<&String, &Value> = members.iter().collect();
+        Value::Object(entries) => {
+            hash_bytes(hash, b'm', &(entries.len() as u64).to_be_bytes());
+            let sorted: BTreeMap<&String, &Value> = entries.iter().collect();
             for (key, value) in sorted {
                 hash_bytes(hash, b'k', key.as_bytes());
                 hash_value(hash, value);

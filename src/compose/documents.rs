@@ -1,4 +1,4 @@
-//! Merges the documents of a project's files, each into the result of those before it.
+//! Merges the YAML documents of a project's files, each into the result of those before it, the *model*.
 //!
 //! Each document goes through the same steps: remove the `!reset` tags, interpolate variables, resolve `include` and
 //! `extends`, merge, check the schema, and expand short syntax.
@@ -41,27 +41,27 @@ impl Reader<'_> {
     fn merge_document(
         &mut self,
         mut model: Node,
-        mut overlay: Node,
+        mut overriding: Node,
         path: &Path,
         scope: Scope<'_>,
     ) -> Node {
-        let resets = reset::take_resets(&mut overlay);
-        if !limits::check(&overlay, &mut self.problems) || !self.require_mapping(&overlay) {
+        let resets = reset::take_resets(&mut overriding);
+        if !limits::check(&overriding, &mut self.problems) || !self.require_mapping(&overriding) {
             return model;
         }
         if self.options.interpolate {
             let warned_variables = Some(&mut self.warned_variables);
             interpolate::interpolate(
-                &mut overlay,
+                &mut overriding,
                 scope.environment,
                 warned_variables,
                 &mut self.problems,
             );
         }
-        include::apply(self, &mut overlay, &resets, path, scope);
+        include::apply(self, &mut overriding, &resets, path, scope);
         reset::apply(&mut model, &resets);
-        extends::apply(self, &mut overlay, resets, path, scope);
-        let mut merged = merge::merge(model, overlay, &mut self.problems);
+        extends::apply(self, &mut overriding, resets, path, scope);
+        let mut merged = merge::merge(model, overriding, &mut self.problems);
         if !limits::check(&merged, &mut self.problems) {
             return Node::new(Value::Map(Map::new()), Position::default());
         }

@@ -78,8 +78,8 @@ pub fn parse_raw(
 
 fn position_at(source: SourceId, text: &str, offset: usize) -> Position {
     let TextPosition { line, column } = TextPosition::of(text, offset);
-    let narrow = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-    Position { source, line: narrow(line), column: narrow(column) }
+    let to_u32 = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+    Position { source, line: to_u32(line), column: to_u32(column) }
 }
 
 /// Whether a character is white space other than a line feed.

@@ -1,4 +1,6 @@
 //! `extends`: a service that inherits the settings of another one, in the same file or in another.
+//!
+//! The *resets* of a file are the paths of its values with the tag `!reset` or `!override`.
 
 use std::{
     collections::BTreeSet,

@@ -1,4 +1,4 @@
-//! Tells the host paths that may have the data of a service from those that every machine has.
+//! Distinguishes bind-mounted host paths that may hold a service's data from system paths, which every machine has.
 
 /// System directories. No service keeps data in or below them.
 const SYSTEM_TREES: [&str; 16] = [

@@ -1,4 +1,6 @@
 //! `include`: adds the services and resources of other projects. Each has its own directory and variables.
+//!
+//! The *resets* of a document are the paths of its values with the tag `!reset` or `!override`.
 
 use std::path::{Path, PathBuf};
 
@@ -48,8 +50,8 @@ pub(super) fn apply(
         });
     }
     if let Some(included) = included {
-        let overlay = std::mem::replace(document, Node::new(Value::Null, document.position));
-        *document = merge_included(reader, included, overlay, resets);
+        let overriding = std::mem::replace(document, Node::new(Value::Null, document.position));
+        *document = merge_included(reader, included, overriding, resets);
     }
 }
 
@@ -199,13 +201,13 @@ fn env_files(
     names.map(|name| scope.folder.locate(name)).collect()
 }
 
-/// Removes the entries of `base` that are equal in `overlay`. Two included projects can include the same third one, and
-/// merging that with itself would repeat the items of its lists.
-fn drop_duplicates(base: &mut Node, overlay: &Node) {
+/// Removes the entries of `base` that are equal in `overriding`. Two included projects can include the same third one,
+/// and merging that with itself would repeat the items of its lists.
+fn drop_duplicates(base: &mut Node, overriding: &Node) {
     for (kind, entry) in base.as_map_mut().into_iter().flatten() {
         let Some(map) = entry.node.as_map_mut() else { continue };
         map.retain(|name, entry| {
-            let other = overlay.get(kind).and_then(|node| node.get(name));
+            let other = overriding.get(kind).and_then(|node| node.get(name));
             other.is_none_or(|node| json::from_tree(node) != json::from_tree(&entry.node))
         });
     }
@@ -216,11 +218,11 @@ fn drop_duplicates(base: &mut Node, overlay: &Node) {
 fn merge_included(
     reader: &mut Reader<'_>,
     mut base: Node,
-    overlay: Node,
+    overriding: Node,
     resets: &[tree::Path],
 ) -> Node {
     let defines =
-        |kind: &str, name: &str| overlay.get(kind).is_some_and(|node| node.get(name).is_some());
+        |kind: &str, name: &str| overriding.get(kind).is_some_and(|node| node.get(name).is_some());
     let shared_resets: Vec<tree::Path> = resets
         .iter()
         .filter(|tree_path| match tree_path.segments() {
@@ -230,15 +232,15 @@ fn merge_included(
         .cloned()
         .collect();
     reset::apply(&mut base, &shared_resets);
-    drop_duplicates(&mut base, &overlay);
-    let is_mergeable = |kind: &str| overlay.get(kind).is_none_or(|node| node.as_map().is_some());
+    drop_duplicates(&mut base, &overriding);
+    let is_mergeable = |kind: &str| overriding.get(kind).is_none_or(|node| node.as_map().is_some());
     if let Some(map) = base.as_map_mut() {
         // A section of the document that is not a mapping is reported by the schema check.
         map.retain(|kind, entry| {
             is_mergeable(kind) && entry.node.as_map().is_some_and(|map: &Map| !map.is_empty())
         });
     }
-    merge::merge(base, overlay, &mut reader.problems)
+    merge::merge(base, overriding, &mut reader.problems)
 }
 
 #[cfg(test)]

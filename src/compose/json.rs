@@ -1,4 +1,5 @@
-//! The canonical model as JSON. `fizz up` sends it to the daemon, which decodes it.
+//! Converts the canonical model (the project as `fizz config` prints it) between a YAML tree and JSON. `fizz up` sends
+//! the JSON to the daemon, which decodes it.
 //!
 //! A `$` is not escaped, because the model is already interpolated.
 
@@ -20,9 +21,9 @@ pub fn to_tree(json: &Json) -> Node {
             Value::Scalar(Scalar { text: number.to_string(), kind })
         }
         Json::Array(items) => Value::List(items.iter().map(to_tree).collect()),
-        Json::Object(members) => {
+        Json::Object(entries) => {
             let entry = |json| Entry { key_position: position, node: to_tree(json) };
-            let map: Map = members.iter().map(|(key, json)| (key.clone(), entry(json))).collect();
+            let map: Map = entries.iter().map(|(key, json)| (key.clone(), entry(json))).collect();
             Value::Map(map)
         }
     };
@@ -37,8 +38,9 @@ pub fn from_tree(node: &Node) -> Json {
         Value::Scalar(scalar) => from_scalar(scalar),
         Value::List(items) => Json::Array(items.iter().map(from_tree).collect()),
         Value::Map(map) => {
-            let member = |(key, entry): (&String, &Entry)| (key.clone(), from_tree(&entry.node));
-            Json::Object(map.iter().map(member).collect())
+            let to_json_entry =
+                |(key, entry): (&String, &Entry)| (key.clone(), from_tree(&entry.node));
+            Json::Object(map.iter().map(to_json_entry).collect())
         }
     }
 }

@@ -32,7 +32,7 @@ const EXPANDED_LISTS: [&str; 12] = [
     "volumes",
 ];
 
-/// Whether a model is within the limits. Adds an error if it is not.
+/// Whether a Compose file's tree is within the limits. Adds an error if it is not.
 pub(super) fn check(root: &Node, problems: &mut Problems) -> bool {
     let mut services = 0;
     let mut items = 0;

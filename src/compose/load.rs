@@ -1,4 +1,5 @@
-//! Loads a project: from a request to a canonical model.
+//! Loads a project: from a request to a canonical model, which is one merged YAML tree without variables and short
+//! syntax, as `fizz config` prints it.
 //!
 //! Loading is a pure function of the request and the files. The request has the environment variables and the working
 //! directory.
@@ -61,11 +62,11 @@ pub fn load_to_check(request: &LoadRequest, files: &dyn Files) -> Result<LoadedP
         let mut unreadable = problems.empty_with_same_sources();
         decode::attach_contents(model, files, variables, &mut unreadable);
         decode::secret_values(model, files, variables, &mut unreadable);
-        let mut later = problems.empty_with_same_sources();
-        later.add_as_warnings(&unreadable);
-        decode::attach_seccomp_profiles(model, files, &mut later);
-        check_incomplete(model, &request.scale, &mut later);
-        problems.add_unless_reported(later);
+        let mut check_problems = problems.empty_with_same_sources();
+        check_problems.add_as_warnings(&unreadable);
+        decode::attach_seccomp_profiles(model, files, &mut check_problems);
+        check_incomplete(model, &request.scale, &mut check_problems);
+        problems.add_unless_reported(check_problems);
     }
     require_no_errors(loaded, problems)
 }
@@ -172,7 +173,8 @@ fn active_profiles(request: &LoadRequest, environment: &Environment) -> Vec<Stri
     listed.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
-/// Selects the services, checks them, reads their `env_file`s and `label_file`s, and derives HTTP routes from their labels.
+/// Selects the services, checks them, reads their `env_file`s and `label_file`s, and derives HTTP routes from their
+/// labels for other proxies, such as Traefik.
 fn select_services(loaded: &mut LoadedProject, request: &LoadRequest, reader: &mut Reader<'_>) {
     let options = &request.options;
     let model = &mut loaded.model;
@@ -189,9 +191,9 @@ fn select_services(loaded: &mut LoadedProject, request: &LoadRequest, reader: &m
     let names = tree_query::section(model, "services").map(|(name, _)| name.to_owned());
     loaded.inactive_services = names.filter(|name| !active.contains(name)).collect();
     if options.check_consistency && !reader.problems.project_is_incomplete() {
-        let mut later = reader.problems.empty_with_same_sources();
-        consistency::check(model, &active, &mut later);
-        reader.problems.add_unless_reported(later);
+        let mut check_problems = reader.problems.empty_with_same_sources();
+        consistency::check(model, &active, &mut check_problems);
+        reader.problems.add_unless_reported(check_problems);
     }
     // This includes active services that are not selected below: their missing files are errors, too.
     variables::read_service_files(reader, model, &loaded.environment, |name| active.contains(name));

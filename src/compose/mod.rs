@@ -1,4 +1,5 @@
-//! Compose files: loads a project from text into a canonical model, or reports all its problems.
+//! Compose files: loads a project from text into a canonical model, or reports all its problems. The *canonical model*
+//! is what `fizz config` prints: one merged tree, without variables and short syntax.
 //!
 //! Follows the Compose specification (compose-spec, 2025) and, where that is silent, `docker compose`.
 //!
@@ -11,7 +12,7 @@
 //! [`normalise::read_label_files`], `proxy_labels::derive_routes` and [`select::ServiceSelection::apply`].
 //!
 //! [`decode`] converts the canonical model to typed specs. [`check()`] checks whether Fizz can run it, and
-//! [`check_confinement`] whether it stays inside its project.
+//! [`check_confinement`] whether it gives no access to the nodes or to other projects.
 
 mod addresses;
 mod check;
@@ -22,7 +23,6 @@ pub mod diff;
 mod documents;
 pub mod dotenv;
 mod extends;
-mod extension;
 pub mod files;
 pub mod host_paths;
 mod include;
@@ -53,6 +53,7 @@ pub mod text;
 pub mod tree;
 pub mod units;
 mod variables;
+mod x_fizz;
 pub mod yaml;
 
 pub use check::{check, check_scaled};

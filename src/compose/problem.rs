@@ -1,4 +1,5 @@
-//! The problems of a Compose project. All are reported at once, each with its position and a solution.
+//! The problems (errors and warnings) of a Compose project. All are reported at once, each with its position and a
+//! solution.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -33,7 +34,7 @@ pub struct Problem {
     pub message: String,
 }
 
-/// All problems of one load, and the names of the sources that positions refer to.
+/// All problems of one load, and the names of the sources (files) that positions refer to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Problems {
     sources: Vec<String>,

@@ -1,16 +1,17 @@
 //! Selects the services of a project: those with an active profile, or the requested ones with their dependencies. The
 //! other services are removed from the model, and so are resources that no remaining service uses.
 //!
-//! The tree must be normalised. Follows `docker compose`.
+//! The *model* is the merged YAML tree, and must be normalised (have its implied dependencies and defaults). Follows
+//! `docker compose`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    extension::{backup, http},
     problem::Problems,
     suggest,
     tree::{Map, Node, Path, Position},
     tree_query,
+    x_fizz::{backup, http},
 };
 
 /// The criteria that select services.
@@ -102,7 +103,8 @@ fn profiles_of(service: &Node) -> impl Iterator<Item = &str> {
         .filter_map(Node::as_text)
 }
 
-/// The requested services and their direct and indirect dependencies, among them the DNS hooks of their routes.
+/// The requested services and their direct and indirect dependencies, among them the DNS hooks of their HTTP routes:
+/// the jobs that publish DNS records for ACME challenges.
 fn with_dependencies(
     root: &Node,
     requested: &[String],

@@ -1,9 +1,10 @@
-//! Checks that a model stays inside its project: it must not reach the nodes or other projects. Otherwise, everyone who
-//! can deploy is root on every node.
+//! Checks that a canonical model (a project as `fizz config` prints it) stays inside its project: it must give no
+//! access to the cluster's machines or to other projects. Otherwise, everyone who can deploy is root on every node.
 //!
-//! An untrusted grant can only deploy such models. The table in [`super::support`] has the allowed values of each key;
-//! a key that is not in the table is refused. [`check_processes`] checks a deployed model for users who run commands in
-//! its containers. [`check_shared`] and [`check_images`] check the names and images that projects share.
+//! An access token without `--trusted` can only deploy such models. The table in [`super::support`] has the allowed
+//! values of each key; a key that is not in the table is refused. [`check_processes`] checks a deployed model for users
+//! who run commands in its containers. [`check_shared`] and [`check_images`] check the names and images that projects
+//! share.
 
 mod images;
 mod shared;
@@ -117,7 +118,7 @@ impl Checker<'_> {
     }
 }
 
-/// Whether a key that is not in the table has no effect: an extension of the user, or a key that Fizz itself adds to
+/// Whether a key that is not in the table has no effect: an `x-` key of the user, or a key that Fizz itself adds to
 /// models, for the content of a config and the version of a secret.
 fn is_ignored(name: &str) -> bool {
     [CONTENT_BASE64, SECRET_VERSION].contains(&name)

@@ -19,7 +19,7 @@ enum VisitState {
     Done,
 }
 
-/// Reports the dependency cycles between active services.
+/// Reports the dependency cycles between active services, those that the profiles enable.
 pub(super) fn check(project: &ProjectNames<'_>, problems: &mut Problems) {
     let mut states: BTreeMap<&str, VisitState> = BTreeMap::new();
     for start in project.services.keys() {

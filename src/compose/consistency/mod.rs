@@ -1,7 +1,8 @@
 //! Checks the consistency of a project: references must resolve, settings must not exclude each other, and dependencies
 //! must have no cycles.
 //!
-//! The tree must be normalised. The checks follow those of compose-go, but all problems are reported at once.
+//! The YAML tree must be normalised (have its implied dependencies and defaults). The checks follow those of
+//! compose-go, but all problems are reported at once.
 
 mod cycles;
 mod project;
@@ -17,8 +18,8 @@ use super::{
 };
 use project::ProjectNames;
 
-/// Checks a whole project. References are checked only for the `active` services; other services may refer to missing
-/// ones.
+/// Checks a whole project. References are checked only for the `active` services, those that the profiles enable; other
+/// services may refer to missing ones.
 pub fn check(root: &Node, active: &BTreeSet<String>, problems: &mut Problems) {
     resources::check(root, problems);
     let project = ProjectNames {

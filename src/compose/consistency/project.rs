@@ -7,6 +7,7 @@ use super::super::{suggest, tree::Node};
 /// The names that services can refer to.
 pub(super) struct ProjectNames<'a> {
     pub(super) services: BTreeMap<&'a str, &'a Node>,
+    /// The services that the profiles enable.
     pub(super) active_services: &'a BTreeSet<String>,
     /// The names of the resources in each top-level section, such as `networks`.
     pub(super) resources: BTreeMap<&'static str, BTreeSet<&'a str>>,

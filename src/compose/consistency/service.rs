@@ -29,7 +29,7 @@ impl<'a> Service<'a> {
         self.check_watch_paths();
     }
 
-    /// Checks that an active service is complete, and that its references resolve.
+    /// Checks that an active service (one that the profiles enable) is complete, and that its references resolve.
     pub(super) fn check_references(&mut self, project: &ProjectNames<'a>) {
         self.check_image();
         self.check_build(project);

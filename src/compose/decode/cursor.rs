@@ -1,4 +1,5 @@
-//! A cursor into the tree that is being decoded. It has the path of its value for error messages.
+//! A cursor into the YAML tree of a Compose project that is being decoded. It has the path of its value for error
+//! messages.
 //!
 //! A missing or null value has a cursor, too. Its methods return nothing and report no errors, so that decoders need no
 //! checks for missing values.
@@ -50,11 +51,11 @@ impl<'a> Cursor<'a> {
     }
 
     /// The keys of a mapping, with cursors at their values.
-    pub(in crate::compose) fn members(&self) -> Vec<(&str, Cursor<'_>)> {
-        self.iter_members().collect()
+    pub(in crate::compose) fn entries(&self) -> Vec<(&str, Cursor<'_>)> {
+        self.iter_entries().collect()
     }
 
-    fn iter_members(&self) -> impl Iterator<Item = (&str, Cursor<'_>)> {
+    fn iter_entries(&self) -> impl Iterator<Item = (&str, Cursor<'_>)> {
         let map = self.node.and_then(Node::as_map);
         if let (Some(node), None) = (self.node, map) {
             self.error(format!("is {}; it must be a mapping", node.kind()));
@@ -103,13 +104,13 @@ impl<'a> Cursor<'a> {
     /// A mapping to texts. A key without a value gets an empty text.
     pub(in crate::compose) fn pairs(&self) -> BTreeMap<String, String> {
         let text = |cursor: Cursor<'_>| cursor.text().unwrap_or_default().to_owned();
-        self.iter_members().map(|(key, cursor)| (key.to_owned(), text(cursor))).collect()
+        self.iter_entries().map(|(key, cursor)| (key.to_owned(), text(cursor))).collect()
     }
 
     /// A mapping to texts. A key without a value gets `None`.
     pub(in crate::compose) fn variables(&self) -> BTreeMap<String, Option<String>> {
         let text = |cursor: Cursor<'_>| cursor.text().map(str::to_owned);
-        self.iter_members().map(|(key, cursor)| (key.to_owned(), text(cursor))).collect()
+        self.iter_entries().map(|(key, cursor)| (key.to_owned(), text(cursor))).collect()
     }
 
     /// Parses the text, unless it is empty. If `parse` returns `None`, the error message says that the text is not
@@ -181,8 +182,8 @@ impl<'a> Cursor<'a> {
 
     /// Adds an error for every key of a mapping except these, with a suggestion.
     pub(in crate::compose) fn allow_only(&self, keys: &[&str]) {
-        let members = self.node.and_then(Node::as_map).into_iter().flatten();
-        for (key, entry) in members.filter(|(key, _)| !keys.contains(&key.as_str())) {
+        let entries = self.node.and_then(Node::as_map).into_iter().flatten();
+        for (key, entry) in entries.filter(|(key, _)| !keys.contains(&key.as_str())) {
             let message = format!("there is no such key; {}", suggest::correction(key, keys));
             self.problems.borrow_mut().error(entry.key_position, &self.path.key(key), message);
         }

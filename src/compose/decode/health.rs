@@ -2,7 +2,7 @@
 
 use super::{cursor::Cursor, text};
 use crate::{
-    compose::extension,
+    compose::x_fizz,
     model::{
         Millis,
         spec::{HealthSpec, HealthTest},
@@ -11,32 +11,32 @@ use crate::{
 
 pub(super) fn decode(service: &Cursor<'_>) -> Option<HealthSpec> {
     let cursor = service.key("healthcheck");
-    let extension = service.key("x-fizz");
-    let health_extension = extension.key("health");
-    if !cursor.is_set() && !health_extension.is_set() {
+    let fizz_settings = service.key("x-fizz");
+    let x_fizz_health = fizz_settings.key("health");
+    if !cursor.is_set() && !x_fizz_health.is_set() {
         return None;
     }
-    let network_test = extension::network_test(&health_extension);
+    // An HTTP or TCP probe.
+    let network_test = x_fizz::network_test(&x_fizz_health);
     if network_test.is_some() && cursor.key("test").is_set() {
-        health_extension.error(
+        x_fizz_health.error(
             "a service has one health check: remove `healthcheck.test`, or `http` and `tcp` here",
         );
     }
     let is_disabled = cursor.key("disable").flag().unwrap_or(false);
     if network_test.is_some() && is_disabled {
-        health_extension
-            .error("`healthcheck.disable` contradicts `http` and `tcp` here; remove one");
+        x_fizz_health.error("`healthcheck.disable` contradicts `http` and `tcp` here; remove one");
     }
     let test = if is_disabled { Some(HealthTest::Disabled) } else { test(&cursor.key("test")) };
     Some(HealthSpec {
         test: test.or(network_test),
-        interval: duration(&cursor, &health_extension, "interval"),
-        timeout: duration(&cursor, &health_extension, "timeout"),
-        retries: timing_key(&cursor, &health_extension, "retries")
+        interval: duration(&cursor, &x_fizz_health, "interval"),
+        timeout: duration(&cursor, &x_fizz_health, "timeout"),
+        retries: timing_key(&cursor, &x_fizz_health, "retries")
             .integer(0, u32::MAX.into())
             .filter(|n| *n != 0),
-        start_period: duration(&cursor, &health_extension, "start_period"),
-        start_interval: duration(&cursor, &health_extension, "start_interval"),
+        start_period: duration(&cursor, &x_fizz_health, "start_period"),
+        start_interval: duration(&cursor, &x_fizz_health, "start_interval"),
     })
 }
 
@@ -59,20 +59,20 @@ fn test(cursor: &Cursor<'_>) -> Option<HealthTest> {
 }
 
 /// A timing; 0 means the default, as in Docker.
-fn duration(cursor: &Cursor<'_>, health_extension: &Cursor<'_>, key: &str) -> Option<Millis> {
-    let cursor = timing_key(cursor, health_extension, key);
+fn duration(cursor: &Cursor<'_>, x_fizz_health: &Cursor<'_>, key: &str) -> Option<Millis> {
+    let cursor = timing_key(cursor, x_fizz_health, key);
     cursor.parse("a duration such as `10s`", text::duration).filter(|time| *time != Millis(0))
 }
 
 /// The cursor for a timing, which either `healthcheck` or `x-fizz.health` can set, but not both.
 fn timing_key<'a>(
     cursor: &'a Cursor<'a>,
-    health_extension: &'a Cursor<'a>,
+    x_fizz_health: &'a Cursor<'a>,
     key: &'a str,
 ) -> Cursor<'a> {
-    let (cursor, health_extension) = (cursor.key(key), health_extension.key(key));
-    if cursor.is_set() && health_extension.is_set() {
-        health_extension.error(format!("`healthcheck.{key}` says this too; remove one of the two"));
+    let (cursor, x_fizz_health) = (cursor.key(key), x_fizz_health.key(key));
+    if cursor.is_set() && x_fizz_health.is_set() {
+        x_fizz_health.error(format!("`healthcheck.{key}` says this too; remove one of the two"));
     }
-    if cursor.is_set() { cursor } else { health_extension }
+    if cursor.is_set() { cursor } else { x_fizz_health }
 }

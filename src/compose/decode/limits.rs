@@ -89,7 +89,7 @@ const ULIMITS: [&str; 15] = [
 ];
 
 fn ulimits(cursor: &Cursor<'_>) -> BTreeMap<String, Ulimit> {
-    cursor.members().iter().filter_map(|(name, cursor)| ulimit(name, cursor)).collect()
+    cursor.entries().iter().filter_map(|(name, cursor)| ulimit(name, cursor)).collect()
 }
 
 fn ulimit(name: &str, cursor: &Cursor<'_>) -> Option<(String, Ulimit)> {

@@ -26,7 +26,7 @@ pub use contents::{
     CONTENT_BYTES_MAX, SECRET_VERSION, attach_contents, attach_seccomp_profiles, secret_values,
 };
 
-use super::{extension, problem::Problems, tree::Node};
+use super::{problem::Problems, tree::Node, x_fizz};
 use crate::model::{
     ProjectName, ServiceName,
     spec::{ProjectSpec, ServiceSpec},
@@ -74,11 +74,11 @@ fn decode(root: &Cursor<'_>, mode: DecodeMode) -> Option<ProjectSpec> {
         Some((name.clone(), Arc::new(service::decode(&cursor, &names, name))))
     };
     let services: BTreeMap<ServiceName, Arc<ServiceSpec>> =
-        root.key("services").members().into_iter().filter_map(service).collect();
+        root.key("services").entries().into_iter().filter_map(service).collect();
     if mode == DecodeMode::Complete {
         check_pre_deploy(root, &services);
         check_init_containers(root, &services);
-        extension::http::check_project(root, &services);
+        x_fizz::http::check_project(root, &services);
     }
     Some(ProjectSpec {
         networks: resource::decode_each(root, "networks", |cursor, key| {
@@ -93,13 +93,14 @@ fn decode(root: &Cursor<'_>, mode: DecodeMode) -> Option<ProjectSpec> {
         secrets: resource::decode_each(root, "secrets", |cursor, key| {
             resource::secret(cursor, &name, key)
         }),
-        extension: extension::project(&root.key("x-fizz")),
+        extension: x_fizz::project(&root.key("x-fizz")),
         services,
         name,
     })
 }
 
-/// Checks the pre-deploy jobs: they must complete, and must not depend on the service that waits for them.
+/// Checks the jobs of `x-fizz.pre_deploy`, which run before each version of a service is rolled out: they must
+/// complete, and must not depend on the service that waits for them.
 fn check_pre_deploy(root: &Cursor<'_>, services: &BTreeMap<ServiceName, Arc<ServiceSpec>>) {
     for (name, spec) in services {
         let Some((job_name, job)) =
@@ -119,7 +120,7 @@ fn check_pre_deploy(root: &Cursor<'_>, services: &BTreeMap<ServiceName, Arc<Serv
     }
 }
 
-/// Checks that no other service has the name of an init container.
+/// Checks that no other service has the name of an init container, the job for a `pre_start` step.
 fn check_init_containers(root: &Cursor<'_>, services: &BTreeMap<ServiceName, Arc<ServiceSpec>>) {
     for service in services.values() {
         let others = service.init_containers.iter().filter_map(|service| services.get(service));

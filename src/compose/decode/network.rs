@@ -14,7 +14,7 @@ pub(super) fn mode(service: &Cursor<'_>, names: &DeclaredNames<'_>) -> NetworkMo
     let Some(text) = cursor.string() else {
         return NetworkMode::Networks(attachments(&service.key("networks"), names));
     };
-    if !service.key("networks").members().is_empty() {
+    if !service.key("networks").entries().is_empty() {
         cursor.error("excludes `networks`; remove one of the two");
     }
     if let Some(name) = text.strip_prefix("service:") {
@@ -39,7 +39,7 @@ fn attachments(
         names.check_declared("networks", key, &cursor);
         (key.to_owned(), attachment(&cursor))
     };
-    cursor.members().into_iter().map(decode_one).collect()
+    cursor.entries().into_iter().map(decode_one).collect()
 }
 
 fn attachment(cursor: &Cursor<'_>) -> NetworkAttachment {

@@ -10,7 +10,7 @@ use super::{
     text,
 };
 use crate::{
-    compose::extension,
+    compose::x_fizz,
     model::{
         ProjectName,
         spec::{ConfigSpec, IpamPool, IpamSpec, NetworkSpec, SecretSpec, VolumeSpec},
@@ -24,7 +24,7 @@ pub(super) fn decode_each<T>(
     decode: impl Fn(&Cursor<'_>, &str) -> T,
 ) -> BTreeMap<String, T> {
     root.key(section)
-        .members()
+        .entries()
         .iter()
         .map(|(key, cursor)| ((*key).to_owned(), decode(cursor, key)))
         .collect()
@@ -78,7 +78,7 @@ fn ipam(cursor: &Cursor<'_>) -> IpamSpec {
 pub(super) fn volume(cursor: &Cursor<'_>, names: &DeclaredNames<'_>, key: &str) -> VolumeSpec {
     VolumeSpec {
         name: name(cursor, names.project, key),
-        extension: extension::volume::decode(cursor, names),
+        extension: x_fizz::volume::decode(cursor, names),
         external: is_external(cursor),
         driver: cursor.key("driver").string(),
         driver_options: cursor.key("driver_opts").pairs(),

@@ -1,4 +1,4 @@
-//! Decodes a service: its containers, dependencies, replicas and updates.
+//! Decodes a service: its containers, dependencies, replicas and updates, and Fizz's own settings under `x-fizz`.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::{
     deploy, text,
 };
 use crate::{
-    compose::{extension, init},
+    compose::{init, x_fizz},
     model::{
         Millis, ServiceName,
         spec::{
@@ -27,11 +27,12 @@ pub(super) fn decode(
     let has_build = cursor.key("build").is_set();
     let mut container = container::decode(cursor, names);
     container.image = image(cursor, names, &name, container.image);
-    let extension = extension::service(cursor, names, &name);
+    let fizz_settings = x_fizz::service(cursor, names, &name);
     let mut deploy = deploy::decode(cursor);
-    if extension.job.is_some() || extension.cron.is_some() {
+    if fizz_settings.job.is_some() || fizz_settings.cron.is_some() {
         deploy.mode = job_mode(deploy.mode);
-        deploy.restart = job_restart(&cursor.key("x-fizz").key("job"), &extension, deploy.restart);
+        deploy.restart =
+            job_restart(&cursor.key("x-fizz").key("job"), &fizz_settings, deploy.restart);
     }
     let is_job = deploy.mode.is_job();
     let has_parallelism = cursor.key("deploy").key("update_config").key("parallelism").is_set();
@@ -46,9 +47,9 @@ pub(super) fn decode(
         );
     }
     let container_name = cursor.key("container_name").name();
-    if extension.cron.is_some() {
-        let extension_cursor = cursor.key("x-fizz");
-        let cron = extension_cursor.key("cron");
+    if fizz_settings.cron.is_some() {
+        let x_fizz_cursor = cursor.key("x-fizz");
+        let cron = x_fizz_cursor.key("cron");
         if !matches!(deploy.mode, DeployMode::ReplicatedJob(0 | 1)) {
             cron.error("runs once at each tick; remove the service's `deploy.mode` and replicas");
         }
@@ -65,7 +66,7 @@ pub(super) fn decode(
         );
     }
     let mut depends_on = dependencies(&cursor.key("depends_on"), names, &name);
-    if let Some(job) = &extension.pre_deploy {
+    if let Some(job) = &fizz_settings.pre_deploy {
         let completed = Dependency {
             condition: DependencyCondition::Completed,
             restart: false,
@@ -81,7 +82,7 @@ pub(super) fn decode(
         has_build,
         attach: cursor.key("attach").flag().unwrap_or(true),
         container,
-        extension,
+        extension: fizz_settings,
         init_containers: init_containers(cursor, names, &name),
         name,
     }
@@ -144,10 +145,10 @@ fn job_mode(mode: DeployMode) -> DeployMode {
 /// The restart policy of a job: its retries are restarts after failures.
 fn job_restart(
     cursor: &Cursor<'_>,
-    extension: &ServiceExtension,
+    fizz_settings: &ServiceExtension,
     service_policy: RestartSpec,
 ) -> RestartSpec {
-    let retries = extension.job.map_or(0, |job| job.retries);
+    let retries = fizz_settings.job.map_or(0, |job| job.retries);
     if retries == 0 {
         return service_policy;
     }
@@ -192,7 +193,7 @@ fn dependencies(
         };
         Some((name?, dependency))
     };
-    cursor.members().into_iter().filter_map(decode_one).collect()
+    cursor.entries().into_iter().filter_map(decode_one).collect()
 }
 
 const DAY_SECONDS: u64 = 24 * 60 * 60;

@@ -1,4 +1,4 @@
-//! `$VAR`, `${VAR}` and the operators `:-` `-` `:+` `+` `:?` `?` in a text.
+//! `$VAR`, `${VAR}` and the operators `:-` `-` `:+` `+` `:?` `?` in a text, the *template*.
 //!
 //! Follows the interpolation chapter of the Compose specification and, where that is silent, what `docker compose`
 //! does: an operand ends at the matching closing brace, which must be on the same line.

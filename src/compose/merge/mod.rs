@@ -17,17 +17,17 @@ use rules::Rule;
 
 /// Merges a file into the files before it.
 #[must_use]
-pub fn merge(base: Node, overlay: Node, problems: &mut Problems) -> Node {
-    let mut merged = Merger { problems, keys: Vec::new() }.merge_nodes(base, overlay);
+pub fn merge(base: Node, overriding: Node, problems: &mut Problems) -> Node {
+    let mut merged = Merger { problems, keys: Vec::new() }.merge_nodes(base, overriding);
     transform::drop_duplicates(&mut merged);
     merged
 }
 
 /// Merges the service `name` into the one that it extends.
 #[must_use]
-pub fn extend(name: &str, base: Node, overlay: Node, problems: &mut Problems) -> Node {
+pub fn extend(name: &str, base: Node, overriding: Node, problems: &mut Problems) -> Node {
     Merger { problems, keys: vec!["services".to_owned(), name.to_owned()] }
-        .merge_nodes(base, overlay)
+        .merge_nodes(base, overriding)
 }
 
 struct Merger<'a> {
@@ -37,38 +37,38 @@ struct Merger<'a> {
 }
 
 impl Merger<'_> {
-    fn merge_nodes(&mut self, mut base: Node, mut overlay: Node) -> Node {
+    fn merge_nodes(&mut self, mut base: Node, mut overriding: Node) -> Node {
         let rule = rules::rule_for(&self.keys);
-        if overlay.tag == Some(Tag::Override) || rule == Rule::Replace {
-            return overlay;
+        if overriding.tag == Some(Tag::Override) || rule == Rule::Replace {
+            return overriding;
         }
-        if overlay.value == Value::Null {
+        if overriding.value == Value::Null {
             return base;
         }
-        for side in [&mut base, &mut overlay] {
+        for side in [&mut base, &mut overriding] {
             rules::prepare(rule, side);
         }
         let (position, tag) = (base.position, base.tag);
-        match (base.value, overlay.value) {
-            (Value::Map(base), Value::Map(overlay)) => {
-                Node { value: Value::Map(self.merge_maps(base, overlay, rule)), position, tag }
+        match (base.value, overriding.value) {
+            (Value::Map(base), Value::Map(overriding)) => {
+                Node { value: Value::Map(self.merge_maps(base, overriding, rule)), position, tag }
             }
-            (Value::List(base), Value::List(overlay)) => {
-                Node { value: Value::List(self.merge_lists(base, overlay, rule)), position, tag }
+            (Value::List(base), Value::List(overriding)) => {
+                Node { value: Value::List(self.merge_lists(base, overriding, rule)), position, tag }
             }
-            (Value::Null | Value::Scalar(_), value) => Node { value, ..overlay },
+            (Value::Null | Value::Scalar(_), value) => Node { value, ..overriding },
             (Value::Map(_) | Value::List(_), value) => {
-                self.report_conflict(Node { value, ..overlay })
+                self.report_conflict(Node { value, ..overriding })
             }
         }
     }
 
-    fn merge_maps(&mut self, base: Map, overlay: Map, rule: Rule) -> Map {
-        if rule == Rule::SameDriver && !rules::same_driver(&base, &overlay) {
-            return overlay;
+    fn merge_maps(&mut self, base: Map, overriding: Map, rule: Rule) -> Map {
+        if rule == Rule::SameDriver && !rules::same_driver(&base, &overriding) {
+            return overriding;
         }
         let mut merged = base;
-        for (key, entry) in overlay {
+        for (key, entry) in overriding {
             if entry.node.tag == Some(Tag::Reset) {
                 merged.remove(&key);
                 continue;
@@ -89,18 +89,18 @@ impl Merger<'_> {
         merged
     }
 
-    fn merge_lists(&mut self, base: Vec<Node>, overlay: Vec<Node>, rule: Rule) -> Vec<Node> {
+    fn merge_lists(&mut self, base: Vec<Node>, overriding: Vec<Node>, rule: Rule) -> Vec<Node> {
         let mut merged = base;
         match rule {
             Rule::Hosts => {
                 let mut known_hosts: BTreeSet<_> = merged.iter().filter_map(rules::host).collect();
                 merged.extend(
-                    overlay.into_iter().filter(|node| {
+                    overriding.into_iter().filter(|node| {
                         rules::host(node).is_none_or(|host| known_hosts.insert(host))
                     }),
                 );
             }
-            Rule::Subnets => self.merge_address_pools(&mut merged, overlay),
+            Rule::Subnets => self.merge_address_pools(&mut merged, overriding),
             Rule::Merge
             | Rule::Replace
             | Rule::KeyValues
@@ -108,20 +108,20 @@ impl Merger<'_> {
             | Rule::Build
             | Rule::Dependencies
             | Rule::Names
-            | Rule::SameDriver => merged.extend(overlay),
+            | Rule::SameDriver => merged.extend(overriding),
         }
         merged
     }
 
     /// Merges address pools with the same subnet, and appends the others.
-    fn merge_address_pools(&mut self, merged: &mut Vec<Node>, overlay: Vec<Node>) {
+    fn merge_address_pools(&mut self, merged: &mut Vec<Node>, overriding: Vec<Node>) {
         let subnet_of = |node: &Node| node.get("subnet").and_then(Node::as_text).map(str::to_owned);
         let mut indices: BTreeMap<String, usize> = merged
             .iter()
             .enumerate()
             .filter_map(|(index, node)| Some((subnet_of(node)?, index)))
             .collect();
-        for pool in overlay {
+        for pool in overriding {
             let key = subnet_of(&pool);
             match key.as_ref().and_then(|key| indices.get(key)) {
                 Some(index) => {
@@ -139,22 +139,22 @@ impl Merger<'_> {
         }
     }
 
-    fn merge_items(&mut self, base: Node, overlay: Node) -> Node {
+    fn merge_items(&mut self, base: Node, overriding: Node) -> Node {
         self.keys.push("[]".to_owned());
-        let node = self.merge_nodes(base, overlay);
+        let node = self.merge_nodes(base, overriding);
         self.keys.pop();
         node
     }
 
     /// Reports two values whose types cannot be merged. Returns the later one, so that it is checked, too.
-    fn report_conflict(&mut self, overlay: Node) -> Node {
+    fn report_conflict(&mut self, overriding: Node) -> Node {
         let path = self.keys.iter().fold(Path::default(), |path, key| path.key(key));
         let message = format!(
             "this is {}, which does not go together with what was said before; use !override to replace it",
-            overlay.kind()
+            overriding.kind()
         );
-        self.problems.error(overlay.position, &path, message);
-        overlay
+        self.problems.error(overriding.position, &path, message);
+        overriding
     }
 }
 

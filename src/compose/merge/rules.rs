@@ -1,4 +1,4 @@
-//! The merge rules of keys.
+//! The rules by which each key of a Compose file is merged with the same key of an earlier file.
 
 use crate::compose::{
     transform,
@@ -95,11 +95,11 @@ pub(super) fn prepare(rule: Rule, node: &mut Node) {
 }
 
 /// Whether two mappings have the same driver, or one of them has none.
-pub(super) fn same_driver(base: &Map, overlay: &Map) -> bool {
+pub(super) fn same_driver(base: &Map, overriding: &Map) -> bool {
     let driver =
         |map: &Map| map.get("driver").and_then(|entry| entry.node.as_text().map(str::to_owned));
-    match (driver(base), driver(overlay)) {
-        (Some(base), Some(overlay)) => base == overlay,
+    match (driver(base), driver(overriding)) {
+        (Some(base), Some(overriding)) => base == overriding,
         (None, _) | (_, None) => true,
     }
 }

@@ -1,7 +1,7 @@
-//! Completes a merged model: makes relative paths absolute, reads variables and labels from files, and adds names of
-//! resources, implied dependencies and defaults.
+//! Completes the merged tree of a Compose project: makes relative paths absolute, reads variables and labels from
+//! files, and adds names of resources, implied dependencies and defaults.
 //!
-//! The tree must be in the canonical form. Follows the Compose specification and compose-go.
+//! The tree must be in the canonical form, without short syntax. Follows the Compose specification and compose-go.
 
 mod environment;
 mod implied;

@@ -7,7 +7,7 @@ use crate::compose::{
     tree_query,
 };
 
-/// Makes every host path in a model absolute.
+/// Makes every host path in a Compose project's tree absolute.
 pub fn resolve_paths(root: &mut Node, folders: Folders<'_>, problems: &mut Problems) {
     for pattern in [
         "services.*.env_file.[].path",

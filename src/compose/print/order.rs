@@ -1,9 +1,9 @@
 //! The order in which `docker compose` prints keys. It is the order of the fields in compose-go's types. Names that
-//! users choose are sorted, and extensions are last.
+//! users choose are sorted, and `x-` keys are last.
 
 use crate::compose::{
-    extension::http::ROUTE_KEYS,
     tree::{Map, Node},
+    x_fizz::http::ROUTE_KEYS,
 };
 
 /// The order of the keys in a value.
@@ -220,12 +220,12 @@ static SERVICE: KeyOrder = KeyOrder {
         ("secrets", Many, &FILE_REFERENCE),
         ("ulimits", Many, &ULIMIT),
         ("volumes", Many, &MOUNT),
-        ("x-fizz", Single, &EXTENSION),
+        ("x-fizz", Single, &X_FIZZ),
     ],
     is_capitalized: false,
 };
 
-static EXTENSION: KeyOrder =
+static X_FIZZ: KeyOrder =
     KeyOrder { keys: &[], nested: &[("http", Many, &HTTP_ROUTE)], is_capitalized: false };
 
 static HTTP_ROUTE: KeyOrder = KeyOrder { keys: &ROUTE_KEYS, nested: &[], is_capitalized: false };

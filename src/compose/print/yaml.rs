@@ -1,5 +1,5 @@
-//! Prints a model as YAML in block style, like go-yaml: texts are plain where that is safe and otherwise quoted, and
-//! texts of several lines are literal blocks (`|`).
+//! Prints a model (the merged tree of a Compose project) as YAML in block style, like go-yaml: texts are plain where
+//! that is safe and otherwise quoted, and texts of several lines are literal blocks (`|`).
 
 use super::{
     super::{
@@ -162,6 +162,6 @@ fn fits_plain(text: &str) -> bool {
         && !text.contains(": ")
         && !text.contains(" #")
         && !text.contains('\n')
-        // The reader would treat an unquoted one as pasted by mistake.
+        // The parser would take an unquoted no-break space or the like for a copy-and-paste mistake.
         && !text.contains(is_space_lookalike)
 }

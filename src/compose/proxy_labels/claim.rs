@@ -1,8 +1,9 @@
-//! Claims: what the original proxy does with a set of requests. The reader of each proxy's labels produces them.
+//! Claims: what the original proxy (Traefik, Caddy or nginx-proxy), for which a service's labels were written, does
+//! with a set of requests. The reader of each proxy's labels produces them, and they become routes of Fizz's own proxy.
 
 use super::label::{Label, Warnings};
 use crate::{
-    compose::extension::http::values::ROUTES_MAX,
+    compose::x_fizz::http::values::ROUTES_MAX,
     model::{
         HostName,
         spec::{HttpRoute, PathMatch},
@@ -27,7 +28,7 @@ impl Requests {
             && contains_path(&self.path, &other.path)
     }
 
-    /// Whether a request may be in both sets. The wildcards of the original proxies can stand for several labels.
+    /// Whether a request may be in both sets. The wildcards of the original proxies can stand for several DNS labels.
     pub(super) fn overlaps(&self, other: &Self) -> bool {
         let reaches = |wide: &Self, narrow: &Self| match (&wide.host, &narrow.host) {
             (Some(wide), Some(narrow)) => {

@@ -1,12 +1,13 @@
-//! Writes derived routes into a model as `x-fizz.http`, and removes them from it.
+//! Writes the HTTP routes that were derived from labels for other proxies into a model (the merged tree of a Compose
+//! project) as `x-fizz.http`, and removes them from it.
 
 use serde_json::{Value as Json, json};
 
 use crate::{
     compose::{
-        extension::http::values::{PROTOCOLS, TLS_MODES},
         json::to_tree,
         tree::{Entry, Map, Node, Value},
+        x_fizz::http::values::{PROTOCOLS, TLS_MODES},
     },
     model::{
         HostName,
@@ -18,12 +19,12 @@ use crate::{
 pub(super) fn set_routes(service: &mut Node, routes: &[HttpRoute]) {
     let key_position = service.position;
     let Some(service) = service.as_map_mut() else { return };
-    let extension = service.remove("x-fizz");
-    let mut extension: Map =
-        extension.and_then(|entry| entry.node.as_map().cloned()).unwrap_or_default();
+    let fizz_settings = service.remove("x-fizz");
+    let mut fizz_settings: Map =
+        fizz_settings.and_then(|entry| entry.node.as_map().cloned()).unwrap_or_default();
     let node = to_tree(&routes.iter().map(encode).collect());
-    extension.insert("http".to_owned(), Entry { key_position, node });
-    let node = Node::new(Value::Map(extension), key_position);
+    fizz_settings.insert("http".to_owned(), Entry { key_position, node });
+    let node = Node::new(Value::Map(fizz_settings), key_position);
     service.insert("x-fizz".to_owned(), Entry { key_position, node });
 }
 
@@ -39,7 +40,7 @@ fn encode(route: &HttpRoute) -> Json {
         .filter(|_| route.protocol != BackendProtocol::default());
     let users: Vec<String> =
         route.basic_auth.iter().map(|(name, hash)| format!("{name}:{hash}")).collect();
-    let members = [
+    let entries = [
         ("host", json!(route.host.as_ref().map(HostName::as_str))),
         (path_key, json!((route.path != PathMatch::default()).then(|| route.path.as_str()))),
         ("port", json!(route.port)),
@@ -52,7 +53,7 @@ fn encode(route: &HttpRoute) -> Json {
         ("from", json!(route.source.map(LabelSource::as_str))),
     ];
     let is_set = |value: &Json| ![Json::Null, json!([]), json!({})].contains(value);
-    members.into_iter().filter(|(_, value)| is_set(value)).collect()
+    entries.into_iter().filter(|(_, value)| is_set(value)).collect()
 }
 
 fn keyword<T: Copy + PartialEq>(keywords: &[(&'static str, T)], value: T) -> Option<&'static str> {
@@ -66,10 +67,10 @@ pub fn remove_derived_routes(model: &mut Json) -> bool {
     let mut has_changed = false;
     for service in services.into_iter().flatten().filter_map(|(_, service)| service.as_object_mut())
     {
-        let Some(extension) = service.get_mut("x-fizz").and_then(Json::as_object_mut) else {
+        let Some(fizz_settings) = service.get_mut("x-fizz").and_then(Json::as_object_mut) else {
             continue;
         };
-        let Some(http) = extension.get_mut("http") else { continue };
+        let Some(http) = fizz_settings.get_mut("http") else { continue };
         let is_derived = |route: &Json| route.get("from").is_some_and(|source| !source.is_null());
         if let Some(routes) = http.as_array_mut() {
             has_changed |= routes.iter().any(is_derived);
@@ -77,8 +78,8 @@ pub fn remove_derived_routes(model: &mut Json) -> bool {
         }
         if is_derived(http) || http.is_null() || http.as_array().is_some_and(Vec::is_empty) {
             has_changed = true;
-            extension.shift_remove("http");
-            if extension.is_empty() {
+            fizz_settings.shift_remove("http");
+            if fizz_settings.is_empty() {
                 service.shift_remove("x-fizz");
             }
         }

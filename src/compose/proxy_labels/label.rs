@@ -1,11 +1,12 @@
-//! The labels and variables of services, with their positions, and the warnings about them.
+//! The labels and variables with which services configure other proxies (Traefik, Caddy, nginx-proxy), with their
+//! positions, and the warnings about them. Fizz derives its own HTTP routes from them.
 
 use std::{collections::BTreeMap, fmt::Display};
 
 use crate::compose::{
     decode::text,
-    extension::http::values,
     tree::{Node, Path, Position, Value},
+    x_fizz::http::values,
 };
 
 /// A service of the project.
@@ -59,8 +60,8 @@ impl<'a> Service<'a> {
     /// Whether its routes come from its labels: it is active, and has no `x-fizz.http`.
     pub(super) fn takes_derived_routes(self) -> bool {
         let is_unset = |node: &Node| node.value == Value::Null;
-        let lacks_routes = |extension: &Node| {
-            extension.as_map().is_some() && extension.get("http").is_none_or(is_unset)
+        let lacks_routes = |fizz_settings: &Node| {
+            fizz_settings.as_map().is_some() && fizz_settings.get("http").is_none_or(is_unset)
         };
         self.is_active
             && self.node.get("x-fizz").is_none_or(|node| is_unset(node) || lacks_routes(node))

@@ -1,7 +1,9 @@
-//! Derives `x-fizz.http` from the labels and variables of Traefik, caddy-docker-proxy and nginx-proxy.
+//! Derives `x-fizz.http`, the routes of Fizz's own HTTP proxy, from the labels and variables of Traefik,
+//! caddy-docker-proxy and nginx-proxy.
 //!
 //! The reader for each proxy turns labels into [claims](claim): what that proxy does with which requests. [`resolve`]
-//! turns the claims into routes, and [`encode`] writes these into the model. Two invariants hold:
+//! turns the claims into routes, and [`encode`] writes these into the model, the merged tree of the Compose project.
+//! Two invariants hold:
 //!
 //! - Labels cause warnings only. Every derived route is valid, so a file that Docker Compose loads still loads.
 //! - What Fizz does not understand may restrict access, unless it is known to be harmless. Its requests get no route, and
@@ -24,13 +26,13 @@ pub use encode::remove_derived_routes;
 
 use super::{
     decode::cursor::Cursor,
-    extension::http::{
-        self,
-        values::{self, ROUTES_MAX},
-    },
     problem::Problems,
     tree::{Node, Path},
     tree_query,
+    x_fizz::http::{
+        self,
+        values::{self, ROUTES_MAX},
+    },
 };
 use crate::model::spec::{HttpRoute, LabelSource};
 use claim::{Action, Findings};
@@ -47,8 +49,8 @@ pub fn is_proxy_image(image: &str) -> bool {
     PROXY_IMAGES.contains(&label::image_name(image))
 }
 
-/// Adds `x-fizz.http` to the `active` services that have labels of a proxy instead. Warns about the labels of the
-/// `selected` ones.
+/// Adds `x-fizz.http` to the `active` services (those that the profiles enable) that have labels of a proxy instead.
+/// Warns about the labels of the `selected` ones.
 ///
 /// A service whose labels give no route gets an empty list. So the printed model loads as the same model, even if it
 /// lacks the service whose labels were the reason.
@@ -81,7 +83,7 @@ fn read_project(
         .filter(|service| service.takes_derived_routes())
         .filter_map(|service| Some((*service, label_source(*service)?)))
         .collect();
-    if labelled.is_empty() || services.iter().copied().any(is_own_proxy) {
+    if labelled.is_empty() || services.iter().copied().any(is_project_proxy) {
         return BTreeMap::new();
     }
     let labelled_for = |source| -> Vec<Service<'_>> {
@@ -129,7 +131,7 @@ fn label_source(service: Service<'_>) -> Option<LabelSource> {
 
 /// Whether a service takes the project's requests itself, so that the labels are meant for it. Fizz's proxy either cannot
 /// listen then, or would open to everyone what the project serves on other ports.
-fn is_own_proxy(service: Service<'_>) -> bool {
+fn is_project_proxy(service: Service<'_>) -> bool {
     let is_reachable = !service.items("ports").is_empty()
         || service.node.get("network_mode").and_then(Node::as_text) == Some("host");
     service.is_active

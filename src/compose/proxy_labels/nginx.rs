@@ -1,4 +1,5 @@
-//! Reads the variables of nginx-proxy and its ACME companion.
+//! Reads the variables of nginx-proxy and its ACME companion into [`Claim`]s: what nginx-proxy would do with which
+//! requests. These become routes of Fizz's own HTTP proxy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +8,7 @@ use super::{
     label::{Label, Service, Unsupported, Warnings},
 };
 use crate::{
-    compose::{extension::http::values, tree::Node},
+    compose::{tree::Node, x_fizz::http::values},
     model::{
         HostName,
         spec::{BackendProtocol, HttpRoute, LabelSource, PathMatch},
@@ -149,7 +150,9 @@ fn route<'a>(
         route.path = values::normalise_path(PathMatch::Prefix(path.value.to_owned()));
     }
     match variables.get("VIRTUAL_DEST").filter(|dest| dest.value != route.path.as_str()) {
-        Some(dest) if dest.value == "/" => route.strip = values::strip_of(route.path.as_str()),
+        Some(dest) if dest.value == "/" => {
+            route.strip = values::prefix_to_strip(route.path.as_str())
+        }
         Some(dest) => return Err(dest.unsupported("a route can remove a prefix, but not add one")),
         None => {}
     }

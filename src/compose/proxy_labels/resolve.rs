@@ -1,4 +1,6 @@
-//! Turns claims into routes.
+//! Turns claims into routes of Fizz's HTTP proxy. A [`Claim`] is what the original proxy (Traefik, Caddy or
+//! nginx-proxy) would do with a set of requests, according to a label. It *protects* them if that proxy may restrict
+//! access in a way that Fizz cannot.
 //!
 //! Claims are taken in the order in which the original proxy tries them. One that forwards becomes a route, unless an
 //! earlier one is an [`Obstacle`]. Then the claims for HTTP and HTTPS that agree are merged.
@@ -62,7 +64,7 @@ fn openness(claim: &Claim<'_>) -> u8 {
     }
 }
 
-/// The users of a claim that forwards only the requests of users.
+/// The users of a claim that forwards only requests with basic authentication.
 fn users<'a>(claim: &'a Claim<'_>) -> Option<&'a BTreeMap<String, String>> {
     match &claim.action {
         Action::Forward(route) => Some(&route.basic_auth).filter(|users| !users.is_empty()),

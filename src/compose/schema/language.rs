@@ -1,4 +1,4 @@
-//! The types in which [`super::table`] describes the schema of Compose files.
+//! The types with which [`super::table`] describes the schema of Compose files.
 
 /// The values that a key accepts.
 #[derive(Clone, Copy, Debug)]

@@ -11,7 +11,7 @@ pub struct Key {
     pub support: Support,
     /// The values that are warned about or refused.
     pub value_filter: ValueFilter,
-    /// Whether its values stay inside their project.
+    /// Whether its values stay inside their project, or can give access to the nodes or to other projects.
     pub confinement: Confinement,
 }
 

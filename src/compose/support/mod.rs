@@ -1,8 +1,10 @@
-//! How Fizz supports each key of the Compose specification, and which keys have no effect if networks span the nodes.
+//! How Fizz supports each key of the Compose specification, and which keys have no effect if a project's networks are
+//! *overlay* networks, which span the nodes.
 //!
-//! A key is supported, supported with a difference, ignored with a warning, or refused. It is refused if ignoring it
-//! would change isolation, safety or data. [`table`] has the support of each key, which the guide lists, and [`check`]
-//! reports the ignored and refused keys. The table also has the rules for [`super::confinement`].
+//! A key is supported (*honoured*), supported with a difference, ignored with a warning, or refused. It is refused if
+//! ignoring it would change isolation, safety or data. [`table`] has the support of each key, which the guide lists,
+//! and [`check`] reports the ignored and refused keys. The table also has the rules for [`super::confinement`], which
+//! keeps a project from gaining access to the nodes or to other projects.
 
 mod allowed;
 mod confinement;
@@ -186,7 +188,7 @@ mod tests {
     use serde_json::{Value as Json, json};
 
     use super::*;
-    use crate::compose::{extension, json::to_tree};
+    use crate::compose::{json::to_tree, x_fizz};
 
     /// A model that holds a value at a path.
     fn model_with(path: &str, value: Json) -> Json {
@@ -271,8 +273,8 @@ mod tests {
     }
 
     #[test]
-    fn every_key_of_the_extension_is_in_the_table() {
-        let service = extension::KEYS.map(|key| format!("services.*.x-fizz.{key}"));
+    fn every_key_of_x_fizz_is_in_the_table() {
+        let service = x_fizz::KEYS.map(|key| format!("services.*.x-fizz.{key}"));
         let known = keys();
         let listed: Vec<&str> = known
             .into_keys()

@@ -16,27 +16,28 @@ const TEMPLATES: [&str; 3] = ["{{.Node.", "{{.Service.", "{{.Task."];
 /// The file names of the sockets of container runtimes.
 const SOCKETS: [&str; 3] = ["containerd.sock", "docker.sock", "podman.sock"];
 
-/// Paths that every machine has its own copy of. Unlike other system paths, they tie a service that writes to them.
+/// Paths that every machine has its own copy of. Unlike other system paths, they pin a service that writes to them to
+/// its node.
 const READ_ONLY_SYSTEM_TREES: [&str; 4] =
     ["/etc/os-release", "/etc/ssl/certs", "/usr/lib64", "/usr/sbin"];
 
-/// The most paths outside the project's directory that a warning names.
+/// The maximum number of paths outside the project's directory that a warning names.
 const NAMED_PATHS_MAX: usize = 8;
 
 /// Warns about bind mounts of project files that containers only read and that are not sent with the deployment.
-/// `stays_reason` returns why a path is not sent. On other nodes, such a container would find an empty directory. One
+/// `unsent_reason` returns why a path is not sent. On other nodes, such a container would find an empty directory. One
 /// warning covers all mounts. A service that also writes to the project's directory is pinned to its node, and finds
 /// the files. Paths outside that directory are never sent, and the warning names them.
 pub fn check_project_files(
     root: &Node,
     folder: &Path,
-    stays_reason: &dyn Fn(&str) -> Option<&'static str>,
+    unsent_reason: &dyn Fn(&str) -> Option<&'static str>,
     problems: &mut Problems,
 ) {
     let mut mounts: Vec<(Position, TreePath)> = vec![];
     let mut first_reason = None;
     let mut outside_paths = BTreeSet::new();
-    let tied_paths = written_data_paths(root);
+    let pinning_paths = written_data_paths(root);
     for_each_service(root, |service, service_path| {
         let placement = service.get("deploy").and_then(|deploy| deploy.get("placement"));
         let constraints = placement.and_then(|placement| placement.get("constraints")?.as_list());
@@ -53,11 +54,11 @@ pub fn check_project_files(
             return;
         }
         for (index, position, path, _) in read {
-            let Some(reason) = stays_reason(path) else { continue };
+            let Some(reason) = unsent_reason(path) else { continue };
             first_reason.get_or_insert(reason);
             mounts.push((position, source_path(service_path, index)));
         }
-        for mount in untied_outside_mounts(service, folder, &tied_paths) {
+        for mount in unpinned_outside_mounts(service, folder, &pinning_paths) {
             mounts.push((mount.position, source_path(service_path, mount.index)));
             outside_paths.insert(mount.path);
         }
@@ -103,7 +104,7 @@ fn data_mounts(service: &Node) -> Vec<DataMount> {
     mounts.filter(|mount| may_have_data(&mount.path)).collect()
 }
 
-/// The paths that services write to. Each ties all services that mount it to one node.
+/// The paths that services write to. Each pins all services that mount it to one node.
 fn written_data_paths(root: &Node) -> BTreeSet<String> {
     let mut paths = BTreeSet::new();
     for_each_service(root, |service, _| {
@@ -113,14 +114,17 @@ fn written_data_paths(root: &Node) -> BTreeSet<String> {
     paths
 }
 
-/// A service's mounts of data outside the project's directory, unless one of `tied_paths` ties the service to a node.
-fn untied_outside_mounts(
+/// A service's mounts of data outside the project's directory, unless one of `pinning_paths` pins it to a node.
+fn unpinned_outside_mounts(
     service: &Node,
     folder: &Path,
-    tied_paths: &BTreeSet<String>,
+    pinning_paths: &BTreeSet<String>,
 ) -> Vec<DataMount> {
     let mut mounts = data_mounts(service);
-    if mounts.iter().any(|mount| tied_paths.iter().any(|tied| paths_overlap(tied, &mount.path))) {
+    if mounts
+        .iter()
+        .any(|mount| pinning_paths.iter().any(|pinning| paths_overlap(pinning, &mount.path)))
+    {
         return vec![];
     }
     mounts.retain(|mount| {
@@ -250,9 +254,9 @@ mod tests {
             "cache": {"volumes": [{"type": "volume", "source": "data", "target": "/data"}]},
         }});
         let mut problems = Problems::default();
-        let stays_reason =
+        let unsent_reason =
             |text: &str| (text != "/srv/shop/small.conf").then_some("it is too large");
-        check_project_files(&to_tree(&root), Path::new("/srv/shop"), &stays_reason, &mut problems);
+        check_project_files(&to_tree(&root), Path::new("/srv/shop"), &unsent_reason, &mut problems);
         assert_eq!(paths(&problems), ["services.web.volumes[3].source"]);
         assert!(
             problems.to_string().contains("(and 1 more like it): it is too large."),

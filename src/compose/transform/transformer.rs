@@ -1,4 +1,4 @@
-//! The state of the expansion of one file, and helpers that create values.
+//! The state while the short syntax of one Compose file is expanded, and functions that create values.
 
 use super::super::{
     problem::Problems,

@@ -46,42 +46,42 @@ struct Splitter {
 }
 
 impl Splitter {
-    fn push_char(&mut self, letter: char) -> CharResult {
+    fn push_char(&mut self, character: char) -> CharResult {
         if self.escaped {
             self.escaped = false;
-            self.push_to_word(match letter {
+            self.push_to_word(match character {
                 't' => '\t',
                 'n' => '\n',
                 other => other,
             });
             return CharResult::Continue;
         }
-        match letter {
+        match character {
             '\\' if self.quote != Some('\'') => self.escaped = true,
-            ' ' | '\t' | '\r' | '\n' => self.push_space(letter),
-            '"' | '\'' if !self.in_substitution && self.quote.is_none_or(|c| c == letter) => {
+            ' ' | '\t' | '\r' | '\n' => self.push_space(character),
+            '"' | '\'' if !self.in_substitution && self.quote.is_none_or(|c| c == character) => {
                 self.has_word |= self.quote.is_some();
-                self.quote = if self.quote.is_some() { None } else { Some(letter) };
+                self.quote = if self.quote.is_some() { None } else { Some(character) };
             }
             '`' if self.quote.is_none() && !self.in_substitution => {
                 self.in_backquotes = !self.in_backquotes;
-                self.push_to_word(letter);
+                self.push_to_word(character);
             }
             '(' if self.quote.is_none() && !self.in_backquotes => {
                 if self.in_substitution || !self.word.ends_with('$') {
                     return CharResult::Invalid;
                 }
                 self.in_substitution = true;
-                self.push_to_word(letter);
+                self.push_to_word(character);
             }
             ')' if self.quote.is_none() && !self.in_backquotes => {
                 self.in_substitution = !self.in_substitution;
-                self.push_to_word(letter);
+                self.push_to_word(character);
             }
             ';' | '&' | '|' | '<' | '>' if self.is_unquoted() => {
                 // In `2>file`, the digit is a file descriptor and belongs to the operator.
                 let has_descriptor =
-                    letter == '>' && self.word.starts_with(|c: char| c.is_ascii_digit());
+                    character == '>' && self.word.starts_with(|c: char| c.is_ascii_digit());
                 self.has_word &= !has_descriptor;
                 return CharResult::Operator;
             }
@@ -94,14 +94,14 @@ impl Splitter {
         self.quote.is_none() && !self.in_backquotes && !self.in_substitution
     }
 
-    fn push_to_word(&mut self, letter: char) {
-        self.word.push(letter);
+    fn push_to_word(&mut self, character: char) {
+        self.word.push(character);
         self.has_word = true;
     }
 
-    fn push_space(&mut self, letter: char) {
+    fn push_space(&mut self, character: char) {
         if !self.is_unquoted() {
-            self.word.push(letter);
+            self.word.push(character);
         } else if self.has_word {
             self.words.push(std::mem::take(&mut self.word));
             self.has_word = false;

@@ -1,9 +1,9 @@
 //! Parses YAML text into a tree with positions for each document.
 //!
-//! There are two passes, named after YAML 1.2 (chapter 3.1). *Compose* converts the parser's events to a flat list of
-//! raw nodes in which an alias is an index. It does not recurse, so the nesting depth does not matter. [`construct`]
-//! converts the raw nodes to [`Node`]s: it follows aliases, merges `<<` and resolves scalars, within budgets that limit
-//! the memory and time that a hostile file can use.
+//! There are two passes, named after YAML 1.2 (chapter 3.1). *Compose* (YAML's term, unrelated to Docker Compose)
+//! converts the parser's events to a flat list of raw nodes in which an alias is an index. It does not recurse, so the
+//! nesting depth does not matter. [`construct`] converts the raw nodes to [`Node`]s: it follows aliases, merges `<<`
+//! and resolves scalars, within budgets that limit the memory and time that a hostile file can use.
 
 mod construct;
 pub(super) mod pasted;
@@ -84,8 +84,8 @@ pub fn plain_is_string(text: &str) -> bool {
 }
 
 fn to_position(source: SourceId, line: usize, column: usize) -> Position {
-    let narrow = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-    Position { source, line: narrow(line), column: narrow(column) }
+    let to_u32 = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+    Position { source, line: to_u32(line), column: to_u32(column) }
 }
 
 fn report_syntax_error(text: &str, error: &ScanError, source: SourceId, problems: &mut Problems) {

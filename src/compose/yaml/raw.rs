@@ -1,4 +1,4 @@
-//! Raw nodes, whose aliases are not followed yet, and the limits of a file.
+//! Raw YAML nodes, whose aliases are not followed yet, and the limits of a file.
 
 use std::borrow::Cow;
 

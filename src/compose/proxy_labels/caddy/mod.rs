@@ -1,4 +1,5 @@
-//! Reads the labels for caddy-docker-proxy.
+//! Reads the labels for caddy-docker-proxy into [`Claim`]s: what Caddy would do with which requests. These become
+//! routes of Fizz's own HTTP proxy.
 
 mod directive;
 mod site;
@@ -83,6 +84,8 @@ fn read_site<'a>(
                 );
                 findings.warnings.refuse(block.label.unsupported(reason));
             }
+            // Caddy may restrict access to the site, so `Protect` keeps routes from taking its requests to these
+            // services.
             findings.warnings.refuse(unsupported);
             blocks
                 .iter()

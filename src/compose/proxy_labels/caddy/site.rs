@@ -1,4 +1,4 @@
-//! Reads the directives of a Caddy site.
+//! Reads the directives of a Caddy site into routes of Fizz's own HTTP proxy.
 //!
 //! Caddy runs directives in an order of its own, and matches paths without regard to case. So a directive that is not
 //! understood can affect any request of the site, and then the whole site gets no routes.
@@ -6,8 +6,8 @@
 use super::directive::{Directive, first_word};
 use crate::{
     compose::{
-        extension::http::values::{self, PROTOCOLS},
         proxy_labels::label::{Label, Unsupported, Warnings},
+        x_fizz::http::values::{self, PROTOCOLS},
     },
     model::spec::{BackendProtocol, HeaderEdits, HttpRoute, LabelSource, PathMatch},
 };
@@ -58,7 +58,7 @@ pub(super) fn routes<'a>(
         })?;
         for path in paths {
             let prefix = if handler.name == "handle_path" { Some(path.as_str()) } else { stripped };
-            let strip = prefix.and_then(values::strip_of);
+            let strip = prefix.and_then(values::prefix_to_strip);
             routes.push((proxy.label, HttpRoute { path, strip, ..route.clone() }));
         }
     }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::objects::{self, Options};
 use crate::{
     compose::{
-        extension::http::values::{self, PROTOCOLS},
         proxy_labels::label::{Label, Service, Unsupported, Warnings},
+        x_fizz::http::values::{self, PROTOCOLS},
     },
     model::spec::BackendProtocol,
 };

@@ -1,8 +1,8 @@
-//! Reads Traefik's `headers` middleware.
+//! Reads Traefik's `headers` middleware into the header changes of a route of Fizz's own HTTP proxy.
 
 use super::objects::Options;
 use crate::{
-    compose::{extension::http::values, proxy_labels::label::Warnings},
+    compose::{proxy_labels::label::Warnings, x_fizz::http::values},
     model::spec::{HeaderEdits, HttpRoute},
 };
 
@@ -34,7 +34,7 @@ const TLS_OPTIONS: [&str; 5] = [
     "headers.stsseconds",
 ];
 
-/// Prefixes of the options without which no further request gets through.
+/// Prefixes of the options that restrict no access, so that ignoring them is safe.
 const HARMLESS: [&str; 5] = [
     "headers.accesscontrol",
     "headers.addvaryheader",
@@ -67,7 +67,7 @@ pub(super) fn apply<'a>(
             set(edits, name, label.value)?;
         }
     }
-    // A response passes the middlewares in reverse, so the first one has the last word.
+    // A response passes the middlewares in reverse, so the first one overrides the others.
     response.append(&mut route.response_headers);
     route.response_headers = response;
     Ok(())

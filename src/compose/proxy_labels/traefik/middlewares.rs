@@ -1,4 +1,5 @@
-//! Reads Traefik's middlewares. All services of a project share them.
+//! Reads Traefik's middlewares into the settings of a route of Fizz's own HTTP proxy. All services of a project share
+//! them.
 
 use std::collections::{BTreeMap, btree_map};
 
@@ -8,8 +9,8 @@ use super::{
 };
 use crate::{
     compose::{
-        extension::http::values,
         proxy_labels::label::{Label, Service, Warnings},
+        x_fizz::http::values,
     },
     model::spec::{HttpRoute, LabelSource, PathMatch},
 };
@@ -39,7 +40,7 @@ impl Pipeline {
             .iter()
             .filter(|prefix| path.starts_with(*prefix) || paths.matches(prefix));
         match (prefixes.next(), prefixes.next()) {
-            (Some(prefix), _) if path.starts_with(prefix) => Ok(values::strip_of(prefix)),
+            (Some(prefix), _) if path.starts_with(prefix) => Ok(values::prefix_to_strip(prefix)),
             (prefix, None) => Ok(prefix.cloned()),
             (_, Some(_)) => {
                 Err("its middleware strips several prefixes, and a route strips one".to_owned())

@@ -1,4 +1,9 @@
-//! Reads the labels for Traefik 2 and 3, of its Docker and Swarm providers.
+//! Reads the labels for Traefik 2 and 3, of its Docker and Swarm providers, into [`Claim`]s: what Traefik would do with
+//! which requests. These become routes of Fizz's own HTTP proxy.
+//!
+//! Where Traefik may restrict access in a way that Fizz cannot, a claim keeps routes from taking the requests to one
+//! service ([`Action::Protect`]) or to any ([`Action::Deny`]). A *listener* is an entry point with a scheme, a
+//! *backend* is a Traefik service, and a *pipeline* is the combined effect of a router's middlewares.
 
 mod backends;
 mod entrypoints;

@@ -1,7 +1,7 @@
 //! Parses the rule of a router, in the syntax of Traefik 2 or 3, into the sets of requests that it matches.
 
 use crate::{
-    compose::{extension::http::values, proxy_labels::claim::Requests},
+    compose::{proxy_labels::claim::Requests, x_fizz::http::values},
     model::spec::PathMatch,
 };
 

@@ -1,5 +1,5 @@
-//! The values of HTTP routes: paths, users, headers and ports. Written routes and those that are derived from labels
-//! follow the same rules.
+//! The values of HTTP routes: paths, users, headers and ports. Routes under `x-fizz.http` and those that are derived
+//! from labels for other proxies, such as Traefik, follow the same rules.
 
 use std::collections::BTreeSet;
 
@@ -66,7 +66,7 @@ pub(in crate::compose) fn normalise_path(path: PathMatch) -> PathMatch {
 }
 
 /// The prefix to strip so that a replica sees the paths below this one. `None` for `/`.
-pub(in crate::compose) fn strip_of(path: &str) -> Option<String> {
+pub(in crate::compose) fn prefix_to_strip(path: &str) -> Option<String> {
     Some(path.trim_end_matches('/').to_owned()).filter(|prefix| !prefix.is_empty())
 }
 
@@ -122,7 +122,7 @@ pub(in crate::compose) fn check_header(
     }
 }
 
-/// The container's TCP ports under `expose` and `ports`. A range stands there with its ends.
+/// The container's TCP ports under `expose` and `ports`. Of a range, only the first and the last port are included.
 pub(in crate::compose) fn container_ports(service: &Node) -> BTreeSet<u16> {
     let items = |key| service.get(key).and_then(Node::as_list).unwrap_or_default();
     let exposed = items("expose").iter().filter_map(Node::as_text);
@@ -141,11 +141,11 @@ pub(in crate::compose) fn is_tcp(port: &Node) -> bool {
 /// Why a service cannot answer requests, if it cannot.
 pub(in crate::compose) fn unroutable_reason(service: &Node) -> Option<&'static str> {
     let mode = service.get("deploy").and_then(|deploy| deploy.get("mode")?.as_text());
-    let has_extension =
+    let has_fizz_setting =
         |key| service.get("x-fizz").and_then(|node| node.get(key)?.as_map()).is_some();
     if mode.is_some_and(|mode| mode.ends_with("-job"))
-        || has_extension("job")
-        || has_extension("cron")
+        || has_fizz_setting("job")
+        || has_fizz_setting("cron")
     {
         Some("the service is a job, which runs to completion and gets no requests")
     } else if service.get("network_mode").and_then(Node::as_text) == Some("none") {

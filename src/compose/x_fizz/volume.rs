@@ -1,4 +1,5 @@
-//! Decodes `x-fizz` of a top-level volume.
+//! Decodes `x-fizz` of a top-level volume: its backups, and its *standby copies*, periodic copies on other nodes with
+//! which its services continue if its node dies.
 
 use super::{backup, keys::mapping_with_keys};
 use crate::{
@@ -12,12 +13,12 @@ use crate::{
 /// The keys of a volume's `x-fizz`.
 const KEYS: [&str; 2] = ["backup", "standby"];
 
-/// The most standby copies. Each pauses the services.
+/// The maximum number of standby copies. Making each of them pauses the services.
 const COPIES_MAX: i64 = 4;
 
 /// The default and the shortest time between two standby copies.
-const EVERY_DEFAULT: Millis = Millis::from_secs(5 * 60);
-const EVERY_MIN: Millis = Millis::from_secs(5);
+const INTERVAL_DEFAULT: Millis = Millis::from_secs(5 * 60);
+const INTERVAL_MIN: Millis = Millis::from_secs(5);
 
 /// Decodes `x-fizz` of a volume. No container depends on it, so a change replaces none.
 pub(in crate::compose) fn decode(
@@ -35,8 +36,8 @@ fn standby(cursor: &Cursor<'_>) -> Option<StandbySpec> {
     let cursor = mapping_with_keys(cursor, &["copies", "every"]);
     cursor.node()?.as_map()?;
     let every = cursor.key("every").parse("a duration of at least `5s`, such as `5m`", |text| {
-        text::duration(text).filter(|duration| EVERY_MIN <= *duration)
+        text::duration(text).filter(|duration| INTERVAL_MIN <= *duration)
     });
     let copies = cursor.key("copies").integer(1, COPIES_MAX);
-    Some(StandbySpec { copies: copies.unwrap_or(1), every: every.unwrap_or(EVERY_DEFAULT) })
+    Some(StandbySpec { copies: copies.unwrap_or(1), every: every.unwrap_or(INTERVAL_DEFAULT) })
 }

@@ -1,4 +1,4 @@
-//! Decodes `x-fizz.backup` of a volume or bind mount.
+//! Decodes `x-fizz.backup` of a volume or bind mount: its backups with restic.
 
 use std::collections::BTreeMap;
 
@@ -62,18 +62,19 @@ pub(super) fn of_bind_mounts(
 ) -> BTreeMap<String, BackupSpec> {
     let mut backups = BTreeMap::new();
     for mount in service.key("volumes").items() {
-        let extension = mapping_with_keys(&mount.key("x-fizz"), &["backup"]);
-        let Some(backup) = decode(&extension.key("backup"), names) else { continue };
+        let fizz_settings = mapping_with_keys(&mount.key("x-fizz"), &["backup"]);
+        let Some(backup) = decode(&fizz_settings.key("backup"), names) else { continue };
         if mount.key("type").text() == Some("bind") {
             backups.extend(mount.key("source").string().map(|path| (path, backup)));
         } else {
-            extension.error("is for bind mounts; a volume has it under the top-level `volumes`");
+            fizz_settings
+                .error("is for bind mounts; a volume has it under the top-level `volumes`");
         }
     }
     backups
 }
 
-/// The keys of the secrets that the backups of a model name.
+/// The keys of the secrets that the backups of a project name.
 pub(in crate::compose) fn secret_keys(root: &Node) -> impl Iterator<Item = &str> {
     let mounts = tree_query::section(root, "services")
         .filter_map(|(_, service)| service.get("volumes")?.as_list())
@@ -100,7 +101,7 @@ fn secrets(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> BTreeMap<BackupCre
     BackupCredential::ALL.into_iter().filter_map(secret).collect()
 }
 
-/// A number of snapshots, or a number for each rule.
+/// The retention policy: a number of snapshots, or a number for each of restic's `--keep-*` rules.
 fn keep(cursor: &Cursor<'_>) -> BTreeMap<&'static str, u32> {
     let count = |cursor: &Cursor<'_>| cursor.integer(1, 100_000);
     if cursor.node().is_some_and(|node| node.as_text().is_some()) {
@@ -111,6 +112,7 @@ fn keep(cursor: &Cursor<'_>) -> BTreeMap<&'static str, u32> {
     rules.filter_map(|rule| Some((rule, count(&cursor.key(rule))?))).collect()
 }
 
+/// The command that runs in a service's container before each backup, such as a database dump.
 fn hook(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> Option<BackupHook> {
     let cursor = mapping_with_keys(cursor, &["command", "service", "user"]);
     cursor.node()?;

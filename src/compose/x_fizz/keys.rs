@@ -4,7 +4,7 @@ use crate::compose::decode::cursor::Cursor;
 
 /// Checks that a value is a mapping with only these keys, and returns its cursor.
 pub(super) fn mapping_with_keys<'a>(cursor: &Cursor<'a>, keys: &[&str]) -> Cursor<'a> {
-    cursor.members();
+    cursor.entries();
     cursor.allow_only(keys);
     *cursor
 }

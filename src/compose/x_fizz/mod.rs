@@ -1,6 +1,8 @@
-//! Decodes `x-fizz`, the extension for settings that the Compose specification does not have.
+//! Decodes `x-fizz`, the Compose extension field for Fizz's own settings, which the Compose specification does not
+//! have.
 //!
-//! As an `x-` key, it is ignored by other tools and kept in canonical models. An unknown key inside it is an error.
+//! As an `x-` key, it is ignored by other tools and kept in the output of `fizz config`. An unknown key inside it is an
+//! error.
 
 pub(super) mod backup;
 pub(super) mod http;
@@ -74,6 +76,8 @@ const HEALTH_KEYS: [&str; 8] = [
     "timeout",
 ];
 
+/// What a service does in a network partition: run on both sides (`available`), or only on a side with a quorum
+/// (`singleton`).
 fn partition(cursor: &Cursor<'_>) -> Option<PartitionMode> {
     cursor.key("partition").keyword(&[
         ("available", PartitionMode::Available),
@@ -103,6 +107,7 @@ fn affinities(
     affinities.into_values().collect()
 }
 
+/// How the connections to a service's published ports are balanced and filtered.
 fn ingress(cursor: &Cursor<'_>) -> Option<IngressSpec> {
     let cursor = mapping_with_keys(cursor, &["affinity", "allow", "drain", "local_first"]);
     let parse_range = |text: &str| {
@@ -176,6 +181,7 @@ fn cron(cursor: &Cursor<'_>) -> Option<CronSpec> {
     })
 }
 
+/// The job that must complete before each version of the service is rolled out.
 fn pre_deploy(
     cursor: &Cursor<'_>,
     names: &DeclaredNames<'_>,

@@ -46,8 +46,8 @@ pub(in crate::compose) fn routes(
     service: &Cursor<'_>,
     find_service: FindService<'_>,
 ) -> Vec<HttpRoute> {
-    let extension = service.key("x-fizz");
-    let cursor = extension.key("http");
+    let fizz_settings = service.key("x-fizz");
+    let cursor = fizz_settings.key("http");
     let items = one_or_many(&cursor);
     let Some(service) = service.node().filter(|_| !items.is_empty()) else { return Vec::new() };
     if let Some(reason) = values::unroutable_reason(service) {
@@ -57,9 +57,10 @@ pub(in crate::compose) fn routes(
     items.iter().filter_map(|item| route(item, &ports, find_service)).collect()
 }
 
-/// The services that the routes of a service name in `certificate.dns`.
+/// The services that the routes of a service name in `certificate.dns`. These *DNS hooks* are jobs that publish DNS
+/// records for ACME challenges.
 pub(in crate::compose) fn dns_hooks(service: &Node) -> impl Iterator<Item = &str> {
-    let http = service.get("x-fizz").and_then(|extension| extension.get("http"));
+    let http = service.get("x-fizz").and_then(|fizz_settings| fizz_settings.get("http"));
     let routes =
         http.into_iter().flat_map(|node| node.as_list().unwrap_or(std::slice::from_ref(node)));
     routes.filter_map(|route| route.get("certificate")?.get("dns")?.as_text())
@@ -183,16 +184,18 @@ fn tls(cursor: &Cursor<'_>) -> Option<RouteTls> {
     }
 }
 
+/// The prefix that the proxy removes from a request's path.
 fn strip(cursor: &Cursor<'_>, path: &PathMatch) -> Option<String> {
     let text = cursor.text()?;
     match text.to_ascii_lowercase().as_str() {
-        "true" => values::strip_of(path.as_str()),
+        "true" => values::prefix_to_strip(path.as_str()),
         "false" | "" => None,
         _ => checked_path(cursor, text).filter(|prefix| prefix != "/"),
     }
 }
 
-/// An empty line is an error: a variable that is not set must not open a route to everyone.
+/// The users for HTTP basic authentication, with their password hashes. An empty line is an error: a variable that is
+/// not set must not open a route to everyone.
 fn users(cursor: &Cursor<'_>) -> BTreeMap<String, String> {
     let mut users = BTreeMap::new();
     for item in one_or_many(cursor) {
@@ -209,12 +212,12 @@ fn users(cursor: &Cursor<'_>) -> BTreeMap<String, String> {
 
 fn header_edits(cursor: &Cursor<'_>) -> HeaderEdits {
     let mut edits = HeaderEdits::new();
-    for (name, member) in cursor.members() {
-        let (name, value) = (name.to_ascii_lowercase(), member.text().map(str::trim));
+    for (name, header) in cursor.entries() {
+        let (name, value) = (name.to_ascii_lowercase(), header.text().map(str::trim));
         if let Err(rule) = values::check_header(&name, value) {
-            member.error(format!("is not a header that a route can change; {rule}"));
+            header.error(format!("is not a header that a route can change; {rule}"));
         } else if edits.insert(name, value.map(str::to_owned)).is_some() {
-            member.error("is named twice, as case does not matter in headers; keep one of the two");
+            header.error("is named twice, as case does not matter in headers; keep one of the two");
         }
     }
     edits
@@ -255,8 +258,8 @@ pub(in crate::compose) fn check_project(
     let mut by_requests: BTreeMap<_, Vec<(&ServiceName, &HttpRoute)>> = BTreeMap::new();
     for (name, spec) in services {
         let service = section.key(name.as_str());
-        let extension = service.key("x-fizz");
-        let list = extension.key("http");
+        let fizz_settings = service.key("x-fizz");
+        let list = fizz_settings.key("http");
         let (routes, items) = (&spec.extension.http, one_or_many(&list));
         for (index, route) in routes.iter().enumerate() {
             let earlier = by_requests.entry((&route.host, &route.path)).or_default();
