@@ -1,8 +1,8 @@
 //! Access tokens, which authenticate remote clients of the API.
 //!
-//! A token has an id, a secret of 256 random bits, and the id of the authority that signs the nodes' certificates, so
-//! that clients need no other file to verify them. The cluster stores only a hash of the secret. That hash needs no
-//! salt and no work factor, as the secret is random.
+//! A token has an id, a secret of 256 random bits, and the id of the certificate authority (CA) that signs the nodes'
+//! certificates, so that clients need no other file to verify them. The cluster stores only a hash of the secret. That
+//! hash needs no salt and no work factor, as the secret is random.
 
 use std::{fmt, str::FromStr};
 
@@ -49,7 +49,7 @@ impl fmt::Display for AuthorityId {
 pub struct AccessToken {
     /// The token's id.
     pub id: TokenId,
-    /// The authority of its cluster.
+    /// The certificate authority of its cluster.
     pub authority: AuthorityId,
     secret: Zeroizing<[u8; SECRET_BYTES]>,
 }

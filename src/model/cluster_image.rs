@@ -7,7 +7,8 @@ use super::{BlobDigest, ImageId};
 /// The beginning of the text. No reference to a registry has two colons there.
 const PREFIX: &str = "cluster:sha256:";
 
-/// An image of the cluster, as a service is pinned to it: `cluster:sha256:DIGEST:amd64+arm64`.
+/// An image that the nodes store. A service's *pin*, the id of the exact image that it runs, names it as
+/// `cluster:sha256:DIGEST:amd64+arm64`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterImage {
     /// The digest of its manifest, or of its index.

@@ -18,20 +18,21 @@ const TEXT_BYTES_MAX: usize = 512;
 /// The kind of a credential.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CredentialKind {
-    /// A join token.
+    /// A token with which a machine joins the cluster.
     JoinToken,
     /// The cluster's secret, from which join tokens are derived.
     ClusterSecret,
-    /// An access token.
+    /// A token of a remote client of the API.
     AccessToken,
-    /// A share of the key that locks the cluster's secrets.
+    /// One of the parts (Shamir's secret sharing) of the key that locks the cluster's secrets, like Vault's unseal
+    /// keys.
     KeyShare,
 }
 
 /// Text that is no valid credential. The error has at most one character of the text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CredentialTextError {
-    /// It has not the prefix of any kind.
+    /// It has no known prefix.
     #[error("not {0}: it begins with `{prefix}`; {hint}", prefix = .0.prefix(), hint = .0.hint())]
     WrongPrefix(CredentialKind),
     /// It is a credential of another kind.

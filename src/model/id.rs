@@ -102,7 +102,7 @@ name! {
 }
 
 name! {
-    /// The name of an access token, and of the grant that has its permissions.
+    /// The name of an access token, and of its grant: the record with the token's permissions.
     GrantName, "the name of an access token", |c| c.is_ascii_alphanumeric(), is_name_char,
     "use 1 to 128 letters, digits, `.`, `-` and `_`, beginning with a letter or a digit"
 }
@@ -175,7 +175,8 @@ hex_id! {
 }
 
 hex_id! {
-    /// The hash of the content of a past deployment version: the first 128 bits of its SHA-256.
+    /// The hash of the content of a project's revision (a version that was deployed earlier): the first 128 bits of its
+    /// SHA-256.
     ContentHash, "a revision"
 }
 
@@ -227,7 +228,8 @@ impl fmt::Display for ServiceKey {
     }
 }
 
-/// The id of a lock of the cluster's secrets. Later locks have greater ids.
+/// The id of one run of `fizz secret lock`, which encrypts secrets with a key that no disk has. Later locks have
+/// greater ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LockId(pub u32);
 

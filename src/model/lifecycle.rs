@@ -45,7 +45,7 @@ pub enum ContainerEvent {
 pub enum NodeState {
     /// It is about to join its cluster.
     Joining,
-    /// It answers probes.
+    /// It answers the probes of the failure detector (SWIM).
     Alive,
     /// It is suspected to have failed, as probes had no answer.
     Unreachable,
@@ -66,7 +66,7 @@ pub enum NodeEvent {
     JoinRejected,
     /// Probes had no answer.
     Suspected,
-    /// It has refuted the suspicion.
+    /// It has refuted the suspicion: it has told the others that it is alive.
     Refuted,
     /// The suspicion has expired without a refutation.
     Confirmed,

@@ -34,9 +34,9 @@ pub struct ObservedContainer {
     pub project: ProjectName,
     /// The service's name, from its labels.
     pub service: ServiceName,
-    /// The replica's slot, from its labels.
+    /// The replica's number, as in `web-1`, from its labels.
     pub slot: Slot,
-    /// The hash of its template, from its labels.
+    /// The hash of the service's container template (like a pod template) that it was created from, from its labels.
     pub template_hash: TemplateHash,
     /// Whether it is a container of `fizz run`, from its labels.
     pub one_off: bool,
@@ -102,7 +102,7 @@ pub struct ObservedPort {
     pub host_ip: String,
     /// The port on the host.
     pub published: u16,
-    /// Whether only the container's node publishes it: `mode: host` in a mesh.
+    /// Whether only the container's node publishes it: `mode: host`, where other ports are published on all nodes.
     pub host_mode: bool,
 }
 

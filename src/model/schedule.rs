@@ -3,6 +3,9 @@
 //! A schedule uses local time. When daylight saving time skips an hour, its runs are delayed by the length of the gap;
 //! when it repeats an hour, its runs happen the first time only. With `*` or `*/n` as hours the schedule follows
 //! elapsed time: a skipped hour has no run, and a repeated hour has two.
+//!
+//! Every container has a [`Slot`], which normally is its replica number. The container of a scheduled run has its tick
+//! as that number.
 
 use std::{fmt, str::FromStr};
 
@@ -32,10 +35,11 @@ pub struct Schedule {
     dates: u64,
     months: u64,
     weekdays: u64,
-    /// Whether a day must match `dates` or `weekdays`, instead of both. So it is if both fields are restricted.
+    /// Whether a day must match `dates` or `weekdays`, instead of both. True if both fields are restricted.
     matches_either_day: bool,
-    /// Whether ticks follow elapsed time when the clock is set. So it is if the hour field starts with `*`.
-    by_elapsed_time: bool,
+    /// Whether ticks follow elapsed time when daylight saving time changes the clock. True if the hour field starts
+    /// with `*`.
+    follows_elapsed_time: bool,
 }
 
 /// The lowest slot that is a tick, in the year 1989. The slots of replicas are lower.
@@ -157,7 +161,7 @@ impl FromStr for Schedule {
             // Both 0 and 7 are Sunday.
             weekdays: weekdays | weekdays >> 7 & 1,
             matches_either_day: !date_field.starts_with('*') && !weekday_field.starts_with('*'),
-            by_elapsed_time: hour_field.starts_with('*'),
+            follows_elapsed_time: hour_field.starts_with('*'),
         })
     }
 }
@@ -202,7 +206,7 @@ impl Schedule {
         let start = zone.0.to_datetime(origin.timestamp());
         let mut hour =
             start.date().at(start.hour(), 0, 0, 0).checked_add(start_offset.hours()).ok()?;
-        let (mut nearest, mut days, mut further_hours) = (None, 0, CLOCK_CHANGE_HOURS);
+        let (mut nearest, mut days, mut extra_hours_left) = (None, 0, CLOCK_CHANGE_HOURS);
         while days < SEARCH_DAYS_MAX {
             let has_ticks = self.has_ticks_on(hour.date());
             if has_ticks && contains(self.hours, to_u8(hour.hour())) {
@@ -214,10 +218,10 @@ impl Schedule {
                 }
             }
             if nearest.is_some() {
-                if further_hours == 0 {
+                if extra_hours_left == 0 {
                     return nearest;
                 }
-                further_hours -= 1;
+                extra_hours_left -= 1;
             }
             let date = hour.date();
             hour = step(hour, !has_ticks && nearest.is_none())?;
@@ -249,10 +253,10 @@ impl Schedule {
                 AmbiguousOffset::Unambiguous { offset } => (Some(offset), None),
                 // With the offset before the gap, the run is delayed by the length of the gap.
                 AmbiguousOffset::Gap { before, .. } => {
-                    (Some(before).filter(|_| !self.by_elapsed_time), None)
+                    (Some(before).filter(|_| !self.follows_elapsed_time), None)
                 }
                 AmbiguousOffset::Fold { before, after } => {
-                    (Some(before), Some(after).filter(|_| self.by_elapsed_time))
+                    (Some(before), Some(after).filter(|_| self.follows_elapsed_time))
                 }
             };
             let offsets = [first, second].into_iter().flatten();

@@ -108,7 +108,8 @@ pub enum CommandLine {
 }
 
 impl ContainerSpec {
-    /// Whether its networks span the nodes. `project_uses_overlay`: whether those of its project do.
+    /// Whether it uses the overlay network, which spans all nodes. `project_uses_overlay`: whether those of its project
+    /// do.
     #[must_use]
     pub fn uses_overlay(&self, project_uses_overlay: bool) -> bool {
         project_uses_overlay && matches!(self.network, NetworkMode::Networks(_))

@@ -14,7 +14,7 @@ pub struct DeploySpec {
     pub placement: PlacementSpec,
     /// The restart policy of its containers.
     pub restart: RestartSpec,
-    /// How containers are updated to a new template.
+    /// How containers are updated to a new container template, as in a rolling update of a pod template.
     pub update: UpdateSpec,
     /// How containers are returned to the previous template.
     pub rollback: UpdateSpec,

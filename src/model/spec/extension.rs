@@ -1,4 +1,4 @@
-//! `x-fizz`: settings that the Compose specification does not have.
+//! The `x-fizz` extension fields of a Compose file: settings that the Compose specification does not have.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use crate::model::{Millis, Schedule, ServiceName, TimeZone};
 /// `x-fizz` at the top level of a Compose file.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ProjectExtension {
-    /// The default partition mode of its services.
+    /// The default behaviour of its services during a network partition.
     pub partition: Option<PartitionMode>,
 }
 
@@ -29,7 +29,7 @@ pub struct ServiceExtension {
     pub ingress: Option<IngressSpec>,
     /// `http`: the requests that the HTTP proxy of every node routes to it.
     pub http: Vec<HttpRoute>,
-    /// `update.canary`: the number of replicas with a new template until the rollout is promoted.
+    /// `update.canary`: the number of replicas that run the new version until a user promotes the rollout.
     pub canary: Option<u32>,
     /// `update.canary_weight`: the percentage of connections to published ports that all canaries together get. `None`:
     /// each canary gets as many as any other replica.
@@ -133,7 +133,7 @@ pub struct CronSpec {
     pub schedule: Schedule,
     /// The time zone of the schedule. The default is UTC.
     pub time_zone: TimeZone,
-    /// What happens at a tick if the last run has not ended.
+    /// What happens at a tick (a scheduled time) if the last run has not ended.
     pub concurrency: ConcurrencyPolicy,
     /// What happens after a tick whose run did not start in time.
     pub missed: MissedRunPolicy,

@@ -28,9 +28,9 @@ pub enum HealthTest {
     Command(Vec<String>),
     /// A command line for the shell of the container.
     Shell(String),
-    /// An HTTP request to the container (`x-fizz`).
+    /// An HTTP request to the container, from Fizz's own Compose field `x-fizz.health`.
     Http(super::HttpCheck),
-    /// A TCP connection to the container (`x-fizz`).
+    /// A TCP connection to the container, from the same field.
     Tcp(super::TcpCheck),
 }
 

@@ -1,4 +1,4 @@
-//! `x-fizz.http`: the requests that the HTTP proxy routes to a service.
+//! The Compose field `x-fizz.http`: the requests that Fizz's HTTP proxy routes to a service.
 
 use std::collections::BTreeMap;
 
@@ -31,9 +31,10 @@ pub struct HttpRoute {
     pub request_headers: HeaderEdits,
     /// Changes to the headers of responses.
     pub response_headers: HeaderEdits,
-    /// `certificate.dns`: the job that publishes DNS records for the host's certificate.
+    /// `certificate.dns`: the job that publishes the DNS records of the ACME challenge for the host's certificate.
     pub dns_hook: Option<ServiceName>,
-    /// `from`: the proxy whose labels the route was derived from. `None`: the user has written the route.
+    /// `from`: the third-party proxy, such as Traefik, whose labels the route was derived from. `None`: the user has
+    /// written the route.
     pub source: Option<LabelSource>,
 }
 

@@ -52,12 +52,12 @@ pub struct ResourceLimits {
 }
 
 impl ResourceLimits {
-    /// The `devices` that are given by their CDI names, such as `vendor.com/gpu=all`.
+    /// The `devices` that are given by their CDI (Container Device Interface) names, such as `vendor.com/gpu=all`.
     pub fn cdi_names(&self) -> impl Iterator<Item = &str> {
         self.devices.iter().filter(|device| device.is_cdi()).map(|device| device.source.as_str())
     }
 
-    /// The same as requests.
+    /// The devices of [`Self::cdi_names`], as device requests.
     pub fn cdi_requests(&self) -> impl Iterator<Item = DeviceRequest> {
         self.cdi_names().map(|name| DeviceRequest {
             driver: Some("cdi".to_owned()),

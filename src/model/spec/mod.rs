@@ -1,7 +1,7 @@
 //! Specs: the desired state of a Compose project, as types.
 //!
-//! `compose::decode` creates them from the canonical model, and validates them. An `Option` is `None` if the Compose
-//! file does not set the value. Then the default of the runtime or the image applies.
+//! `compose::decode` creates them from the Compose files after these were merged and normalized, and validates them. An
+//! `Option` is `None` if the Compose file does not set the value. Then the default of the runtime or the image applies.
 
 mod container;
 mod deploy;
@@ -65,7 +65,7 @@ pub struct ProjectSpec {
     pub configs: BTreeMap<String, ConfigSpec>,
     /// Its secrets, by their key in the file.
     pub secrets: BTreeMap<String, SecretSpec>,
-    /// `x-fizz` at the top level.
+    /// Fizz's own settings: the `x-fizz` extension field at the top level of the Compose file.
     pub extension: ProjectExtension,
 }
 
@@ -91,7 +91,7 @@ pub struct ServiceSpec {
     pub attach: bool,
     /// The spec of each container.
     pub container: ContainerSpec,
-    /// `x-fizz` of the service.
+    /// Fizz's own settings: the service's `x-fizz` extension field.
     pub extension: ServiceExtension,
     /// The services of its init containers, which are jobs, in the order in which they run.
     pub init_containers: Vec<ServiceName>,

@@ -85,7 +85,7 @@ pub struct VolumeSpec {
     pub driver_options: BTreeMap<String, String>,
     /// The labels, by name.
     pub labels: BTreeMap<String, String>,
-    /// `x-fizz` of the volume.
+    /// Fizz's own settings: the volume's `x-fizz` extension field.
     pub extension: VolumeExtension,
 }
 
@@ -108,7 +108,7 @@ pub struct ConfigSpec {
     pub labels: BTreeMap<String, String>,
 }
 
-/// A secret of a project, which containers can mount as a file. Its value is never part of the model, and is sent
+/// A secret of a project, which containers can mount as a file. Its value is never part of the spec, and is sent
 /// separately.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SecretSpec {

@@ -1,4 +1,4 @@
-//! `x-fizz.backup`: where, when and how the data of a volume or bind mount is backed up.
+//! The Compose field `x-fizz.backup`: where, when and how the data of a volume or bind mount is backed up.
 
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
