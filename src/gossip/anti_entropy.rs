@@ -1,5 +1,9 @@
 //! Anti-entropy: finds and repairs lost broadcasts. Members compare their version vectors, and each gets the writes
 //! that it lacks (see [`super::exchange`]).
+//!
+//! A member is a node of the cluster, and a write is one change to the replicated state. A version vector tells which
+//! writes a member has; SWIM's acks carry a digest of it. An *exchange* is one comparison with a peer, in packets. A
+//! *fetch* gets the missing writes over a stream instead.
 
 use std::sync::Arc;
 
@@ -47,20 +51,18 @@ impl Gossip {
                 state,
             );
         } else if peer_digest != self.durable_digest {
-            let elapsed = |moment: Moment| now.moment - moment;
+            let elapsed = |time: Moment| now.moment - time;
             let is_due =
-                self.last_exchange_at.is_none_or(|moment| EXCHANGE_INTERVAL <= elapsed(moment));
+                self.last_exchange_at.is_none_or(|time| EXCHANGE_INTERVAL <= elapsed(time));
             let has_lost_writes = IDLE_EXCHANGE_INTERVAL <= elapsed(self.last_change_at)
-                && self
-                    .last_exchange_at
-                    .is_none_or(|moment| IDLE_EXCHANGE_INTERVAL <= elapsed(moment));
+                && self.last_exchange_at.is_none_or(|time| IDLE_EXCHANGE_INTERVAL <= elapsed(time));
             if self.has_synced() && (is_due || has_lost_writes) {
                 self.start_exchange(peer, state, now);
             }
         }
     }
 
-    /// Notes that this member has everything that a peer had when they compared.
+    /// Records that this member has everything that a peer had when they compared.
     pub(super) fn note_caught_up(&mut self, peer: NodeId) {
         self.synced_with.insert(peer);
         self.outputs.push(Output::CaughtUp(peer));

@@ -1,4 +1,4 @@
-//! The offsets between members' wall clocks, measured by 24 bits in each ack.
+//! The offsets between the nodes' wall clocks. Each ack to a SWIM ping carries 24 bits of its sender's clock.
 
 /// The last 24 bits of a wall clock's milliseconds: 4.6 hours.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

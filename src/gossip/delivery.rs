@@ -1,5 +1,8 @@
-//! Delivers writes of other members to the state: each by itself, but the writes of a deployment together (see
-//! [`super::hold_back`]).
+//! Applies the writes of other members (nodes) to the replicated state. Most are applied one by one, but the writes of
+//! one deployment of a project are held back and applied together (see [`super::hold_back`]).
+//!
+//! A write's *dot* is its unique id: the writer and a sequence number. Writes arrive by broadcast, by an *exchange* (a
+//! round of anti-entropy in packets), or by a *fetch* (a download over a stream).
 
 use std::sync::Arc;
 
@@ -15,7 +18,7 @@ pub(super) enum DeliveryOutcome {
     Applied,
     /// It waits in the hold-back queue.
     Held(Write),
-    /// The state did not take it. It comes again with the next exchange.
+    /// The state could not apply it yet. It comes again with the next exchange.
     Deferred,
 }
 
@@ -54,9 +57,9 @@ impl Gossip {
         if writes.is_empty() {
             return true;
         }
-        let (update, is_all) = Arc::make_mut(state).apply_all(writes, now.wall);
+        let (update, has_applied_all) = Arc::make_mut(state).apply_all(writes, now.wall);
         self.state_updated(update, now);
-        is_all
+        has_applied_all
     }
 
     /// Delivers the held-back writes that are ready.
@@ -83,8 +86,8 @@ impl Gossip {
         self.apply_all(complete, state, now) && partial.is_empty()
     }
 
-    /// Merges the version vector of a peer after all of its writes were received. Entries that depend on writes that
-    /// this member does not read yet are left out.
+    /// Merges the version vector of a peer after all of its writes were received. Entries that depend on writes in an
+    /// encoding too new for this member are left out.
     pub(super) fn merge_version_vector(
         &mut self,
         peer: NodeId,
@@ -155,6 +158,7 @@ impl Gossip {
         let Some(mut fetch) = self.fetches.end(peer) else { return };
         let held_writes = std::mem::take(&mut fetch.held_writes);
         let is_complete = |fetched: &Fetched| {
+            // The inventory of a full state has the peer's version vector, and the dots of all its live writes.
             let peer_vector = match fetched {
                 Fetched::Delta(peer_vector) | Fetched::Partial(peer_vector, _) => peer_vector,
                 Fetched::Full(inventory) => inventory.version_vector(),

@@ -1,4 +1,8 @@
 //! Broadcasts new writes and membership updates, and relays those of others (see [`super::broadcast`]).
+//!
+//! A member is a node of the cluster, and a write is one change to the replicated state. If writes are too large or too
+//! many for packets, an *announcement* is broadcast instead: only a write's id, its *dot*. Receivers then fetch the
+//! write from the sender over a stream.
 
 use std::sync::Arc;
 
@@ -16,12 +20,12 @@ use crate::{
     swim,
 };
 
-/// The maximum number of writes of one step that are broadcast in packets. More are fetched by stream: a deployment of
-/// a thousand services has as many writes, and sealing them for each member takes longer than a step may.
+/// The maximum number of writes that are broadcast in packets at once. More are fetched by stream: a deployment of
+/// a thousand services has as many writes, and encrypting them for each member would block the event loop for too long.
 const BROADCAST_WRITES_MAX: usize = 128;
 
 impl Gossip {
-    /// Handles a broadcast for the members of a range.
+    /// Handles a broadcast for the members in a range of node ids.
     pub(super) fn handle_broadcast(
         &mut self,
         sender: NodeId,
@@ -37,7 +41,7 @@ impl Gossip {
         let relayed = BroadcastPayload { announcements: known, ..payload.clone() };
         self.relay(range, &relayed, Output::Send);
         for dot in missing {
-            self.fetches.add_hint(dot, range, now.moment);
+            self.fetches.add_announcement(dot, range, now.moment);
             self.start_fetch(sender, now);
         }
         for bytes in &payload.writes {

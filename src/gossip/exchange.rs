@@ -1,9 +1,11 @@
-//! Anti-entropy in packets: two members find out which writes each of them lacks, and send just those.
+//! Anti-entropy in packets: two members (nodes) find out which writes to the replicated state each of them lacks, and
+//! send just those. One such comparison is an *exchange*. A version vector has the number of each writer's last write.
+//! Its entries are grouped into *buckets* by writer, so that a few digests show where two vectors differ.
 //!
 //! Four steps, each of a few packets at most: (1) the digests of the initiator's version vector buckets; (2) the peer's
 //! entries in the buckets that differ; (3) the writes that the peer lacks, and the initiator's entries; (4) the writes
 //! that the initiator lacks. Nothing is sent again. If a packet is lost, the received writes are kept, and the next
-//! exchange continues from there. A difference that is too large for packets is fetched by stream.
+//! exchange continues from there. A difference that is too large for packets is fetched (downloaded) over a stream.
 //!
 //! Both members save their version vector when the buckets are compared. Equal buckets mean that the peer has the
 //! writes that this member had at that time. The current vector may have newer ones, which the peer lacks.
@@ -22,7 +24,8 @@ use crate::{
     },
 };
 
-/// The largest delta that is sent in packets, in bytes; a larger one is fetched by stream.
+/// The largest delta (the writes that a peer lacks) that is sent in packets, in bytes; a larger one is fetched by
+/// stream.
 const DELTA_BYTES_MAX: usize = 16 << 10;
 
 /// The maximum number of version vector entries in a packet. Writes fit beside them.
@@ -86,7 +89,8 @@ impl ExchangeId {
 pub(super) struct LocalState<'a> {
     /// The replicated state.
     pub(super) state: &'a ClusterState,
-    /// Whether others may use this state's version vector to collect tombstones.
+    /// Whether others may use this state's version vector to garbage-collect tombstones, the markers of deleted
+    /// records.
     pub(super) allows_tombstone_gc: bool,
 }
 
@@ -101,7 +105,8 @@ struct Exchange {
     /// The indices of the received packets.
     received_packets: BTreeSet<u16>,
     packet_count: u16,
-    /// Whether a write was deferred, so that the peer's version vector must not be merged.
+    /// Whether a write was deferred, as the state could not apply it yet, so that the peer's version vector must not be
+    /// merged.
     is_incomplete: bool,
     undelivered: UndeliveredWrites,
 }
@@ -372,7 +377,7 @@ fn versions_of(
     (versions, false)
 }
 
-/// The encoded writes that fit into a packet, and the dots of those that are too long.
+/// The encoded writes that fit into a packet, and the ids (dots) of those that are too long.
 pub(super) fn split_oversized(
     writes: &[Write],
     encoding_version: EncodingVersion,

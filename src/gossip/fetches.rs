@@ -1,4 +1,8 @@
-//! The fetches by stream, and the announcements that wait for them.
+//! Tracks fetches, and the announcements that wait for them.
+//!
+//! A write is one change to the replicated state, and its *dot* is its unique id. A *fetch* downloads the missing
+//! writes from another member (node) over a stream. An *announcement* is a broadcast with only a dot, for a write that
+//! is too large for a packet. A member relays it once it has fetched the write.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +31,7 @@ pub(super) struct Fetch {
     started_at: Moment,
     /// Whether this member joins the cluster again by this fetch.
     pub(super) is_rejoin: bool,
-    /// Whether one of its writes was deferred.
+    /// Whether one of its writes was deferred: the state could not apply it yet.
     pub(super) is_incomplete: bool,
     /// Whether to fetch again, because of an announcement that arrived after the start.
     pub(super) needs_refetch: bool,
@@ -39,7 +43,7 @@ pub(super) struct Fetch {
 #[derive(Clone, Debug)]
 struct Announcement {
     received_at: Moment,
-    /// The ranges to relay the announcement in.
+    /// The ranges of node ids to relay the announcement in.
     ranges: Vec<RingRange>,
 }
 
@@ -97,7 +101,7 @@ impl Fetches {
     }
 
     /// Adds an announcement, to be relayed within a range once its write has arrived.
-    pub(super) fn add_hint(&mut self, dot: Dot, range: RingRange, now: Moment) {
+    pub(super) fn add_announcement(&mut self, dot: Dot, range: RingRange, now: Moment) {
         self.announcements
             .retain(|_, announcement| now < announcement.received_at + ANNOUNCEMENT_AGE_MAX);
         if ANNOUNCEMENTS_MAX <= self.announcements.len() {

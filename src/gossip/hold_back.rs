@@ -1,12 +1,14 @@
-//! The hold-back queue: writes about projects wait here until their deployment is complete.
+//! The hold-back queue: writes (changes to the replicated state) about projects wait here until all writes of their
+//! deployment have arrived. Then they are *delivered*: applied to the state.
 //!
-//! The writes of one deployment take effect together on every member: its record, its services, secrets and removals.
-//! Their writer numbers them without a gap; the last is the revision record of the deployment's version. A broadcast
-//! write is delivered once all earlier writes of its writer and all its causal predecessors were seen. A deployment is
+//! The writes of one deployment take effect together on every member (node): its record, its services, secrets and
+//! removals. Their writer, the node that made them, numbers them without a gap; writer and number are a write's id, its
+//! *dot*. The last write is the revision record, the entry for this version in the project's history. A broadcast write
+//! is delivered once all earlier writes of its writer and all its causal predecessors were seen. A deployment is
 //! delivered once its last write has arrived.
 //!
-//! Superseded writes never arrive. The next exchange brings everything that a peer has, which is delivered at once.
-//! `docs/protocol/state.md`, "Deployments", has the argument.
+//! Superseded writes never arrive. The next exchange (round of anti-entropy) brings everything that a peer has, which
+//! is delivered at once. `docs/protocol/state.md`, "Deployments", has the argument.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +26,7 @@ const WAIT_MAX: Millis = Millis(10_000);
 /// The maximum number of waiting writes.
 const WAITING_MAX: usize = 4_096;
 
-/// How long a partial deployment of a peer is ignored. Peers of an earlier version deliver each write by itself. After
+/// How long a partial deployment of a peer is ignored. Peers of an earlier release deliver each write by itself. After
 /// this time it is applied nevertheless, as all members must converge.
 const PARTIAL_MAX: Millis = Millis(10_000);
 
@@ -163,8 +165,8 @@ fn lacks_revision(write: &Write, writes: &[Write], state: &ClusterState) -> bool
 }
 
 /// Whether a secret has this value already. Then it was only encrypted again, which is not part of a deployment.
-fn has_value(state: &ClusterState, path: &SecretPath, sealed: &SealedSecret) -> bool {
-    state.secrets().get(path).is_some_and(|known| known.version() == sealed.version())
+fn has_value(state: &ClusterState, path: &SecretPath, encrypted: &SealedSecret) -> bool {
+    state.secrets().get(path).is_some_and(|known| known.version() == encrypted.version())
 }
 
 /// Writes of one writer, in their order, that are delivered together.
@@ -189,8 +191,8 @@ impl Batch {
                 self.deployment = Some((project.clone(), Some(deployment.version)));
             }
             Change::Deployment(..) => self.deployment = None,
-            Change::Secret(path, Some(sealed))
-                if self.deployment.is_none() && !has_value(state, path, sealed) =>
+            Change::Secret(path, Some(encrypted))
+                if self.deployment.is_none() && !has_value(state, path, encrypted) =>
             {
                 self.deployment = Some((project.clone(), None));
             }

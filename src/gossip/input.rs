@@ -1,4 +1,7 @@
 //! The inputs of [`Gossip`](super::Gossip).
+//!
+//! A member is a node of the cluster, and a write is one change to the replicated state. A fetch downloads the missing
+//! writes from another member over a stream.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +41,7 @@ pub enum Fetched {
     Delta(VersionVector),
     /// A delta with some writes in an encoding version that this member does not read.
     Partial(VersionVector, UnreadableWrites),
-    /// The whole state.
+    /// The whole state. The inventory has the sender's version vector, and the ids of all its live writes.
     Full(Inventory),
 }
 

@@ -1,4 +1,5 @@
-//! What a member knows of the others besides their writes: their records, their states and their clock offsets.
+//! Connects the gossip to the failure detector (SWIM): tells it which nodes are members of the cluster, sends its
+//! messages, and measures the other members' clock offsets by their acks.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +37,7 @@ impl Gossip {
         }
     }
 
-    /// Updates the membership from the records of some nodes.
+    /// Updates the membership from some nodes' records in the replicated state.
     pub(super) fn members_changed(
         &mut self,
         nodes: &BTreeSet<NodeId>,
@@ -46,8 +47,8 @@ impl Gossip {
         let me = self.me;
         for &id in nodes.iter().filter(|id| **id != me) {
             let record = state.admitted_node(id);
-            // Acknowledgements from before a member's restart, or under another writer id, are dropped: its data
-            // directory may have been restored. It sends new ones.
+            // The version vector that a member has acknowledged is dropped if it has restarted, or numbers its writes
+            // under another writer id: its data directory may have been restored. It sends a new vector.
             let writer = record.map(|node| (node.writer, Incarnation(node.incarnation)));
             if self.writers.get(&id).copied() != writer {
                 self.acknowledged_vectors.remove(&id);

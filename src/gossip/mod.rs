@@ -1,9 +1,9 @@
-//! Gossip: replicates the state between members, in encrypted packets.
+//! Gossip: replicates the state between members (the nodes of the cluster), in encrypted packets.
 //!
-//! [`Gossip`] is one member's state machine. It carries the packets of the failure detector, [`Swim`]. New writes are
-//! *broadcast* ([`broadcast`]) and reach the cluster in a few network delays. *Anti-entropy* ([`exchange`]) finds lost
-//! writes: acks carry a digest of the sender's version vector, and members whose digests differ compare them. Writes
-//! that do not fit into packets are *fetched* by stream.
+//! [`Gossip`] is one member's state machine. It carries the packets of the failure detector, [`Swim`]. New *writes*
+//! (changes to the state) are *broadcast* ([`broadcast`]) and reach the cluster in a few network delays. *Anti-entropy*
+//! ([`exchange`]) finds lost writes: acks carry a digest of the sender's version vector, and members whose digests
+//! differ compare them. Writes that do not fit into packets are *announced* by their id, and *fetched* over a stream.
 //!
 //! Join tokens and the cluster's keys are part of this module, too.
 //!
@@ -66,7 +66,7 @@ use fetches::Fetches;
 use hold_back::HoldBack;
 use startup_phase::{STARTUP_INTERVAL, StartupPhase, startup_phase_of};
 
-/// The shortest time between two exchanges that this member starts.
+/// The shortest time between two exchanges (rounds of anti-entropy) that this member starts.
 const EXCHANGE_INTERVAL: Millis = Millis(1_000);
 
 /// The gossip state machine of one member.
@@ -81,13 +81,14 @@ pub struct Gossip {
     hold_back: HoldBack,
     /// The version vectors that others have acknowledged as durable.
     acknowledged_vectors: BTreeMap<NodeId, Arc<VersionVector>>,
-    /// The writer id and incarnation of each member.
+    /// For each member: the id under which it numbers its writes, and its SWIM incarnation when it started.
     writers: BTreeMap<NodeId, (WriterId, Incarnation)>,
     /// The offsets of others' clocks from this one, in milliseconds.
     clock_offsets: BTreeMap<NodeId, i64>,
     /// The digest of the durable state.
     durable_digest: Digest,
-    /// Whether others may use this member's version vector to collect tombstones.
+    /// Whether others may use this member's version vector to garbage-collect tombstones, the markers of deleted
+    /// records.
     allows_tombstone_gc: bool,
     /// When the last new write of another member arrived.
     last_change_at: Moment,
@@ -290,7 +291,7 @@ impl Gossip {
             self.update_clock_offset(sender, ack_payload.clock, now);
         }
         let may_compare =
-            self.last_exchange_at.is_none_or(|moment| EXCHANGE_INTERVAL <= now.moment - moment);
+            self.last_exchange_at.is_none_or(|time| EXCHANGE_INTERVAL <= now.moment - time);
         if is_pending_member && may_compare && self.has_synced() {
             self.start_exchange(sender, state, now);
         }

@@ -1,4 +1,6 @@
 //! The outputs of [`Gossip`](super::Gossip).
+//!
+//! A member is a node of the cluster, and a write is one change to the replicated state.
 
 use super::packet::Packet;
 use crate::{
@@ -20,7 +22,7 @@ pub enum Output {
     /// Fetch the writes that this member lacks from another one, by stream.
     Fetch(NodeId),
     /// Others have more writes of this member than it has itself: its data directory was restored from a backup. It
-    /// must take a new writer id.
+    /// must take a new writer id, under which it numbers its writes, so that no number is used twice.
     RestoredFromBackup,
     /// Join the cluster again through another member, which admits this one under its new writer id, and fetch the
     /// whole state.

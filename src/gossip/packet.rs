@@ -1,4 +1,8 @@
 //! The packets of the gossip protocol.
+//!
+//! Members (the nodes of the cluster) replicate *writes*, changes to the cluster's state. A write's id is its *dot*:
+//! the writer and a sequence number. A version vector has the last number of each writer. In an *exchange*, a round of
+//! anti-entropy, two members compare their vectors by *buckets*, which are groups of writers.
 
 use super::{clock::Clock, ring_range::RingRange};
 use crate::{
@@ -7,8 +11,8 @@ use crate::{
     swim::{MembershipUpdate, Message, MessageKind},
 };
 
-/// The maximum size of a packet before it is sealed. Sealed, it fits into the smallest MTU that IPv6 allows, inside
-/// WireGuard.
+/// The maximum size of a packet before it is sealed (encrypted). Sealed, it fits into the smallest MTU that IPv6
+/// allows, inside WireGuard.
 pub const PACKET_BYTES_MAX: usize = 1_120;
 
 /// The maximum size of a packet's fields besides its lists.
@@ -29,7 +33,7 @@ pub(super) const WRITE_BYTES_MAX: usize = LISTS_BYTES_MAX - 2;
 pub enum Packet {
     /// A message of the failure detector. An ack also carries an [`AckPayload`].
     Swim(Message, Option<AckPayload>),
-    /// A broadcast to all members of a range. The receiver relays it within the range.
+    /// A broadcast to all members in a range of node ids. The receiver relays it within the range.
     Broadcast(RingRange, BroadcastPayload),
     /// Step 1 of anti-entropy: the digests of the sender's version vector.
     Compare {
@@ -79,7 +83,8 @@ pub enum Packet {
 pub struct AckPayload {
     /// The digest of the sender's durable version vector.
     pub digest: Digest,
-    /// Whether the receiver may use the sender's version vector to collect tombstones.
+    /// Whether the receiver may use the sender's version vector to garbage-collect tombstones, the markers of deleted
+    /// records.
     pub allows_tombstone_gc: bool,
     /// The sender's wall clock.
     pub clock: Clock,

@@ -1,8 +1,12 @@
 //! Encodes and decodes packets.
 //!
-//! A packet is a postcard document (varints, no names). It is sealed before it is sent, under a header with the version
-//! (see [`super::seal`]), and opened before it is decoded. So only packets of members are decoded at all. Decoding
-//! never panics, and allocates at most 1 MiB for a length that a packet only claims.
+//! A packet is serialized with the `postcard` crate (varints, no names), by way of the `...Form` types, which are the
+//! wire format. It is encrypted before it is sent, under a header with the version (see [`super::seal`]), and decrypted
+//! before it is decoded. So only packets of the cluster's nodes are decoded at all. Decoding never panics, and
+//! allocates at most 1 MiB for a length that a packet only claims.
+//!
+//! A *dot* is the id of a write to the replicated state: its writer and a sequence number. A broadcast's
+//! *announcements* are the dots of writes that it does not carry itself.
 
 use serde::{Deserialize, Serialize};
 
@@ -33,7 +37,7 @@ pub enum PacketError {
 impl Packet {
     /// Encodes the packet.
     pub fn encode(&self) -> Result<Vec<u8>, PacketError> {
-        let bytes = postcard::to_stdvec(&PacketForm::from(self)).map_err(damaged)?;
+        let bytes = postcard::to_stdvec(&PacketForm::from(self)).map_err(invalid_packet)?;
         if PACKET_BYTES_MAX < bytes.len() {
             return Err(PacketError::TooLong(bytes.len()));
         }
@@ -45,7 +49,7 @@ impl Packet {
         if PACKET_BYTES_MAX < bytes.len() {
             return Err(PacketError::TooLong(bytes.len()));
         }
-        let form: (PacketForm, &[u8]) = postcard::take_from_bytes(bytes).map_err(damaged)?;
+        let form: (PacketForm, &[u8]) = postcard::take_from_bytes(bytes).map_err(invalid_packet)?;
         match form {
             (form, []) => Ok(Self::from(form)),
             (_, rest) => Err(PacketError::Damaged(format!("{} bytes too many", rest.len()))),
@@ -250,7 +254,8 @@ impl From<DotForm> for Dot {
     }
 }
 
-/// The buckets, the version vector entries, and whether the receiver may use them to collect tombstones.
+/// The buckets (groups of writers), their version vector entries, and whether the receiver may use these to
+/// garbage-collect the markers of deleted records.
 #[derive(Serialize, Deserialize)]
 struct BucketVersionsForm([u8; 8], Vec<DotForm>, bool);
 
@@ -269,7 +274,7 @@ impl From<BucketVersionsForm> for BucketVersions {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "it is passed to map_err")]
-fn damaged(error: postcard::Error) -> PacketError {
+fn invalid_packet(error: postcard::Error) -> PacketError {
     PacketError::Damaged(error.to_string())
 }
 

@@ -1,10 +1,11 @@
-//! Ranges of the ring of members, which is sorted by their ids.
+//! Ranges of the ring: the members (nodes) of the cluster, sorted by id. A broadcast names the range in which its
+//! receiver must relay it.
 
 use std::cmp::Ordering;
 
 use crate::model::{NodeId, Random};
 
-/// A range of positions in the ring, which may continue at its start. A position is the leading 32 bits of an id. If
+/// A range of positions in the ring, which may wrap around. A position is the leading 32 bits of an id. If
 /// two members have the same position (a chance of one in four billion), one more copy is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RingRange {

@@ -13,7 +13,7 @@ use crate::model::{ClusterId, CredentialKind, CredentialTextError, credential_te
 /// The size of the encoded secret: cluster id, epoch, root.
 const CONTENT_BYTES: usize = 16 + 4 + 32;
 
-/// A cluster's root key of one epoch, with the cluster's id.
+/// A cluster's root key of one epoch (the time between two key rotations), with the cluster's id.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClusterSecret {
     /// The cluster's id.
@@ -50,7 +50,7 @@ impl ClusterSecret {
         ClusterHash::from_cluster(self.cluster)
     }
 
-    /// The pre-shared key that the secret opens a stream with.
+    /// The pre-shared key with which a joining node authenticates its connection to a node of the cluster.
     #[must_use]
     pub fn psk(&self) -> Key {
         entry_key(&self.root)

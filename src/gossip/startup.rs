@@ -1,5 +1,6 @@
-//! The startup of a member: before it writes, it compares its state with others. If its data directory was restored
-//! from a backup, it joins the cluster again.
+//! The startup of a member (a node of the cluster). Before it writes to the replicated state, it compares its state
+//! with other members; each comparison is an *exchange*. If its data directory was restored from a backup, it joins the
+//! cluster again.
 
 use super::{
     Gossip, Output,
@@ -33,11 +34,11 @@ impl Gossip {
             self.swim.ring().iter().filter(needs_exchange).copied().collect();
         let compared = self.synced_with.intersection(&self.reported_last_write).count();
         let has_compared = peers.is_empty() || STARTUP_PEERS <= compared;
-        // A writer that is not admitted yet may not write, however long that takes.
+        // A member that joins again may not write until it is admitted, however long that takes.
         if !is_rejoining && (is_alone || has_timed_out || has_compared) {
             return self.become_ready();
         }
-        if self.last_exchange_at.is_some_and(|moment| now.moment < moment + STARTUP_INTERVAL) {
+        if self.last_exchange_at.is_some_and(|time| now.moment < time + STARTUP_INTERVAL) {
             return;
         }
         self.last_exchange_at = Some(now.moment);

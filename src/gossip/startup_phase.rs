@@ -1,4 +1,7 @@
-//! The phases of a member's startup.
+//! The phases of the startup of a member (a node of the cluster).
+//!
+//! A member numbers its writes, its changes to the replicated state, under a *writer id*. If its disk was restored from
+//! a backup, it needs a new id, so that no number is used twice.
 
 use crate::{
     model::{Millis, NodeId},

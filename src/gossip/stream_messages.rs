@@ -1,4 +1,5 @@
-//! The messages on streams between members, and to joining nodes: postcard documents.
+//! The messages on streams between members (the nodes of the cluster), and to joining nodes. They are serialized with
+//! the `postcard` crate, and carry *writes*: changes to the replicated state.
 //!
 //! The messages have encoded values as fields. Each is decoded and checked by the method that returns it.
 
@@ -37,9 +38,10 @@ pub struct SyncRequest {
 pub enum SyncResponse {
     /// A list of encoded writes, compressed as a whole with DEFLATE (RFC 1951).
     Batch(Vec<u8>),
-    /// The end of a delta, with the encoded version vector of its sender.
+    /// The end of a delta (only the writes that the requester lacks), with the encoded version vector of its sender.
     Delta(Vec<u8>),
-    /// The end of the full state, with the encoded inventory of its sender.
+    /// The end of the full state, with the encoded inventory of its sender: its version vector, and the ids of all its
+    /// live writes.
     Full(Vec<u8>),
     /// The request was refused, for this reason.
     Refused(String),
@@ -61,9 +63,9 @@ pub enum SyncStep {
 pub struct JoinRequest {
     /// The node's name.
     pub name: String,
-    /// The node's writer id.
+    /// The id under which the node numbers its writes.
     pub writer: u64,
-    /// The node's age recipient, which the cluster's keys are encrypted to.
+    /// The node's public key for the `age` encryption format, which the cluster's keys are encrypted to.
     pub age_recipient: String,
     /// The address that the node listens on. An unspecified IP address stands for the one that it connects from.
     pub address: SocketAddr,
@@ -87,9 +89,9 @@ pub struct Welcome {
     pub cluster: u128,
     /// The cluster's name.
     pub name: String,
-    /// The cluster's root keys, by epoch.
+    /// The cluster's root keys, by epoch (the number of the key rotation).
     roots: Vec<(u32, [u8; 32])>,
-    /// The part of the vault that the node's disk may have.
+    /// The part of the vault, the keys that decrypt the cluster's secrets, that the node may store on disk.
     vault: String,
 }
 

@@ -1,4 +1,4 @@
-//! The timing of the membership protocol.
+//! The timing of the membership protocol, SWIM with Lifeguard, by which members (nodes) detect each other's failures.
 
 use crate::model::Millis;
 
@@ -21,10 +21,11 @@ pub struct Config {
     pub accusers: usize,
     /// The time after which a suspected member becomes unreachable if fewer suspect it and it does not refute that.
     pub suspicion_timeout: Millis,
-    /// How long a member is unreachable before it is declared dead, if this member's local health score is 0. In this
-    /// time a busy or badly connected member can refute the suspicion, so it is longer than `suspicion_timeout`.
+    /// How long a member is unreachable before it is declared dead, if this member's local health score (Lifeguard's
+    /// measure of its own trouble) is 0. In this time a busy or badly connected member can refute the suspicion, so it
+    /// is longer than `suspicion_timeout`.
     pub dead_after: Millis,
-    /// How many members keep probing an unreachable one, and may declare it dead. 1 to 16.
+    /// The number of watchers: members that keep probing an unreachable one, and may declare it dead. 1 to 16.
     pub watchers: usize,
     /// The time between two such probes by one watcher. `answer_min` up to `dead_after` / 4.
     pub watch_interval: Millis,
@@ -33,7 +34,7 @@ pub struct Config {
     pub dead_interval: Millis,
     /// For how long a dead member is probed.
     pub dead_probed: Millis,
-    /// How often an update is repeated on later pings and acks, in case it was lost. 0 to 16.
+    /// How often a membership update is repeated on later pings and acks, in case it was lost. 0 to 16.
     pub repeats: u8,
 }
 

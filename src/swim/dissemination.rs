@@ -1,4 +1,5 @@
-//! Dissemination: membership updates that are piggybacked on probes and acks, in case a broadcast was lost.
+//! SWIM's dissemination: updates about the state of members (nodes) that are piggybacked on probes and acks, in case a
+//! broadcast was lost.
 
 use std::{
     cmp::Reverse,

@@ -1,4 +1,4 @@
-//! The members, and the order in which they are probed.
+//! The members (the nodes of the cluster), and the order in which they are probed.
 //!
 //! SWIM probes at random. Here the members form a ring, ordered by id, and all compute the same distance for each
 //! period from the wall clock. Every member probes the one at that distance after it. So each member is probed exactly
@@ -14,7 +14,8 @@ use crate::model::{Moment, NodeId, NodeState, Random, WallTime, mix};
 /// What is known of another member.
 #[derive(Clone, Debug)]
 pub(super) struct Member {
-    /// The incarnation with which it started, from the replicated state.
+    /// The incarnation with which it started, from the replicated state. An incarnation is SWIM's version number of a
+    /// member's state: the member raises it to refute a suspicion.
     pub(super) start_incarnation: Incarnation,
     /// The highest incarnation that this member has heard of.
     pub(super) incarnation: Incarnation,

@@ -1,9 +1,9 @@
-//! The messages of the SWIM protocol.
+//! The messages of the SWIM protocol, by which members (the nodes of the cluster) detect each other's failures.
 
 use crate::model::NodeId;
 
-/// A member's SWIM incarnation: the Unix time of its start in seconds, plus one for each refutation. A claim about a
-/// higher incarnation overrides all claims about lower ones.
+/// A member's SWIM incarnation: the Unix time of its start in seconds, plus one for each time that it has refuted a
+/// suspicion. A claim about a higher incarnation overrides all claims about lower ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Incarnation(pub u32);
 

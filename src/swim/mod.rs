@@ -12,8 +12,8 @@
 //! the watchers' declaration was lost. *Recovery*: dead members keep their identity and are still probed now and then, so
 //! that a partition of any length heals by itself.
 //!
-//! The list of members is replicated state, not decided here. This layer receives it and reports the state of each
-//! member.
+//! The list of members, the nodes of the cluster, is replicated state, not decided here. This layer receives it and
+//! reports the state of each member.
 
 mod connectivity;
 mod deadline_queue;
@@ -90,7 +90,7 @@ pub struct Swim {
     dissemination: DisseminationQueue,
     schedule: Schedule,
     random: Random,
-    /// The updates to broadcast at the end of this step.
+    /// The updates to broadcast at the end of the current call of `handle`.
     pending_broadcast: Vec<MembershipUpdate>,
     outputs: Vec<Output>,
     has_left: bool,
@@ -100,8 +100,8 @@ pub struct Swim {
 }
 
 impl Swim {
-    /// A failure detector without other members. The incarnation must be higher than in all earlier runs: the Unix time
-    /// of the start, in seconds.
+    /// A failure detector without other members. The incarnation, SWIM's version number of this member's state, must be
+    /// higher than in all earlier runs: the Unix time of the start, in seconds.
     #[must_use]
     pub fn new(me: NodeId, incarnation: Incarnation, config: Config, seed: u64, now: Now) -> Self {
         Self {
@@ -304,7 +304,7 @@ impl Swim {
     }
 
     /// Broadcasts an update that originates from this member.
-    fn announce(&mut self, update: MembershipUpdate) {
+    fn broadcast_update(&mut self, update: MembershipUpdate) {
         self.pending_broadcast.push(update);
         self.dissemination.add(update, self.config.repeats);
     }

@@ -1,4 +1,4 @@
-//! A probe that was sent, and its purpose.
+//! A SWIM probe (a ping to another member of the cluster) that was sent, and its purpose.
 
 use super::deadline_queue::HasDeadline;
 use crate::model::{Moment, NodeId};

@@ -1,4 +1,4 @@
-//! Probes: their schedule, acks and timeouts.
+//! SWIM's probes of other members (the nodes of the cluster): their schedule, acks and timeouts.
 
 use super::{
     Swim,
@@ -11,7 +11,8 @@ use crate::model::{Millis, Moment, NodeId, NodeState, Now};
 /// The maximum number of probes that wait for an ack; further ones are not sent.
 const PROBES_MAX: usize = 16_384;
 
-/// The minimum local health score after this process was suspended.
+/// The minimum local health score after this process was suspended. The score is Lifeguard's: the higher it is, the
+/// more this member doubts its own health, and the longer its timeouts are.
 const HEALTH_SCORE_AFTER_SUSPENSION: u64 = 2;
 
 /// Recovery after a partition: the number of dead members to probe at once after one of them came back, and the
@@ -101,7 +102,7 @@ impl Swim {
     }
 
     /// Schedules the next probe of a dead member. The interval grows with the number of living members, up to
-    /// `dead_interval`, so that a returning member is found equally soon in small and large clusters.
+    /// `dead_interval`, so that a member that comes back is found equally soon in small and large clusters.
     pub(super) fn probe_dead_members_soon(&mut self, now: Now) {
         let living = self.members.ring().len() as u64;
         let interval = self.config.dead_interval.0 * living / DEAD_PROBES_PER_INTERVAL;
@@ -177,14 +178,15 @@ impl Swim {
                 self.send(requester, MessageKind::Nack { probe_number: requested_number });
             }
             (Purpose::Regular { .. }, 1) => {
-                let helpers =
+                let intermediaries =
                     self.members.random_members(self.config.helpers, target, &mut self.random);
-                let purpose = Purpose::Regular { indirect_probes: helpers.len() };
-                // The helpers ping twice, and their messages take time, too.
+                let purpose = Purpose::Regular { indirect_probes: intermediaries.len() };
+                // The intermediaries probe the target for this member. They ping twice, and their messages take time,
+                // too.
                 let due = now.moment + Millis(timeout.0 * 3);
                 self.resend_ping(probe_number, purpose, due);
-                for helper in helpers {
-                    self.send(helper, MessageKind::PingReq { probe_number, target });
+                for intermediary in intermediaries {
+                    self.send(intermediary, MessageKind::PingReq { probe_number, target });
                 }
             }
             (Purpose::Regular { indirect_probes }, _) => {
@@ -206,7 +208,7 @@ impl Swim {
 
     fn probe_failed(&mut self, probe_number: u16, indirect_probes: usize, now: Now) {
         let Some(probe) = self.probes.remove(probe_number) else { return };
-        // Without any nack from the helpers, the problem is probably this member's own connection (Lifeguard).
+        // Without any nack from the intermediaries, the problem is probably this member's own connection (Lifeguard).
         if 0 < indirect_probes && probe.nacks == 0 {
             self.local_health_score = (self.local_health_score + 1).min(LOCAL_HEALTH_SCORE_MAX);
         }
@@ -222,7 +224,7 @@ impl Swim {
         };
         // A further suspicion of a member that is already unreachable is not broadcast.
         if self.apply_update(update, now) && !was_unreachable {
-            self.announce(update);
+            self.broadcast_update(update);
         }
     }
 
@@ -266,7 +268,7 @@ impl Swim {
                 self.probes.change(probe_number, |probe| {
                     if let Purpose::Regular { indirect_probes } = probe.purpose {
                         probe.nacks = probe.nacks.saturating_add(1);
-                        // No helper could reach the target, so the probe fails at once.
+                        // No intermediary could reach the target, so the probe fails at once.
                         if usize::from(probe.nacks) == indirect_probes {
                             probe.due = now.moment;
                         }

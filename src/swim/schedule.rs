@@ -1,4 +1,4 @@
-//! The schedule of probes: of one member in each period, and of dead members at longer intervals.
+//! The schedule of SWIM's probes: of one member (node) in each period, and of dead members at longer intervals.
 
 use super::{config::Config, members::period_of};
 use crate::model::{Millis, Moment, NodeId, Now, mix};
@@ -44,7 +44,7 @@ impl Schedule {
     }
 
     /// Schedules the next regular probe for the start of the next period, and returns the number of the current one. A
-    /// bad local health score skips some periods.
+    /// member that doubts its own health (Lifeguard's local health score is above 0) skips some periods.
     pub(super) fn schedule_probe(
         &mut self,
         config: &Config,

@@ -1,4 +1,4 @@
-//! The state of a suspicion: who suspects a member, and until when it can refute that.
+//! A SWIM suspicion: who suspects that a member (node) has failed, and until when it can refute that.
 
 use std::collections::BTreeSet;
 
@@ -10,15 +10,15 @@ use crate::model::{Millis, Moment, NodeId};
 pub(super) struct Suspicion {
     /// The members that suspect it.
     pub(super) accusers: BTreeSet<NodeId>,
-    /// The highest number of confirmations that one accuser has reported.
+    /// The highest number of other members that, by one accuser's report, did not reach it either.
     pub(super) confirmations: usize,
     /// When it becomes unreachable, if it is not yet.
     pub(super) unreachable_at: Option<Moment>,
     /// When it is declared dead, once it is unreachable.
     pub(super) dead_at: Option<Moment>,
-    /// When this member probes it next, if it is a watcher.
+    /// When this member probes it next, if this member is one of the few that keep probing it.
     pub(super) next_probe: Option<Moment>,
-    /// Whether the suspicion is only due to this member's own isolation.
+    /// Whether the suspicion is only due to this member's own isolation: it receives no messages at all.
     pub(super) is_due_to_isolation: bool,
 }
 

@@ -1,4 +1,8 @@
-//! Suspicions: members that did not answer a probe, until they refute it or are declared dead.
+//! SWIM's suspicions: members (nodes) that did not answer a probe, until they refute it or are declared dead.
+//!
+//! A member refutes a suspicion by raising its *incarnation*, the version number of its state. An *accuser* is a member
+//! that suspects it. Its *watchers* keep probing it: its accuser, and the members after it in the *ring*, the list of
+//! members sorted by id.
 
 use super::{
     Swim,
@@ -56,7 +60,7 @@ impl Swim {
             match previous {
                 // The first member that hears from a dead one broadcasts that, and probes the other dead ones.
                 Some(NodeState::Dead | NodeState::Left) => {
-                    self.announce(update);
+                    self.broadcast_update(update);
                     self.start_partition_recovery();
                 }
                 // It has broadcast the refutation itself. This repeats it, in case it was lost.
@@ -85,7 +89,7 @@ impl Swim {
         self.incarnation = Incarnation(claimed.0.saturating_add(1));
         self.local_health_score = (self.local_health_score + 1).min(LOCAL_HEALTH_SCORE_MAX);
         let (member, incarnation) = (self.me, self.incarnation);
-        self.announce(MembershipUpdate { member, incarnation, claim: MemberClaim::Alive });
+        self.broadcast_update(MembershipUpdate { member, incarnation, claim: MemberClaim::Alive });
     }
 
     /// Handles the suspicions that are due.
@@ -116,7 +120,11 @@ impl Swim {
             && let Some(incarnation) = self.members.get(node).map(|member| member.incarnation)
         {
             self.member_gone(node, incarnation, NodeState::Dead, now);
-            self.announce(MembershipUpdate { member: node, incarnation, claim: MemberClaim::Dead });
+            self.broadcast_update(MembershipUpdate {
+                member: node,
+                incarnation,
+                claim: MemberClaim::Dead,
+            });
         }
     }
 

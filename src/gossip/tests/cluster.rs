@@ -1,4 +1,5 @@
-//! A cluster of a few members. Packets arrive at once, and writes are durable at once.
+//! A simulated cluster of a few members (nodes). Packets arrive at once, and writes (changes to the replicated state)
+//! are durable at once.
 
 use std::sync::Arc;
 

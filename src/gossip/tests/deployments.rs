@@ -1,4 +1,5 @@
-//! Deployments whose writes arrive one by one: the state has all writes of a deployment, or none.
+//! Deployments whose writes (changes to the replicated state) arrive one by one: the state has all writes of a
+//! deployment, or none.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -88,7 +89,7 @@ fn deployment(version: u64) -> Vec<Change> {
     ]
 }
 
-/// A member, with its hold-back queue.
+/// A member (node), with the queue in which it holds back the writes of incomplete deployments.
 struct Member {
     state: ClusterState,
     hold_back: HoldBack,

@@ -1,4 +1,4 @@
-//! Writes in an encoding version that a member does not read yet, among others.
+//! Writes (changes to the replicated state) in an encoding too new for a member (node), mixed with readable ones.
 
 use super::{IS_BROADCAST, cluster::TestCluster};
 use crate::{
