@@ -1,4 +1,4 @@
-//! Compiles the programs of ingress, for the kernel, with clang.
+//! Compiles the eBPF programs that load-balance published ports, with clang.
 
 use std::{env, path::PathBuf, process::Command};
 

@@ -1,4 +1,6 @@
-/* Selects the backend of a connection. All nodes select the same one, without communication. */
+/* Selects the backend of a connection. All nodes select the same one, without communication. A frontend is a published
+ * port, a backend is a port of a replica, and a pool is the backends of a frontend. A backend is ejected if it has
+ * failed the passive health check (health.h). */
 #pragma once
 #include "health.h"
 #include "packet.h"

@@ -1,4 +1,6 @@
-/* Connection tracking: the packets of a connection stay with the backend that was selected for the first one. */
+/* Connection tracking: the packets of a connection stay with the backend (a replica's port) that was selected for the
+ * first one. A flow is one direction of a connection, and a frontend is a published port. `scratch` is the per-CPU
+ * working memory, which has the parsed current packet. */
 #pragma once
 #include "choose.h"
 #include "icmp.h"
@@ -160,9 +162,9 @@ static inline void prepare_flow(const struct settings *settings, struct scratch 
 	original_flow->flags = VETH_PEER;
 	original_flow->state = packet->flow.protocol == IPPROTO_TCP && packet->flags & TCP_SYN ? OPENING : OPEN;
 	original_flow->last_seen_ns = original_flow->created_ns = now;
-	/* The source becomes this node's gateway if the replica could not answer the client's address. That is so if the
-	 * replica connects to itself by a published port, if the address is link-local, and if it is an IPv6 address but
-	 * the replica listens on IPv4 only. */
+	/* The source becomes this node's gateway (its own address in the overlay network) if the replica could not answer the
+	 * client's address. That is so if the replica connects to itself by a published port, if the address is link-local,
+	 * and if it is an IPv6 address but the replica listens on IPv4 only. */
 	if (v6 != packet->v6 || same_address(&original_flow->from, &original_flow->to) || is_link_local(&original_flow->from))
 		set_container_address(settings, &original_flow->from, settings->gateway, v6);
 }
@@ -220,8 +222,9 @@ static inline int is_answered(struct scratch *scratch, const struct flow *flow, 
 }
 
 /* Whether a packet needs a new backend although it belongs to a stored flow: the flow has ended, or its backend is
- * draining, ejected or removed. For TCP, only a SYN can get a new backend: it repeats one that had no answer, or starts a
- * new connection from the same port. If the answer is on its way to the client, the client will use that connection. */
+ * draining, ejected (it failed the passive health check) or removed. For TCP, only a SYN can get a new backend: it
+ * repeats one that had no answer, or starts a new connection from the same port. If the answer is on its way to the
+ * client, the client will use that connection. */
 static inline int needs_new_backend(struct scratch *scratch, const struct flow *flow, __u64 now)
 {
 	const struct packet *packet = &scratch->packet;
@@ -412,7 +415,8 @@ __noinline int load_balance(struct __sk_buff *skb)
 	return send_to_backend(skb, flow);
 }
 
-/* Handles a packet from outside the cluster, or one from the mesh to an address of this node. */
+/* Handles a packet from outside the cluster, or one from the WireGuard mesh between the nodes to an address of this
+ * node. */
 static inline int handle_inbound(struct __sk_buff *skb, __u32 l3, __u8 flags, __u8 is_internal)
 {
 	struct scratch *scratch = get_scratch();

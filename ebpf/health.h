@@ -1,6 +1,7 @@
-/* Passive health checks: a backend that refuses a connection, or does not answer it in time, is ejected from its pool
- * at once, without the daemon. It returns when it answers a connection or a probe of the daemon, or listens again. At
- * most half of a pool is ejected. */
+/* Passive health checks: a backend (a replica's port) that refuses a connection, or does not answer it in time, is
+ * ejected from its pool (the backends of a published port) at once, without the daemon. It is reinstated when it
+ * answers a connection or a probe of the daemon, or listens again. At most half of a pool is ejected. The map `outs`
+ * lists the ejected backends for the daemon, and `watches` has each backend's timer for unanswered connections. */
 #pragma once
 #include "maps.h"
 

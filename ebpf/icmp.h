@@ -1,5 +1,6 @@
-/* ICMP errors about packets of flows. Those that arrive are translated, so that the sender of the quoted packet
- * recognises it. This node itself sends one error: that a packet is too big for the mesh. */
+/* ICMP errors about packets of load-balanced connections. Those that arrive are translated, so that the sender of the
+ * quoted packet recognises it. This node itself sends one error: that a packet is too big for the WireGuard mesh
+ * between the nodes. */
 #pragma once
 #include "send.h"
 

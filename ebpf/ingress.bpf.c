@@ -8,8 +8,10 @@
  *   client -> outside -> [from_outside] -> mesh -> [from_mesh] -> container        it is on another node
  *   client <- outside <- [from_mesh] <- mesh <- [from_container] <- container
  *
- * Between nodes packets are encapsulated (`send_through_mesh`), so the client's address need not belong to the mesh.
- * Connections of the host itself are redirected at their sockets (sockets.h). Names in brackets are the programs. */
+ * The mesh is the WireGuard network between all nodes. In it packets are encapsulated (`send_through_mesh`), so the
+ * client's address need not belong to the mesh. Connections of the host itself are redirected at their sockets
+ * (sockets.h). Names in brackets are the programs. A node's gateway is its own address in the containers' overlay
+ * network. */
 #include "senders.h"
 
 char LICENSE[] SECTION("license") = "GPL";
@@ -34,7 +36,8 @@ int from_outside_flat(struct __sk_buff *skb)
 	return handle_inbound(skb, 0, L3_DEVICE, 0);
 }
 
-/* Whether an address is that of the container at the other end of the veth pair. */
+/* Whether an address is that of the container at the other end of the veth pair. The map `ends` has that address for
+ * each ifindex. */
 static inline int is_container_address(struct __sk_buff *skb, const struct settings *settings, const struct address *address)
 {
 	__u32 ifindex = skb->ifindex;
@@ -194,7 +197,8 @@ int from_mesh(struct __sk_buff *skb)
 
 	if (!sender)
 		return handle_inbound(skb, 0, L3_DEVICE, 1);
-	/* Only nodes may encapsulate packets, not their containers. */
+	/* Only nodes may encapsulate packets, not their containers. `peers` has the nodes' gateways. STRANGER counts packets
+	 * from the mesh with an unknown sender or destination. */
 	if (!bpf_map_lookup_elem(&peers, &sender))
 		return drop(STRANGER);
 	if (bpf_skb_adjust_room(skb, -(int)ip_header_bytes(skb->protocol == htons(ETH_P_IPV6)), BPF_ADJ_ROOM_MAC,

@@ -1,5 +1,7 @@
 /* The keys and values of the maps, by which the daemon and the programs communicate. `src/network/ingress/layout.rs` has
- * the same in Rust. The loader compares each size with the one that the compiler wrote into the object. */
+ * the same in Rust. The loader compares each size with the one that the compiler wrote into the object. A frontend is a
+ * published port, a backend is a port of a replica, and a pool is the backends of a frontend. The mesh is the WireGuard
+ * network between all nodes, and a node's gateway is its own IPv4 address in it. */
 #pragma once
 #include "kernel.h"
 
@@ -61,7 +63,7 @@ struct table_key {
 	__u32 fallback; /* 1: the table with the backends of all nodes, for LOCAL_FIRST */
 };
 
-/* The number of backends in a pool, and how many of them the programs have ejected. */
+/* The number of backends in a pool, and how many of them the programs have ejected as unhealthy. */
 struct pool {
 	__u32 backends;
 	__u32 ejected;

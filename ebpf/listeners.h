@@ -1,5 +1,6 @@
-/* Traces listening sockets in the containers' network namespaces. A replica that stops listening is ejected before it
- * refuses a connection, and one that listens again returns at once. */
+/* Traces listening sockets in the containers' network namespaces. A replica that stops listening is ejected (taken out
+ * of load balancing) before it refuses a connection, and one that listens again is reinstated at once. The map
+ * `networks` has the container of each network namespace, and `owners` the backend index of each address and port. */
 #pragma once
 #include "health.h"
 

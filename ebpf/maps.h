@@ -1,4 +1,5 @@
-/* The maps, which are pinned by their names, and helpers to use them. */
+/* The maps, which are pinned by their names, and functions to use them. A frontend is a published port, a backend is a
+ * port of a replica, and a pool is the backends of a frontend. */
 #pragma once
 #include "layout.h"
 
@@ -25,18 +26,20 @@ ARRAY(backends, struct backend, BACKENDS_MAX);
 /* The index of the backend at an address and port. */
 HASH(owners, struct backend_key, __u32, BACKENDS_MAX, BPF_MAP_TYPE_HASH, BPF_F_NO_PREALLOC);
 ARRAY(states, struct backend_state, BACKENDS_MAX);
-/* The ejected backends and the reason (enum health), for the daemon. */
+/* The backends that were ejected (taken out of their pool as unhealthy) and the reason (enum health), for the
+ * daemon. */
 HASH(outs, __u32, __u32, BACKENDS_MAX, BPF_MAP_TYPE_HASH, BPF_F_NO_PREALLOC);
+/* Each backend's timer for unanswered connections, and its statistics. */
 ARRAY(watches, struct watch, BACKENDS_MAX);
 ARRAY(counts, struct counts, BACKENDS_MAX);
 HASH(flows, struct flow_key, struct flow, FLOWS_MAX, BPF_MAP_TYPE_LRU_HASH, 0);
 HASH(fragments, struct fragment_key, struct fragment, FRAGMENTS_MAX, BPF_MAP_TYPE_LRU_HASH, 0);
 /* The original destinations of redirected sockets. */
 HASH(sockets, struct rev_nat_key, struct rev_nat_entry, SOCKETS_MAX, BPF_MAP_TYPE_LRU_HASH, 0);
-/* The node's own addresses, and the gateways of all nodes of the mesh. */
+/* The node's own addresses, and all nodes' gateways: their addresses in the WireGuard mesh. */
 HASH(locals, struct address, __u32, LOCALS_MAX, BPF_MAP_TYPE_HASH, BPF_F_NO_PREALLOC);
 HASH(peers, __be32, __u32, PEERS_MAX, BPF_MAP_TYPE_HASH, BPF_F_NO_PREALLOC);
-/* The address of the container behind each link. */
+/* The address of the container behind each veth pair, by the ifindex of the node's end. */
 HASH(ends, __u32, __be32, ENDS_MAX, BPF_MAP_TYPE_HASH, BPF_F_NO_PREALLOC);
 /* The address of the container in each network namespace, by the cookie of the namespace. */
 HASH(networks, __u64, __be32, ENDS_MAX, BPF_MAP_TYPE_HASH, BPF_F_NO_PREALLOC);

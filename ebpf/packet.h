@@ -40,7 +40,7 @@ static inline int is_link_local(const struct address *address)
 	return (address->words[0] & htonl(0xffc00000)) == htonl(0xfe800000);
 }
 
-/* Whether an address belongs to the cluster: to a container, or to a node's gateway in the mesh. */
+/* Whether an address belongs to the cluster: to a container, or to a node in the WireGuard mesh between the nodes. */
 static inline int is_cluster_address(const struct settings *settings, const struct address *address)
 {
 	if (is_v4(address))
@@ -95,7 +95,7 @@ static inline int is_container_ipv6(const struct settings *settings, const struc
 	       !address->words[2];
 }
 
-/* The index of the backend with an address and port. */
+/* The index of the backend (a replica's port) with an address and port, from the map `owners`. */
 static inline __u32 *find_backend_index(const struct settings *settings, const struct address *address, __be16 port, __u8 protocol)
 {
 	struct backend_key key = { .address = address->words[3], .port = port, .protocol = protocol, .v6 = !is_v4(address) };

@@ -1,4 +1,4 @@
-/* Sends translated packets: to a container, into the mesh, or back to the client. */
+/* Sends translated packets: to a container, into the WireGuard mesh between the nodes, or back to the client. */
 #pragma once
 #include "packet.h"
 
@@ -112,8 +112,9 @@ static inline int encapsulate_v6(struct __sk_buff *skb, const struct settings *s
 	       bpf_skb_store_bytes(skb, packet->l3, &ip, sizeof(ip), 0);
 }
 
-/* Encapsulates the current packet, and sends it through the mesh to the node with this gateway (RFC 2003; RFC 2473 for
- * IPv6). The outer addresses are the gateways of both nodes, and the inner packet keeps its own. */
+/* Encapsulates the current packet, and sends it through the mesh to the node with this gateway, its own address in the
+ * overlay network (RFC 2003; RFC 2473 for IPv6). The outer addresses are the gateways of both nodes, and the inner
+ * packet keeps its own. */
 __noinline int send_through_mesh(struct __sk_buff *skb, __be32 gateway)
 {
 	struct settings *settings = get_settings();

@@ -5,8 +5,9 @@
 #pragma once
 #include "flows.h"
 
-/* Stores that the replies to `client_port` are sent to the node with the gateway `sender`. If the client's port was
- * translated, they are translated back. `state`: that of the connection before the current packet. */
+/* Stores that the replies to `client_port` are sent to the node whose gateway (its own address in the overlay network)
+ * is `sender`. If the client's port was translated, they are translated back. `state`: that of the connection before
+ * the current packet. */
 static inline void record_sender(struct scratch *scratch, __be32 sender, __u32 index, __be16 client_port, __u8 state)
 {
 	const struct flow_key *original = &scratch->packet.flow;
@@ -87,7 +88,8 @@ __noinline int track_sender(struct __sk_buff *skb, __u32 sender, __u32 index)
 	reverse(&packet->flow, &scratch->key);
 	scratch->key.direction = REPLY;
 	reply_flow = bpf_map_lookup_elem(&flows, &scratch->key);
-	/* A reply flow that translates belongs to another connection, whose port was translated to this one. */
+	/* A flow is one direction of a connection. A reply flow that translates addresses belongs to another connection, whose
+	 * port was translated to this one. */
 	if (reply_flow && reply_flow->next_hop == sender && !reply_flow->to_port) {
 		if (reply_flow->state >= CLOSING && is_syn(packet))
 			record_sender(scratch, sender, index, packet->flow.from_port, OPEN);

@@ -1,6 +1,7 @@
 /* Load balancing at the sockets of the host's own processes: the destination is replaced when a socket connects or
  * sends, so the packets need no translation. Processes in containers are in other network namespaces, and their packets
- * arrive by the containers' links. */
+ * arrive by the containers' veth pairs. A "call" is such a system call, a frontend is a published port, and a backend
+ * is a port of a replica. */
 #pragma once
 #include "choose.h"
 

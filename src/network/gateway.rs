@@ -17,7 +17,8 @@ use super::{
 pub struct Gateway {
     /// Its name.
     pub name: String,
-    /// Its addresses, each with its block. Packets to unused addresses of a block end at this link.
+    /// Its addresses, each with the prefix of its block (a subnet for this node's containers). Packets to unused
+    /// addresses of a block end at this link.
     pub addresses: BTreeSet<IpNet>,
     /// The MTU.
     pub mtu: u32,

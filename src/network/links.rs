@@ -164,7 +164,7 @@ pub(super) async fn set_up(handle: &Handle, link: &Link) -> Result<(), Error> {
     handle.link().set(LinkUnspec::new_with_index(link.index).up().build()).execute().await
 }
 
-/// Waits until a link is operational, which is a moment after both of its ends are set up (`operstate` in the kernel's
+/// Waits until a link is operational, which is shortly after both of its ends are set up (`operstate` in the kernel's
 /// networking/operstates). Packets that are sent before that are lost. Returns false if it takes too long.
 pub(super) async fn wait_until_up(handle: &Handle, name: &str) -> Result<bool, Error> {
     for _ in 0..UP_CHECKS_MAX {

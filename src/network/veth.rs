@@ -3,8 +3,8 @@
 //!
 //! There is no bridge. The node routes all packets of a container, so the same rules apply to those for other
 //! containers, other nodes and the outside. On a bridge some packets would bypass these rules, and others would be
-//! filtered twice (decision 021). Each end has a permanent neighbour entry for the other, so neither ARP nor neighbour
-//! discovery is needed. A container's address has a prefix of full length, without a subnet.
+//! filtered twice (decision record 021 in `docs/decisions`). Each end has a permanent neighbour entry for the other, so
+//! neither ARP nor neighbour discovery is needed. A container's address has a prefix of full length, without a subnet.
 
 use std::{collections::BTreeSet, net::IpAddr};
 

@@ -1,4 +1,4 @@
-//! The assignment of the overlay's blocks to nodes.
+//! The assignment of blocks to nodes. A block is a subnet of the overlay network, like a node's pod CIDR in Kubernetes.
 //!
 //! There is no central allocator. A node claims a free block in its own record, waits until the claim has had time to
 //! reach the other nodes, and then uses the block. During a partition, two nodes may claim the same block. Then the older
@@ -12,7 +12,7 @@ use ipnet::Ipv4Net;
 use super::AddressPlan;
 use crate::model::{NodeId, Random, WallTime};
 
-/// The number of blocks that a node may have. With the default plan they have addresses for 16,000 containers.
+/// The number of blocks that a node may have. With the default address plan they have addresses for 16,000 containers.
 const BLOCKS_PER_NODE_MAX: usize = 64;
 
 /// A node's claim to a block.
@@ -35,7 +35,7 @@ pub struct Blocks {
 
 impl Blocks {
     /// Assigns the blocks by the claims. Claims to subnets that are not blocks of the plan, and those beyond a node's limit,
-    /// are ignored, so that a faulty member cannot claim the whole overlay.
+    /// are ignored, so that a faulty node cannot claim the whole overlay.
     #[must_use]
     pub fn from_claims(plan: &AddressPlan, claims: impl IntoIterator<Item = BlockClaim>) -> Self {
         let mut by_node: BTreeMap<NodeId, Vec<BlockClaim>> = BTreeMap::new();

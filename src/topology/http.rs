@@ -35,8 +35,9 @@ pub struct DeployedRoute<'a> {
     pub shadowed_by: Option<ServiceKey>,
 }
 
-/// The routes of all deployed services, by their hosts and paths. Of several routes for the same requests, one that a
-/// user has written wins over one from labels, and else that of the first service.
+/// The routes (`x-fizz.http` in Compose files) of all deployed services, by their hosts and paths. Of several routes
+/// for the same requests, one that a user has written wins over one derived from the labels of a proxy such as Traefik,
+/// and else that of the first service.
 #[must_use]
 pub fn deployed_routes(
     projects: &BTreeMap<ProjectName, Arc<ProjectSpec>>,
@@ -76,14 +77,14 @@ pub fn port_publisher(
         let is_host_proxy =
             container.network == NetworkMode::Host && is_proxy_image(&container.image);
         (is_host_proxy && [80, 443].contains(&address.port()))
-            || container.ports.iter().any(|port| takes(port, address))
+            || container.ports.iter().any(|port| may_listen_at(port, address))
     };
     let (project, spec) = services(projects).find(|(_, spec)| has_port(&spec.container))?;
     Some(ServiceKey { project: project.clone(), service: spec.name.clone() })
 }
 
 /// Whether a published port may be at this address.
-fn takes(port: &PortSpec, address: SocketAddr) -> bool {
+fn may_listen_at(port: &PortSpec, address: SocketAddr) -> bool {
     let overlaps = |host_ip: IpAddr| {
         host_ip.is_unspecified() || address.ip().is_unspecified() || host_ip == address.ip()
     };
@@ -100,7 +101,8 @@ fn services(
         .flat_map(|(name, project)| project.services.values().map(move |spec| (name, &**spec)))
 }
 
-/// The specs of services with routes by their templates, where these differ from the deployed spec, as during a rollout.
+/// The specs of services with routes, by the hash of their container template, for versions that differ from the
+/// deployed spec, as during a rollout.
 pub type TemplateSpecs = BTreeMap<(ServiceKey, TemplateHash), Arc<ServiceSpec>>;
 
 /// The running replicas of all services, as the proxy of one node reaches them.
@@ -113,7 +115,7 @@ pub struct HttpBackends<'a> {
 }
 
 impl<'a> HttpBackends<'a> {
-    /// The replicas for node `me`. Without a mesh it reaches only its own containers.
+    /// The replicas for node `me`. Without the WireGuard mesh between the nodes it reaches only its own containers.
     #[must_use]
     pub fn new(
         me: NodeId,

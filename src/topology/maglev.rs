@@ -1,9 +1,9 @@
 //! The lookup table that selects the replica for a connection. Every node computes the same table.
 //!
 //! Maglev (Eisenbud et al., "Maglev: A Fast and Reliable Software Network Load Balancer", NSDI 2016, section 3.4):
-//! each replica has its own permutation of the table's slots. The replicas take turns, and each takes the first free slot
-//! of its permutation. So the numbers of their slots differ by one at most, and an added or removed replica changes few
-//! slots of the others. A replica with half of the largest weight gets every second turn.
+//! each replica has its own permutation of the table's slots. In round-robin order, each replica takes the first free
+//! slot of its permutation. So the numbers of their slots differ by one at most, and an added or removed replica
+//! changes few slots of the others. A replica with half of the largest weight takes a slot in every second round.
 
 use crate::model::mix;
 

@@ -1,4 +1,7 @@
-//! The WireGuard mesh: each node's peers and their allowed IPs.
+//! The WireGuard mesh, in which each node has a tunnel to every other one: each node's peers and their allowed IPs.
+//!
+//! A *block* is a subnet of the overlay network that a node has claimed for its containers, like a pod CIDR. A *relay*
+//! is a node that forwards packets between two nodes without a direct path.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,7 +34,7 @@ pub struct Peer {
     pub key: PublicKey,
     /// The endpoints to try, the likeliest first.
     pub endpoints: Vec<SocketAddr>,
-    /// The endpoints that it announces itself.
+    /// The endpoints that it announces: those that it lists in its own record in the replicated state.
     pub announced_endpoints: Vec<SocketAddr>,
     /// Whether it is behind a NAT: others see it at another endpoint than it announces.
     pub behind_nat: bool,
@@ -63,7 +66,7 @@ pub struct Mesh {
 }
 
 impl Mesh {
-    /// The configuration of the node `me`. `unreachable`: members that cannot be relays now.
+    /// The configuration of the node `me`. `unreachable`: nodes that cannot be relays now.
     #[must_use]
     pub fn for_node(
         plan: &AddressPlan,

@@ -1,4 +1,4 @@
-//! A node's data for the mesh.
+//! What a node publishes about itself for the WireGuard mesh, the tunnels between all nodes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,13 +16,13 @@ pub struct MeshNode {
     pub id: NodeId,
     /// Its public key. `None`: it has not joined the mesh yet.
     pub key: Option<PublicKey>,
-    /// The endpoints that it announces, the likeliest first.
+    /// The endpoints (address and port) that it announces for its WireGuard device, the likeliest first.
     pub endpoints: Vec<SocketAddr>,
     /// The endpoints of its peers, as its WireGuard device sees them, if the peers do not announce these.
     pub observed_endpoints: BTreeMap<NodeId, SocketAddr>,
     /// The peers that are alive, but from which its device receives nothing.
     pub peers_without_direct_path: BTreeSet<NodeId>,
-    /// The blocks that it claims, with the time of the claim.
+    /// The blocks (subnets for its containers) that it claims, with the time of the claim.
     pub claims: BTreeMap<Ipv4Net, WallTime>,
 }
 

@@ -1,8 +1,10 @@
 //! The cluster's address plan: its ranges, and the addresses that are derived from ids.
 //!
 //! The addresses of nodes need no allocation: the cluster's id gives a unique local prefix (RFC 4193), and the node's id
-//! gives the rest. A container has an IPv4 address, which is allocated from the overlay, and an IPv6 address, which
-//! contains the IPv4 address.
+//! gives the rest. A container has an IPv4 address, which is allocated from the overlay network, and an IPv6 address,
+//! which contains the IPv4 address.
+//!
+//! The overlay is divided into *blocks* of equal size, which nodes claim for their containers, like pod CIDRs.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -151,7 +153,7 @@ impl AddressPlan {
         Ipv4Net::new_assert(address, self.node_prefix).trunc()
     }
 
-    /// Whether this is one of the plan's blocks. Claims of a member with another plan are ignored.
+    /// Whether this is one of the plan's blocks. Claims of a node with another plan are ignored.
     #[must_use]
     pub fn has_block(&self, block: Ipv4Net) -> bool {
         block.prefix_len() == self.node_prefix
@@ -159,7 +161,7 @@ impl AddressPlan {
             && self.overlay.contains(&block)
     }
 
-    /// A node's address in the mesh.
+    /// A node's address in the WireGuard mesh between the nodes.
     #[must_use]
     pub fn node_address(&self, node: NodeId) -> Ipv6Addr {
         let bits = self.subnet(NODE_SUBNET) | u128::from(hash64(b"fizz node address", node.0));

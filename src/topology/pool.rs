@@ -86,7 +86,8 @@ impl Pool {
         }
     }
 
-    /// The Maglev table of a node. `key_of`: what the table has for a backend.
+    /// A node's lookup table for Maglev consistent hashing: a connection's hash selects an entry. `key_of`: what the
+    /// table has for a backend.
     #[must_use]
     pub fn table<T: Copy>(&self, node: NodeId, key_of: impl Fn(&Backend) -> T) -> Vec<T> {
         maglev_slots(&self.weights_on(node), key_of)
@@ -175,13 +176,14 @@ struct CanarySplit<'a> {
 impl<'a> CanarySplit<'a> {
     /// The split of a service. `None`: all its replicas are equal.
     fn new(record: &'a ServiceRecord, spec: &ServiceSpec) -> Option<Self> {
-        let extension = &spec.extension;
-        let canaries = extension.canary.map_or(1, |count| count as usize);
+        let fizz_settings = &spec.extension;
+        let canaries = fizz_settings.canary.map_or(1, |count| count as usize);
         let (percent, canaries_max) = match record.rollout.stage {
             Stage::Done | Stage::Progressing => return None,
-            Stage::Canary => (extension.canary_weight?, usize::MAX),
-            // If the rollout was paused after the promotion, there are more new replicas than canaries, and no split.
-            Stage::Paused => (extension.canary_weight?, canaries),
+            Stage::Canary => (fizz_settings.canary_weight?, usize::MAX),
+            // If the rollout was paused after a user promoted the canaries, there are more new replicas than canaries,
+            // and no split.
+            Stage::Paused => (fizz_settings.canary_weight?, canaries),
             // During a rollback the failed version gets no new connections if it has no more replicas than there are
             // canaries, as the others can then carry the load.
             Stage::RollingBack => (0, canaries),
@@ -190,8 +192,8 @@ impl<'a> CanarySplit<'a> {
     }
 
     fn is_canary(&self, container: &ContainerRecord) -> bool {
-        let has_current_template = container.matches_template(&self.record.template);
-        has_current_template != (self.record.rollout.stage == Stage::RollingBack)
+        let runs_current_version = container.matches_template(&self.record.template);
+        runs_current_version != (self.record.rollout.stage == Stage::RollingBack)
     }
 }
 

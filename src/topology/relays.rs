@@ -1,8 +1,8 @@
-//! Relays for pairs of nodes that cannot reach each other directly.
+//! Relays: nodes that forward WireGuard packets between two nodes that cannot reach each other directly.
 //!
-//! Each node publishes the peers that its device [cannot reach](MeshNode::peers_without_direct_path). If one of two
-//! nodes cannot reach the other, as behind two NATs with address-dependent mapping (RFC 4787, 4.1), both use a relay
-//! that both reach. Every node computes the same relay from the cluster's state. Both ends must use the same one,
+//! Each node publishes the peers that its WireGuard device [cannot reach](MeshNode::peers_without_direct_path). If one
+//! of two nodes cannot reach the other, as behind two NATs with address-dependent mapping (RFC 4787, 4.1), both use a
+//! relay that both reach. Every node computes the same relay from the cluster's state. Both ends must use the same one,
 //! because a WireGuard device accepts a source address only from the peer that has it in its allowed IPs.
 
 use std::collections::{BTreeMap, BTreeSet};

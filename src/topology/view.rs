@@ -1,5 +1,7 @@
-//! One node's view of the topology, derived from the replicated state: its mesh, network isolation, published ports and DNS
-//! zone.
+//! One node's view of the topology, derived from the replicated state: its part of the WireGuard mesh between all
+//! nodes, network isolation, published ports and DNS zone.
+//!
+//! Containers get their addresses from *blocks*: subnets of the overlay network that their node has claimed.
 
 use std::{
     cmp::Reverse,
@@ -69,7 +71,7 @@ type AddressPrecedence = (bool, bool, bool, Reverse<ContainerId>);
 /// The nodes with their data for the mesh.
 #[must_use]
 pub fn mesh_nodes(state: &ClusterState) -> Vec<MeshNode> {
-    let members = state.nodes().iter().filter(|(id, _)| !state.has_left(**id));
+    let current_nodes = state.nodes().iter().filter(|(id, _)| !state.has_left(**id));
     let mesh_node = |(id, node): (&NodeId, &Arc<NodeRecord>)| {
         let Some(mesh) = &node.mesh else { return MeshNode::new(*id) };
         MeshNode {
@@ -81,7 +83,7 @@ pub fn mesh_nodes(state: &ClusterState) -> Vec<MeshNode> {
             claims: mesh.claims.clone(),
         }
     };
-    members.map(mesh_node).collect()
+    current_nodes.map(mesh_node).collect()
 }
 
 /// Whether a node is behind a NAT: others see it at another endpoint than it announces.
@@ -93,8 +95,8 @@ pub fn is_behind_nat(state: &ClusterState, node: NodeId) -> bool {
 }
 
 impl<'a> TopologyView<'a> {
-    /// The topology as node `me` sees it. `projects`: the specs of the deployments. `unreachable`: the members that
-    /// `me` does not reach.
+    /// The topology as node `me` sees it. `projects`: the specs of the deployments. `unreachable`: the nodes that `me`
+    /// does not reach.
     #[must_use]
     pub fn new(
         plan: AddressPlan,
@@ -279,7 +281,7 @@ impl<'a> TopologyView<'a> {
     pub fn zone_inputs(&self, order: AddressOrder) -> ZoneInputs {
         let local_query_sources =
             self.mesh.gateways.iter().map(IpNet::addr).chain([RESOLVER.into()]).collect();
-        let members = self.state.nodes().iter().filter(|(id, _)| !self.state.has_left(**id));
+        let current_nodes = self.state.nodes().iter().filter(|(id, _)| !self.state.has_left(**id));
         let host = |(id, node): (&NodeId, &Arc<NodeRecord>)| Host {
             id: *id,
             name: node.name.clone(),
@@ -291,7 +293,7 @@ impl<'a> TopologyView<'a> {
             ranges: vec![self.plan.overlay().into(), self.plan.cluster_ipv6_prefix().into()],
             order,
             internal_networks: self.internal_networks(),
-            hosts: members.filter(|(_, node)| node.mesh.is_some()).map(host).collect(),
+            hosts: current_nodes.filter(|(_, node)| node.mesh.is_some()).map(host).collect(),
             services: self.services(),
             replicas: self.replicas(),
         }

@@ -1,9 +1,11 @@
-//! Remembers empty answers about the cluster's names, so that search domains do not resolve them to foreign hosts.
+//! Remembers empty answers about the cluster's names, so that search domains do not resolve them to hosts outside the
+//! cluster.
 //!
 //! After an answer without records, with any response code, glibc, Go and c-ares try the same name in each domain of
-//! resolv.conf(5)'s `search`. If one of these domains has a wildcard record, a client would get the address of a foreign host
-//! instead of that of a restarting service. So a client that has just received an empty answer for a name also gets one for
-//! that name in its search domains. Queries of other clients may mean a host of that domain, and are resolved as usual.
+//! resolv.conf(5)'s `search`. If one of these domains has a wildcard record, a client would get the address of such a
+//! host instead of that of a restarting service. So a client that has just received an empty answer for a name also
+//! gets one for that name in its search domains. Queries of other clients may mean a host of that domain, and are
+//! resolved as usual.
 
 use std::{
     hash::{BuildHasher, RandomState},

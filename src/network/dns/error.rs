@@ -5,7 +5,8 @@ use std::{io, net::SocketAddr};
 /// Why the DNS server could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum DnsError {
-    /// No address is given.
+    /// No address is given. The server needs the node's address in the WireGuard mesh, and those of its containers'
+    /// gateways.
     #[error("can't serve DNS without an address; give the mesh's and the gateways'")]
     NoAddress,
     /// The unspecified address is given, by which hosts outside the cluster could send queries.

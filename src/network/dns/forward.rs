@@ -43,12 +43,12 @@ pub(super) struct Forwarder {
 }
 
 /// The permission to forward a query. It counts against the client's limit until it is dropped.
-pub(super) struct Ticket<'a> {
+pub(super) struct ForwardPermit<'a> {
     client: IpAddr,
     forwarder: &'a Forwarder,
 }
 
-impl Drop for Ticket<'_> {
+impl Drop for ForwardPermit<'_> {
     fn drop(&mut self) {
         lock(&self.forwarder.limits).release(self.client);
     }
@@ -78,7 +78,8 @@ impl Forwarder {
         }
     }
 
-    /// Whether a query is a loop probe of this server that an upstream has forwarded back.
+    /// Whether a query is a loop probe: one that this server has sent to detect a forwarding loop, and that an upstream
+    /// has forwarded back.
     pub(super) fn is_own_probe(&self, name: &DnsName) -> bool {
         self.upstreams.is_own_probe(name)
     }
@@ -89,9 +90,9 @@ impl Forwarder {
     }
 
     /// Admits a query for forwarding, or returns the response code that refuses it.
-    pub(super) fn admit(&self, client: IpAddr) -> Result<Ticket<'_>, ResponseCode> {
+    pub(super) fn admit(&self, client: IpAddr) -> Result<ForwardPermit<'_>, ResponseCode> {
         match lock(&self.limits).acquire(client, self.now()) {
-            Ok(()) => Ok(Ticket { client, forwarder: self }),
+            Ok(()) => Ok(ForwardPermit { client, forwarder: self }),
             Err(Refusal::ClientLimit) => Err(ResponseCode::Refused),
             Err(Refusal::TotalLimit) => Err(ResponseCode::ServFail),
         }

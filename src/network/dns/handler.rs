@@ -1,4 +1,4 @@
-//! Decides how a query is answered, over UDP and TCP alike.
+//! Decides how a DNS query is answered, over UDP and TCP alike.
 
 use std::{
     hash::{BuildHasher, RandomState},
@@ -14,7 +14,7 @@ use ipnet::IpNet;
 
 use super::{
     empty_answers::EmptyAnswers,
-    forward::{Forwarder, Ticket},
+    forward::{ForwardPermit, Forwarder},
     message::{self, Parsed, Request, Response},
 };
 use crate::topology::zone::{Answer, DnsName, Question, RecordKind, Resolvers, SoaZone, Zone};
@@ -135,7 +135,7 @@ impl QueryHandler {
         }
         let client = zone.client_id(source).unwrap_or(source);
         match self.forwarder.admit(client) {
-            Ok(ticket) => MessageAction::Forward(request, resolvers, ticket),
+            Ok(permit) => MessageAction::Forward(request, resolvers, permit),
             Err(code) => MessageAction::Reply(request.encode(&Response::empty(code))),
         }
     }
@@ -145,10 +145,10 @@ impl QueryHandler {
         &self,
         request: Request,
         resolvers: Resolvers,
-        ticket: Ticket<'_>,
+        permit: ForwardPermit<'_>,
     ) -> Vec<u8> {
         let response = self.forwarder.forward(&request, &resolvers).await;
-        drop(ticket);
+        drop(permit);
         request.encode(&response)
     }
 }
@@ -160,5 +160,5 @@ pub(super) enum MessageAction<'a> {
     /// Send this reply.
     Reply(Vec<u8>),
     /// Forward the query, and send the reply.
-    Forward(Request, Resolvers, Ticket<'a>),
+    Forward(Request, Resolvers, ForwardPermit<'a>),
 }

@@ -1,4 +1,4 @@
-//! Limits the forwarded queries of each client, by a token bucket, and the pending ones of all clients together.
+//! Limits the forwarded DNS queries of each client, by a token bucket, and the pending ones of all clients together.
 
 use std::{collections::BTreeMap, net::IpAddr};
 

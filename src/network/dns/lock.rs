@@ -1,4 +1,4 @@
-//! Locks the server's shared tables.
+//! Locks the DNS server's shared tables.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

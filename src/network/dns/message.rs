@@ -79,7 +79,7 @@ impl Response {
         }
     }
 
-    /// Rotates the addresses, so that each comes first in turn. Most clients use the first address, and a truncated
+    /// Rotates the addresses, so that each is first equally often. Most clients use the first address, and a truncated
     /// response has only the first ones.
     pub(super) fn rotate_addresses(mut self, rotation: usize) -> Self {
         let is_address = |record: &Record| matches!(record.data, RData::A(_) | RData::AAAA(_));
@@ -135,12 +135,13 @@ pub(super) fn parse(bytes: &[u8], bytes_max: usize) -> Parsed {
         bytes_max,
         query,
     };
-    let is_transfer = [RecordType::AXFR, RecordType::IXFR].contains(&request.query.query_type());
+    let is_zone_transfer =
+        [RecordType::AXFR, RecordType::IXFR].contains(&request.query.query_type());
     let refusal_code = if edns.is_some_and(|edns| edns.version() != 0) {
         Some(ResponseCode::BADVERS)
     } else {
         let is_other_class = request.query.query_class() != DNSClass::IN;
-        (is_transfer || is_other_class).then_some(ResponseCode::Refused)
+        (is_zone_transfer || is_other_class).then_some(ResponseCode::Refused)
     };
     match refusal_code {
         Some(code) => Parsed::Error(request.encode(&Response::empty(code))),

@@ -1,5 +1,5 @@
-//! The DNS server of a node: answers from the zone, and forwards all other queries to the host's resolvers, or to those that
-//! the client's service configures.
+//! The DNS server of a node: answers from the cluster's zone, `fizz.internal`, and forwards all other queries to the
+//! host's resolvers, or to those that the client's service configures.
 //!
 //! The server is a single future over given sockets, which the daemon runs. Dropping it stops everything. Queries about the
 //! cluster's names are answered at once from the current [`Zone`]. Others are forwarded, with a limit for each client and for
@@ -52,7 +52,8 @@ use handler::QueryHandler;
 pub struct Config {
     /// The sockets on which it listens.
     pub sockets: Sockets,
-    /// The ranges of the clients that get answers, beside loopback addresses: the overlay and the mesh.
+    /// The ranges of the clients that get answers, beside loopback addresses: those of the cluster's containers and
+    /// nodes.
     pub clients: Vec<IpNet>,
     /// The host's list of resolvers (resolv.conf(5)).
     pub resolv_conf: PathBuf,

@@ -1,4 +1,5 @@
-//! Answers queries over TCP: each follows its length, and they are answered one after the other (RFC 1035, 4.2.2; RFC 7766).
+//! Answers DNS queries over TCP: each has a length prefix, and they are answered one after the other (RFC 1035, 4.2.2;
+//! RFC 7766).
 
 use std::{collections::BTreeMap, io, net::IpAddr, time::Duration};
 
@@ -85,8 +86,8 @@ async fn serve_connection(
         let reply = match handler.handle(&query, client, u16::MAX.into()) {
             MessageAction::Drop => return Ok(()),
             MessageAction::Reply(reply) => reply,
-            MessageAction::Forward(request, resolvers, ticket) => {
-                handler.forward_and_reply(request, resolvers, ticket).await
+            MessageAction::Forward(request, resolvers, permit) => {
+                handler.forward_and_reply(request, resolvers, permit).await
             }
         };
         let Ok(length) = u16::try_from(reply.len()) else { return Ok(()) };

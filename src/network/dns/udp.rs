@@ -1,4 +1,4 @@
-//! Answers queries over UDP.
+//! Answers DNS queries over UDP.
 
 use std::{io, time::Duration};
 
@@ -52,9 +52,9 @@ pub(super) async fn serve(handler: &QueryHandler, socket: &UdpSocket) {
             match handler.handle(&bytes[..length], client.ip(), DATAGRAM_BYTES_MAX) {
                 MessageAction::Drop => {}
                 MessageAction::Reply(reply) => send_reply(socket, reply, client),
-                // The tickets limit the number of these futures.
-                MessageAction::Forward(request, resolvers, ticket) => forwarded.push(async move {
-                    (client, handler.forward_and_reply(request, resolvers, ticket).await)
+                // Each forwarded query holds a permit, which limits the number of these futures.
+                MessageAction::Forward(request, resolvers, permit) => forwarded.push(async move {
+                    (client, handler.forward_and_reply(request, resolvers, permit).await)
                 }),
             }
         }

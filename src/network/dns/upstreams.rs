@@ -80,7 +80,7 @@ pub(super) struct Upstreams {
     /// The resolvers that services configure, created on demand.
     service_upstreams: Mutex<BTreeMap<IpAddr, Arc<Upstream>>>,
     /// The last content of the file, and the looping resolvers.
-    list: Arc<Mutex<List>>,
+    list: Arc<Mutex<ResolverList>>,
     /// The loop probes that were sent and have not come back.
     probes: Mutex<BTreeMap<DnsName, Arc<Notify>>>,
 }
@@ -94,7 +94,7 @@ struct Upstream {
 }
 
 #[derive(Debug, Default)]
-struct List {
+struct ResolverList {
     content: Option<Vec<u8>>,
     looping: BTreeSet<IpAddr>,
     probed: Option<Instant>,
@@ -102,7 +102,7 @@ struct List {
 
 /// The resolvers that forward queries back to a server, by its last check.
 #[derive(Clone, Debug)]
-pub struct LoopingResolvers(Arc<Mutex<List>>);
+pub struct LoopingResolvers(Arc<Mutex<ResolverList>>);
 
 impl LoopingResolvers {
     /// The present set.
@@ -217,7 +217,7 @@ impl Upstreams {
             let is_new = lock(&self.list).content.as_deref() != Some(&content);
             if is_new {
                 let mut list = lock(&self.list);
-                *list = List { content: Some(content), ..List::default() };
+                *list = ResolverList { content: Some(content), ..ResolverList::default() };
                 self.apply(&list);
                 return;
             }
@@ -286,7 +286,7 @@ impl Upstreams {
     }
 
     /// Uses the listed resolvers that do not forward queries back to this server.
-    fn apply(&self, list: &List) {
+    fn apply(&self, list: &ResolverList) {
         let content = list.content.as_deref().unwrap_or_default();
         *lock(&self.search_domains) = parse_search_domains(content).into();
         let usable = self.usable(content);

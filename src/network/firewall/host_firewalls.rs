@@ -1,5 +1,5 @@
-//! The host's other firewalls: iptables(8) and firewalld(1). They need rules that accept the mesh's packets, as a packet
-//! passes only if no table drops it.
+//! The host's other firewalls: iptables(8) and firewalld(1). They need rules that accept the packets of the mesh (the
+//! WireGuard network between the nodes), as a packet passes only if no table drops it.
 
 use super::{FirewallError, run};
 use crate::network::dns;
@@ -8,7 +8,8 @@ use tracing::warn;
 /// Adds rules to the host's other firewalls that accept the traffic of the containers' and the mesh's links, and the
 /// containers' DNS queries to their node. Docker drops forwarded packets, and a distribution's firewall also those to
 /// the host. Without iptables there is no such firewall. If iptables fails, as beside tables that it cannot read, `fizz
-/// doctor` reports the rule that drops the traffic. `link_prefix`: that of the containers' links. `mesh`: the mesh's device.
+/// doctor` reports the rule that drops the traffic. `link_prefix`: that of the containers' links. `mesh`: the name of
+/// the WireGuard device.
 pub async fn accept_in_host_firewalls(link_prefix: &str, mesh: &str) {
     for program in ["iptables", "ip6tables"] {
         match accept_in_iptables(program, link_prefix, mesh).await {

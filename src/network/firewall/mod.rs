@@ -1,7 +1,7 @@
 //! Network isolation and published ports as nftables(8) rules.
 //!
-//! The table `fizz` belongs to this node alone, and is replaced as a whole in one transaction of the kernel. So there is no
-//! moment without it, and open connections continue. A packet passes only if no other table drops it, such as Docker's.
+//! The table `fizz` belongs to this node alone, and is replaced as a whole in one transaction of the kernel. So it is
+//! never missing, and open connections continue. A packet passes only if no other table drops it, such as Docker's.
 
 mod host_firewalls;
 mod presence;
@@ -16,7 +16,7 @@ pub use presence::{generation, table_exists};
 pub use rules::Rules;
 
 /// The longest wait for a program: `nft` may wait for another process that changes tables, and `firewall-cmd` for its daemon.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
+const PROGRAM_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why a firewall program failed.
 #[derive(Debug, thiserror::Error)]
@@ -88,9 +88,9 @@ async fn run(
         // If the program exits early, its error output says why.
         drop(stdin.write_all(input.as_bytes()).await);
     }
-    let output = timeout(ANSWER_MAX, child.wait_with_output()).await;
+    let output = timeout(PROGRAM_TIMEOUT, child.wait_with_output()).await;
     let Ok(output) = output else {
-        let message = format!("no answer in {} s", ANSWER_MAX.as_secs());
+        let message = format!("no answer in {} s", PROGRAM_TIMEOUT.as_secs());
         return Err(FirewallError::Refused { program, message });
     };
     let output = output.map_err(program_error)?;

@@ -1,5 +1,5 @@
-//! Checks whether this node's table still exists, and whether any table has changed: loading another ruleset (`flush
-//! ruleset`) removes it, and another firewall that starts may drop the mesh's packets.
+//! Checks whether this node's nftables table, `fizz`, still exists, and whether any table has changed: loading another
+//! ruleset (`flush ruleset`) removes it, and another firewall that starts may drop the packets between nodes.
 //!
 //! The kernel is asked directly over netlink (`include/uapi/linux/netfilter/nf_tables.h`). That is cheap enough to be
 //! done often.

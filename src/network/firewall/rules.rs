@@ -1,4 +1,7 @@
-//! Generates the nftables rules from the topology. Pure.
+//! Generates the nftables rules of a node from the cluster's network topology, without any I/O.
+//!
+//! The *mesh* is the WireGuard network between the nodes. *Members* are the nodes of the cluster, whose daemons talk to
+//! each other on ports that containers must not reach.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,13 +21,13 @@ use crate::{
 /// The input of the rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rules {
-    /// The address plan of the cluster.
+    /// The address ranges of the cluster.
     pub plan: AddressPlan,
     /// This node.
     pub me: NodeId,
     /// The prefix of the names of the containers' links. No other link has it.
     pub link_prefix: &'static str,
-    /// The mesh's device.
+    /// The name of the WireGuard device.
     pub mesh: String,
     /// The link that has this node's addresses as its containers' gateway.
     pub gateway_link: String,
@@ -275,8 +278,8 @@ impl Rules {
         let mut text = String::new();
         let network_indexes: BTreeMap<&NetworkName, usize> =
             self.isolation.networks.keys().enumerate().map(|(index, name)| (name, index)).collect();
-        for (index, members) in self.isolation.networks.values().enumerate() {
-            self.write_sets(&mut text, &format!("net{index}_"), members.iter().copied());
+        for (index, containers) in self.isolation.networks.values().enumerate() {
+            self.write_sets(&mut text, &format!("net{index}_"), containers.iter().copied());
         }
         text += &self.gateways();
         self.write_sets(&mut text, "internal", self.isolation.internal_only.iter().copied());
@@ -353,11 +356,11 @@ impl Rules {
         &self,
         text: &mut String,
         name: &str,
-        members: impl Iterator<Item = Ipv4Addr> + Clone,
+        addresses: impl Iterator<Item = Ipv4Addr> + Clone,
     ) {
         let v6_elements =
-            elements(members.clone().map(|address| self.plan.v6(address).to_string()));
-        let v4_elements = elements(members.map(|address| address.to_string()));
+            elements(addresses.clone().map(|address| self.plan.v6(address).to_string()));
+        let v4_elements = elements(addresses.map(|address| address.to_string()));
         let _ = writeln!(text, "  set {name}4 {{ type ipv4_addr; {v4_elements} }}");
         let _ = writeln!(text, "  set {name}6 {{ type ipv6_addr; {v6_elements} }}");
     }
@@ -451,17 +454,19 @@ impl Rules {
                 if ipv6 { self.plan.v6(address).into() } else { IpAddr::V4(address) }
             };
             let backends = active.iter().filter(|backend| backend.ipv6 || !ipv6).enumerate();
-            let targets = backends.map(|(slot, backend)| {
-                format!("{slot} : {} . {}", address(backend.address), backend.port)
+            let targets = backends.map(|(position, backend)| {
+                format!("{position} : {} . {}", address(backend.address), backend.port)
             });
             let targets: Vec<String> = targets.collect();
             let action = match targets.len() {
                 // Without backends, the kernel rejects the connection.
                 0 => "return".to_owned(),
-                slots if pool.affinity => {
-                    format!("dnat {family} to jhash {family} saddr mod {slots} seed {SEED:#x} map ")
+                target_count if pool.affinity => {
+                    format!(
+                        "dnat {family} to jhash {family} saddr mod {target_count} seed {SEED:#x} map "
+                    )
                 }
-                slots => format!("dnat {family} to numgen inc mod {slots} map "),
+                target_count => format!("dnat {family} to numgen inc mod {target_count} map "),
             };
             let targets = if targets.is_empty() { String::new() } else { list(targets.iter()) };
             let _ = writeln!(
@@ -474,14 +479,14 @@ impl Rules {
 }
 
 /// The elements of a set; empty sets have no `elements`.
-fn elements(members: impl Iterator<Item = String>) -> String {
-    let members: Vec<String> = members.collect();
-    if members.is_empty() {
+fn elements(items: impl Iterator<Item = String>) -> String {
+    let items: Vec<String> = items.collect();
+    if items.is_empty() {
         return String::new();
     }
-    format!("elements = {{ {} }};", members.join(", "))
+    format!("elements = {{ {} }};", items.join(", "))
 }
 
-fn list<T: ToString>(members: impl Iterator<Item = T>) -> String {
-    format!("{{ {} }}", members.map(|member| member.to_string()).collect::<Vec<_>>().join(", "))
+fn list<T: ToString>(items: impl Iterator<Item = T>) -> String {
+    format!("{{ {} }}", items.map(|item| item.to_string()).collect::<Vec<_>>().join(", "))
 }

@@ -1,4 +1,7 @@
-//! Computes the desired contents of the eBPF maps. Pure.
+//! Computes the desired contents of the maps of the eBPF load balancer for published ports, without any I/O.
+//!
+//! A *frontend* is a published port, a *backend* is a port of a replica, and a *pool* is the backends of a frontend. A
+//! pool's *table* is its lookup table for Maglev consistent hashing.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,13 +27,13 @@ use crate::{
 /// The desired ingress configuration of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DesiredIngress {
-    /// The address plan of the cluster.
+    /// The address ranges of the cluster.
     pub plan: AddressPlan,
     /// This node.
     pub me: NodeId,
     /// The cookie of the host's network namespace.
     pub host_netns_cookie: u64,
-    /// The index and the MTU of the mesh's device.
+    /// The index and the MTU of the WireGuard device of the mesh between the nodes.
     pub mesh: (u32, u32),
     /// The gateways of all nodes: their addresses in the mesh, between which packets are encapsulated.
     pub gateways: BTreeMap<NodeId, BTreeSet<Ipv4Addr>>,
@@ -189,11 +192,12 @@ impl DesiredMaps {
             pool_indexes[usize::from(v6)] = Some(pool_index);
         }
         let draining = pool.draining.iter().map(|backend| (backend, false));
-        for (replica, is_open) in draining.chain(pool.active.iter().map(|backend| (backend, true)))
+        for (replica, is_active) in
+            draining.chain(pool.active.iter().map(|backend| (backend, true)))
         {
             let Some(backend) = map_entry(replica) else { continue };
             for (v6, flag) in [(false, 0), (true, V6)] {
-                let serves = |client| is_open && uses_ipv6(replica, client) == v6;
+                let serves = |client| is_active && uses_ipv6(replica, client) == v6;
                 let pool_for =
                     |client| pool_indexes[usize::from(client)].filter(|_| serves(client));
                 let pool = pool_for(false).or_else(|| pool_for(true));

@@ -1,4 +1,4 @@
-//! Errors of ingress in the kernel.
+//! Errors of ingress, the eBPF load balancer for published ports.
 
 use std::{io, path::PathBuf};
 

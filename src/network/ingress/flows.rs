@@ -1,4 +1,5 @@
-//! The connection tracking table. The eBPF programs add flows to it; the daemon counts them and removes obsolete ones.
+//! The connection tracking table of the load balancer for published ports. The eBPF programs add flows to it; the
+//! daemon counts them and removes obsolete ones.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,5 +1,9 @@
 //! The keys and values of the eBPF maps, as `ebpf/layout.h` declares them. The loader compares their sizes with those in
 //! the compiled programs.
+//!
+//! The maps belong to the load balancer for published ports. A *frontend* is a published port, a *backend* is a port of
+//! a replica, and a *pool* is the backends of a frontend. A backend that fails a connection is *ejected* from its pool.
+//! The *mesh* is the WireGuard network between the nodes, and a node's *gateway* is its IPv4 address there.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -119,13 +123,15 @@ pub(super) struct BackendKey {
     pub(super) v6: u8,
 }
 
-/// A value of [`BackendState::health`]. All values except this and `REFUSED` mean `SILENT`.
+/// A value of [`BackendState::health`]. All values except this and `REFUSED` mean `SILENT`: the backend did not answer
+/// a connection in time.
 pub(super) const HEALTHY: u32 = 0;
 
 /// The backend refused a connection, or has stopped listening.
 pub(super) const REFUSED: u32 = 1;
 
-/// Why packets were dropped, in the order of `enum drop`.
+/// Why packets were dropped, in the order of `enum drop`. `stray`: a reply of no known connection. `stranger`: a packet
+/// from the mesh that no node has sent, or that is for no backend.
 pub(super) const DROPS: [&str; 8] = [
     "malformed",
     "not_allowed",

@@ -1,7 +1,10 @@
-//! The eBPF maps: read once at the start, then updated by their differences.
+//! The eBPF maps of the load balancer for published ports: read once at the start, then updated by their differences.
 //!
 //! Backends are added before their frontend and removed after it, so that no packet is ever routed to a missing
 //! backend.
+//!
+//! A *frontend* is a published port, a *backend* is a port of a replica, and a *pool* is the backends of a frontend.
+//! The eBPF programs *eject* a backend from its pool when it fails a connection.
 
 use std::{
     borrow::BorrowMut,
@@ -51,7 +54,7 @@ pub(super) struct Maps {
     pub(super) flows: Flows,
     /// `locals`: the node's own addresses.
     local_addresses: HashMap<MapData, Address, u32>,
-    /// `peers`: the gateways of all nodes.
+    /// `peers`: the gateways of all nodes, which are their own addresses in the overlay network.
     gateways: HashMap<MapData, u32, u32>,
     /// `ends`: the address of the container behind each link.
     container_by_link: HashMap<MapData, u32, u32>,
@@ -329,12 +332,12 @@ impl Maps {
 /// The backends whose source ranges have become narrower.
 fn newly_restricted(old: &DesiredMaps, new: &DesiredMaps) -> BTreeSet<u32> {
     let ranges = old.ranges.difference(&new.ranges).map(|range| range.1.pool);
-    let was_open =
+    let was_unrestricted =
         |key| old.frontends.get(key).is_some_and(|frontend| frontend.flags & SOURCE_RANGES == 0);
     let limited = new
         .frontends
         .iter()
-        .filter(|(key, frontend)| frontend.flags & SOURCE_RANGES != 0 && was_open(key));
+        .filter(|(key, frontend)| frontend.flags & SOURCE_RANGES != 0 && was_unrestricted(key));
     let pools: BTreeSet<u32> = ranges.chain(limited.map(|pair| pair.1.pool)).collect();
     new.backends
         .iter()

@@ -29,7 +29,7 @@ pub use programs::{AttachPoint, Role};
 
 use crate::{model::spec::Protocol, topology::PublishedPort};
 
-/// A replica's port that the programs have ejected after a failed connection.
+/// A replica's port that the programs have ejected (taken out of load balancing) after a failed connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FailedBackend {
     /// Its address and port.
@@ -127,7 +127,7 @@ impl Ingress {
     }
 
     /// Runs the program for a link of this role on a packet without sending it. Returns the verdict and the rewritten
-    /// packet. The programs of the mesh's device are not supported, as its packets have no Ethernet header.
+    /// packet. The programs of the WireGuard device are not supported, as its packets have no Ethernet header.
     pub fn run(
         &mut self,
         role: Role,
@@ -200,7 +200,7 @@ impl Ingress {
         Ok(layout::DROPS.into_iter().zip(counts).collect())
     }
 
-    /// Returns an ejected backend to its pool.
+    /// Puts an ejected backend back into its pool, the backends of its published port.
     pub fn restore(&mut self, backend: &FailedBackend) -> Result<(), IngressError> {
         self.maps.restore(backend.index, backend.pool)
     }

@@ -1,4 +1,5 @@
-//! Loads the eBPF programs, attaches them, and pins them, so that they continue without the daemon.
+//! Loads the eBPF programs that load-balance published ports, attaches them, and pins them, so that they continue
+//! without the daemon.
 //!
 //! The pins are below `/sys/fs/bpf/fizz/v1` (BPF's file system: bpf(2)): each map by its name, and each attachment of a
 //! program (a BPF link) as `links/PROGRAM-INDEX`, or `links/PROGRAM` if it is not at a network link. A daemon that
@@ -55,7 +56,7 @@ const SOCKET_PROGRAMS: [&str; 10] = [
 /// The program that traces listening sockets, and its attach point in the kernel.
 const LISTENER_PROGRAM: (&str, &str) = ("on_socket_state", "inet_sock_set_state");
 
-/// The priority and the handle by which this daemon recognises its own filters.
+/// The priority and the handle by which this daemon recognises its own tc filters.
 const FILTER: (u16, TcHandle) = (0xf122, TcHandle::new(0, 0xf122));
 
 /// The size of a classifier's context (`struct __sk_buff` of linux/bpf.h), and the offset of `ifindex` in it.
@@ -74,7 +75,7 @@ pub enum Role {
     OutsideL3,
     /// The node's end of a container's veth pair.
     Container,
-    /// The mesh's device.
+    /// The WireGuard device of the mesh between the nodes.
     Mesh,
 }
 

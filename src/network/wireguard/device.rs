@@ -1,4 +1,4 @@
-//! The desired configuration of a device, and the status of its peers.
+//! The desired configuration of a WireGuard device, and the status of its peers.
 
 use std::{collections::BTreeSet, net::SocketAddr};
 
@@ -21,7 +21,7 @@ pub struct DesiredDevice<'a> {
     pub port: u16,
     /// The MTU: the network's, without the 80 bytes that WireGuard and IPv6 need.
     pub mtu: u32,
-    /// Its peers, addresses and routes.
+    /// This node's part of the mesh between all nodes: its peers, addresses and routes.
     pub mesh: &'a Mesh,
     /// The interval of WireGuard's persistent keepalives in seconds, which keep the path through NATs and firewalls open. 0
     /// disables them, and 25 is usual.
@@ -36,7 +36,7 @@ pub struct PeerStatus {
     /// The source of its last packet, or the endpoint that was set.
     pub endpoint: Option<SocketAddr>,
     /// The time of the last completed handshake. A device may forget it after 180 s, as the session is then too old to be used
-    /// (the paper, section 6.1).
+    /// (the WireGuard paper, section 6.1).
     pub handshake: Option<WallTime>,
     /// The number of bytes received from the peer.
     pub received_bytes: u64,

@@ -1,8 +1,10 @@
-//! Computes the changes that bring a device to its desired configuration.
+//! Computes the changes that bring a WireGuard device to its desired configuration.
 //!
-//! WireGuard's routing is a table from prefixes to peers (the paper, section 2): a prefix that is given to a second
-//! peer is removed from the first without an error. So all removals come before the additions, and no prefix is ever
-//! assigned to two peers. Only differences are sent, as replacing all peers would end their sessions.
+//! WireGuard's routing is a table from prefixes to peers (the WireGuard paper, section 2): a prefix that is given to a
+//! second peer is removed from the first without an error. So all removals come before the additions, and no prefix is
+//! ever assigned to two peers. Only differences are sent, as replacing all peers would end their sessions.
+//!
+//! The desired peers come from `mesh`, this node's part of the WireGuard network between all nodes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! A node's private key in the mesh: an X25519 key (RFC 7748), as WireGuard uses (the paper, section 5.4.1).
+//! A node's private WireGuard key: an X25519 key (RFC 7748; the WireGuard paper, section 5.4.1).
 
 use std::fmt;
 

@@ -1,5 +1,5 @@
-//! The mesh device: WireGuard (Donenfeld, "WireGuard: Next Generation Kernel Network Tunnel", NDSS 2017)
-//! between a node and all others.
+//! The network device of the mesh, which is WireGuard (Donenfeld, "WireGuard: Next Generation Kernel Network Tunnel",
+//! NDSS 2017) between a node and all others.
 //!
 //! There are two implementations. The kernel's is configured over [generic netlink](genetlink). Where the kernel has
 //! none, a [process] of this binary handles the packets of a TUN device, and is configured over its [socket](uapi). It

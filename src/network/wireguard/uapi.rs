@@ -1,5 +1,5 @@
-//! The text protocol by which a device in a process is configured: both sides of WireGuard's cross-platform userspace
-//! protocol (<https://www.wireguard.com/xplatform/#configuration-protocol>).
+//! The text protocol by which a userspace WireGuard device is configured: both sides of WireGuard's cross-platform
+//! userspace protocol (<https://www.wireguard.com/xplatform/#configuration-protocol>).
 //!
 //! A request and its response are lines of `key=value` that end with an empty line. One thing differs from other
 //! implementations: the response to `get=1` has `own_public_key` instead of `private_key`, so that no secret can leak by it.

@@ -1,4 +1,7 @@
-//! WireGuard devices in processes, from the daemon's side: starts a device's process, finds a running one, and configures it.
+//! Userspace WireGuard devices, each run by a separate process. This is the daemon's side: it starts a device's
+//! process, finds a running one, and configures it.
+//!
+//! Messages call it the mesh device: it connects this node to all others.
 
 use std::{
     fs::{self, DirBuilder, File, OpenOptions},
@@ -30,7 +33,7 @@ use crate::network::{
     links::{self, LinkKind},
 };
 
-/// The largest MTU: gotatun's buffers have 4,096 bytes, which include its own header.
+/// The largest MTU: the buffers of `gotatun`, the WireGuard library, have 4,096 bytes, which include its own header.
 pub(super) const MTU_MAX: u32 = 4_000;
 
 /// How long a response may take. A process that does not respond is killed, and its tunnel with it. So this is long enough

@@ -1,4 +1,4 @@
-//! Answers questions from a zone.
+//! Answers DNS questions from the cluster's zone, `fizz.internal`. What a client may resolve depends on its networks.
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
@@ -11,13 +11,14 @@ use super::{
 };
 use crate::model::NodeId;
 
-/// The priority in SRV records of replicas on other nodes, if near ones come first.
+/// The priority in SRV records of replicas on other nodes, if those on the client's own node (the near ones) come
+/// first.
 const FAR_PRIORITY: u16 = 10;
 
 /// The client that sent a query.
 #[derive(Clone, Copy)]
 pub(super) enum Client {
-    /// A member of the cluster, which sees everything.
+    /// A node of the cluster, which sees everything.
     Host,
     Container(usize),
 }
@@ -28,7 +29,7 @@ pub(super) fn identify_client(zone: &Zone, address: IpAddr) -> Option<Client> {
         return Some(Client::Host);
     }
     match zone.address_owners.get(&address)? {
-        Owner::Member(_) | Owner::ThisNode => Some(Client::Host),
+        Owner::Node(_) | Owner::ThisNode => Some(Client::Host),
         Owner::Container(replica) => Some(Client::Container(*replica)),
         Owner::Disputed => None,
     }
@@ -199,7 +200,7 @@ impl ClientView<'_> {
                 });
                 is_visible.then(|| Arc::clone(&container.reverse))
             }
-            Some(Owner::Member(number)) => self.zone.hosts[*number].fqdn.clone(),
+            Some(Owner::Node(number)) => self.zone.hosts[*number].fqdn.clone(),
             Some(Owner::ThisNode | Owner::Disputed) | None => None,
         };
         match name {
@@ -303,18 +304,18 @@ impl ClientView<'_> {
     fn unready_client_in(&self, replica_set: ReplicaSet) -> Option<ReadyReplica> {
         let Client::Container(replica) = self.client else { return None };
         let client = Some(&self.zone.replicas[replica]).filter(|client| !client.ready)?;
-        let is_member = match replica_set {
-            // A one-off container has no full name, and is no replica of its service.
+        let is_in_set = match replica_set {
+            // A one-off container (of `fizz run`) has no full name, and is no replica of its service.
             ReplicaSet::Service(service) | ReplicaSet::Alias(service, _) => {
                 client.service == Some(service) && client.fqdn.is_some()
             }
             ReplicaSet::Replica(other) => other == replica,
         };
-        let (_, addresses) = client.addresses.first().filter(|_| is_member)?;
+        let (_, addresses) = client.addresses.first().filter(|_| is_in_set)?;
         Some(ReadyReplica { replica, node: client.node, addresses: addresses.published() })
     }
 
-    /// Rotates the items, so that each comes first in turn. Near ones come before the others if that is configured.
+    /// Rotates the items, so that each is first equally often. Near ones come before the others if that is configured.
     fn sort_and_rotate<T>(&self, items: &mut [T], node: impl Fn(&T) -> NodeId) {
         items.sort_by_key(|item| !self.is_near(node(item)));
         let near_count = items.partition_point(|item| self.is_near(node(item)));

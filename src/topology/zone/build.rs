@@ -1,4 +1,4 @@
-//! Builds a zone from its inputs.
+//! Builds the cluster's DNS zone, `fizz.internal` ("the domain"), from the nodes, services and containers.
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map},
@@ -63,7 +63,7 @@ impl<'a> Builder<'a> {
                 host.addresses.iter().map(IpAddr::to_canonical).collect();
             self.zone
                 .address_owners
-                .extend(addresses.iter().map(|address| (*address, Owner::Member(index))));
+                .extend(addresses.iter().map(|address| (*address, Owner::Node(index))));
             self.zone.hosts.push(HostEntry { fqdn, addresses });
         }
     }
@@ -171,6 +171,7 @@ impl<'a> Builder<'a> {
                 replica.networks.keys().all(|network| inputs.internal_networks.contains(network));
             let service = self.services.get(&replica.key).copied();
             let mut fqdn = None;
+            // The slot is the replica's number. Containers of `fizz run` have none.
             if let Some(slot) = replica.slot {
                 let name = format!("{slot}.{}", name_in_domain(&replica.key));
                 fqdn = self.fqdn(&name);

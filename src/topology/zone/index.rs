@@ -1,4 +1,4 @@
-//! The data of a zone, indexed by names and addresses.
+//! The data of the cluster's DNS zone, `fizz.internal` ("the domain"), indexed by names and addresses.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -45,7 +45,7 @@ pub(super) struct ContainerEntry {
     pub(super) service: Option<usize>,
     /// The addresses on each network.
     pub(super) addresses: Vec<(NetworkIndex, Addresses)>,
-    /// Whether all its networks are internal.
+    /// Whether all its networks are `internal: true`, without external connectivity.
     pub(super) internal_only: bool,
     /// Whether others find it: it is reachable, and healthy or a starting replica of a service without healthy ones.
     pub(super) ready: bool,
@@ -60,7 +60,7 @@ pub(super) struct ContainerEntry {
 pub(super) struct ServiceEntry {
     /// The ready replicas on each network.
     pub(super) ready: BTreeMap<NetworkIndex, Vec<ReadyReplica>>,
-    /// The services by the links that its own containers can resolve.
+    /// The services by the names of Compose's `links`, which its own containers can resolve.
     pub(super) links: BTreeMap<Box<str>, usize>,
     pub(super) resolvers: Option<Arc<[IpAddr]>>,
     pub(super) search_domains: Vec<DnsName>,
@@ -105,7 +105,7 @@ pub(super) enum NameTarget {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Owner {
     Container(usize),
-    Member(usize),
+    Node(usize),
     /// This node, by an address without a name.
     ThisNode,
     /// Several containers have this address in the replicated state. None of them gets answers until that is resolved.

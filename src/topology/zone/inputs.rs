@@ -1,4 +1,4 @@
-//! The inputs of a zone: services, containers and nodes.
+//! The inputs of the cluster's DNS zone: services, containers and nodes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,7 +29,7 @@ pub struct ZoneInputs {
     /// The internal networks. A client that is only on these gets no answers from outside the cluster, as DNS could carry
     /// data out.
     pub internal_networks: BTreeSet<NetworkName>,
-    /// The members of the cluster.
+    /// The nodes of the cluster.
     pub hosts: Vec<Host>,
     /// The deployed services, even those without a running container.
     pub services: Vec<Service>,
@@ -40,21 +40,21 @@ pub struct ZoneInputs {
 /// The order of a service's addresses in answers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AddressOrder {
-    /// The addresses are rotated, so that each comes first in turn.
+    /// The addresses are rotated, so that each is first equally often.
     #[default]
     Rotated,
     /// Addresses on the client's node come before the others. Both groups are rotated.
     NearestFirst,
 }
 
-/// A member of the cluster.
+/// A node of the cluster.
 #[derive(Clone, Debug)]
 pub struct Host {
     /// The node's id.
     pub id: NodeId,
     /// The node's name.
     pub name: NodeName,
-    /// The node's addresses in the mesh.
+    /// The node's addresses in the WireGuard mesh between the nodes.
     pub addresses: BTreeSet<IpAddr>,
 }
 
@@ -91,7 +91,8 @@ pub struct ServicePort {
 pub struct Replica {
     /// The service that it belongs to.
     pub key: ServiceKey,
-    /// The slot among the service's replicas. `None` for a one-off container, which the service's names do not include.
+    /// The replica's number, as in `web-1`. `None` for a container of `fizz run`, which the service's names do not
+    /// include.
     pub slot: Option<Slot>,
     /// The container's name in the runtime.
     pub name: ContainerName,
@@ -101,7 +102,7 @@ pub struct Replica {
     pub networks: BTreeMap<NetworkName, Addresses>,
     /// Whether it is healthy, or has no health check.
     pub healthy: bool,
-    /// Whether it runs, and its health check has no verdict yet.
+    /// Whether it runs, and its health check has no result yet.
     pub starting: bool,
     /// Whether its node can be reached.
     pub reachable: bool,

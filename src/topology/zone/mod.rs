@@ -8,7 +8,7 @@
 //! - `SERVICE.PROJECT.fizz.internal`: the service's healthy and reachable replicas.
 //! - `N.SERVICE.PROJECT.fizz.internal`: a single replica.
 //! - `_PORT._PROTOCOL.SERVICE.PROJECT.fizz.internal`: the ports of the service (SRV, RFC 2782).
-//! - `NODE.fizz.internal`: a member.
+//! - `NODE.fizz.internal`: a node.
 //!
 //! A container may leave out `fizz.internal`, and also the project if it is its own. It also resolves the aliases on its
 //! networks, and the names of containers. Other names outside of `fizz.internal` are forwarded. Within `fizz.internal`, a name

@@ -1,4 +1,4 @@
-//! Questions to the zone, and its answers.
+//! Questions to the cluster's DNS zone, and its answers.
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
@@ -96,7 +96,8 @@ pub enum Data {
     Aaaa(Ipv6Addr),
     /// A port of a service.
     Srv {
-        /// Clients prefer the lowest. It is zero for replicas on the client's node if near ones come first.
+        /// Clients prefer the lowest. It is zero for replicas on the client's node if those are configured to come
+        /// first.
         priority: u16,
         /// The port.
         port: u16,

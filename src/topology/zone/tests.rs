@@ -1,4 +1,4 @@
-//! Tests of a zone with two projects on two nodes, queried by containers, a node and unknown clients.
+//! Tests of a DNS zone with two projects on two nodes, queried by containers, a node and unknown clients.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

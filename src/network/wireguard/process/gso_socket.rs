@@ -1,5 +1,6 @@
-//! The device's UDP socket: gotatun's with segmentation offload (UDP GSO). Several datagrams of equal length to one peer are
-//! passed to the kernel in one buffer, which the kernel or the network card splits (`UDP_SEGMENT`, udp(7)).
+//! The UDP socket of the userspace WireGuard device: that of the `gotatun` crate, with segmentation offload (UDP GSO).
+//! Several datagrams of equal length to one peer are passed to the kernel in one buffer, which the kernel or the
+//! network card splits (`UDP_SEGMENT`, udp(7)).
 
 use std::{
     io::{self, IoSlice},

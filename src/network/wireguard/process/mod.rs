@@ -1,8 +1,8 @@
-//! The process of a WireGuard device: `fizz wireguard-device`. The daemon starts it and configures it over its socket. The
-//! tunnel continues after the daemon exits.
+//! The process of a userspace WireGuard device, for kernels without WireGuard: `fizz wireguard-device`. The daemon
+//! starts it and configures it over its socket. The tunnel continues after the daemon exits.
 //!
-//! gotatun does the cryptography and the sessions. Its own configuration socket is not used: it replaces a peer that is
-//! changed, and so ends its session, while `Device::write` changes the existing peer
+//! The `gotatun` crate does the cryptography and the sessions. Its own configuration socket is not used: it replaces a
+//! peer that is changed, and so ends its session, while `Device::write` changes the existing peer
 //! (docs/decisions/019-userspace-wireguard.md).
 //!
 //! Beside the socket are the PID file, which the process keeps locked (flock(2)), and the log.

@@ -1,4 +1,4 @@
-//! Tests of splitting and joining: the results must be those of the kernel.
+//! Tests of splitting and joining TCP segments: the results must be those of the kernel.
 
 use proptest::prelude::*;
 
