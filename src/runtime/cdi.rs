@@ -29,7 +29,8 @@ pub(super) const OWN_FILE_PREFIX: &str = "fizz-podman-";
 const SPEC_BYTES_MAX: u64 = 1 << 20;
 const SPECS_MAX: usize = 256;
 
-/// Fails if requests by capability are left. The daemon has replaced those that the specs meet by CDI names.
+/// Fails if a container still requests devices by capability, such as `gpu`. The daemon has replaced each request that
+/// the specs satisfy by CDI names.
 fn refuse_requests(resources: &ResourceLimits) -> Result<(), RuntimeError> {
     let Some(request) = resources.device_requests.first() else { return Ok(()) };
     let why = match request.options.is_empty() {
@@ -59,7 +60,7 @@ impl Default for CdiDirs {
 pub(super) struct CdiSpec {
     pub(super) version: String,
     pub(super) kind: String,
-    /// The edits for a container with any of the devices.
+    /// The edits (CDI's `containerEdits`: changes to the OCI spec) for a container with any of the devices.
     pub(super) edits: Value,
     /// The edits for each device, by its name.
     pub(super) devices: BTreeMap<String, Value>,
@@ -113,7 +114,7 @@ impl CdiSpecs {
         &self.problems
     }
 
-    /// The devices. Names with equal edits are one device, and `all` is none beside others.
+    /// The devices. Names with equal edits are one device, and the name `all` is left out if there are others.
     #[must_use]
     pub fn devices(&self) -> Vec<Device> {
         let mut named: Vec<(&String, &String, &Value)> = Vec::new();

@@ -1,6 +1,6 @@
-//! Credential helpers: programs called `docker-credential-NAME` that store credentials, for instance in a keychain
-//! (docker-credential-helpers, "Development"). The command line uses those of its user, and a node those of its
-//! configuration.
+//! Docker's credential helpers: programs called `docker-credential-NAME` that store credentials, for instance in a
+//! keychain (docker-credential-helpers, "Development"). The command line uses those of its user, and a node those of
+//! its configuration.
 
 use std::{collections::BTreeMap, io, process::Stdio, time::Duration};
 
@@ -64,7 +64,7 @@ async fn run<T: DeserializeOwned>(command: &mut Command, input: &str) -> Result<
         .map_err(failed)?;
     if let Some(mut stdin) = child.stdin.take() {
         match stdin.write_all(input.as_bytes()).await {
-            // A helper that answers without reading is complete all the same.
+            // A helper may answer without reading its input. That is no error.
             Err(why) if why.kind() != io::ErrorKind::BrokenPipe => return Err(failed(why)),
             Ok(()) | Err(_) => {}
         }

@@ -1,8 +1,8 @@
 //! Pauses containers safely.
 //!
-//! A command that is being started while its container is paused freezes inside runc. The runtime then waits for it,
-//! and never unpauses the container. So a pause waits for the commands that are being started, and new ones wait for
-//! the pause.
+//! An exec command that is being started while its container is paused freezes inside runc. The runtime then waits for
+//! it, and never unpauses the container. So a pause waits for the commands that are being started, and new ones wait
+//! for the pause.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,11 +19,11 @@ use super::{
 /// After this time a command that has not ended counts as started. Docker does not report the start.
 const EXEC_START_MAX: Duration = Duration::from_secs(10);
 
-/// The gates of the containers that have commands or are being paused, by their ids.
-static GATES: WeakMap<String, Gate> = WeakMap::new();
+/// The locks of the containers that have commands or are being paused, by their ids.
+static LOCKS: WeakMap<String, ExecPauseLock> = WeakMap::new();
 
 #[derive(Default)]
-struct Gate {
+struct ExecPauseLock {
     /// When the last command was requested. Locked while the container is being paused.
     last_exec: tokio::sync::Mutex<Option<Instant>>,
     /// Each command has a read lock until it ends.
@@ -35,14 +35,14 @@ pub(super) async fn exec(
     id: String,
     start: impl Future<Output = Result<ExecSession, RuntimeError>>,
 ) -> Result<ExecSession, RuntimeError> {
-    let gate = GATES.get_or_default(id);
-    let mut last_exec = gate.last_exec.lock().await;
-    let running = Arc::clone(&gate.commands).read_owned().await;
+    let lock = LOCKS.get_or_default(id);
+    let mut last_exec = lock.last_exec.lock().await;
+    let running = Arc::clone(&lock.commands).read_owned().await;
     *last_exec = Some(Instant::now());
     drop(last_exec);
     let ExecSession { session, exit_code, kill } = start.await?;
     let exit_code = Box::pin(async move {
-        let _held = (gate, running);
+        let _held = (lock, running);
         exit_code.await
     });
     Ok(ExecSession { session, exit_code, kill })
@@ -53,10 +53,10 @@ pub(super) async fn pause(
     id: String,
     pause: impl Future<Output = Result<(), RuntimeError>>,
 ) -> Result<(), RuntimeError> {
-    let gate = GATES.get_or_default(id);
-    let last_exec = gate.last_exec.lock().await;
+    let lock = LOCKS.get_or_default(id);
+    let last_exec = lock.last_exec.lock().await;
     if let Some(requested) = *last_exec {
-        drop(timeout_at(requested + EXEC_START_MAX, gate.commands.write()).await);
+        drop(timeout_at(requested + EXEC_START_MAX, lock.commands.write()).await);
     }
     pause.await
 }

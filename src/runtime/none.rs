@@ -1,4 +1,4 @@
-//! No container runtime: for a member that only replicates the cluster's state, and for trying Fizz where no runtime is
+//! No container runtime: for a node that only replicates the cluster's state, and for trying Fizz where no runtime is
 //! installed.
 //!
 //! Queries return empty results. The stream of events stays open without any event, so that its reader does not

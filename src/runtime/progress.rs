@@ -1,7 +1,7 @@
-//! Progress reports that never block the operation.
+//! Progress reports of image pulls, pushes and builds. They never block the operation.
 //!
-//! The engine reports each layer many times a second. Only a layer's latest report waits for the receiver. A slow
-//! receiver misses intermediate reports, but not the last one.
+//! The container runtime reports each layer many times a second. Only a layer's latest report waits for the receiver. A
+//! slow receiver misses intermediate reports, but not the last one.
 
 use std::{
     collections::{BTreeMap, VecDeque},

@@ -131,7 +131,8 @@ impl Connection {
         self.call_with_timeout(call, CHANGE_TIMEOUT, None).await
     }
 
-    /// Sends a request with a timeout. A lease protects the objects that the request creates.
+    /// Sends a request with a timeout. A containerd lease protects the objects that the request creates from garbage
+    /// collection.
     pub(super) async fn call_with_timeout<C: Call>(
         &self,
         call: C,
@@ -276,7 +277,7 @@ impl Connection {
     }
 
     /// The directory of short-lived mounts and pipes.
-    pub(super) fn scratch(&self) -> PathBuf {
+    pub(super) fn temporary_directory(&self) -> PathBuf {
         self.root.join("tmp")
     }
 }

@@ -29,7 +29,7 @@ use crate::{
 };
 use prost::Message;
 
-/// The shim that runs containers.
+/// containerd's shim, the process that runs and monitors a container.
 pub(super) const SHIM: &str = "io.containerd.runc.v2";
 
 /// The default grace period for stopping a container, as in Docker.
@@ -42,7 +42,7 @@ const HOSTNAME_BYTES_MAX: usize = 63;
 const ATTEMPT_AGE_MAX: Duration = Duration::from_hours(1);
 
 /// An attempt to create a container.
-struct Attempt<'a> {
+struct CreateAttempt<'a> {
     request: &'a CreateContainer,
     /// The container's id.
     id: String,
@@ -68,8 +68,9 @@ pub(super) async fn create(
         name: request.spec.image.clone(),
     })?;
     let snapshot = unpack::unpack(connection, &image).await?;
-    let attempt = Attempt { request, id: random_id(), volumes: Vec::new() };
-    // The lease protects the container's file system until the container refers to it.
+    let attempt = CreateAttempt { request, id: random_id(), volumes: Vec::new() };
+    // The lease protects the container's file system from containerd's garbage collection until the container refers to
+    // it.
     let lease =
         Lease::acquire(connection).await.map_err(|error| connection.error(error, &context))?;
     let result = attempt.run(connection, &image, snapshot, &lease, &context).await;
@@ -103,7 +104,7 @@ async fn remove_interrupted_attempts(connection: &Connection) {
     }
 }
 
-impl Attempt<'_> {
+impl CreateAttempt<'_> {
     async fn run(
         mut self,
         connection: &Connection,
@@ -181,7 +182,7 @@ fn check_existing(
 
 async fn prepare_container(
     connection: &Connection,
-    attempt: &mut Attempt<'_>,
+    attempt: &mut CreateAttempt<'_>,
     image: &ResolvedImage,
     rootfs_mounts: Vec<super::messages::MountPoint>,
     context: &ErrorContext,
@@ -190,7 +191,7 @@ async fn prepare_container(
     let directory = connection.container_directory(&id);
     tokio::fs::create_dir_all(&directory).await.map_err(|error| context.failed(error))?;
     let joined_namespaces = joined_namespaces(connection, request).await?;
-    let rootfs = Rootfs::mount(&rootfs_mounts, connection.scratch().join(&id));
+    let rootfs = Rootfs::mount(&rootfs_mounts, connection.temporary_directory().join(&id));
     let rootfs =
         rootfs.map_err(|error| context.failed(format!("mount its file system: {error}")))?;
     let defaults = image.config.config.clone().unwrap_or_default();
@@ -323,8 +324,8 @@ async fn joined_namespaces(
     request: &CreateContainer,
 ) -> Result<JoinedNamespaces, RuntimeError> {
     let service_container = |name: &crate::model::ServiceName| {
-        let peer = request.peers.get(name).map(|id| id.0.to_string());
-        peer.ok_or_else(|| RuntimeError::NotFound {
+        let service_container_id = request.peers.get(name).map(|id| id.0.to_string());
+        service_container_id.ok_or_else(|| RuntimeError::NotFound {
             kind: "container of service",
             name: name.to_string(),
         })
@@ -385,7 +386,7 @@ fn file_mount(file: &MountedFile) -> Value {
 /// The mounts of the service, and volumes for the paths that its image declares as volumes.
 async fn service_mounts(
     connection: &Connection,
-    attempt: &mut Attempt<'_>,
+    attempt: &mut CreateAttempt<'_>,
     defaults: &ContainerDefaults,
     rootfs: &Rootfs,
 ) -> Result<Vec<ContainerMount>, RuntimeError> {
@@ -455,7 +456,7 @@ struct VolumeRequest<'a> {
 
 async fn volume_mount(
     connection: &Connection,
-    attempt: &mut Attempt<'_>,
+    attempt: &mut CreateAttempt<'_>,
     (target, read_only): (&str, bool),
     request: VolumeRequest<'_>,
     rootfs: &Rootfs,
@@ -504,10 +505,11 @@ async fn volumes_from(
         let id = if is_container {
             container_id(connection, name).await?
         } else {
-            let peer = request.peers.iter().find(|(service, _)| service.as_str() == name);
+            let service_container_id =
+                request.peers.iter().find(|(service, _)| service.as_str() == name);
             let missing =
                 || RuntimeError::NotFound { kind: "container of service", name: name.to_owned() };
-            peer.map(|(_, id)| id.0.to_string()).ok_or_else(missing)?
+            service_container_id.map(|(_, id)| id.0.to_string()).ok_or_else(missing)?
         };
         let (_, metadata) = metadata::must_find(connection, &id, "take volumes from").await?;
         for mut mount in metadata.mounts.into_iter().filter(|mount| mount.mount["type"] == "bind") {

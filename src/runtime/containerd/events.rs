@@ -99,8 +99,8 @@ impl Subscription {
                 RuntimeEventKind::Removed => {
                     self.containers.remove(&id);
                 }
-                // The log's writer ends once the process is deleted. If that fails, the next reader of the log tries
-                // again.
+                // The process that writes the container's log ends only when the ended task is reaped (deleted from
+                // containerd). If that fails, the next reader of the log tries again.
                 RuntimeEventKind::Ended => {
                     if let Err(error) = reap(&self.connection, &id).await {
                         tracing::debug!(%error, "an ended process is deleted later");

@@ -1,7 +1,8 @@
 //! Copies files into containers and out of them.
 //!
-//! A helper process copies the files. It calls chroot(2) on the container's file system, so that no symbolic link can
-//! escape it, even if the container changes links during the copy.
+//! A child process, "the program", copies the files: Fizz itself with a hidden argument. It calls chroot(2) on the
+//! container's file system, so that no symbolic link can escape it, even if the container changes links during the
+//! copy.
 
 use std::{
     fs::{self, Permissions},
@@ -35,7 +36,7 @@ use crate::{
     runtime::{RuntimeError, RuntimeId},
 };
 
-/// The hidden argument that runs Fizz as the helper process that copies files.
+/// The hidden argument that runs Fizz as the child process that copies files.
 pub(super) const COPY_FILES_ARGUMENT: &str = "container-files";
 
 /// How many bytes are copied at once.
@@ -154,7 +155,7 @@ impl Root {
         let call = GetMounts { snapshotter: SNAPSHOTTER.to_owned(), key: id.to_owned() };
         let mounts =
             connection.call(call).await.map_err(|error| connection.error(error, context))?.mounts;
-        let path = connection.scratch().join(format!("files-{}", random_id()));
+        let path = connection.temporary_directory().join(format!("files-{}", random_id()));
         let mounted = Rootfs::mount(&mounts, path).map_err(|error| context.failed(error))?;
         Ok(Self::Mounted(mounted))
     }

@@ -21,7 +21,7 @@ use crate::{
     runtime::{ImageInfo, RuntimeError},
 };
 
-/// The maximum depth of nested indexes.
+/// The maximum depth of nested image indexes (multi-platform lists of manifests).
 pub(super) const INDEX_DEPTH_MAX: usize = 4;
 
 /// The label with the name that an image had before the name was given to a newer one.
@@ -168,7 +168,7 @@ async fn list(connection: &Connection, filters: Vec<String>) -> Result<Vec<Image
     Ok(connection.call(ListImages { filters }).await?.images)
 }
 
-/// Reads the documents of an image for a platform.
+/// Reads the manifest and the configuration of an image for a platform.
 async fn read_image(
     connection: &Connection,
     image: &Image,

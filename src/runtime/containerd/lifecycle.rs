@@ -1,4 +1,4 @@
-//! Starts, stops, inspects and removes containers.
+//! Starts, stops, inspects and removes containers in containerd, which calls a container's main process its *task*.
 
 use std::{
     collections::BTreeMap, net::IpAddr, path::Path, process::Stdio, str::FromStr, time::Duration,
@@ -424,7 +424,7 @@ pub(super) async fn inspect(connection: &Connection, id: &str) -> Result<Value, 
     }))
 }
 
-/// A volume mount in the format of `docker inspect`. The executor reads it to pass anonymous volumes on to a
+/// A volume mount in the format of `docker inspect`. The daemon reads it to pass anonymous volumes on to a
 /// replacement container.
 fn volume_mount(mount: &ContainerMount) -> Option<Value> {
     let (name, target) = (mount.volume.as_ref()?, &mount.mount["destination"]);
@@ -483,7 +483,7 @@ fn cells(line: &str, columns: usize) -> Vec<String> {
     cells
 }
 
-/// The address at which the node's probes reach a container.
+/// The address at which the node's HTTP and TCP health checks reach a container.
 pub(super) async fn probe_address(
     connection: &Connection,
     id: &str,

@@ -2,7 +2,7 @@
 //!
 //! containerd stores containers separately from their processes, and deletes the information about a process with it.
 //! So Fizz stores a container's name and its last exit status as labels. All other metadata is one document, which is
-//! stored as an extension of the container.
+//! stored in the container's `extensions`, containerd's field for data of its clients.
 
 use std::collections::BTreeMap;
 
@@ -52,7 +52,7 @@ pub(super) struct ContainerMetadata {
     pub(super) terminal: bool,
     /// Whether it has standard input.
     pub(super) stdin: bool,
-    /// Whether standard input ends with the first session.
+    /// Whether standard input is closed when the first attached client detaches.
     pub(super) stdin_once: bool,
     /// The signal that is sent to stop it.
     pub(super) stop_signal: String,
@@ -65,12 +65,12 @@ pub(super) struct ContainerMetadata {
     pub(super) shared_memory_bytes: Option<u64>,
     /// How its output is logged.
     pub(super) log: LogSettings,
-    /// Its CDI devices, if it has any.
+    /// Its CDI (Container Device Interface) devices, if it has any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) cdi: Option<CdiDevices>,
 }
 
-/// The CDI devices of a container. Their edits are applied at every start.
+/// The CDI devices of a container. Their changes to the OCI spec (CDI's `containerEdits`) are applied at every start.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct CdiDevices {
     /// The qualified names.

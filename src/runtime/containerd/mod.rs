@@ -81,15 +81,15 @@ impl Containerd {
         }
     }
 
-    /// The same runtime with other directories of CDI specs.
+    /// The same runtime with other directories of CDI (Container Device Interface) specs.
     #[must_use]
     pub fn with_cdi_dirs(self, cdi_dirs: CdiDirs) -> Self {
         Self { cdi_dirs, ..self }
     }
 }
 
-/// Runs one of the programs that Fizz starts for a container, if the arguments begin with its hidden argument. `None`
-/// if they do not.
+/// Runs one of the programs that Fizz starts for a container (the log writer, or the one that copies files), if the
+/// arguments begin with its hidden argument. `None` if they do not.
 #[must_use]
 pub fn helper(arguments: &[String]) -> Option<ExitCode> {
     let (program, rest) = arguments.split_first()?;

@@ -1,4 +1,4 @@
-//! Converts a container's metadata and the state of its process into an [`ObservedContainer`].
+//! Converts a container's metadata and the state of its process (containerd's *task*) into an [`ObservedContainer`].
 
 use super::{
     connect::Connection,

@@ -1,4 +1,4 @@
-//! Deletes processes that have ended from containerd.
+//! Reaps processes that have ended: deletes them from containerd.
 //!
 //! The first call that sees an ended process (containerd's "task") deletes it, because the container's log writer and
 //! shim end only then. The exit status is stored with the container, so that it is known after a reboot, too.

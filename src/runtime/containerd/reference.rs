@@ -131,7 +131,7 @@ pub(super) fn is_loopback(host: &str) -> bool {
 
 /// Whether a text is a SHA-256 digest: `sha256:` and 64 hexadecimal digits. Other digests are not in use.
 pub(super) fn is_digest(text: &str) -> bool {
-    let hex = |number: u8| number.is_ascii_digit() || (b'a'..=b'f').contains(&number);
+    let hex = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
     text.strip_prefix("sha256:").is_some_and(|rest| rest.len() == 64 && rest.bytes().all(hex))
 }
 

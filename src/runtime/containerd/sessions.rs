@@ -1,4 +1,5 @@
-//! Sessions with processes: commands that run in containers, and containers' main processes.
+//! Exec and attach sessions: the input and output of commands that run in containers, and of containers' main
+//! processes.
 //!
 //! The input and output of a command are named pipes of the node. The output of a container's main process is read from
 //! its log, so that sessions can begin and end without any effect on the process.
@@ -121,7 +122,7 @@ pub(super) async fn exec(
     };
     let spec = exec_spec(&connection, &id.0, &request, &context).await?;
     let (is_attached, tty) = (!request.detach, request.tty.is_some());
-    let pipes = Pipes::create(connection.scratch().join(&process.exec_id));
+    let pipes = Pipes::create(connection.temporary_directory().join(&process.exec_id));
     let pipes = pipes.map_err(|error| context.failed(error))?;
     let stdin = request.stdin && is_attached;
     let call = ExecProcess {

@@ -1,4 +1,4 @@
-//! Unpacks layers into snapshots.
+//! Unpacks an image's layers into snapshots, containerd's mountable file systems.
 //!
 //! Each layer is unpacked on top of the ones below it, and its snapshot is named by the chain of their digests. So
 //! images share the layers that they have in common. A label of the image's configuration protects the snapshots from

@@ -183,7 +183,9 @@ pub(super) async fn mount(connection: &Connection, name: &str) -> Result<(), Run
     }
     let mut mount_flags = option("o").unwrap_or_default().to_owned();
     let credentials = match option("type") {
-        Some("cifs" | "smb3") => Credentials::move_to_file(&mut mount_flags, &connection.scratch()),
+        Some("cifs" | "smb3") => {
+            Credentials::move_to_file(&mut mount_flags, &connection.temporary_directory())
+        }
         Some(_) | None => Ok(None),
     };
     let credentials = credentials.map_err(|error| context.failed(error))?;

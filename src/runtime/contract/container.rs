@@ -46,9 +46,9 @@ pub struct CreateContainer {
     pub project: ProjectName,
     /// The service that it belongs to.
     pub service: ServiceName,
-    /// Its slot in the service.
+    /// Its replica number in the service, as in `web-1`.
     pub slot: Slot,
-    /// The hash of the service's template that it is created from.
+    /// The hash of the service's container template (like a pod template) that it is created from.
     pub template_hash: TemplateHash,
     /// Whether it is a one-off container of `fizz run`.
     pub one_off: bool,

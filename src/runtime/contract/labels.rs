@@ -8,9 +8,9 @@ pub const CONTAINER: &str = "fizz.container";
 pub const PROJECT: &str = "fizz.project";
 /// The service's name.
 pub const SERVICE: &str = "fizz.service";
-/// The replica's slot in its service, from one.
+/// The replica's number in its service, from one.
 pub const SLOT: &str = "fizz.slot";
-/// The hash of the service's template that the container was created from.
+/// The hash of the service's container template (like a pod template) that the container was created from.
 pub const REVISION: &str = "fizz.revision";
 /// `true` on a container of `fizz run`, which is no replica of a service.
 pub const ONE_OFF: &str = "fizz.one-off";
@@ -18,7 +18,7 @@ pub const ONE_OFF: &str = "fizz.one-off";
 pub const SANDBOX: &str = "fizz.sandbox";
 /// On a pause container: the id in Fizz of the container whose network namespace it holds.
 pub const SANDBOX_OF: &str = "fizz.sandbox-of";
-/// The CDI names of the devices that the container has, with commas between them.
+/// The CDI (Container Device Interface) names of the devices that the container has, with commas between them.
 pub const DEVICES: &str = "fizz.devices";
 /// A network's or volume's key in its Compose file.
 pub const RESOURCE: &str = "fizz.resource";

@@ -224,8 +224,8 @@ pub trait Runtime: Send + Sync + 'static {
         tar: BoxStream<'static, Result<Bytes, std::io::Error>>,
     ) -> Reply<'_, ()>;
 
-    /// Prepares the network namespace of a container, and returns how the container gets into it. If the runtime needs
-    /// a pause container for that, it is started.
+    /// Prepares the sandbox of a container, a network namespace that outlives its processes, and returns how the
+    /// container gets into it. If the runtime needs a pause container for that, it is started.
     fn ensure_sandbox(&self, request: &SandboxRequest) -> Reply<'_, Sandbox>;
 
     /// The running pause container that holds the network namespace of a container, if there is one.
@@ -234,6 +234,6 @@ pub trait Runtime: Send + Sync + 'static {
     /// Removes the pause container of a container, if there is one.
     fn release_sandbox(&self, container: ContainerId) -> Reply<'_, ()>;
 
-    /// The address by which the node reaches a container, for probes.
+    /// The address by which the node reaches a container, for HTTP and TCP health checks.
     fn probe_address(&self, id: &RuntimeId) -> Reply<'_, Option<std::net::IpAddr>>;
 }

@@ -1,4 +1,4 @@
-//! Network namespaces that outlive a container's processes.
+//! Sandboxes: network namespaces that outlive a container's processes, as those of Kubernetes pods do.
 
 use std::path::PathBuf;
 

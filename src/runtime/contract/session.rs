@@ -1,4 +1,4 @@
-//! The logs of containers, and sessions with their processes.
+//! The logs of containers, and exec and attach sessions with their processes.
 
 use bytes::Bytes;
 use futures_util::stream::BoxStream;

@@ -1,4 +1,5 @@
-//! References to the daemon's own registry on loopback, through which an engine exchanges images with the cluster.
+//! Image references for the daemon's own registry on loopback. The container runtime transfers images to and from the
+//! cluster's image store by pushing and pulling there.
 
 const HOST: &str = "127.0.0.1";
 const REPOSITORY: &str = "fizz-transfer";

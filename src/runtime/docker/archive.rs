@@ -1,4 +1,4 @@
-//! Copies files into containers and out of them, as tar streams.
+//! Copies files into containers and out of them, as tar streams. The *engine* is Docker or Podman.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -75,8 +75,8 @@ pub(super) fn copy_out(
         .boxed()
 }
 
-/// The tar stream of a symbolic link. Podman would send what the link leads to, while Docker sends the link. `None` if the
-/// path is no link, or if the link leads nowhere, which Podman does not report.
+/// The tar stream of a symbolic link. Podman would send the link's target, while Docker sends the link. `None` if the
+/// path is no link, or if the link is dangling, which Podman does not report.
 async fn podman_link(engine: &Engine, id: &RuntimeId, path: &str) -> Option<Bytes> {
     let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
     if ["", ".", ".."].contains(&name) {
@@ -104,7 +104,7 @@ async fn podman_link(engine: &Engine, id: &RuntimeId, path: &str) -> Option<Byte
     archive.into_inner().ok().map(Bytes::from)
 }
 
-/// The path that a path in a container leads to, as Podman reports it.
+/// A path in a container with its symbolic links resolved, as Podman reports it.
 async fn resolve_podman_path(engine: &Engine, id: &RuntimeId, path: &str) -> Option<String> {
     let options = ContainerArchiveInfoOptions { path: path.to_owned() };
     let call = engine.client.get_container_archive_info(&id.0, Some(options));

@@ -1,4 +1,4 @@
-//! Builds images by the engine: by its classic builder, unless the Dockerfile needs BuildKit.
+//! Builds images with the engine (Docker or Podman): with its classic builder, unless the Dockerfile needs BuildKit.
 
 use bollard::{models::BuildInfo, query_parameters::BuildImageOptions};
 use bytes::Bytes;
@@ -89,7 +89,7 @@ pub(super) async fn build(
     }
 }
 
-/// The options that bollard has fields for.
+/// The options that `bollard`, the Docker client crate, has fields for.
 fn options(request: &BuildRequest) -> BuildImageOptions {
     let args = request.args.iter();
     BuildImageOptions {

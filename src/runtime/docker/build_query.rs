@@ -1,4 +1,4 @@
-//! The part of a build request's query that bollard has no fields for.
+//! The part of a build request's query that `bollard`, the Docker client crate, has no fields for.
 
 use super::flavour::Flavour;
 use crate::{model::url::percent_encode, runtime::BuildRequest};

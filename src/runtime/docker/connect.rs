@@ -1,8 +1,8 @@
-//! The connection to an engine: its API version, and the timeouts.
+//! The connection to an engine (Docker or Podman): its API version, and the timeouts.
 //!
 //! The engine is contacted at the first call, so that Fizz starts without it. Its version is queried then, and again
-//! after it did not answer, as it may have been upgraded meanwhile. The workarounds for bollard and the engines that
-//! every call needs are in this file, too.
+//! after it did not answer, as it may have been upgraded meanwhile. The workarounds for `bollard`, the Docker client
+//! crate, and the engines that every call needs are in this file, too.
 
 use std::{
     fmt,
@@ -39,7 +39,7 @@ const API_OLDEST: ApiVersion = ApiVersion(1, 41);
 /// The longest time without progress in a pull or a push. After that, it fails.
 pub(super) const PULL_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// The path of Podman's own API, in a version that every supported Podman has.
+/// The path of Podman's own API, libpod, in a version that every supported Podman has.
 pub(super) const LIBPOD: &str = "/v4.0.0/libpod";
 
 /// bollard's own timeout in seconds. It is too long to matter, because it is the same for all requests, and only covers

@@ -1,4 +1,4 @@
-//! Creates, starts, stops, inspects and removes containers.
+//! Creates, starts, stops, inspects and removes containers in the engine (Docker or Podman).
 
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
@@ -131,8 +131,8 @@ pub(super) async fn observe(
         && !matches!(container.state, RuntimeState::Running { .. })
         && is_missing(engine, &sandbox).await?
     {
-        // The pause container is gone, and with it the network namespace. A running process would keep the namespace,
-        // but a stopped container cannot be started in it again.
+        // The pause container (the sandbox) is gone, and with it the network namespace. A running process would keep
+        // the namespace, but a stopped container cannot be started in it again.
         container.namespace_owners.push(RuntimeId(sandbox.into()));
     }
     Ok(container)

@@ -1,4 +1,4 @@
-//! The engine's events about the containers of this node.
+//! The events of the engine (Docker or Podman) about the containers of this node.
 
 use std::sync::Arc;
 
@@ -95,7 +95,7 @@ async fn disconnection(
     message: EventMessage,
 ) -> Option<RuntimeEvent> {
     let actor = message.actor?;
-    // Docker's actor is the network, Podman's the container.
+    // The event's subject, its `Actor`: Docker's is the network, Podman's the container.
     let container_id = actor.attributes.and_then(|mut attributes| attributes.remove("container"));
     let id = container_id.or(actor.id)?;
     // If the container was removed meanwhile, its removal is an event, too.

@@ -1,8 +1,8 @@
 //! A small HTTP client for requests whose responses are streams: logs, attach, exec, pushes, and builds by BuildKit.
 //!
-//! bollard is not used for these. It buffers a terminal's line of any length until it ends, and may take a terminal's
-//! control characters for frame headers. Here every buffer has a bound. Reading a stream also drives its connection, so
-//! no task outlives the stream.
+//! `bollard`, the Docker client crate, is not used for these. It buffers a terminal's line of any length until it ends,
+//! and may take a terminal's control characters for frame headers. Here every buffer has a bound. Reading a stream also
+//! drives its connection, so no task outlives the stream.
 
 use std::{io, path::Path};
 

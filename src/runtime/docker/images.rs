@@ -1,4 +1,4 @@
-//! Pulls, pushes, inspects and removes images.
+//! Pulls, pushes, inspects and removes the images of the engine (Docker or Podman).
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ use crate::{
 /// The timeout for the removal of an image, which may delete gigabytes.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Converts credentials for bollard.
+/// Converts credentials for `bollard`, the Docker client crate.
 pub(super) fn docker_credentials(credentials: Credentials) -> DockerCredentials {
     let non_empty = |text: String| (!text.is_empty()).then_some(text);
     DockerCredentials {
@@ -70,7 +70,7 @@ pub(super) async fn pull(
             podman_transfer::pull(engine, image, platform, &auth_header(credentials)?, progress)
                 .await
         };
-        return transferred_image(engine, "pull", image, pulled.await).await;
+        return image_after_pull_or_push(engine, "pull", image, pulled.await).await;
     }
     let (name, tag) = split(image);
     let options = CreateImageOptions {
@@ -84,7 +84,7 @@ pub(super) async fn pull(
     let mut reporter = Reporter::new(progress);
     let pulled = report_progress(steps, &mut reporter).await;
     reporter.finish().await;
-    transferred_image(engine, "pull", image, pulled).await
+    image_after_pull_or_push(engine, "pull", image, pulled).await
 }
 
 /// Sends an image to its registry. bollard does not report the progress of layers here.
@@ -98,7 +98,7 @@ pub(super) async fn push(
         let pushed = async {
             podman_transfer::push(engine, image, &auth_header(credentials)?, progress).await
         };
-        return transferred_image(engine, "push", image, pushed.await).await;
+        return image_after_pull_or_push(engine, "push", image, pushed.await).await;
     }
     let (name, tag) = split(image);
     let path = format!("/v{}/images/{name}/push?tag={tag}", engine.api);
@@ -111,16 +111,17 @@ pub(super) async fn push(
     };
     let pushed = pushed.await;
     reporter.finish().await;
-    transferred_image(engine, "push", image, pushed).await
+    image_after_pull_or_push(engine, "push", image, pushed).await
 }
 
-/// Whether a transfer needs Podman's own API.
+/// Whether a pull or push needs libpod, Podman's own API: one with the daemon's own registry on loopback does, as that
+/// has no TLS.
 fn needs_libpod(engine: &Engine, image: &str) -> bool {
     engine.flavour == Flavour::Podman && transfer::is_reference(image)
 }
 
 /// The id of an image after a pull or a push, or why that failed.
-async fn transferred_image(
+async fn image_after_pull_or_push(
     engine: &Engine,
     verb: &'static str,
     image: &str,

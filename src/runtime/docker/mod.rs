@@ -1,5 +1,5 @@
-//! Docker from 20.10 on (API 1.41, in Debian 12), through bollard; and Podman from 4.0 on, whose service supports the
-//! same API.
+//! Docker from 20.10 on (API 1.41, in Debian 12), through the `bollard` crate; and Podman from 4.0 on, whose service
+//! supports the same API.
 //!
 //! Most files handle one kind of the engine's objects. If an engine is too old for a setting, the request is refused
 //! with the engine's version and the required one; nothing is ignored silently. Every request has a timeout, after
@@ -82,7 +82,7 @@ impl Docker {
         }
     }
 
-    /// The same runtime with other directories of CDI specs.
+    /// The same runtime with other directories of CDI (Container Device Interface) specs.
     #[must_use]
     pub fn with_cdi_dirs(self, cdi_dirs: CdiDirs) -> Self {
         Self { cdi_dirs, ..self }

@@ -1,4 +1,4 @@
-//! Creates, compares, lists and removes the engine's networks.
+//! Creates, compares, lists and removes the networks of the engine (Docker or Podman).
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 

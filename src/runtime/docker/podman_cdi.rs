@@ -1,4 +1,4 @@
-//! CDI devices for Podman.
+//! CDI (Container Device Interface) devices for Podman.
 //!
 //! Podman applies CDI specs, but Podman 4 takes no CDI name through Docker's API: it joins a device's three fields with
 //! colons, and looks the result up. Names of CDI may have colons. So Fizz writes copies of the specs in which the device

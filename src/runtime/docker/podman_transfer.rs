@@ -1,6 +1,6 @@
 //! Pulls from and pushes to the daemon's own registry with Podman.
 //!
-//! Docker accepts plain HTTP on loopback. Podman does so only if it is told to, which its own API allows.
+//! Docker accepts plain HTTP on loopback. Podman does so only if it is told to, which its own API, libpod, allows.
 
 use futures_util::{StreamExt, stream};
 use serde::Deserialize;
@@ -37,7 +37,7 @@ pub(super) async fn pull(
     for (key, value) in ["OS", "Arch", "Variant"].into_iter().zip(parts) {
         path.push_str(&format!("&{key}={}", percent_encode(value)));
     }
-    transfer(engine, &path, auth, progress).await
+    post_with_progress(engine, &path, auth, progress).await
 }
 
 /// Pushes an image. `auth` is the value of `X-Registry-Auth`.
@@ -48,10 +48,10 @@ pub(super) async fn push(
     progress: mpsc::Sender<Progress>,
 ) -> Result<(), CallError> {
     let path = format!("/images/{image}/push?destination={}", percent_encode(image));
-    transfer(engine, &path, auth, progress).await
+    post_with_progress(engine, &path, auth, progress).await
 }
 
-async fn transfer(
+async fn post_with_progress(
     engine: &Engine,
     path: &str,
     auth: &str,
@@ -63,9 +63,11 @@ async fn transfer(
         http_client::post::<Report>(&engine.socket, &path, &headers, stream::empty().boxed())
             .await?;
     let mut reporter = Reporter::new(progress);
-    let silent =
+    let no_progress =
         |_| CallError::failed(format!("no progress for {} s", PULL_IDLE_TIMEOUT.as_secs()));
-    while let Some(report) = timeout(PULL_IDLE_TIMEOUT, reports.next()).await.map_err(silent)? {
+    while let Some(report) =
+        timeout(PULL_IDLE_TIMEOUT, reports.next()).await.map_err(no_progress)?
+    {
         let Report { stream, error } = report?;
         if let Some(error) = error.filter(|error| !error.is_empty()) {
             return Err(CallError::failed(error));

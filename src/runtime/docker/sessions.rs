@@ -1,4 +1,5 @@
-//! Sessions with processes: commands that run in containers, and containers' main processes.
+//! Exec and attach sessions: the input and output of commands that run in containers, and of containers' main
+//! processes.
 //!
 //! Reading a session's output also sends its input. So a session needs no task, and ends when it is dropped.
 
@@ -267,7 +268,7 @@ async fn running_pid(engine: &Engine, exec: &str) -> Result<Option<i64>, bollard
     }
 }
 
-/// Waits for a command's exit status. The engine knows it only a moment after the end of the command's output.
+/// Waits for a command's exit status. The engine knows it only shortly after the end of the command's output.
 fn exit_code(
     engine: Arc<Engine>,
     exec: Arc<str>,

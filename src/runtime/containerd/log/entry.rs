@@ -1,4 +1,4 @@
-//! One entry of a log: `2026-07-01T12:00:00.123456789Z stdout F text`.
+//! One entry of a container's log: `2026-07-01T12:00:00.123456789Z stdout F text`.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! The lock file of a log, which is locked while a process writes the log.
+//! The lock file of a container's log, which is locked while a process writes the log.
 
 use std::{fs::File as StdFile, path::Path};
 

@@ -40,7 +40,7 @@ pub(super) const LOG_FILE: &str = "log";
 const SETTINGS_FILE: &str = "log.json";
 const LOCK_FILE: &str = "log.lock";
 pub(super) const STDIN_PIPE: &str = "stdin";
-/// A file that exists if standard input ends with the first session.
+/// A file that exists if standard input is closed when the first attached client detaches.
 const STDIN_ONCE_FILE: &str = "stdin.once";
 pub(super) const STDOUT_PIPE: &str = "stdout";
 pub(super) const STDERR_PIPE: &str = "stderr";
@@ -117,8 +117,8 @@ pub(super) struct StdioAddresses {
     pub(super) stderr: String,
 }
 
-/// Whether a container's output reaches the log writer through named pipes. Normally the shim starts the writer from a
-/// `binary://` URI, but that mode supports standard input only with a terminal.
+/// Whether a container's output reaches the log writer through named pipes. Normally containerd's shim starts the
+/// writer from a `binary://` URI, but that mode supports standard input only with a terminal.
 pub(super) fn uses_pipes(metadata: &ContainerMetadata) -> bool {
     metadata.stdin && !metadata.terminal
 }

@@ -34,7 +34,8 @@ use crate::runtime::{
 /// The interval between checks for new entries.
 const POLL_INTERVAL: Duration = Duration::from_millis(30);
 
-/// The number of checks without a new entry between two attempts to delete the container's exited task.
+/// The number of checks without a new entry between two attempts to reap the container's exited process: to delete it
+/// from containerd.
 const POLLS_PER_REAP: u32 = 10;
 
 /// The maximum number of checks for the last output of a container that has ended.
@@ -288,8 +289,8 @@ impl EntryReader {
                 self.final_polls -= 1;
             }
             self.polls = self.polls.wrapping_add(1);
-            // The writer ends once the container's ended process is deleted. If that fails, it is repeated after
-            // further checks.
+            // The process that writes the log ends once the container's ended process is deleted. If that fails, it is
+            // repeated after further checks.
             if self.polls.is_multiple_of(POLLS_PER_REAP)
                 && let Err(error) = reap(&self.connection, &self.id).await
             {

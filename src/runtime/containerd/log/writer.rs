@@ -79,9 +79,9 @@ fn run(directory: &Path, from_pipes: bool) -> io::Result<()> {
     let settings = serde_json::from_slice(&fs::read(directory.join(SETTINGS_FILE))?)?;
     let lock = File::open(directory.join(LOCK_FILE))?;
     let _lock = Flock::lock(lock, FlockArg::LockShared).map_err(|(_, error)| error)?;
-    // Holds standard input open, so that a session that detaches sends no EOF, unless `stdin_once` is set.
-    let is_shared = !directory.join(STDIN_ONCE_FILE).exists();
-    let _stdin = is_shared.then(|| {
+    // Holds standard input open, so that a client that detaches sends no EOF, unless `stdin_once` is set.
+    let keeps_stdin_open = !directory.join(STDIN_ONCE_FILE).exists();
+    let _stdin = keeps_stdin_open.then(|| {
         let mut options = OpenOptions::new();
         options.read(true).write(true).custom_flags(nix::libc::O_NONBLOCK);
         options.open(directory.join(STDIN_PIPE))

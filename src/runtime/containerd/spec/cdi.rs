@@ -1,4 +1,5 @@
-//! Applies the `containerEdits` of CDI specs to an OCI spec. containerd does that only for Kubernetes.
+//! Applies the `containerEdits` of CDI (Container Device Interface) specs to an OCI spec. containerd does that only for
+//! Kubernetes.
 
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Converts the mounts of a container into the format of the runtime specification.
+//! Converts the mounts of a container into the format of the OCI runtime specification.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Converts resource limits and devices into the format of the runtime specification.
+//! Converts resource limits and devices into the format of the OCI runtime specification.
 //!
 //! Reservations of CPU and of generic resources are used only for placement. The specification has no fields for them.
 

@@ -1,5 +1,5 @@
-//! Converts seccomp profiles, which restrict a container's system calls, from Docker's format to that of the runtime
-//! specification.
+//! Converts seccomp profiles, which restrict a container's system calls, from Docker's format to that of the OCI
+//! runtime specification.
 //!
 //! Without a profile no system call is restricted, because Fizz has no built-in profile. The guide warns about that.
 

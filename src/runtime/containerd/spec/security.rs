@@ -1,4 +1,5 @@
-//! Converts namespaces and sysctls into the format of the runtime specification, and restricts access to kernel files.
+//! Converts namespaces and sysctls into the format of the OCI runtime specification, and restricts access to kernel
+//! files.
 
 use std::{collections::BTreeMap, path::Path};
 

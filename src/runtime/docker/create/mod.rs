@@ -1,4 +1,4 @@
-//! Converts the request for a container into the engine's format.
+//! Converts the request for a container into the format of the engine (Docker or Podman).
 //!
 //! Every field of [`ContainerSpec`] is converted in this folder, or belongs to the layers above the runtime (stop
 //! order, placement, health checks). Settings that the engine is too old for are refused.
@@ -40,7 +40,7 @@ pub(super) struct CreationPlan {
     pub(super) endpoints: Vec<Endpoint>,
     /// The endpoints to add after the container is created, because older engines create only one.
     pub(super) additional: Vec<Endpoint>,
-    /// The container's MAC address, for older engines. bollard has no field for it.
+    /// The container's MAC address, for older engines. `bollard`, the Docker client crate, has no field for it.
     pub(super) mac_address: Option<String>,
 }
 
@@ -78,8 +78,8 @@ pub(super) async fn plan(
             .transpose()?,
         tty: Some(spec.tty),
         open_stdin: Some(spec.stdin_open),
-        // The standard input of a one-off container ends with its only session. That of a service's container stays
-        // open.
+        // The standard input of a one-off container (`fizz run`) is closed when its only client detaches. That of a
+        // service's container stays open.
         stdin_once: Some(spec.stdin_open && request.one_off),
         env: Some(match engine.flavour {
             Flavour::Docker => environment(&spec.environment),

@@ -1,4 +1,4 @@
-//! Converts the mounts of a container into the engine's format.
+//! Converts the mounts of a container into the format of the engine (Docker or Podman).
 //!
 //! The engine has two formats for paths of the node. *Mounts* have options, and fail if the path is missing. *Binds*
 //! create a missing path, and can relabel it for SELinux. The settings of a mount decide which of them is used.
@@ -266,8 +266,8 @@ fn volumes_from(request: &CreateContainer) -> Result<Vec<String>, RuntimeError> 
         }
         let service = text.strip_prefix("service:").unwrap_or(text);
         let (service, mode) = service.split_once(':').unwrap_or((service, ""));
-        let peer = request.peers.iter().find(|(name, _)| name.as_str() == service);
-        let (_, id) = peer.ok_or_else(|| RuntimeError::NotFound {
+        let service_container = request.peers.iter().find(|(name, _)| name.as_str() == service);
+        let (_, id) = service_container.ok_or_else(|| RuntimeError::NotFound {
             kind: "container of service",
             name: service.to_owned(),
         })?;

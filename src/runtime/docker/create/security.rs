@@ -1,4 +1,4 @@
-//! Converts capabilities, privileges and namespaces into the engine's format.
+//! Converts capabilities, privileges and namespaces into the format of the engine (Docker or Podman).
 
 use bollard::models::{HostConfig, HostConfigCgroupnsModeEnum, HostConfigIsolationEnum};
 
