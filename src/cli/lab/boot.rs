@@ -1,4 +1,8 @@
-//! Boots nodes and powers them off, and waits until their daemons answer.
+//! Boots the nodes of a lab and powers them off, and waits until their daemons answer.
+//!
+//! A lab is a test cluster on one machine, with Linux namespaces as its nodes. Each node has an init process, which
+//! holds its namespaces and starts its container runtime and its daemon. The *switch* is the network namespace with the
+//! bridge that connects the nodes. The lab's *record* is the file with its properties, such as the number of nodes.
 
 use std::{
     fs,
@@ -16,7 +20,7 @@ use tokio::time::Instant;
 
 use super::{
     cgroups, links,
-    machine::ENDED_MARK,
+    machine::PROGRAM_ENDED_MARKER,
     model::{Engine, LabNode, Role},
     namespaces,
     node_state::{NodeState, inspect_node, namespace_holders},
@@ -37,11 +41,12 @@ use crate::{
 const THREADS_MAX: usize = 8;
 
 /// How long a node may take to answer, and the interval of checking. A container runtime takes a minute when many start
-/// at once. One that ends is noticed much earlier.
-const ANSWER_MAX: Duration = Duration::from_secs(180);
+/// at once. A runtime that exits is noticed much earlier.
+const READY_TIMEOUT: Duration = Duration::from_secs(180);
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
-/// How many checks may find a program of a node ended before it is restarted, as the node may be restarting it already.
+/// How many checks must find that a node's daemon or runtime has ended before it is restarted. The node may be
+/// restarting it already.
 const ENDED_CHECKS_MAX: u32 = 20;
 
 /// How often a program that has ended is restarted. Docker gives up when its containerd takes more than 15 s to start.
@@ -65,12 +70,12 @@ pub(super) fn boot_nodes(
 ) -> Result<(), CliError> {
     let switch = switch::ensure_running(paths, lock)?;
     switch::restore_faults(paths)?;
-    let (holders, _) = namespace_holders(paths)?;
+    let (init_processes, _) = namespace_holders(paths)?;
     let queue = Mutex::new(nodes.iter());
     let next_node = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
     let boot_queued = || -> Result<(), CliError> {
         while let Some(node) = next_node().filter(|_| !is_cancelled.load(Ordering::Relaxed)) {
-            match holders.get(&Role::Node(*node)) {
+            match init_processes.get(&Role::Node(*node)) {
                 Some(init) => repair_node(record, *node, switch, *init)?,
                 None => boot_node(paths, lock, record, *node, switch)?,
             }
@@ -170,7 +175,7 @@ run_dir: /run/fizz
 /// Waits until a node's daemon answers and is connected to its container runtime.
 pub(super) async fn wait_until_ready(paths: &LabPaths, node: LabNode) -> Result<(), CliError> {
     let client = Client::for_host(&paths.host(node))?;
-    let deadline = Instant::now() + ANSWER_MAX;
+    let deadline = Instant::now() + READY_TIMEOUT;
     let (mut ended_checks, mut restarts) = (0, 0);
     loop {
         // A daemon that was stopped by a signal accepts the connection, but never answers.
@@ -180,9 +185,9 @@ pub(super) async fn wait_until_ready(paths: &LabPaths, node: LabNode) -> Result<
             return Ok(());
         }
         let machine_log = fs::read_to_string(paths.log_file(node, "machine")).unwrap_or_default();
-        let (holders, processes) = namespace_holders(paths)?;
-        let init = holders.get(&Role::Node(node)).copied();
-        ended_checks += u32::from(machine_log.contains(ENDED_MARK));
+        let (init_processes, processes) = namespace_holders(paths)?;
+        let init = init_processes.get(&Role::Node(node)).copied();
+        ended_checks += u32::from(machine_log.contains(PROGRAM_ENDED_MARKER));
         if let Some(init) = init
             && ENDED_CHECKS_MAX < ended_checks
             && restarts < RESTARTS_MAX
@@ -224,11 +229,11 @@ fn last_log_lines(paths: &LabPaths, node: LabNode) -> String {
 
 /// Simulates a power failure of nodes. The network is cut first, so that the other nodes receive no closing packets.
 pub(super) fn power_off(paths: &LabPaths, nodes: &[LabNode]) -> Result<(), CliError> {
-    let (holders, _) = namespace_holders(paths)?;
-    if let Some(switch) = holders.get(&Role::Switch) {
+    let (init_processes, _) = namespace_holders(paths)?;
+    if let Some(switch) = init_processes.get(&Role::Switch) {
         nodes.iter().try_for_each(|node| switch::disconnect_node(*switch, *node))?;
     }
-    let inits = nodes.iter().filter_map(|node| holders.get(&Role::Node(*node)).copied());
+    let inits = nodes.iter().filter_map(|node| init_processes.get(&Role::Node(*node)).copied());
     kill_all(inits.collect(), || {
         nodes.iter().for_each(|node| cgroups::thaw(&paths.name, Some(*node)))
     })?;

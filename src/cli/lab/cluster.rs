@@ -1,4 +1,5 @@
-//! Makes a cluster of a lab's nodes, with the same commands as a user.
+//! Makes a cluster of a lab's nodes, with the same commands as a user. A lab is a test cluster on one machine, with
+//! Linux namespaces as its nodes. The lab's *record* is the file with its properties, such as the number of nodes.
 
 use std::time::Duration;
 
@@ -17,12 +18,12 @@ use crate::{
     },
 };
 
-/// How long it may take until every node sees all members alive, and the interval of checking.
-const CONVERGENCE_MAX: Duration = Duration::from_secs(60);
+/// How long it may take until every node sees all nodes alive, and the interval of checking.
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long a daemon may take to answer one request.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Initializes the cluster on the first node, and joins the others to it.
 pub(super) async fn create(paths: &LabPaths, record: LabRecord) -> Result<(), CliError> {
@@ -40,15 +41,19 @@ pub(super) async fn create(paths: &LabPaths, record: LabRecord) -> Result<(), Cl
 }
 
 /// Waits until every node sees every node alive.
-pub(super) async fn wait_for_members(paths: &LabPaths, record: LabRecord) -> Result<(), CliError> {
-    let deadline = Instant::now() + CONVERGENCE_MAX;
+pub(super) async fn wait_until_all_alive(
+    paths: &LabPaths,
+    record: LabRecord,
+) -> Result<(), CliError> {
+    let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
     for node in record.nodes() {
         let client = Client::for_host(&paths.host(node))?;
         loop {
             let route = Route::new(&["nodes"]);
-            let members = tokio::time::timeout(ANSWER_MAX, client.get::<Vec<Node>>(&route)).await;
-            let members = members.unwrap_or_else(|_| Ok(Vec::new()))?;
-            let alive = members.iter().filter(|member| member.state == NodeState::Alive).count();
+            let peers =
+                tokio::time::timeout(REQUEST_TIMEOUT, client.get::<Vec<Node>>(&route)).await;
+            let peers = peers.unwrap_or_else(|_| Ok(Vec::new()))?;
+            let alive = peers.iter().filter(|peer| peer.state == NodeState::Alive).count();
             if alive == usize::from(record.nodes) {
                 break;
             }
@@ -56,7 +61,7 @@ pub(super) async fn wait_for_members(paths: &LabPaths, record: LabRecord) -> Res
                 return Err(CliError::Failed(format!(
                     "node {node} sees {alive} of {} nodes alive after {} s; its log is {}",
                     record.nodes,
-                    CONVERGENCE_MAX.as_secs(),
+                    CONVERGENCE_TIMEOUT.as_secs(),
                     paths.log_file(node, "fizz").display()
                 )));
             }

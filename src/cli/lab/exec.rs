@@ -1,4 +1,5 @@
-//! `fizz lab exec`: a command on a node.
+//! `fizz lab exec`: runs a command in the namespaces of a node. A lab is a test cluster on one machine, with Linux
+//! namespaces as its nodes. The lab's *record* is the file with its properties, such as the number of nodes.
 
 use std::{
     io,
@@ -46,8 +47,8 @@ pub(super) async fn exec(invocation: &Invocation, args: ExecArgs) -> Result<(), 
     let paths = LabPaths::new(args.lab.name);
     let record = paths.require_record()?;
     let node = check_node(args.node, &record.nodes()).map_err(CliError::Usage)?;
-    let (mut holders, _) = node_state::namespace_holders(&paths)?;
-    let init = holders.remove(&Role::Node(node)).ok_or_else(|| {
+    let (mut init_processes, _) = node_state::namespace_holders(&paths)?;
+    let init = init_processes.remove(&Role::Node(node)).ok_or_else(|| {
         CliError::Failed(format!("node {node} is off; start it with `fizz lab start {node}`"))
     })?;
     cgroups::join(&paths.name, node)?;

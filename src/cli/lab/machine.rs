@@ -1,7 +1,10 @@
-//! `fizz lab machine`: the init process of a node, started in new namespaces. It sets the
-//! namespaces up like a machine, starts the runtime and the daemon, and reaps processes that have
-//! ended. When it is killed, the kernel kills all processes of the node (pid_namespaces(7)). The
-//! switch has such a process, too, which only holds the network namespace.
+//! `fizz lab machine`: the init process of a node, started in new namespaces. It sets the namespaces up like a machine,
+//! starts the runtime and the daemon, and reaps processes that have ended. When it is killed, the kernel kills all
+//! processes of the node (pid_namespaces(7)). The switch has such a process, too, which only keeps its namespace alive.
+//!
+//! A lab is a test cluster on one machine, with Linux namespaces as its nodes. The *switch* is the network namespace
+//! with the bridge that connects the nodes. The lab's *record* is the file with its properties, such as the number of
+//! nodes.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -29,7 +32,7 @@ use crate::cli::{error::CliError, invocation::Invocation};
 
 /// The text in a node's log that reports that its daemon or its runtime
 /// has ended. Commands that wait for the node search the log for it.
-pub(super) const ENDED_MARK: &str = " has ended: ";
+pub(super) const PROGRAM_ENDED_MARKER: &str = " has ended: ";
 
 /// The file system in which eBPF programs and maps are pinned (bpf(2)).
 const BPF_FS: &str = "/sys/fs/bpf";
@@ -201,7 +204,7 @@ impl Machine<'_> {
             };
             if let Some(index) = self.programs.iter().position(|program| program.1 == pid) {
                 let (name, _) = self.programs.swap_remove(index);
-                self.invocation.output.note(&format!("{name}{ENDED_MARK}{outcome}"));
+                self.invocation.output.note(&format!("{name}{PROGRAM_ENDED_MARKER}{outcome}"));
             }
         }
     }

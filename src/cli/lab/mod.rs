@@ -1,12 +1,12 @@
-//! `fizz lab`: a cluster on one machine, for trying Fizz and for testing it.
+//! `fizz lab`: a *lab* is a cluster on one machine, for trying Fizz and for testing it.
 //!
 //! Every node has its own network, mount, PID, UTS, IPC and cgroup namespaces, its own data below `/var/lib/fizz-lab`,
 //! its own container runtime and its own daemon. The nodes are connected by a [switch]: one more network namespace with
 //! a bridge, where nftables drops packets to simulate partitions and packet loss.
 //!
-//! When the [init process](machine) of a node is killed, the kernel kills all processes of
-//! the node, as a power failure does. The node's namespaces, mounts and network interfaces
-//! end with them. Only its files remain, which [record] finds by the lab's name.
+//! When the [init process](machine) of a node is killed, the kernel kills all processes of the node, as a power failure
+//! does. The node's namespaces, mounts and network interfaces end with them. Only its files remain, which [record]
+//! finds by the lab's name. The lab's *record* is the file with its properties, such as the number of nodes.
 
 mod boot;
 mod cgroups;
@@ -215,8 +215,8 @@ async fn start(invocation: &Invocation, args: NodesArgs) -> Result<(), CliError>
 fn signal(invocation: &Invocation, args: NodesArgs, signal: Signal) -> Result<(), CliError> {
     let (paths, record, _lock) = lock_lab(&invocation.output, args.lab)?;
     for node in check_nodes(record, args.nodes)? {
-        let (holders, processes) = node_state::namespace_holders(&paths)?;
-        let init = holders.get(&Role::Node(node)).copied();
+        let (init_processes, processes) = node_state::namespace_holders(&paths)?;
+        let init = init_processes.get(&Role::Node(node)).copied();
         let (_, daemon) = node_state::inspect_node(&paths, node, init, &processes);
         let daemon = daemon.ok_or_else(|| {
             CliError::Failed(format!(

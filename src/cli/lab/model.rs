@@ -1,4 +1,7 @@
 //! The names, numbers and addresses of a lab's nodes. Nothing here reads or changes the machine.
+//!
+//! A lab is a test cluster on one machine, with Linux namespaces as its nodes. The *switch* is the network namespace
+//! with the bridge that connects the nodes.
 
 use std::{
     fmt,
@@ -98,7 +101,7 @@ impl LabNode {
         self.0
     }
 
-    /// The node's address in the lab's network. `lab_number` is the number in the lab's record, here and below.
+    /// The node's address in the lab's network. `lab_number` distinguishes the labs of this machine, here and below.
     pub(super) fn address(self, lab_number: u8) -> Ipv4Addr {
         Ipv4Addr::new(10, 99, lab_number, self.0)
     }
@@ -169,7 +172,7 @@ impl<'de> Deserialize<'de> for LabNode {
     }
 }
 
-/// The part of a lab whose namespaces a process holds.
+/// What a `fizz lab machine` process stands for. The process keeps the namespaces of that part alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Role {
     /// The network between the nodes.

@@ -11,8 +11,8 @@ use nix::{
 use super::process::Process;
 use crate::cli::error::CliError;
 
-/// The namespaces of a node, by their names in `/proc/PID/ns`. The mount
-/// namespace is entered last, as the thread then sees another `/proc`.
+/// The namespaces that make a simulated node of `fizz lab`, by their names in `/proc/PID/ns`. The mount namespace is
+/// entered last, as the thread then sees another `/proc`.
 const NODE_NAMESPACES: [(&str, CloneFlags); 6] = [
     ("pid", CloneFlags::CLONE_NEWPID),
     ("cgroup", CloneFlags::CLONE_NEWCGROUP),

@@ -1,4 +1,7 @@
 //! `fizz lab ls` and `fizz lab status`: the labs, and the states of their nodes.
+//!
+//! A lab is a test cluster on one machine, with Linux namespaces as its nodes. The lab's *record* is the file with its
+//! properties, such as the number of nodes.
 
 use clap::Args;
 use serde::Serialize;
@@ -56,8 +59,8 @@ pub(super) fn ls(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError>
     for name in lab_names()? {
         let paths = LabPaths::new(name);
         let record = paths.record()?;
-        let (holders, _) = namespace_holders(&paths)?;
-        let running = holders.keys().filter(|role| matches!(role, Role::Node(_))).count();
+        let (init_processes, _) = namespace_holders(&paths)?;
+        let running = init_processes.keys().filter(|role| matches!(role, Role::Node(_))).count();
         rows.push(LabRow {
             name: paths.name.to_string(),
             nodes: record.map_or(0, |record| record.nodes),
@@ -125,9 +128,9 @@ pub(super) fn status(invocation: &Invocation, args: StatusArgs) -> Result<(), Cl
 }
 
 fn node_rows(paths: &LabPaths, record: LabRecord) -> Result<Vec<NodeRow>, CliError> {
-    let (holders, processes) = namespace_holders(paths)?;
+    let (init_processes, processes) = namespace_holders(paths)?;
     let row = |node: LabNode| {
-        let init = holders.get(&Role::Node(node)).copied();
+        let init = init_processes.get(&Role::Node(node)).copied();
         let (state, daemon) = inspect_node(paths, node, init, &processes);
         NodeRow {
             name: node,

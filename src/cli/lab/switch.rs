@@ -1,4 +1,5 @@
-//! The switch: a bridge in its own network namespace, to which all nodes of a lab are connected, and nothing else.
+//! The switch: a bridge in its own network namespace, to which all nodes of a lab are connected, and nothing else. A
+//! lab is a test cluster on one machine, with Linux namespaces as its nodes.
 
 use std::{
     fs::File,

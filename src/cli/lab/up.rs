@@ -1,4 +1,5 @@
-//! `fizz lab up` and `fizz lab down`.
+//! `fizz lab up` and `fizz lab down`: create and remove a lab. A lab is a test cluster on one machine, with Linux
+//! namespaces as its nodes. The lab's *record* is the file with its properties, such as the number of nodes.
 
 use std::sync::{
     Arc,
@@ -145,7 +146,7 @@ async fn set_up(output: &Output, paths: &LabPaths, record: LabRecord) -> Result<
         }
         // With injected faults, nodes may not be able to see one another.
         if paths.faults()? == Faults::default() {
-            cluster::wait_for_members(paths, record).await?;
+            cluster::wait_until_all_alive(paths, record).await?;
             note(output, &format!(" Cluster  {} see one another", node_count(record.nodes)));
         }
     }
