@@ -1,5 +1,5 @@
-//! Access tokens, which authorize the use of the API from other machines: `access create`, `access ls`, `access
-//! revoke`, `access authority`.
+//! Access tokens, which authorize the use of the API from other machines: `access create`, `access ls`,
+//! `access revoke`, `access authority`. The API calls the stored permissions of a token a *grant*.
 
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::Value;
@@ -92,7 +92,7 @@ pub(super) struct RevokeArgs {
     pub(super) names: Vec<String>,
 }
 
-/// Checks the pattern of `--project`, and returns it as it is.
+/// Checks the pattern of `--project`, and returns it unchanged.
 fn check_project_pattern(text: &str) -> Result<String, String> {
     text.parse::<ProjectPattern>().map(|_| text.to_owned()).map_err(|error| error.to_string())
 }

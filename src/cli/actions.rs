@@ -90,7 +90,8 @@ pub(super) struct ScaleArgs {
     pub(super) no_deps: bool,
 }
 
-/// Requests an action on services of a project. Returns the id of the event after which its progress is to be watched.
+/// Requests an action on services of a project. Returns an event id: later events in the daemon's stream show the
+/// action's progress.
 pub(super) async fn request_action(
     invocation: &Invocation,
     project: &str,
@@ -109,7 +110,7 @@ fn to_millis(seconds: Option<u64>) -> Option<u64> {
     seconds.map(|seconds| seconds.saturating_mul(1000))
 }
 
-/// Requests an action, and waits until its condition is met.
+/// Requests an action, and waits until `condition` is met.
 async fn request_and_wait(
     invocation: &Invocation,
     action: &ServiceAction,

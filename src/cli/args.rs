@@ -12,7 +12,7 @@ use clap::{
 use super::{
     access, actions, build, certificates, cluster, completion, context, cp, deployments, dns,
     doctor, down, drain, events, exec, explain,
-    globals::{Globals, later_globals},
+    globals::{Globals, globals_after_command},
     history, http, image, images, ingress, inspect, lab, logs, manual, network, nodes, port, ps,
     pull, push, rebalance, rollout, run, secrets, stats, tokens, top, up, version, volumes, wait,
 };
@@ -241,7 +241,7 @@ pub(super) fn parse<D: Args>(matches: &ArgMatches) -> Result<Cli<D>, clap::Error
             return Ok(cli);
         }
     }
-    cli.globals.merge(later_globals(innermost));
+    cli.globals.merge(globals_after_command(innermost));
     if let Command::Doctor(doctor) = &mut cli.command {
         doctor.options.daemon_settings = daemon_settings::<D>(innermost);
     }

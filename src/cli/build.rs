@@ -1,4 +1,7 @@
 //! Builds the images of services, for `build` and `up`.
+//!
+//! A node's engine (its container runtime) builds an image, or `docker buildx` on this machine does. In a cluster the
+//! image is then *shared*: copied to the cluster's own image store, from which all nodes can pull it.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -16,13 +19,13 @@ use super::{
     credentials,
     error::{CliError, problem_text},
     image_catalog::{self, ImageCatalog},
+    image_transfer::ImageTransfers,
     invocation::Invocation,
     output::ProgressMode,
+    progress_display::ProgressDisplay,
     progress_row::{Row, Severity},
     project::Project,
     push::{self, PushFlags},
-    screen::Screen,
-    transfer::Transfers,
 };
 use crate::{api::wire::Progress, model::spec::ServiceSpec};
 
@@ -36,7 +39,7 @@ pub(super) async fn build_all(
     project: &Project,
     services: &[&ServiceSpec],
     flags: &BuildFlags,
-    screen: &Screen,
+    display: &ProgressDisplay,
 ) -> Result<BTreeMap<String, String>, CliError> {
     let mut builds: Vec<(&str, Option<&Value>, String)> = vec![];
     let mut ids = BTreeMap::new();
@@ -46,7 +49,7 @@ pub(super) async fn build_all(
         let finished = builds.iter().find(|build| build.0 == image && build.1 == definition);
         let id = match finished {
             Some((_, _, id)) => id.clone(),
-            None => build_service(invocation, project, service, flags, screen).await?,
+            None => build_service(invocation, project, service, flags, display).await?,
         };
         builds.push((image, definition, id.clone()));
         ids.insert(service.name.to_string(), id);
@@ -54,26 +57,26 @@ pub(super) async fn build_all(
     Ok(ids)
 }
 
-/// Builds the image of a service. Returns its id, or its reference if it went to the cluster and not to an engine.
+/// Builds the image of a service. Returns its id, or its reference in the cluster's image store if buildx built it.
 async fn build_service(
     invocation: &Invocation,
     project: &Project,
     service: &ServiceSpec,
     flags: &BuildFlags,
-    screen: &Screen,
+    display: &ProgressDisplay,
 ) -> Result<String, CliError> {
     let Some(definition) = project.build_of(service.name.as_str()) else {
         return Err(CliError::Failed(format!("service {} has no `build:`", service.name)));
     };
     let plan = plan_build(service, definition, flags)?;
     let Some(builder) = select_buildx(invocation, service, definition, flags).await? else {
-        return build_on_node(invocation, service, plan, flags, screen).await;
+        return build_on_node(invocation, service, plan, flags, display).await;
     };
     // buildx prints its own progress.
-    screen.finish();
+    display.finish();
     let reference = builder.build(invocation, project, definition, &plan, flags.quiet).await?;
     let (name, status) = (service.container.image.clone(), "Built".to_owned());
-    screen.show(&Row { kind: "Image", name, status, severity: Severity::Done });
+    display.show(&Row { kind: "Image", name, status, severity: Severity::Done });
     Ok(reference)
 }
 
@@ -85,7 +88,7 @@ async fn select_buildx(
     flags: &BuildFlags,
 ) -> Result<Option<Builder>, CliError> {
     let has_platform = service.container.platform.is_some();
-    let Some(key) = buildx::key_that_needs_it(definition, has_platform) else { return Ok(None) };
+    let Some(key) = buildx::key_requiring_buildx(definition, has_platform) else { return Ok(None) };
     let why = match flags.node {
         Some(_) => "which builds on this machine; leave `--on` out",
         None => match Builder::find().await {
@@ -109,7 +112,7 @@ async fn build_on_node(
     service: &ServiceSpec,
     BuildPlan { mut request, context, dockerfile, .. }: BuildPlan,
     flags: &BuildFlags,
-    screen: &Screen,
+    display: &ProgressDisplay,
 ) -> Result<String, CliError> {
     let context = BuildContext::open(Path::new(&context), &dockerfile)?;
     request.dockerfile = Some(match &context.added_dockerfile {
@@ -130,7 +133,7 @@ async fn build_on_node(
         status,
         severity,
     };
-    screen.show(&row("Building".into(), Severity::Working));
+    display.show(&row("Building".into(), Severity::Working));
     let (credentials, warnings) = credentials::collect_all().await?;
     for warning in warnings {
         invocation.output.warn(&warning);
@@ -140,8 +143,8 @@ async fn build_on_node(
     let mut output_lines = VecDeque::new();
     while let Some(step) = lines.next().await? {
         if let Some(error) = step.error {
-            screen.show(&row("Failed".into(), Severity::Failed));
-            screen.finish();
+            display.show(&row("Failed".into(), Severity::Failed));
+            display.finish();
             show_output(invocation, &output_lines, flags);
             return Err(CliError::Failed(format!(
                 "service {}: {}",
@@ -150,14 +153,14 @@ async fn build_on_node(
             )));
         }
         if let Some(id) = step.image {
-            screen.show(&row("Built".into(), Severity::Done));
+            display.show(&row("Built".into(), Severity::Done));
             return Ok(id);
         }
         for line in step.status.lines().filter(|line| !line.trim().is_empty()) {
             if !flags.quiet && invocation.output.progress == ProgressMode::Plain {
                 invocation.output.note(&format!("{}  | {line}", service.name));
             }
-            screen.step(&row(format!("Building: {line}"), Severity::Working));
+            display.step(&row(format!("Building: {line}"), Severity::Working));
             if output_lines.len() == OUTPUT_LINES_MAX {
                 output_lines.pop_front();
             }
@@ -223,11 +226,11 @@ pub(super) async fn build(invocation: &Invocation, args: BuildArgs) -> Result<()
         quiet: args.quiet,
         node: args.on,
     };
-    let screen = Screen::new(invocation.output);
+    let display = ProgressDisplay::new(invocation.output);
     let catalog = ImageCatalog::read(invocation, &buildable).await?;
-    let ids = build_all(invocation, &project, &buildable, &flags, &screen).await?;
+    let ids = build_all(invocation, &project, &buildable, &flags, &display).await?;
     if let Some(node) = catalog.sharing_node() {
-        let transfers = Transfers { invocation, screen: &screen, quiet: args.quiet };
+        let transfers = ImageTransfers { invocation, display: &display, quiet: args.quiet };
         let images = buildable.iter().filter_map(|service| {
             Some((&service.container.image, ids.get(service.name.as_str())?))
         });
@@ -238,7 +241,7 @@ pub(super) async fn build(invocation: &Invocation, args: BuildArgs) -> Result<()
             image_catalog::share(&transfers, node, name, Some(id)).await?;
         }
     }
-    screen.finish();
+    display.finish();
     if args.push {
         let flags = PushFlags { quiet: args.quiet, ..PushFlags::default() };
         push::push_all(invocation, &project, &buildable, flags).await?;

@@ -32,7 +32,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// The path in the context for a Dockerfile from outside of it. No file of a user has this name.
 pub(super) const ADDED_DOCKERFILE_PATH: &str = ".fizz-build.Dockerfile";
 
-/// The name of the ignore file in a context. The engine reads it, too.
+/// The name of the ignore file in a context. The container engine, such as Docker, reads it, too.
 const DOCKERIGNORE: &str = ".dockerignore";
 
 /// The files of a build.

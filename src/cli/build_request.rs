@@ -18,7 +18,7 @@ pub(super) struct BuildFlags {
     pub(super) args: Vec<String>,
     /// Print no output of the build.
     pub(super) quiet: bool,
-    /// The node that builds; by default the one that answers.
+    /// The node that builds; by default the one that this command is connected to.
     pub(super) node: Option<String>,
 }
 
@@ -35,7 +35,7 @@ pub(super) struct BuildPlan {
     pub(super) platforms: Vec<String>,
 }
 
-/// Plans the build of a service from its `build:`, which must be in the long form.
+/// Plans the build of a service from its `build:`, which must be in Compose's long syntax (a mapping).
 pub(super) fn plan_build(
     service: &ServiceSpec,
     build: &Value,
@@ -108,7 +108,7 @@ pub(super) fn is_set(value: Option<&Value>) -> bool {
         None | Some(Value::Null | Value::Bool(false)) => false,
         Some(Value::String(text)) => !text.is_empty() && text != "default",
         Some(Value::Array(items)) => !items.is_empty(),
-        Some(Value::Object(members)) => !members.is_empty(),
+        Some(Value::Object(entries)) => !entries.is_empty(),
         Some(Value::Bool(true) | Value::Number(_)) => true,
     }
 }
@@ -142,8 +142,8 @@ fn string_map(build: &Value, key: &str) -> BTreeMap<String, Option<String>> {
             Some(value.to_string())
         }
     };
-    let members = build.get(key).and_then(Value::as_object).into_iter().flatten();
-    members.map(|(name, value)| (name.clone(), to_string(value))).collect()
+    let entries = build.get(key).and_then(Value::as_object).into_iter().flatten();
+    entries.map(|(name, value)| (name.clone(), to_string(value))).collect()
 }
 
 /// The entries of `extra_hosts`, as names and addresses.
@@ -158,7 +158,7 @@ fn extra_hosts(build: &Value) -> Result<Vec<(String, String)>, String> {
 
 /// The soft and the hard limit of each entry of `ulimits`. A single number is both.
 fn ulimits(build: &Value) -> Result<BTreeMap<String, (i64, i64)>, String> {
-    let members = build.get("ulimits").and_then(Value::as_object).into_iter().flatten();
+    let entries = build.get("ulimits").and_then(Value::as_object).into_iter().flatten();
     let parse_limit = |(name, value): (&String, &Value)| {
         let number = |value: Option<&Value>| value.and_then(Value::as_i64);
         let limits = match value.is_object() {
@@ -169,7 +169,7 @@ fn ulimits(build: &Value) -> Result<BTreeMap<String, (i64, i64)>, String> {
             .map(|limits| (name.clone(), limits))
             .ok_or_else(|| format!("ulimits.{name}: it needs `soft` and `hard`"))
     };
-    members.map(parse_limit).collect()
+    entries.map(parse_limit).collect()
 }
 
 #[cfg(test)]

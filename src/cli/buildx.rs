@@ -1,6 +1,7 @@
 //! Builds that only `docker buildx` can do: with secrets, SSH, further contexts, exported caches or several platforms.
 //!
-//! They run on this machine, which has the secrets and keys. The cluster gets the result as an archive.
+//! They run on this machine, which has the secrets and keys. The result is uploaded to the cluster's own image store as
+//! an archive.
 
 use std::{
     ffi::OsString,
@@ -25,7 +26,7 @@ use super::{
 use crate::api::wire;
 
 /// The keys of `build:` without which the image would differ, and that only buildx supports.
-const REQUIRING_KEYS: [&str; 5] =
+const BUILDX_ONLY_KEYS: [&str; 5] =
     ["additional_contexts", "entitlements", "privileged", "secrets", "ssh"];
 
 /// The key for which buildx is used if it is installed. The image is the same without it.
@@ -33,9 +34,9 @@ pub(super) const CACHE_KEY: &str = "cache_to";
 
 /// The key of a build that needs buildx, if it has one. `has_platform`: the service selects one of the platforms.
 #[must_use]
-pub(super) fn key_that_needs_it(build: &Value, has_platform: bool) -> Option<&'static str> {
+pub(super) fn key_requiring_buildx(build: &Value, has_platform: bool) -> Option<&'static str> {
     let is_multi_platform = !has_platform && 1 < string_list(build, "platforms").len();
-    let keys = REQUIRING_KEYS.into_iter().filter(|key| is_set(build.get(*key)));
+    let keys = BUILDX_ONLY_KEYS.into_iter().filter(|key| is_set(build.get(*key)));
     let cache = is_set(build.get(CACHE_KEY)).then_some(CACHE_KEY);
     keys.chain(is_multi_platform.then_some("platforms")).chain(cache).next()
 }
@@ -43,9 +44,9 @@ pub(super) fn key_that_needs_it(build: &Value, has_platform: bool) -> Option<&'s
 /// The builder that `docker buildx` has selected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Builder {
-    /// The one inside Docker's engine. With the classic image store it writes no archives.
+    /// The builder inside Docker's engine. With the classic image store it writes no archives.
     Engine,
-    /// One of its own, as in a container.
+    /// A builder that runs separately, such as in a container.
     Standalone,
 }
 
@@ -60,7 +61,7 @@ impl Builder {
         Some(if driver.trim() == "docker" { Self::Engine } else { Self::Standalone })
     }
 
-    /// Builds an image and gives it to the cluster. Returns the reference for deployments.
+    /// Builds an image and uploads it to the cluster. Returns the image reference that services use for it.
     pub(super) async fn build(
         self,
         invocation: &Invocation,
@@ -222,7 +223,7 @@ mod tests {
             (&two_platforms, false, Some("platforms")),
             (&two_platforms, true, None),
         ] {
-            assert_eq!(key_that_needs_it(build, has_platform), expected, "{build}");
+            assert_eq!(key_requiring_buildx(build, has_platform), expected, "{build}");
         }
     }
 

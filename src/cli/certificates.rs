@@ -1,4 +1,7 @@
 //! The certificates of the HTTP proxy: `cert ls`, `cert add`, `cert renew`, `cert rm`, `cert account`.
+//!
+//! An *authority* is a certificate authority (CA). An *order* is a request for a certificate by ACME (RFC 8555), and a
+//! *managed* certificate is one that the cluster orders and renews itself.
 
 use std::{
     fs::File,
@@ -219,11 +222,13 @@ async fn renew(invocation: &Invocation, args: &RenewArgs) -> Result<(), CliError
     if args.detach {
         return Ok(());
     }
-    let is_meant = |certificate: &Certificate| {
+    let is_requested = |certificate: &Certificate| {
         certificate.name == host && certificate.kind == CertificateKind::Managed
     };
     for polls in 0.. {
-        let Some(certificate) = list(invocation).await?.into_iter().find(is_meant) else { break };
+        let Some(certificate) = list(invocation).await?.into_iter().find(is_requested) else {
+            break;
+        };
         if let Some(problem) = problem_text(&certificate, now()) {
             return Err(CliError::Failed(problem));
         }

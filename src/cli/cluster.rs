@@ -1,4 +1,7 @@
 //! Commands for the cluster: `init`, `join`, `leave`, `cluster status`, `cluster rotate-keys`.
+//!
+//! A *member* is a node that belongs to a cluster. A node joins with a join token or with the cluster's secret; the API
+//! calls either one a `ticket`.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -30,13 +33,13 @@ use crate::{
     model::Millis,
 };
 
-/// The port of a member's address that names none.
+/// The port on which nodes listen for each other, for an address without a port.
 const DEFAULT_PORT: u16 = 7780;
 
 /// The environment variable with the token, which applies if the command line has none.
 const TOKEN_VARIABLE: &str = "FIZZ_TOKEN";
 
-/// How long the daemon may take to restart in its new role.
+/// How long the daemon may take to restart after it has created, joined or left a cluster.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The interval of checks whether the daemon has restarted.

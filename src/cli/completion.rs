@@ -10,10 +10,10 @@ use super::{
     client::{Client, Route},
     context::{file::DEFAULT_CONTEXT, store::ContextStore},
     deployments,
-    disk::Disk,
     error::CliError,
-    globals::{Globals, later_globals},
+    globals::{Globals, globals_after_command},
     invocation::Invocation,
+    local_files::LocalFiles,
     project,
 };
 use crate::{
@@ -79,12 +79,12 @@ pub(super) struct NamesArgs {
 
 /// `fizz completion`.
 pub(super) fn completion(invocation: &Invocation, args: &CompletionArgs) -> Result<(), CliError> {
-    invocation.output.bytes(script(&invocation.description, args.shell).as_bytes())
+    invocation.output.bytes(script(&invocation.clap_command, args.shell).as_bytes())
 }
 
-fn script(description: &clap::Command, shell: Shell) -> String {
+fn script(clap_command: &clap::Command, shell: Shell) -> String {
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut description.clone(), "fizz", &mut script);
+    clap_complete::generate(shell, &mut clap_command.clone(), "fizz", &mut script);
     let script = String::from_utf8_lossy(&script).into_owned();
     if shell == Shell::Fish {
         return script + FISH_NAMES;
@@ -98,7 +98,7 @@ fn script(description: &clap::Command, shell: Shell) -> String {
 
 /// `fizz complete-names`: the candidates for the last word, one per line. After any error there are none.
 pub(super) async fn names(invocation: &Invocation, args: NamesArgs) -> Result<(), CliError> {
-    let Some(cursor) = Cursor::find(&invocation.description, args.words) else { return Ok(()) };
+    let Some(cursor) = Cursor::find(&invocation.clap_command, args.words) else { return Ok(()) };
     let client = Client::non_interactive(&cursor.globals);
     let names = tokio::time::timeout(NAMES_TIMEOUT, cursor.names(&client)).await;
     let names = names.unwrap_or_default();
@@ -152,7 +152,7 @@ struct Cursor {
 
 impl Cursor {
     /// Parses an unfinished command line. `None` if its last word is no name.
-    fn find(description: &clap::Command, words: Vec<String>) -> Option<Self> {
+    fn find(clap_command: &clap::Command, words: Vec<String>) -> Option<Self> {
         let mut words = join_words(words);
         let last = words.pop()?;
         words.push(match last.split_once('=') {
@@ -160,12 +160,12 @@ impl Cursor {
             _ if last.starts_with('-') => return None,
             _ => CURSOR_WORD.to_owned(),
         });
-        let matches = description.clone().ignore_errors(true).try_get_matches_from(words).ok()?;
-        let (mut command_matches, mut command) = (&matches, description);
-        let mut globals = later_globals(command_matches);
+        let matches = clap_command.clone().ignore_errors(true).try_get_matches_from(words).ok()?;
+        let (mut command_matches, mut command) = (&matches, clap_command);
+        let mut globals = globals_after_command(command_matches);
         while let Some((name, inner_matches)) = command_matches.subcommand() {
             (command_matches, command) = (inner_matches, command.find_subcommand(name)?);
-            globals.merge(later_globals(command_matches));
+            globals.merge(globals_after_command(command_matches));
         }
         let kind = command
             .get_arguments()
@@ -199,8 +199,8 @@ impl Cursor {
         }
     }
 
-    /// The services of the deployed project. For commands about Compose files, and without a deployment, those of the
-    /// files.
+    /// The services of the deployed project. For commands about Compose files, and if the project is not deployed,
+    /// those of the files.
     async fn services(&self, client: &Client) -> BTreeSet<String> {
         if !COMPOSE_FILE_COMMANDS.contains(&self.command.as_str())
             && let Ok(project) = project::name(&self.globals)
@@ -227,7 +227,7 @@ impl Cursor {
             all_services: true,
             ..LoadOptions::default()
         };
-        let Ok(loaded) = load(&request, &Disk::default()) else { return BTreeSet::new() };
+        let Ok(loaded) = load(&request, &LocalFiles::default()) else { return BTreeSet::new() };
         let services = loaded.model.get("services").and_then(tree::Node::as_map);
         let services = services.into_iter().flatten();
         services.flat_map(|(name, entry)| names(name, &entry.node)).collect()

@@ -1,4 +1,5 @@
-//! `fizz config`: prints the resolved model of a project, in the formats of `docker compose config`.
+//! `fizz config`: prints a project's resolved model (its Compose files, merged and interpolated), in the formats of
+//! `docker compose config`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,9 +7,9 @@ use clap::{Args, ValueEnum};
 use sha2::{Digest as _, Sha256};
 
 use super::{
-    disk::Disk,
     error::{CliError, problem_lines},
     invocation::Invocation,
+    local_files::LocalFiles,
     project,
 };
 use crate::compose::{
@@ -143,8 +144,8 @@ fn load_project(args: &ConfigArgs, invocation: &Invocation) -> Result<LoadedProj
         all_resources: args.all_resources,
         all_services: args.profiles,
     };
-    let disk = Disk::default();
-    let (mut problems, project) = match load_to_check(&request, &disk) {
+    let local_files = LocalFiles::default();
+    let (mut problems, project) = match load_to_check(&request, &local_files) {
         Ok(project) => (project.problems.clone(), Some(project)),
         Err(problems) => (problems, None),
     };
@@ -174,13 +175,13 @@ fn add_unsupported(project: &LoadedProject, as_errors: bool, problems: &mut Prob
     // The files of configs may be missing here, but exist where the project runs.
     decode::attach_contents(
         &mut model,
-        &Disk::default(),
+        &LocalFiles::default(),
         &project.content_variables,
         &mut unsupported,
     );
     match as_errors {
         true => {
-            decode::attach_seccomp_profiles(&mut model, &Disk::default(), problems);
+            decode::attach_seccomp_profiles(&mut model, &LocalFiles::default(), problems);
             check(&model, problems)
         }
         false => decode::project(&model, &mut unsupported),
@@ -242,11 +243,11 @@ fn services(project: &LoadedProject) -> impl Iterator<Item = (&String, &Node)> {
 
 /// The value of a key in each entry of a section.
 fn values_of_key(project: &LoadedProject, section: &str, key: &str) -> Vec<String> {
-    let members = project.model.get(section).and_then(Node::as_map).into_iter().flatten();
-    members.filter_map(|(_, entry)| Some(entry.node.get(key)?.as_text()?.to_owned())).collect()
+    let entries = project.model.get(section).and_then(Node::as_map).into_iter().flatten();
+    entries.filter_map(|(_, entry)| Some(entry.node.get(key)?.as_text()?.to_owned())).collect()
 }
 
-/// The image of each service, and the images of its hooks that differ from it.
+/// The image of each service, and the images of its `pre_start` hooks that differ from it.
 fn images(project: &LoadedProject) -> Vec<String> {
     let mut images = Vec::new();
     for (name, service) in services(project) {

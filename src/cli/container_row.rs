@@ -39,7 +39,7 @@ pub(super) struct ContainerRow {
     pub(super) no_trunc: bool,
 }
 
-/// The fields that a template can use.
+/// The fields that a Go template in `--format` can use.
 pub(super) const FIELDS: [Field<ContainerRow>; 21] = [
     Field("ID", "CONTAINER ID", |row| short_id(engine_id(&row.container), row.no_trunc).into()),
     Field("Name", "NAME", |row| row.container.name.clone().into()),
@@ -97,7 +97,7 @@ fn mounts_text(container: &Container, no_trunc: bool) -> String {
     container.mounts.iter().map(text).collect::<Vec<_>>().join(",")
 }
 
-/// Whether a container was running when the container runtime of its node stopped answering.
+/// Whether a container was running when the container runtime of its node stopped answering (`runtime_away`).
 fn is_unknown(container: &Container) -> bool {
     container.node_state.is_none() && container.runtime_away && is_running(container)
 }
@@ -123,6 +123,7 @@ fn health(container: &Container) -> &str {
     }
     match &container.state {
         health @ (ContainerState::Healthy | ContainerState::Unhealthy) => health.as_str(),
+        // `checked`: the container has a health check.
         ContainerState::Running if container.checked => "starting",
         ContainerState::Running
         | ContainerState::Pending

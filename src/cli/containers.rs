@@ -1,4 +1,6 @@
 //! Finds the containers of a project.
+//!
+//! A *deployment* is a deployed Compose project. A container's *slot* is its replica number, from 1.
 
 use super::{
     client::{Client, Route},
@@ -112,7 +114,8 @@ fn select_replica(
     })
 }
 
-/// The container's id in its engine, as `docker inspect` accepts it. Until the engine has created it, the id in Fizz.
+/// The id that the container engine gave the container, as `docker inspect` accepts it. Until the engine has created
+/// the container, this is Fizz's own id for it.
 #[must_use]
 pub(super) fn engine_id(container: &Container) -> &str {
     container.runtime_id.as_ref().unwrap_or(&container.id)

@@ -127,8 +127,8 @@ async fn containers_of(
     Ok(selected)
 }
 
-/// Selects the replicas of a service, or the one with an index, and with `include_one_off` also the containers of `fizz
-/// run`. A stopped container is left out if another one runs in its slot.
+/// Selects the replicas of a service, or the one with an index, and with `include_one_off` also the containers of
+/// `fizz run`. A stopped container is left out if another one runs with the same replica number (`slot`).
 fn select_containers(
     mut containers: Vec<Container>,
     index: Option<u32>,

@@ -1,4 +1,8 @@
 //! Deploys a project: builds the request, shows the plan, asks for confirmation, and prepares the images.
+//!
+//! The *plan* is the daemon's list of what a deployment would change, from a dry run. Its `overlay` says whether the
+//! project's networks span the nodes. To *pin* an image is to replace its name by a digest or an id, so that all nodes
+//! run the same image.
 
 use std::{
     io::{self, IsTerminal},
@@ -144,7 +148,7 @@ pub(super) async fn deploy(
     catalog.pin_for_plan(&affected, &local_images, &mut request.images);
     request.inactive = deployed_inactive(invocation, project).await?;
     let mut plan_result = plan_with_files(invocation, project, &mut request).await;
-    // A daemon of an earlier version rejects `inactive`. Without it, the daemon takes these services for orphans.
+    // A daemon of an earlier version rejects `inactive`. Without it, the daemon treats these services as orphans.
     if !request.inactive.is_empty()
         && plan_result.as_ref().is_err_and(|error| error.is_kind(&ProblemKind::Body))
     {
@@ -175,7 +179,8 @@ pub(super) async fn deploy(
     };
     let sources = ImageSources { credentials: &request.credentials, catalog: &catalog };
     request.images =
-        pull::prepare(invocation, project, &affected, &image_flags, sources, &watch.screen).await?;
+        pull::prepare(invocation, project, &affected, &image_flags, sources, &watch.display)
+            .await?;
     request.if_version = Some(plan.version);
     let deployed = invocation.client.post(&Route::new(&["deployments"]), &request).await;
     let deployed: Deployed = explain_conflict(invocation, &project.name, &plan, deployed).await?;
@@ -255,7 +260,7 @@ fn other_folder_warning(
     let mut services: Vec<&str> = plan.orphans.iter().map(String::as_str).collect();
     services.extend(plan::removed_services(plan));
     let services = services.join(", ");
-    let is_foreign = |file: &&String| {
+    let is_from_other_folder = |file: &&String| {
         let path = Path::new(file.as_str());
         path.is_absolute()
             && !path.starts_with(&request.working_dir)
@@ -267,7 +272,7 @@ fn other_folder_warning(
             false => format!("was deployed from {folder}, and {services} came from there"),
         }
     } else {
-        let file = files.iter().find(is_foreign).filter(|_| !services.is_empty())?;
+        let file = files.iter().find(is_from_other_folder).filter(|_| !services.is_empty())?;
         format!("was also deployed from {file}, and {services} may have come from there")
     };
     Some(format!(
@@ -289,8 +294,8 @@ fn note_ignored(invocation: &Invocation, ignored: &Problems) -> Result<(), CliEr
     Ok(())
 }
 
-/// Returns the result of a deployment. If it failed because the project had changed since the plan, prints those
-/// changes.
+/// Returns the result of a deployment. If it failed because the project had changed since the plan (`Overtaken`),
+/// prints those changes.
 pub(super) async fn explain_conflict(
     invocation: &Invocation,
     project: &str,

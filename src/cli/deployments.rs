@@ -1,4 +1,7 @@
 //! Reads deployed projects, and lists them: `ls`.
+//!
+//! The API calls a deployed Compose project a *deployment*. A service's `intent` is its desired state: running, stopped
+//! or removed. A service is `stuck` if it cannot reach that state without the user's help.
 
 use clap::Args;
 
@@ -14,7 +17,7 @@ use crate::{
     compose::{init, suggest},
 };
 
-/// The fields that a template can use.
+/// The fields that a Go template in `--format` can use.
 const FIELDS: [Field<Deployment>; 3] = [
     Field("Name", "NAME", |deployment| deployment.name.clone().into()),
     Field("Status", "STATUS", |deployment| status(deployment).into()),

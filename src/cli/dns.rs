@@ -1,4 +1,4 @@
-//! `fizz dns query`: resolves a name as a container or a node does.
+//! `fizz dns query`: resolves a name as a container or a node does. That DNS client is the `asker`.
 
 use clap::{Args, Subcommand};
 
@@ -101,6 +101,7 @@ fn explain_outcome(answer: &NameAnswer) -> Option<(String, bool)> {
                 true,
             ));
         }
+        // `Stranger`: the client has no address yet in the mesh, the WireGuard network between the nodes.
         NameOutcome::Stranger | NameOutcome::Other(_) => {
             format!("{asker} has no address of the mesh yet, and is told to ask again")
         }

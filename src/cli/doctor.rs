@@ -1,4 +1,7 @@
 //! `fizz doctor`: finds problems of nodes and machines, and says how to solve them.
+//!
+//! An *examination* is the result of all checks on one machine. Each check has findings. A finding says what is wrong
+//! (`fault`), the evidence (`seen`), the impact (`why`) and the steps that fix it (`cure`).
 
 use std::fmt::Write;
 

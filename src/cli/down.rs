@@ -87,7 +87,7 @@ pub(super) async fn down(invocation: &Invocation, args: DownArgs) -> Result<(), 
     remove_images(invocation, &images, &watch).await
 }
 
-/// The images of some services of a deployment and of their init containers.
+/// The images of some services of a deployed project and of their init containers.
 fn images_of(
     deployment: &Deployment,
     services: &[String],
@@ -135,9 +135,9 @@ async fn remove_images(
             Err(error) => return Err(error),
         };
         let (name, status) = (image.clone(), status.to_owned());
-        watch.screen.show(&Row { kind: "Image", name, status, severity });
+        watch.display.show(&Row { kind: "Image", name, status, severity });
     }
-    watch.screen.finish();
+    watch.display.finish();
     Ok(())
 }
 
@@ -155,9 +155,9 @@ async fn remove_volumes(
         let route = Route::new(&["volumes", &volume.name]).with_param("node", &volume.node);
         client.delete::<Value>(&route).await?;
         let (name, status) = (volume.name.clone(), "Removed".to_owned());
-        watch.screen.show(&Row { kind: "Volume", name, status, severity: Severity::Done });
+        watch.display.show(&Row { kind: "Volume", name, status, severity: Severity::Done });
     }
-    watch.screen.finish();
+    watch.display.finish();
     Ok(!volumes.is_empty())
 }
 

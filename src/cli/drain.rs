@@ -1,4 +1,5 @@
-//! Commands for the availability of nodes: `drain`, `cordon`, `uncordon`.
+//! `fizz drain`, `cordon` and `uncordon`, as in Kubernetes. They set the *availability* of a node: open, cordoned or
+//! draining.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,8 +18,8 @@ use super::{
     explain,
     invocation::Invocation,
     operation,
+    progress_display::ProgressDisplay,
     progress_row::{Row, Severity},
-    screen::Screen,
 };
 use crate::api::wire::{
     Availability, Container, ContainerState, Node, NodeAvailability, ServiceAction, ServiceVerb,
@@ -33,7 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval of queries why containers remain on the node.
 const EXPLAIN_INTERVAL: Duration = Duration::from_secs(3);
 
-/// How long the queried node may take to hear that the node is draining.
+/// How long the queried node may take to learn by gossip that the node is draining.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// `fizz drain`.
@@ -95,7 +96,7 @@ pub(super) async fn drain(invocation: &Invocation, args: DrainArgs) -> Result<()
     let mut drain = Drain {
         invocation,
         node: &node,
-        screen: Screen::new(*output),
+        display: ProgressDisplay::new(*output),
         rows: BTreeMap::new(),
         last_query: None,
         unmovable: BTreeSet::new(),
@@ -105,7 +106,7 @@ pub(super) async fn drain(invocation: &Invocation, args: DrainArgs) -> Result<()
     };
     let timeout = args.timeout.map_or(Duration::MAX, Duration::from_secs);
     let drained = tokio::time::timeout(timeout, drain.wait()).await;
-    drain.screen.finish();
+    drain.display.finish();
     let start_commands: Vec<String> = drain.stopped_services.iter().map(start_command).collect();
     if !start_commands.is_empty() {
         output.note(&format!("Stopped until you start it again: {}", start_commands.join(", ")));
@@ -151,7 +152,7 @@ fn interrupted_text(node: &str) -> String {
 struct Drain<'a> {
     invocation: &'a Invocation,
     node: &'a Node,
-    screen: Screen,
+    display: ProgressDisplay,
     /// The printed rows of the containers that remain on the node, by container id.
     rows: BTreeMap<String, Row>,
     /// When the placement of the remaining containers was last queried.
@@ -174,7 +175,7 @@ impl Drain<'_> {
         loop {
             let client = &self.invocation.client;
             let node: Node = client.get(&Route::new(&["nodes", &self.node.id])).await?;
-            // The queried node may not have heard of the drain yet.
+            // The queried node may not know of the drain yet.
             let is_draining = node.availability == NodeAvailability::Draining;
             has_started |= is_draining;
             if has_started && !is_draining {
@@ -233,7 +234,7 @@ impl Drain<'_> {
             self.rows.keys().filter(|id| !ids.contains(id)).cloned().collect();
         for id in removed {
             if let Some(row) = self.rows.remove(&id) {
-                self.screen.show(&Row { status: "Gone".into(), severity: Severity::Done, ..row });
+                self.display.show(&Row { status: "Gone".into(), severity: Severity::Done, ..row });
             }
         }
         for container in remaining {
@@ -247,7 +248,7 @@ impl Drain<'_> {
     fn set_row(&mut self, container: &Container, status: String, severity: Severity) {
         let row = Row { kind: "Container", name: container.name.clone(), status, severity };
         if self.rows.get(&container.id) != Some(&row) {
-            self.screen.show(&row);
+            self.display.show(&row);
             self.rows.insert(container.id.clone(), row);
         }
     }
@@ -309,6 +310,7 @@ impl Drain<'_> {
             let reason = match container.one_off {
                 true => Some("it was started by `fizz run`, and stays until it exits".to_owned()),
                 false => explanation.and_then(|explanation| {
+                    // `slot` is the replica number.
                     explain::unmovable_reason(explanation, &self.node.id, container.slot)
                 }),
             };

@@ -19,10 +19,10 @@ pub(super) enum CliError {
     /// The arguments, the environment or a configuration file of the command are invalid.
     #[error("{0}")]
     Usage(String),
-    /// The daemon refused the request with a problem document.
+    /// The daemon refused the request with a problem document (RFC 9457).
     #[error("{}", problem_text(.0))]
     Refused(Box<wire::Problem>),
-    /// The daemon cannot be reached, or its response is not one of Fizz.
+    /// The daemon cannot be reached, or the response is not from a Fizz daemon.
     #[error("{message}\n  hint: {hint}")]
     Daemon {
         /// What failed, and at which address.

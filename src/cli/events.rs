@@ -1,4 +1,6 @@
 //! `fizz events`: prints the events of projects and of the cluster.
+//!
+//! A *gap* is an event that stands for earlier events which the daemon no longer has.
 
 use std::time::Duration;
 
@@ -123,7 +125,7 @@ fn gap_text(event: &Event) -> String {
 }
 
 /// An event as JSON. If Docker has the same event, the fields of `docker compose events --json` are added. Only `id`
-/// differs: it is that of the event, and `runtime_id` is the engine's id of the container.
+/// differs: it is that of the event, and `runtime_id` is the container runtime's id of the container.
 fn event_json(event: &Event) -> Value {
     let mut document = serde_json::to_value(event).unwrap_or_default();
     if let (Some(document), Some(action)) = (document.as_object_mut(), docker_action(event)) {

@@ -1,4 +1,7 @@
 //! `fizz explain`: explains the placement of a service's replicas.
+//!
+//! A replica's `slot` is its number, from 1. Each node has a *verdict*, whose `objections` are the reasons why it
+//! cannot run one more replica.
 
 use clap::Args;
 
@@ -60,13 +63,13 @@ pub(super) async fn get_explanation(
 }
 
 fn explanation_text(explanation: &Explanation, now: WallTime) -> String {
-    let replicas = explanation.replicas.iter().map(|place| {
-        let name = format!("{}-{}", explanation.service, place.slot);
-        [name, place.node_name.clone().unwrap_or_else(|| "-".into()), replica_reason(place)]
+    let replicas = explanation.replicas.iter().map(|placement| {
+        let name = format!("{}-{}", explanation.service, placement.slot);
+        [name, placement.node_name.clone().unwrap_or_else(|| "-".into()), replica_reason(placement)]
     });
     let nodes = explanation.nodes.iter().map(|verdict| {
-        let has_room = if verdict.objections.is_empty() { "yes" } else { "no" };
-        [verdict.name.clone(), has_room.to_owned(), verdict.objections.join("; ")]
+        let is_eligible = if verdict.objections.is_empty() { "yes" } else { "no" };
+        [verdict.name.clone(), is_eligible.to_owned(), verdict.objections.join("; ")]
     });
     let mut sections = Vec::new();
     sections.extend(explanation.cron.as_ref().map(|cron| schedule_table(cron, now)));
@@ -95,7 +98,7 @@ fn schedule_table(cron: &Cron, now: WallTime) -> String {
     columns(["SCHEDULE", "LAST RUN", "NEXT RUN"], [[cron.schedule.clone(), last, next]])
 }
 
-/// The reason for the place of a replica, and where it runs until it has moved there.
+/// Why a replica is assigned to its node, and where it runs until it has moved there.
 fn replica_reason(replica: &ReplicaPlace) -> String {
     // The table of nodes has the objections to each node.
     let reason = if replica.node.is_some() { &replica.why } else { "no node may have it" };
@@ -111,11 +114,12 @@ fn replica_reason(replica: &ReplicaPlace) -> String {
 /// The reason why a replica cannot move from a node that is being drained. `None` if it can.
 #[must_use]
 pub(super) fn unmovable_reason(explanation: &Explanation, node: &str, slot: u32) -> Option<String> {
-    // A replica that no node may have also stays where it runs.
-    let stays = |place: &&ReplicaPlace| place.node.as_deref().is_none_or(|id| id == node);
-    let place = explanation.replicas.iter().filter(|place| place.slot == slot).find(stays)?;
-    if place.node.is_none() {
-        return Some(format!("no other node may have it ({})", place.why));
+    // A replica that no node can run also stays where it runs.
+    let stays = |placement: &&ReplicaPlace| placement.node.as_deref().is_none_or(|id| id == node);
+    let placement =
+        explanation.replicas.iter().filter(|placement| placement.slot == slot).find(stays)?;
+    if placement.node.is_none() {
+        return Some(format!("no other node may have it ({})", placement.why));
     }
     let is_excluded =
         |verdict: &&NodeVerdict| verdict.node != node && !verdict.objections.is_empty();
@@ -123,8 +127,8 @@ pub(super) fn unmovable_reason(explanation: &Explanation, node: &str, slot: u32)
     let objections: Vec<String> =
         objections.map(|node| format!("{}: {}", node.name, node.objections.join(", "))).collect();
     Some(match objections.is_empty() {
-        true => place.why.clone(),
-        false => format!("{} ({})", place.why, objections.join("; ")),
+        true => placement.why.clone(),
+        false => format!("{} ({})", placement.why, objections.join("; ")),
     })
 }
 

@@ -297,7 +297,7 @@ async fn print_next_lines(
     }
 }
 
-/// Whether no container of these services runs or is about to run.
+/// Whether no container of these services runs or is about to run. A service's `intent` is its desired state.
 fn is_idle(snapshot: &Snapshot, filter: &ServiceFilter) -> bool {
     let should_run = |name: &str| {
         snapshot

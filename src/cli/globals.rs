@@ -74,7 +74,7 @@ impl Globals {
 
 /// The global options that stand after a command. An option of the command's own with the same name but another type is
 /// left out.
-pub(super) fn later_globals(matches: &ArgMatches) -> Globals {
+pub(super) fn globals_after_command(matches: &ArgMatches) -> Globals {
     let get_many = |id| match matches.try_get_many::<String>(id) {
         Ok(values) => values.into_iter().flatten().cloned().collect(),
         Err(_) => Vec::new(),

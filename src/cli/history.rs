@@ -1,4 +1,8 @@
 //! `fizz history`: lists the versions of a project.
+//!
+//! Each change of a deployed project is stored as a numbered version, which the API calls a *revision*. Its `runs` are
+//! the services whose current definition comes from it. It is a `conflict` if another version got the same number on
+//! the other side of a network partition.
 
 use clap::Args;
 
@@ -85,7 +89,7 @@ fn history_table(revisions: &[Revision], now: WallTime) -> String {
     columns(["VERSION", "WHEN", "BY", "WHAT", "CHANGES", "RUNS"], rows)
 }
 
-/// How a version came about: by `up`, or by a rollback to another version.
+/// What created a version: by `up`, or by a rollback to another version.
 fn origin(revision: &Revision) -> String {
     match revision.returns_to {
         Some(version) => format!("back to {version}"),

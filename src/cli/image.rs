@@ -1,4 +1,5 @@
-//! `fizz image`: the images that the nodes of the cluster store themselves.
+//! `fizz image`: the cluster's own image store, which needs no registry. To *share* an image is to copy it there from
+//! the container engine of a machine.
 
 use std::{io::IsTerminal, path::PathBuf};
 
@@ -10,16 +11,16 @@ use super::{
     error::CliError,
     format::decimal_bytes,
     image_archive, image_catalog,
+    image_transfer::ImageTransfers,
     invocation::Invocation,
+    progress_display::ProgressDisplay,
     progress_row::{Row, Severity},
     rows::{Field, Rows},
-    screen::Screen,
     table::columns,
-    transfer::Transfers,
 };
 use crate::api::wire::{self, ClusterImage, PrunedImages};
 
-/// The fields of an image that templates can use.
+/// The fields of an image that a Go template in `--format` can use.
 const FIELDS: [Field<ClusterImage>; 6] = [
     Field("Names", "NAME", |image| names(image).join(",").into()),
     Field("Digest", "DIGEST", |image| image.digest.clone().into()),
@@ -128,8 +129,8 @@ fn short_digest(digest: &str) -> String {
 }
 
 async fn push(invocation: &Invocation, names: &[String]) -> Result<(), CliError> {
-    let screen = Screen::new(invocation.output);
-    let transfers = Transfers { invocation, screen: &screen, quiet: false };
+    let display = ProgressDisplay::new(invocation.output);
+    let transfers = ImageTransfers { invocation, display: &display, quiet: false };
     for name in names {
         if let Some(node) = local_node_with(invocation, name).await? {
             image_catalog::share(&transfers, &node, name, None).await?;
@@ -141,12 +142,12 @@ async fn push(invocation: &Invocation, names: &[String]) -> Result<(), CliError>
             status: status.into(),
             severity,
         };
-        screen.show(&row("Sharing", Severity::Working));
+        display.show(&row("Sharing", Severity::Working));
         let uploaded = image_archive::upload_saved(invocation, name).await;
-        uploaded.inspect_err(|_| screen.show(&row("Failed", Severity::Failed)))?;
-        screen.show(&row("Shared", Severity::Done));
+        uploaded.inspect_err(|_| display.show(&row("Failed", Severity::Failed)))?;
+        display.show(&row("Shared", Severity::Done));
     }
-    screen.finish();
+    display.finish();
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Sends archives of images to the cluster: from a file, or from a program that writes one.
+//! Uploads archives of images to the cluster's own image store: from a file, or from a program that writes one.
 
 use std::{
     io::ErrorKind,
@@ -39,7 +39,7 @@ pub(super) async fn upload(
     invocation.client.read_json(response).await
 }
 
-/// Sends an image of this machine's engine.
+/// Sends an image of this machine's Docker or Podman.
 pub(super) async fn upload_saved(
     invocation: &Invocation,
     name: &str,

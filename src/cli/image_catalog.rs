@@ -1,12 +1,16 @@
-//! The images of the cluster, as `fizz up` uses them: which of them a service gets, and how built images get there.
+//! The cluster's own image store, as `fizz up` uses it: which of its images a service gets, and how built images get
+//! there.
+//!
+//! To *share* an image is to copy it from a node's container engine to that store. To *pin* a service is to give it an
+//! image by digest or id instead of by name, so that all nodes run the same image.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     client::Route,
     error::CliError,
+    image_transfer::{Direction, ImageTransfers},
     invocation::Invocation,
-    transfer::{Direction, Transfers},
 };
 use crate::{
     api::wire::{self, Image, ShareImage},
@@ -17,14 +21,15 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct ImageCatalog {
     images: Vec<wire::ClusterImage>,
-    /// The node that answers, if it is in a cluster that takes built images.
+    /// The node that this command is connected to, if it is in a cluster and a service has `build`.
     sharing_node: Option<String>,
     /// Whether all nodes have answered.
     is_complete: bool,
 }
 
 impl ImageCatalog {
-    /// Reads the catalog for these services. It is empty if a daemon is too old for it, or the token may not read it.
+    /// Reads the catalog for these services. It is empty if a daemon is too old for it, or the access token may not
+    /// read it.
     pub(super) async fn read(
         invocation: &Invocation,
         services: &[&ServiceSpec],
@@ -51,18 +56,19 @@ impl ImageCatalog {
         Ok(catalog)
     }
 
-    /// The node that gives built images to the cluster. `None`: they stay in its engine.
+    /// The node that shares built images. `None`: they stay in its engine.
     pub(super) fn sharing_node(&self) -> Option<&str> {
         self.sharing_node.as_deref()
     }
 
     /// Whether an image of the cluster has this name.
     pub(super) fn has(&self, reference: &str) -> bool {
-        self.named(reference).is_some()
+        self.latest_with_name(reference).is_some()
     }
 
-    /// The image that got a name last, and when. Podman puts `localhost/` before the names of what it builds.
-    fn named(&self, reference: &str) -> Option<(&wire::ClusterImage, u64)> {
+    /// The image that was last tagged with this name, and the time of that. Podman puts `localhost/` before the names
+    /// of what it builds.
+    fn latest_with_name(&self, reference: &str) -> Option<(&wire::ClusterImage, u64)> {
         if reference.contains('@') {
             return None;
         }
@@ -76,9 +82,9 @@ impl ImageCatalog {
         named.max_by_key(|(_, named_ms)| *named_ms)
     }
 
-    /// The cluster's image of a name and when it got that, unless the node's engine has a newer one.
+    /// The cluster's image with this name and the time it was tagged, unless the node's engine has a newer one.
     fn select(&self, reference: &str, local: Option<&Image>) -> Option<(&wire::ClusterImage, u64)> {
-        let (image, named_ms) = self.named(reference)?;
+        let (image, named_ms) = self.latest_with_name(reference)?;
         let is_newer = |local: &Image| {
             !has_id(image, &local.id)
                 && named_ms < local.created_ms.max(local.pulled_ms.unwrap_or(0))
@@ -87,29 +93,33 @@ impl ImageCatalog {
         (!is_replaced).then_some((image, named_ms))
     }
 
-    /// Whether a deployment names an image that no node has, as after a restore.
+    /// Whether a deployed project uses an image that no node has, such as after the restore of a backup.
     fn is_lost(&self, image: &wire::ClusterImage) -> bool {
         self.is_complete && image.nodes.is_empty()
     }
 
     /// The image that a service gets without a pull or a build: that of the cluster, or else `local`. A lost image is
     /// built again, but not replaced by a registry's image of the same name.
-    pub(super) fn present(&self, service: &ServiceSpec, local: Option<&Image>) -> Option<Image> {
+    pub(super) fn available_image(
+        &self,
+        service: &ServiceSpec,
+        local: Option<&Image>,
+    ) -> Option<Image> {
         let selected = self.select(&service.container.image, local);
         let selected = selected.filter(|(image, _)| !(service.has_build && self.is_lost(image)));
         let Some((image, named_ms)) = selected else { return local.cloned() };
         Some(Image { id: image.digest.clone(), pulled_ms: Some(named_ms), ..Image::default() })
     }
 
-    /// Pins services to the cluster's images, for a plan. `pins` has the images of the node's engine. An image that
-    /// will be given to the cluster is planned with a placeholder.
+    /// Pins services to the cluster's images, for a plan (the dry run of a deployment). `pins` has the images of the
+    /// node's engine. An image that will be shared is planned with a placeholder.
     pub(super) fn pin_for_plan(
         &self,
         services: &[&ServiceSpec],
         local: &BTreeMap<String, Image>,
         pins: &mut BTreeMap<String, String>,
     ) {
-        for service in self.pin_stored(services, local, &BTreeSet::new(), pins) {
+        for service in self.pin_to_cluster_images(services, local, &BTreeSet::new(), pins) {
             let id = pins.get(service.name.as_str());
             let stored = self.images.iter().find(|image| id.is_some_and(|id| has_id(image, id)));
             let placeholder = || ClusterImage::default().to_string();
@@ -120,11 +130,11 @@ impl ImageCatalog {
         }
     }
 
-    /// Pins services to the cluster's images, and gives built images to the cluster for that. `built` has the ids of the
-    /// images that were just built, by service. An image that can't be given stays pinned to the node's engine.
+    /// Pins services to the cluster's images, and shares built images for that. `built` has the ids of the images that
+    /// were just built, by service. An image that can't be shared stays pinned to the node's engine.
     pub(super) async fn pin(
         &self,
-        transfers: &Transfers<'_>,
+        transfers: &ImageTransfers<'_>,
         services: &[&ServiceSpec],
         local: &BTreeMap<String, Image>,
         built: &BTreeMap<String, String>,
@@ -136,7 +146,7 @@ impl ImageCatalog {
         let id_by_name: BTreeMap<&str, &String> = id_by_name.collect();
         let just_built = id_by_name.keys().copied().collect();
         let mut shared: BTreeMap<(&str, &str), Option<String>> = BTreeMap::new();
-        for service in self.pin_stored(services, local, &just_built, pins) {
+        for service in self.pin_to_cluster_images(services, local, &just_built, pins) {
             let name = service.container.image.as_str();
             let id = built.get(service.name.as_str()).or(id_by_name.get(name).copied());
             let id = id.or(local.get(name).map(|image| &image.id));
@@ -162,8 +172,8 @@ impl ImageCatalog {
         }
     }
 
-    /// Pins the services whose images the cluster has. Returns those whose built images it must get first.
-    fn pin_stored<'a>(
+    /// Pins the services whose images the cluster has. Returns the services whose built images must be shared first.
+    fn pin_to_cluster_images<'a>(
         &self,
         services: &[&'a ServiceSpec],
         local: &BTreeMap<String, Image>,
@@ -201,9 +211,9 @@ fn has_id(image: &wire::ClusterImage, id: &str) -> bool {
     image.id.as_deref() == Some(id) || image.digest == id
 }
 
-/// Gives an image of a node's engine to the cluster, and returns the reference for deployments.
+/// Copies an image from a node's engine to the cluster, and returns the reference that services use for it.
 pub(super) async fn share(
-    transfers: &Transfers<'_>,
+    transfers: &ImageTransfers<'_>,
     node: &str,
     name: &str,
     id: Option<&str>,
@@ -272,10 +282,10 @@ mod tests {
     fn an_image_that_no_node_has_is_built_again_unless_a_node_is_away() {
         let mut catalog = catalog("app:7", true);
         catalog.images[0].nodes.clear();
-        assert!(catalog.present(&service("web", "app:7", true), None).is_none());
-        assert!(catalog.present(&service("web", "app:7", false), None).is_some());
+        assert!(catalog.available_image(&service("web", "app:7", true), None).is_none());
+        assert!(catalog.available_image(&service("web", "app:7", false), None).is_some());
         catalog.is_complete = false;
-        assert!(catalog.present(&service("web", "app:7", true), None).is_some());
+        assert!(catalog.available_image(&service("web", "app:7", true), None).is_some());
     }
 
     #[test]

@@ -18,7 +18,7 @@ use crate::{
     model::{WallTime, registry},
 };
 
-/// The fields of an image that templates can use.
+/// The fields of an image that a Go template in `--format` can use.
 const FIELDS: [Field<Image>; 10] = [
     Field("ContainerName", "CONTAINER", |image| image.containers.join(",").into()),
     Field("Repository", "REPOSITORY", |image| repository_and_tag(image).0.into()),

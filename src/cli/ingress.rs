@@ -1,4 +1,7 @@
 //! `fizz ingress ls`: the published ports, and the connections of their replicas.
+//!
+//! *Ingress* is the load balancing of published ports, as in Docker Swarm: a node accepts a connection, and routes it
+//! to a replica on any node.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -119,7 +122,8 @@ fn belongs_to(port: &IngressPort, project: &str) -> bool {
     port.services.iter().any(|service| service.split('/').next() == Some(project))
 }
 
-/// Warnings about nodes that cannot use the eBPF programs, and about port conflicts.
+/// Warnings about nodes that route by firewall rules because they cannot use the eBPF programs, and about port
+/// conflicts.
 fn port_warnings(nodes: &[NodeIngress]) -> Vec<String> {
     let degraded = |ingress: &NodeIngress| {
         let reason = ingress.degraded.as_ref()?;
@@ -145,7 +149,8 @@ pub(super) async fn warn_of_port_conflicts(
     plan: &Plan,
 ) -> Result<(), CliError> {
     if !plan.overlay {
-        // The runtime publishes them, and does not start a container whose port is taken.
+        // The project's networks do not span the nodes. So the container runtime publishes the ports, and it does not
+        // start a container whose port is taken.
         return Ok(());
     }
     let route = Route::new(&["ingress"]);
@@ -250,7 +255,8 @@ fn port_name(port: &IngressPort) -> String {
 }
 
 impl Row {
-    /// Adds what one node reports of the replica.
+    /// Adds what one node reports of the replica. `taken` counts the connections that were routed to it, and `silent`
+    /// those that it did not answer.
     fn add(&mut self, node: &str, port: &IngressPort, replica: &IngressReplica) {
         self.services.extend(port.services.iter().cloned());
         (self.node, self.address) = (replica.node_name.clone(), replica.address.clone());

@@ -12,7 +12,7 @@ pub(super) struct Invocation {
     /// The client of the daemon that the command uses.
     pub(super) client: Client,
     /// The definition of the command line, for completions and man pages.
-    pub(super) description: clap::Command,
+    pub(super) clap_command: clap::Command,
 }
 
 impl Invocation {

@@ -58,6 +58,7 @@ pub(super) async fn logs(invocation: &Invocation, mut args: LogsArgs) -> Result<
         args.services.extend(init_containers.unwrap_or_default());
     }
     let containers = containers::find_or_empty(invocation, &project, &args.services, true).await?;
+    // `--index` is the replica number, which the API calls `slot`.
     let container_id = args.index.map(|index| {
         let container =
             containers.iter().find(|container| container.slot == index && !container.one_off);

@@ -23,14 +23,14 @@ pub(super) struct ManArgs {
 pub(super) fn man(invocation: &Invocation, args: &ManArgs) -> Result<(), CliError> {
     let failed = || CliError::io(format!("can't write man pages to {}", args.directory.display()));
     std::fs::create_dir_all(&args.directory).map_err(failed())?;
-    clap_mangen::generate_to(invocation.description.clone(), &args.directory).map_err(failed())
+    clap_mangen::generate_to(invocation.clap_command.clone(), &args.directory).map_err(failed())
 }
 
 /// For `fizz help COMMAND` on a terminal: shows the command's man page with `man`, and returns whether that succeeded.
-pub(super) fn show_page(description: &clap::Command, arguments: &[OsString]) -> bool {
+pub(super) fn show_page(clap_command: &clap::Command, arguments: &[OsString]) -> bool {
     let page = match arguments {
         [_, help, command @ ..] if help == "help" && !command.is_empty() => {
-            render_page(description, command)
+            render_page(clap_command, command)
         }
         _ => None,
     };
@@ -38,8 +38,8 @@ pub(super) fn show_page(description: &clap::Command, arguments: &[OsString]) -> 
 }
 
 /// The man page of a command, if there is a command of that name.
-fn render_page(description: &clap::Command, command: &[OsString]) -> Option<Vec<u8>> {
-    let mut root = description.clone().disable_help_subcommand(true);
+fn render_page(clap_command: &clap::Command, command: &[OsString]) -> Option<Vec<u8>> {
+    let mut root = clap_command.clone().disable_help_subcommand(true);
     root.build();
     let command = command.iter().try_fold(&root, |parent, name| parent.find_subcommand(name))?;
     let mut page = Vec::new();
@@ -75,10 +75,10 @@ mod tests {
 
     #[test]
     fn commands_and_their_subcommands_have_pages() {
-        let description = crate::cli::args::command::<DaemonArgs>();
+        let clap_command = crate::cli::args::command::<DaemonArgs>();
         let page = |names: &[&str]| {
             let names: Vec<OsString> = names.iter().map(OsString::from).collect();
-            render_page(&description, &names).map(|page| String::from_utf8(page).unwrap())
+            render_page(&clap_command, &names).map(|page| String::from_utf8(page).unwrap())
         };
         assert!(page(&["up"]).unwrap().contains("fizz\\-up \\- Create and start containers"));
         assert!(page(&["node", "ls"]).unwrap().contains("fizz\\-node\\-ls \\- List nodes"));

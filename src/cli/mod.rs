@@ -1,5 +1,5 @@
-//! The command line. It is a client of the daemon's HTTP API. Of the rest
-//! of Fizz it uses only the model and the loader of Compose files.
+//! The command line. It is a client of the daemon's HTTP API. Of the rest of Fizz it uses only the shared types in
+//! `model` and the loader of Compose files.
 
 mod access;
 mod actions;
@@ -24,7 +24,7 @@ mod cp;
 mod credentials;
 mod deploy;
 mod deployments;
-mod disk;
+mod local_files;
 mod doctor;
 mod dockerfile;
 mod dockerignore;
@@ -74,7 +74,7 @@ mod restore;
 mod rollout;
 mod rows;
 mod run;
-mod screen;
+mod progress_display;
 mod secrets;
 mod secrets_lock;
 mod stats;
@@ -88,7 +88,7 @@ mod placement_notes;
 mod token_file;
 mod tokens;
 mod top;
-mod transfer;
+mod image_transfer;
 mod up;
 mod upgrade;
 mod version;
@@ -122,7 +122,7 @@ pub enum MainAction<D> {
     Daemon(D),
     /// Remove what a daemon with these arguments has left on this machine.
     Reset(D),
-    /// Run a WireGuard device.
+    /// Run a WireGuard device in user space.
     WireguardDevice {
         /// The name of the network interface.
         name: String,
@@ -133,26 +133,26 @@ pub enum MainAction<D> {
     HttpProxy(PathBuf),
 }
 
-/// Parses the command line, and runs the command if it is one of a client. The caller runs the daemon and the other
-/// programs. `D` are the daemon's arguments. `examine` checks this machine for `fizz doctor` if no daemon answers.
+/// Parses the command line, and runs the command if it is one of a client. The caller runs the daemon and its child
+/// processes. `D` are the daemon's arguments. `examine` checks this machine for `fizz doctor` if no daemon answers.
 #[must_use]
 pub fn invoke<D: clap::Args>(
     arguments: impl IntoIterator<Item = OsString>,
     examine: Examine<D>,
 ) -> MainAction<D> {
-    let description = args::command::<D>();
+    let clap_command = args::command::<D>();
     let arguments: Vec<OsString> = arguments.into_iter().collect();
-    let matches = description.clone().try_get_matches_from(&arguments);
+    let matches = clap_command.clone().try_get_matches_from(&arguments);
     let cli = match matches.and_then(|matches| args::parse::<D>(&matches)) {
         Ok(cli) => cli,
         Err(error)
             if error.kind() == ErrorKind::DisplayHelp
-                && manual::show_page(&description, &arguments) =>
+                && manual::show_page(&clap_command, &arguments) =>
         {
             return MainAction::Done(ExitCode::SUCCESS);
         }
         Err(error) => {
-            let error = option_names::with_typed_names(error, &description, &arguments);
+            let error = option_names::with_typed_names(error, &clap_command, &arguments);
             // clap reports help as an error, too. If printing fails, there is no way to report that.
             drop(error.print());
             return MainAction::Done(ExitCode::from(u8::from(error.use_stderr())));
@@ -173,7 +173,7 @@ pub fn invoke<D: clap::Args>(
     let globals = cli.globals;
     let output =
         Output::new(globals.ansi.unwrap_or_default(), globals.progress.unwrap_or_default());
-    let status = match run_command(description, globals, output, cli.command, examine) {
+    let status = match run_command(clap_command, globals, output, cli.command, examine) {
         Ok(()) => 0,
         Err(error) => {
             output.error(&error);
@@ -185,7 +185,7 @@ pub fn invoke<D: clap::Args>(
 
 /// Runs a command on a new async runtime.
 fn run_command<D: clap::Args>(
-    description: clap::Command,
+    clap_command: clap::Command,
     globals: Globals,
     output: Output,
     command: Command<D>,
@@ -195,7 +195,7 @@ fn run_command<D: clap::Args>(
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.map_err(CliError::io("can't start"))?;
-    let invocation = Invocation { globals, output, client, description };
+    let invocation = Invocation { globals, output, client, clap_command };
     let result = runtime.block_on(async {
         let result = dispatch(&invocation, command, examine).await;
         match result {

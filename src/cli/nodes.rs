@@ -238,7 +238,8 @@ fn state(node: &Node) -> String {
     }
 }
 
-/// The WireGuard implementation of a node: the kernel's or a process. `fizz node inspect` shows what is degraded.
+/// How a node runs the mesh, the WireGuard network between the nodes: in the kernel or in a process.
+/// `fizz node inspect` shows what is degraded.
 fn mesh(node: &Node) -> String {
     match &node.mesh {
         None => "-".into(),
@@ -251,7 +252,7 @@ fn labels_text(labels: &BTreeMap<String, String>) -> String {
     labels.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
 }
 
-/// Warnings about join tokens with which more nodes joined than they allow.
+/// Warnings about join tokens with which more nodes joined than they allow. A node's `admission` says how it joined.
 fn overused_token_warnings(nodes: &[Node]) -> Vec<String> {
     let mut tokens: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for node in nodes {

@@ -12,7 +12,7 @@ pub(super) fn from_container(container: &Container) -> Option<Operation> {
     container.operation.clone().or_else(|| parse(container.activity()?))
 }
 
-/// The operation that an event reports, if it reports one.
+/// The operation that an event reports. Only `ContainerDoing`, the event for the start of an operation, has one.
 #[must_use]
 pub(super) fn from_event(event: &Event) -> Option<Operation> {
     let state = event.state.as_deref().filter(|_| event.kind == EventKind::ContainerDoing);

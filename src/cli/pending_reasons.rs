@@ -1,4 +1,7 @@
 //! The reasons why services are not ready yet, as text for users who have waited long.
+//!
+//! A service's `intent` is its desired state: running, stopped or removed. Its `stuck` is the reason why it cannot
+//! reach that state without the user's help.
 
 use std::time::Duration;
 
@@ -62,6 +65,7 @@ fn container_reason(service: &Service, container: &Container) -> Option<String> 
     if let Some(state) = &container.node_state {
         return Some(format!("its node {} is {state}", container.node_name));
     }
+    // The container runtime of its node does not answer.
     if container.runtime_away {
         return Some(format!("the container runtime of {} is away", container.node_name));
     }

@@ -1,4 +1,5 @@
-//! Pins the images of services to their digests in a registry, or else to their ids, so that all nodes run the same.
+//! Pins the images of services to their digests in a registry, or else to their ids, so that all nodes run the same
+//! image.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,8 @@ use crate::{
     },
 };
 
-/// The pinned image references of services, by the services' names. Services whose images are not `present` have none.
+/// The pinned image references of services, by the services' names. Services whose images are not in `present`, the
+/// images on the node by reference, have none.
 #[must_use]
 pub(super) fn pin_images(
     services: &[&ServiceSpec],

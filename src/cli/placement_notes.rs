@@ -1,4 +1,7 @@
 //! Notes about services that can run on only one node, because of their data or their image.
+//!
+//! The notes are printed with a *plan*, the preview of what a deployment changes. The plan lists these services as
+//! `tied` to their node. A tied service has the `paths` of its data there, or no paths if its image is the reason.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -15,10 +18,10 @@ pub(super) fn lines(plan: &Plan) -> Vec<String> {
 
 /// The notes about a plan, where `exists_here` tells whether a path exists on this machine.
 fn lines_with_paths(plan: &Plan, exists_here: impl Fn(&str) -> bool) -> Vec<String> {
-    let conflicts = plan.tied.iter().filter(|service| !service.paths.is_empty()).filter_map(|data_tie| {
-        let mut ties = plan.tied.iter().filter(|service| service.service == data_tie.service);
-        let image_tie = ties.find(|service| service.paths.is_empty() && service.node != data_tie.node)?;
-        let (service, data_node, image_node) = (&data_tie.service, &data_tie.node, &image_tie.node);
+    let conflicts = plan.tied.iter().filter(|service| !service.paths.is_empty()).filter_map(|bound_by_data| {
+        let mut same_service = plan.tied.iter().filter(|service| service.service == bound_by_data.service);
+        let bound_by_image = same_service.find(|service| service.paths.is_empty() && service.node != bound_by_data.node)?;
+        let (service, data_node, image_node) = (&bound_by_data.service, &bound_by_data.node, &bound_by_image.node);
         Some(format!(
             "  {service} cannot start anew: its data is on {data_node}, and its image is built on {image_node}; build and \
              deploy it on {data_node}"

@@ -1,4 +1,4 @@
-//! The plan of a deployment as text, for users to check before it is applied.
+//! The plan of a deployment as text. Like `terraform plan`, it shows users what would change before it is applied.
 
 use serde_json::Value;
 
@@ -41,7 +41,8 @@ pub(super) fn removed_services(plan: &Plan) -> Vec<&str> {
     removed.map(|plan| plan.service.as_str()).collect()
 }
 
-/// Changes `TiedService::here` from the node that answered to this machine, as they may be different ones.
+/// Corrects `here` of the services that can run on only one node (`tied`). The daemon sets it if that node is its own.
+/// After this call it means this command's machine, which may be another one.
 #[must_use]
 pub(super) fn relative_to_client(client: &Client, mut plan: Plan) -> Plan {
     if !client.is_local() {
@@ -156,10 +157,10 @@ fn value_text(path: &str, value: &Value) -> String {
 /// Replaces the values of variables whose names look like secrets, and passwords within URLs.
 fn hide_secrets(name: &str, is_variable: bool, value: &mut Value) {
     match value {
-        Value::Object(members) => {
+        Value::Object(fields) => {
             let are_variables = matches!(name, "environment" | "args");
-            for (name, member) in members {
-                hide_secrets(name, are_variables, member);
+            for (name, field) in fields {
+                hide_secrets(name, are_variables, field);
             }
         }
         Value::Array(items) => {

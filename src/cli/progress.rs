@@ -1,4 +1,8 @@
 //! The progress of rollouts as text, and their results for commands that wait for them.
+//!
+//! A *rollout* replaces the replicas of a service by those of a new *revision*, a version of its definition. A *plan*
+//! is the daemon's list of what a deployment changes. A service's `intent` is its desired state: running, stopped or
+//! removed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -111,7 +115,7 @@ impl RolloutWait {
         }
     }
 
-    /// The status of the wait. `condition` decides it for services whose rollouts have not failed.
+    /// Whether the wait is over. `condition` decides it for services whose rollouts have not failed.
     pub(super) fn check(
         &self,
         snapshot: &Snapshot,

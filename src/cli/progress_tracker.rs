@@ -56,6 +56,7 @@ impl ProgressTracker {
     /// Applies an event. Returns the row that it changes.
     pub(super) fn apply_event(&mut self, event: &Event) -> Option<Row> {
         match event.kind {
+            // `ContainerDoing`: a node has begun an operation on the container, such as a stop.
             EventKind::ContainerState | EventKind::ContainerDoing => self.container(event),
             EventKind::ContainerRemoved => {
                 let key = event.container.clone().or_else(|| event.name.clone())?;
@@ -184,7 +185,7 @@ fn capitalize(text: &str) -> String {
 
 /// The progress of a pull or a push, over all layers.
 #[derive(Debug)]
-pub(super) struct TransferTracker {
+pub(super) struct ImageTransferTracker {
     /// The operation: `Pulling` or `Pushing`.
     operation: &'static str,
     layers: BTreeMap<String, Layer>,
@@ -201,7 +202,7 @@ struct Layer {
 /// The characters of a layer's bar, from empty to done.
 const BARS: [char; 9] = [' ', '⡀', '⣀', '⣄', '⣤', '⣦', '⣶', '⣷', '⣿'];
 
-impl TransferTracker {
+impl ImageTransferTracker {
     #[must_use]
     pub(super) fn new(operation: &'static str) -> Self {
         Self { operation, layers: BTreeMap::new() }
@@ -322,7 +323,7 @@ mod tests {
 
     #[test]
     fn a_pull_shows_each_layer_and_the_bytes_of_all() {
-        let mut tracker = TransferTracker::new("Pulling");
+        let mut tracker = ImageTransferTracker::new("Pulling");
         let report = |layer: &str, state: LayerState, current, total| Progress {
             layer: Some(layer.into()),
             layer_state: Some(state),

@@ -9,9 +9,9 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::Value;
 
 use super::{
-    disk::Disk,
     error::{CliError, problem_lines},
     globals::Globals,
+    local_files::LocalFiles,
     output::Output,
     project_files::ProjectFiles,
 };
@@ -42,19 +42,21 @@ pub(super) struct Project {
     pub(super) folder: PathBuf,
     /// The project's Compose files.
     pub(super) files: Vec<PathBuf>,
-    /// The canonical model. It includes the contents of configs, and init containers as jobs.
+    /// The canonical model: the Compose files merged, interpolated and in the long syntax. It includes the contents of
+    /// configs, and each init container (a step of `pre_start`) as a service that runs once.
     pub(super) model: Value,
     /// The model with the positions of its values in the files.
     tree: Node,
-    /// The decoded model.
+    /// The model as typed values.
     pub(super) spec: ProjectSpec,
     /// The secrets by key, in base64.
     pub(super) secrets: BTreeMap<String, String>,
     /// The mounted files that are sent to other nodes if the project's networks span the nodes.
     pub(super) project_files: ProjectFiles,
-    /// The ignored keys if the project's networks span the nodes. Only the daemon knows whether they do.
+    /// Warnings about the Compose keys that Fizz ignores if the project has overlay networks, which span the nodes.
+    /// Only the daemon knows whether it has.
     pub(super) ignored_with_overlay: Problems,
-    /// The ignored keys if the project's networks do not span the nodes.
+    /// The same warnings if the project's networks do not span the nodes.
     pub(super) ignored_without_overlay: Problems,
     /// The services whose profiles are inactive.
     pub(super) inactive: Vec<String>,
@@ -105,15 +107,16 @@ impl Project {
             mut problems,
             ..
         } = loaded;
-        let disk = Disk::default();
+        let local_files = LocalFiles::default();
         let mut ignored_with_overlay = problems.empty_with_same_sources();
         let mut ignored_without_overlay = problems.empty_with_same_sources();
         support::check_engine_socket(&model, &mut ignored_with_overlay);
         support::check_with_overlay(&model, &mut ignored_with_overlay);
         support::check_without_overlay(&model, &mut ignored_without_overlay);
-        decode::attach_contents(&mut model, &disk, &content_variables, &mut problems);
-        decode::attach_seccomp_profiles(&mut model, &disk, &mut problems);
-        let secrets = decode::secret_values(&model, &disk, &content_variables, &mut problems);
+        decode::attach_contents(&mut model, &local_files, &content_variables, &mut problems);
+        decode::attach_seccomp_profiles(&mut model, &local_files, &mut problems);
+        let secrets =
+            decode::secret_values(&model, &local_files, &content_variables, &mut problems);
         let spec = check_scaled(&model, scale, &mut problems);
         let project_files =
             spec.as_ref().map(|project| ProjectFiles::select(project, &folder)).unwrap_or_default();
@@ -225,7 +228,7 @@ impl Project {
         service.and_then(|service| service.get("image")).is_some_and(Value::is_string)
     }
 
-    /// The key `build` of a service, in the long form.
+    /// The key `build` of a service, in the long syntax.
     #[must_use]
     pub(super) fn build_of(&self, service: &str) -> Option<&Value> {
         self.model.get("services")?.get(service)?.get("build").filter(|build| build.is_object())
@@ -292,7 +295,7 @@ fn read(request: &LoadRequest, globals: &Globals) -> Result<LoadedProject, CliEr
             FILE_NAMES[0],
         )));
     }
-    load_to_check(request, &Disk::default()).map_err(|mut problems| {
+    load_to_check(request, &LocalFiles::default()).map_err(|mut problems| {
         if globals.strict {
             problems.make_strict();
         }

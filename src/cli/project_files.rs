@@ -1,6 +1,6 @@
-//! Files in the project's folder that containers mount and only read, such as
-//! configuration and certificates. If the project's networks span the nodes, these files
-//! are part of the deployment, like configs, so that they are the same on every node.
+//! Files in the project's folder that containers mount and only read, such as configuration and certificates. If the
+//! project's networks span the nodes, these files are part of the deployment, like Compose's `configs`, so that they
+//! are the same on every node.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,7 +11,7 @@ use std::{
 
 use serde_json::{Map, Value, json};
 
-use super::{disk::Disk, error::CliError};
+use super::{error::CliError, local_files::LocalFiles};
 use crate::{
     compose::{
         decode::{CONTENT_BYTES_MAX, attach_contents},
@@ -102,7 +102,8 @@ impl ProjectFiles {
             .any(|written| written.starts_with(path) || path.starts_with(written))
     }
 
-    /// Returns the model with the files as configs, which replace their mounts. `None` if there are no files to send.
+    /// Returns the Compose model with the files as configs, which replace their mounts. `None` if there are no files to
+    /// send.
     pub(super) fn attach_to(
         &self,
         model: &Value,
@@ -138,7 +139,7 @@ impl ProjectFiles {
         Ok(Some(model))
     }
 
-    /// Replaces a service's mounts of files that are sent by configs.
+    /// Gives a service configs in place of its mounts of the files that are sent.
     fn replace_mounts(
         &self,
         service: &mut Value,
@@ -278,7 +279,7 @@ fn config_name(
 fn read_contents(configs: Map<String, Value>) -> Result<Value, CliError> {
     let mut problems = Problems::default();
     let mut root = json::to_tree(&json!({"configs": configs}));
-    attach_contents(&mut root, &Disk::default(), &BTreeMap::new(), &mut problems);
+    attach_contents(&mut root, &LocalFiles::default(), &BTreeMap::new(), &mut problems);
     if problems.has_errors() {
         return Err(CliError::Compose(Box::new(problems)));
     }

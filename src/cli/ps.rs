@@ -1,4 +1,7 @@
 //! `fizz ps`: the containers of a project.
+//!
+//! A container's `slot` is its replica number, from 1. A service's `intent` is its desired state: running, stopped or
+//! removed.
 
 use std::collections::BTreeSet;
 
@@ -112,6 +115,7 @@ pub(super) async fn ps(invocation: &Invocation, args: PsArgs) -> Result<(), CliE
     if args.quiet {
         return containers.iter().try_for_each(|container| output.line(engine_id(container)));
     }
+    // A standby copy is a copy of a volume on another node. It is used when the volume's own node is dead.
     for container in &containers {
         let Some(age) =
             container.standby_age_ms.map(|ms| crate::model::Millis::from_secs(ms / 1000))

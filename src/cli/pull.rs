@@ -1,4 +1,7 @@
 //! `fizz pull`, and the preparation of images for `fizz up`: an image is pulled or built, unless the node has it.
+//!
+//! To *pin* an image is to replace its name by a digest or an id, so that all nodes run the same image. The *catalog*
+//! lists the images in the cluster's own image store.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,11 +16,11 @@ use super::{
     error::CliError,
     format::now,
     image_catalog::ImageCatalog,
+    image_transfer::{Direction, ImageTransfers},
     invocation::Invocation,
     pins::pin_images,
+    progress_display::ProgressDisplay,
     project::Project,
-    screen::Screen,
-    transfer::{Direction, Transfers},
 };
 use crate::{
     api::wire::{Image, ProblemKind, Pull, RegistryCredentials},
@@ -78,7 +81,7 @@ pub(super) struct ImageFlags {
 
 /// The possible sources of a service's image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Source {
+pub(super) enum ImageOrigin {
     /// A registry: the service has only `image`.
     Registry,
     /// A build: the service has only `build`.
@@ -87,7 +90,7 @@ pub(super) enum Source {
     Both,
 }
 
-impl Source {
+impl ImageOrigin {
     fn of_service(project: &Project, service: &ServiceSpec) -> Self {
         match (service.has_build, project.has_image_key(service.name.as_str())) {
             (false, _) => Self::Registry,
@@ -113,7 +116,7 @@ pub(super) enum ImageAction {
 #[must_use]
 pub(super) fn select_action(
     policy: PullPolicy,
-    source: Source,
+    origin: ImageOrigin,
     flags: &ImageFlags,
     present: Option<&Image>,
     now: WallTime,
@@ -124,7 +127,7 @@ pub(super) fn select_action(
         Some(PullWhen::Never) => PullPolicy::Never,
         None => policy,
     };
-    let may_build = source != Source::Registry && !flags.no_build;
+    let may_build = origin != ImageOrigin::Registry && !flags.no_build;
     if may_build && (flags.build || policy == PullPolicy::Build) {
         return ImageAction::Build;
     }
@@ -139,10 +142,12 @@ pub(super) fn select_action(
             })
         }
     };
-    match source {
-        Source::Registry | Source::Both if needs_pull => ImageAction::Pull,
-        Source::Build | Source::Both if may_build && present.is_none() => ImageAction::Build,
-        Source::Registry | Source::Build | Source::Both => ImageAction::Keep,
+    match origin {
+        ImageOrigin::Registry | ImageOrigin::Both if needs_pull => ImageAction::Pull,
+        ImageOrigin::Build | ImageOrigin::Both if may_build && present.is_none() => {
+            ImageAction::Build
+        }
+        ImageOrigin::Registry | ImageOrigin::Build | ImageOrigin::Both => ImageAction::Keep,
     }
 }
 
@@ -161,7 +166,7 @@ fn is_unsupported(error: &CliError) -> bool {
     error.is_kind(&ProblemKind::Unsupported)
 }
 
-/// Whether the node that answers has no container runtime, and so no images.
+/// Whether the node that this command is connected to has no container runtime, and so no images.
 async fn has_no_runtime(invocation: &Invocation, services: &[&ServiceSpec]) -> bool {
     let Some(service) = services.first() else { return false };
     let route =
@@ -197,7 +202,7 @@ pub(super) async fn credentials_for(
     Ok(credentials)
 }
 
-/// Where images come from, besides the node's engine and builds.
+/// Where images come from, besides the node's container runtime and builds.
 #[derive(Clone, Copy)]
 pub(super) struct ImageSources<'a> {
     /// The credentials for registries.
@@ -213,15 +218,16 @@ pub(super) async fn prepare(
     services: &[&ServiceSpec],
     flags: &ImageFlags,
     sources: ImageSources<'_>,
-    screen: &Screen,
+    display: &ProgressDisplay,
 ) -> Result<BTreeMap<String, String>, CliError> {
     let ImageSources { credentials, catalog } = sources;
     let (local, now) = (find_images(invocation, services).await?, now());
-    let present =
-        |service: &ServiceSpec| catalog.present(service, local.get(&service.container.image));
+    let present = |service: &ServiceSpec| {
+        catalog.available_image(service, local.get(&service.container.image))
+    };
     let action_for = |service: &ServiceSpec| {
-        let source = Source::of_service(project, service);
-        select_action(service.pull, source, flags, present(service).as_ref(), now)
+        let origin = ImageOrigin::of_service(project, service);
+        select_action(service.pull, origin, flags, present(service).as_ref(), now)
     };
     let may_build = |service: &ServiceSpec| service.has_build && !flags.no_build;
     let with_action =
@@ -241,16 +247,16 @@ pub(super) async fn prepare(
         // The nodes that run containers fetch what they need themselves.
         to_pull.clear();
     }
-    let optional = services
+    let with_fallback = services
         .iter()
         .filter(|service| may_build(service) || catalog.has(&service.container.image));
-    let optional = optional.map(|service| service.container.image.as_str()).collect();
-    let transfers = Transfers { invocation, screen, quiet: flags.quiet_pull };
-    let pulls = Pulls { transfers, credentials, optional };
-    for (image, result) in pulls.run(&to_pull).await {
+    let with_fallback = with_fallback.map(|service| service.container.image.as_str()).collect();
+    let transfers = ImageTransfers { invocation, display, quiet: flags.quiet_pull };
+    let puller = ImagePuller { transfers, credentials, with_fallback };
+    for (image, result) in puller.run(&to_pull).await {
         match result {
             // If the pull failed, the image that is there is used, if there is one.
-            Err(_) if pulls.optional.contains(image.as_str()) => {
+            Err(_) if puller.with_fallback.contains(image.as_str()) => {
                 let failed = to_pull.iter().filter(|service| service.container.image == image);
                 to_build.extend(
                     failed.filter(|service| may_build(service) && present(service).is_none()),
@@ -260,7 +266,7 @@ pub(super) async fn prepare(
         }
     }
     let built =
-        build::build_all(invocation, project, &to_build, &BuildFlags::default(), screen).await?;
+        build::build_all(invocation, project, &to_build, &BuildFlags::default(), display).await?;
     let local = find_images(invocation, services).await?;
     let mut images = pin_images(services, &local);
     // Two services may build images of the same name. Then each runs its own image, which only its id identifies.
@@ -270,21 +276,21 @@ pub(super) async fn prepare(
         image_of_name.is_some_and(|image| image.id == *id)
     };
     images.extend(built.clone().into_iter().filter(|built| !has_name(built)));
-    catalog.pin(&pulls.transfers, services, &local, &built, &mut images).await;
-    screen.finish();
+    catalog.pin(&puller.transfers, services, &local, &built, &mut images).await;
+    display.finish();
     Ok(images)
 }
 
 /// Pulls several images.
-struct Pulls<'a> {
-    transfers: Transfers<'a>,
+struct ImagePuller<'a> {
+    transfers: ImageTransfers<'a>,
     credentials: &'a [RegistryCredentials],
     /// The references of images that can also be built, or that the cluster has. A failed pull of these is only a
     /// warning.
-    optional: BTreeSet<&'a str>,
+    with_fallback: BTreeSet<&'a str>,
 }
 
-impl Pulls<'_> {
+impl ImagePuller<'_> {
     /// Pulls the images of services, each only once, and up to [`PULLS_MAX`] at the same time.
     async fn run(&self, services: &[&ServiceSpec]) -> Vec<(String, Result<String, CliError>)> {
         let images: BTreeSet<(String, Option<String>)> = services
@@ -292,7 +298,7 @@ impl Pulls<'_> {
             .map(|service| (service.container.image.clone(), service.container.platform.clone()))
             .collect();
         let pulls = images.into_iter().map(|(image, platform)| async move {
-            let has_fallback = self.optional.contains(image.as_str());
+            let has_fallback = self.with_fallback.contains(image.as_str());
             let credentials = self.credentials.to_vec();
             let request = Pull { image: image.clone(), platform, credentials };
             let result = self.transfers.run(Direction::Pull, &image, &request, has_fallback).await;
@@ -314,20 +320,21 @@ pub(super) async fn pull(invocation: &Invocation, args: PullArgs) -> Result<(), 
     let present = find_images(invocation, &services).await?;
     let now = now();
     let needs_pull = |service: &ServiceSpec| {
-        let source = Source::of_service(&project, service);
+        let origin = ImageOrigin::of_service(&project, service);
         let has_pull_policy = !matches!(service.pull, PullPolicy::Never | PullPolicy::Build);
-        let is_excluded = source == Source::Build || (args.ignore_buildable && service.has_build);
+        let is_excluded =
+            origin == ImageOrigin::Build || (args.ignore_buildable && service.has_build);
         let image = present.get(&service.container.image);
         has_pull_policy
             && !is_excluded
-            && select_action(service.pull, source, &flags, image, now) == ImageAction::Pull
+            && select_action(service.pull, origin, &flags, image, now) == ImageAction::Pull
     };
     let services_to_pull: Vec<&ServiceSpec> =
         services.iter().filter(|service| needs_pull(service)).copied().collect();
     if !args.ignore_buildable {
         let only_built = services.iter().filter(|service| {
             service.parent_service().is_none()
-                && Source::of_service(&project, service) == Source::Build
+                && ImageOrigin::of_service(&project, service) == ImageOrigin::Build
         });
         for service in only_built {
             let image = &service.container.image;
@@ -337,17 +344,17 @@ pub(super) async fn pull(invocation: &Invocation, args: PullArgs) -> Result<(), 
     let buildable: Vec<_> = services_to_pull.iter().filter(|service| service.has_build).collect();
     let credentials = credentials_for(invocation, &services_to_pull).await?;
     let catalog = ImageCatalog::read(invocation, &services_to_pull).await?;
-    let optional = services_to_pull
+    let with_fallback = services_to_pull
         .iter()
         .filter(|service| service.has_build || catalog.has(&service.container.image));
-    let screen = Screen::new(invocation.output);
-    let pulls = Pulls {
-        transfers: Transfers { invocation, screen: &screen, quiet: args.quiet },
+    let display = ProgressDisplay::new(invocation.output);
+    let puller = ImagePuller {
+        transfers: ImageTransfers { invocation, display: &display, quiet: args.quiet },
         credentials: &credentials,
-        optional: optional.map(|service| service.container.image.as_str()).collect(),
+        with_fallback: with_fallback.map(|service| service.container.image.as_str()).collect(),
     };
-    let mut results = pulls.run(&services_to_pull).await;
-    screen.finish();
+    let mut results = puller.run(&services_to_pull).await;
+    display.finish();
     results.retain(|(image, _)| !catalog.has(image));
     let has_failed = |image: &str| {
         results.iter().any(|(reference, result)| reference == image && result.is_err())
@@ -432,35 +439,41 @@ pub(super) mod tests {
         let older = PullPolicy::OlderThanSeconds(50);
         let pulled = |at| Image { pulled_ms: at, created_ms: 60_000, ..image(&[]) };
         let (undated, old, recent) = (pulled(None), pulled(Some(10_000)), pulled(Some(60_000)));
-        for (policy, source, flags, present, expected) in [
-            (PullPolicy::Missing, Source::Registry, &none, None, ImageAction::Pull),
-            (PullPolicy::Missing, Source::Registry, &none, Some(&undated), ImageAction::Keep),
-            (PullPolicy::Always, Source::Registry, &none, Some(&undated), ImageAction::Pull),
-            (PullPolicy::Never, Source::Registry, &none, None, ImageAction::Keep),
-            (older, Source::Registry, &none, None, ImageAction::Pull),
-            (older, Source::Registry, &none, Some(&undated), ImageAction::Pull),
-            (older, Source::Registry, &none, Some(&old), ImageAction::Pull),
-            (older, Source::Registry, &none, Some(&recent), ImageAction::Keep),
-            (PullPolicy::Never, Source::Registry, &always, Some(&undated), ImageAction::Pull),
-            (PullPolicy::Always, Source::Registry, &never, None, ImageAction::Keep),
-            (PullPolicy::Always, Source::Registry, &missing, Some(&undated), ImageAction::Keep),
-            (PullPolicy::Missing, Source::Registry, &build, Some(&undated), ImageAction::Keep),
-            (PullPolicy::Missing, Source::Build, &none, None, ImageAction::Build),
-            (PullPolicy::Missing, Source::Build, &none, Some(&undated), ImageAction::Keep),
-            (PullPolicy::Build, Source::Build, &none, Some(&undated), ImageAction::Build),
-            (PullPolicy::Missing, Source::Build, &build, Some(&undated), ImageAction::Build),
-            (PullPolicy::Build, Source::Build, &no_build, None, ImageAction::Keep),
-            (PullPolicy::Always, Source::Build, &always, Some(&undated), ImageAction::Keep),
-            (PullPolicy::Missing, Source::Both, &none, None, ImageAction::Pull),
-            (PullPolicy::Missing, Source::Both, &none, Some(&undated), ImageAction::Keep),
-            (PullPolicy::Never, Source::Both, &none, None, ImageAction::Build),
-            (PullPolicy::Always, Source::Both, &none, Some(&undated), ImageAction::Pull),
-            (PullPolicy::Always, Source::Both, &build, Some(&undated), ImageAction::Build),
-            (PullPolicy::Build, Source::Both, &none, Some(&undated), ImageAction::Build),
-            (PullPolicy::Missing, Source::Both, &no_build, None, ImageAction::Pull),
+        for (policy, origin, flags, present, expected) in [
+            (PullPolicy::Missing, ImageOrigin::Registry, &none, None, ImageAction::Pull),
+            (PullPolicy::Missing, ImageOrigin::Registry, &none, Some(&undated), ImageAction::Keep),
+            (PullPolicy::Always, ImageOrigin::Registry, &none, Some(&undated), ImageAction::Pull),
+            (PullPolicy::Never, ImageOrigin::Registry, &none, None, ImageAction::Keep),
+            (older, ImageOrigin::Registry, &none, None, ImageAction::Pull),
+            (older, ImageOrigin::Registry, &none, Some(&undated), ImageAction::Pull),
+            (older, ImageOrigin::Registry, &none, Some(&old), ImageAction::Pull),
+            (older, ImageOrigin::Registry, &none, Some(&recent), ImageAction::Keep),
+            (PullPolicy::Never, ImageOrigin::Registry, &always, Some(&undated), ImageAction::Pull),
+            (PullPolicy::Always, ImageOrigin::Registry, &never, None, ImageAction::Keep),
+            (
+                PullPolicy::Always,
+                ImageOrigin::Registry,
+                &missing,
+                Some(&undated),
+                ImageAction::Keep,
+            ),
+            (PullPolicy::Missing, ImageOrigin::Registry, &build, Some(&undated), ImageAction::Keep),
+            (PullPolicy::Missing, ImageOrigin::Build, &none, None, ImageAction::Build),
+            (PullPolicy::Missing, ImageOrigin::Build, &none, Some(&undated), ImageAction::Keep),
+            (PullPolicy::Build, ImageOrigin::Build, &none, Some(&undated), ImageAction::Build),
+            (PullPolicy::Missing, ImageOrigin::Build, &build, Some(&undated), ImageAction::Build),
+            (PullPolicy::Build, ImageOrigin::Build, &no_build, None, ImageAction::Keep),
+            (PullPolicy::Always, ImageOrigin::Build, &always, Some(&undated), ImageAction::Keep),
+            (PullPolicy::Missing, ImageOrigin::Both, &none, None, ImageAction::Pull),
+            (PullPolicy::Missing, ImageOrigin::Both, &none, Some(&undated), ImageAction::Keep),
+            (PullPolicy::Never, ImageOrigin::Both, &none, None, ImageAction::Build),
+            (PullPolicy::Always, ImageOrigin::Both, &none, Some(&undated), ImageAction::Pull),
+            (PullPolicy::Always, ImageOrigin::Both, &build, Some(&undated), ImageAction::Build),
+            (PullPolicy::Build, ImageOrigin::Both, &none, Some(&undated), ImageAction::Build),
+            (PullPolicy::Missing, ImageOrigin::Both, &no_build, None, ImageAction::Pull),
         ] {
-            let action = select_action(policy, source, flags, present, now);
-            assert_eq!(action, expected, "{policy:?} {source:?} {flags:?} {present:?}");
+            let action = select_action(policy, origin, flags, present, now);
+            assert_eq!(action, expected, "{policy:?} {origin:?} {flags:?} {present:?}");
         }
     }
 }

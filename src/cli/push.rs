@@ -8,10 +8,10 @@ use futures_util::{StreamExt, stream};
 use super::{
     build_request, credentials,
     error::CliError,
+    image_transfer::{Direction, ImageTransfers},
     invocation::Invocation,
+    progress_display::ProgressDisplay,
     project::Project,
-    screen::Screen,
-    transfer::{Direction, Transfers},
 };
 use crate::{api::wire::Push, model::spec::ServiceSpec};
 
@@ -73,15 +73,15 @@ pub(super) async fn push_all(
     let references: Vec<&str> = images.iter().map(String::as_str).collect();
     let (credentials, warnings) = credentials::collect(&references).await?;
     warnings.iter().for_each(|warning| invocation.output.warn(warning));
-    let screen = Screen::new(invocation.output);
-    let transfers = Transfers { invocation, screen: &screen, quiet: flags.quiet };
+    let display = ProgressDisplay::new(invocation.output);
+    let transfers = ImageTransfers { invocation, display: &display, quiet: flags.quiet };
     let pushes = images.iter().map(|image| {
         let request = Push { image: image.clone(), credentials: credentials.clone() };
         let transfers = &transfers;
         async move { transfers.run(Direction::Push, image, &request, false).await }
     });
     let results: Vec<_> = stream::iter(pushes).buffer_unordered(PUSHES_MAX).collect().await;
-    screen.finish();
+    display.finish();
     let mut failure = None;
     for error in results.into_iter().filter_map(Result::err) {
         if flags.ignore_push_failures {

@@ -1,4 +1,7 @@
 //! The conditions for which commands wait, such as that all services are ready. A snapshot of the project decides them.
+//!
+//! A service's `intent` is its desired state: running, stopped or removed. It is `stuck` if it cannot reach that state
+//! without the user's help. A *revision* is a version of a service's definition.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +11,9 @@ use crate::{
     model::WallTime,
 };
 
-/// How long a process without a health check must run to count as ready. A broken one usually ends earlier.
-const SETTLED_MS: u64 = 1000;
+/// How long a process without a health check must run to count as ready. A broken one usually ends earlier. This is
+/// like `minReadySeconds` in Kubernetes.
+const MIN_READY_MS: u64 = 1000;
 
 /// The state of a project at one time. It is empty if the project is not deployed.
 #[derive(Clone, Debug, Default)]
@@ -122,19 +126,23 @@ pub(super) fn ready(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionSta
     )
 }
 
-/// All selected services are ready, and their containers without a health check have run for [`SETTLED_MS`].
+/// All selected services are ready, and their containers without a health check have run for [`MIN_READY_MS`].
 #[must_use]
-pub(super) fn settled(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
-    let is_fresh = |container: &Container| {
+pub(super) fn ready_and_stable(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
+    let is_just_started = |container: &Container| {
         container.state == ContainerState::Running
             && !container.one_off
-            && snapshot.taken_at.0.abs_diff(container.since_ms) < SETTLED_MS
+            && snapshot.taken_at.0.abs_diff(container.since_ms) < MIN_READY_MS
     };
-    let has_fresh = snapshot
+    let has_just_started = snapshot
         .services(filter)
-        .any(|service| snapshot.containers_of(&service.name).any(is_fresh));
+        .any(|service| snapshot.containers_of(&service.name).any(is_just_started));
     let status = ready(snapshot, filter);
-    if status == ConditionStatus::Done && has_fresh { ConditionStatus::Waiting } else { status }
+    if status == ConditionStatus::Done && has_just_started {
+        ConditionStatus::Waiting
+    } else {
+        status
+    }
 }
 
 /// All containers of the selected services were created, whether they run or not.
@@ -229,7 +237,7 @@ fn has_enough(service: &Service, count: usize) -> bool {
 }
 
 /// The status of a condition that the services in `waiting` do not meet yet: done if there are none, failed if one of
-/// them is stuck. Of several stuck services, one is named that does not wait for another.
+/// them is stuck. Among several stuck services, it prefers to name one that depends on no other stuck service.
 fn status(waiting: &mut dyn Iterator<Item = &Service>) -> ConditionStatus {
     let waiting: Vec<&Service> = waiting.collect();
     let stuck = || waiting.iter().filter_map(|service| Some((*service, service.stuck.as_ref()?)));
@@ -367,19 +375,19 @@ pub(super) mod tests {
         };
         let all = ServiceFilter::new();
         assert_eq!(
-            settled(&snapshot_at(5900, started_at_5000("running")), &all),
+            ready_and_stable(&snapshot_at(5900, started_at_5000("running")), &all),
             ConditionStatus::Waiting
         );
         assert_eq!(
-            settled(&snapshot_at(6000, started_at_5000("running")), &all),
+            ready_and_stable(&snapshot_at(6000, started_at_5000("running")), &all),
             ConditionStatus::Done
         );
         assert_eq!(
-            settled(&snapshot_at(5001, started_at_5000("healthy")), &all),
+            ready_and_stable(&snapshot_at(5001, started_at_5000("healthy")), &all),
             ConditionStatus::Done
         );
         assert_eq!(
-            settled(&snapshot_at(5001, started_at_5000("stopped")), &all),
+            ready_and_stable(&snapshot_at(5001, started_at_5000("stopped")), &all),
             ConditionStatus::Done
         );
     }

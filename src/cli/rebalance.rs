@@ -1,4 +1,4 @@
-//! `fizz rebalance`: moves replicas to nodes that joined later, until all have their share.
+//! `fizz rebalance`: moves replicas to nodes that joined later, until each node has its fair share of them.
 
 use clap::Args;
 
@@ -43,7 +43,7 @@ pub(super) async fn rebalance(
     Ok(())
 }
 
-/// A move as text.
+/// A move as text, like `shop-web-2 a -> b`. `slot` is the replica number.
 fn move_text(replica_move: &Move) -> String {
     format!(
         "{}-{}-{} {} -> {}",

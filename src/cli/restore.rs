@@ -1,4 +1,5 @@
-//! `fizz init --restore`: reads, decrypts and lists a backup.
+//! `fizz init --restore`: reads, decrypts and lists a backup of a cluster. The file is JSON, usually encrypted with age
+//! (<https://age-encryption.org>). Its `grants` are the access tokens.
 
 use std::{
     fs::File,

@@ -1,4 +1,6 @@
 //! `fizz rollout`, `fizz rollback` and `fizz watch`: rollouts in progress, and earlier versions of projects.
+//!
+//! A *plan* is the daemon's list of what a request would change, from a dry run.
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
@@ -154,7 +156,7 @@ fn status_table(services: &[Service], containers: &[Container]) -> String {
     columns(["SERVICE", "STAGE", "REPLICAS", "NODES", "WHY"], rows)
 }
 
-/// The stage of a service's rollout, or the service's intent if it is not to run.
+/// The stage of a service's rollout, or its desired state (`intent`) if that is stopped or removed.
 fn stage(service: &Service) -> &str {
     if service.intent != ServiceIntent::Run {
         return service.intent.as_str();
@@ -247,16 +249,17 @@ pub(super) async fn plan_and_apply<R: Serialize>(
 /// Waits until all changes of a plan are complete. `event` is the id of the last event before them.
 pub(super) async fn wait_for_plan(
     mut watch: ProjectWatcher<'_>,
-    mut waiting: RolloutWait,
+    mut rollout_wait: RolloutWait,
     plan: &Plan,
     event: u64,
 ) -> Result<(), CliError> {
-    waiting.expect_changes(plan);
-    waiting.until_complete = true;
+    rollout_wait.expect_changes(plan);
+    rollout_wait.until_complete = true;
     let filter: ServiceFilter = plan.services.iter().map(|plan| plan.service.clone()).collect();
     watch.filter.clone_from(&filter);
     watch.set_continues_after_interrupt();
-    let condition = |snapshot: &watch::Snapshot| waiting.check(snapshot, &filter, watch::settled);
+    let condition =
+        |snapshot: &watch::Snapshot| rollout_wait.check(snapshot, &filter, watch::ready_and_stable);
     watch.wait_until(event, None, condition).await.map(|_| ())
 }
 
@@ -267,12 +270,13 @@ pub(super) async fn watch(invocation: &Invocation, args: WatchArgs) -> Result<()
         None => invocation.project_name()?,
     };
     let before = deployments::get(&invocation.client, &project).await?.services;
-    let mut waiting = RolloutWait::from(&before);
-    waiting.until_complete = true;
+    let mut rollout_wait = RolloutWait::from(&before);
+    rollout_wait.until_complete = true;
     let mut watch = ProjectWatcher::begin(invocation, &project).await?;
     watch.set_continues_after_interrupt();
     let filter = ServiceFilter::new();
-    let condition = |snapshot: &watch::Snapshot| waiting.check(snapshot, &filter, watch::settled);
+    let condition =
+        |snapshot: &watch::Snapshot| rollout_wait.check(snapshot, &filter, watch::ready_and_stable);
     let snapshot = watch.wait_from_now_until(condition).await?;
     for hint in progress::canary_hints(&snapshot, &filter) {
         invocation.output.note(&hint);

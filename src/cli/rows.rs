@@ -32,7 +32,7 @@ pub(super) enum RowFormat {
     Template(RowTemplate),
 }
 
-/// A template of rows.
+/// A Go template that is printed for each row.
 #[derive(Clone, Debug)]
 pub(super) struct RowTemplate {
     template: Template,

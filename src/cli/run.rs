@@ -172,7 +172,7 @@ async fn wait_until_created(
     }
 }
 
-/// Waits for the next event of a container, or the next gap in the events.
+/// Waits for the next event of a container, or for a `Gap`, which says that the daemon has dropped events.
 async fn next_container_event(events: &mut Events, id: &str) -> Result<Event, CliError> {
     loop {
         let event = events.next().await?;
@@ -253,6 +253,7 @@ async fn deploy_missing(
     let service_names = [args.service.clone()];
     let route = Route::new(&["deployments", &project.name]);
     let deployment = deployments::get_optional(&invocation.client, &route).await?;
+    // `intent` is a service's desired state: running, stopped or removed.
     let is_deployed = |name: &str| {
         deployment
             .iter()
@@ -275,7 +276,7 @@ async fn deploy_missing(
     let catalog = ImageCatalog::read(invocation, &needed).await?;
     let sources = pull::ImageSources { credentials: &credentials, catalog: &catalog };
     let images =
-        pull::prepare(invocation, project, &needed, &flags, sources, &watch.screen).await?;
+        pull::prepare(invocation, project, &needed, &flags, sources, &watch.display).await?;
     // Services that are deployed already keep their definitions and numbers of replicas.
     let names = needed.iter().map(|service| service.name.to_string());
     let services: Vec<String> = names.filter(|name| !is_deployed(name)).collect();

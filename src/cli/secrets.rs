@@ -145,14 +145,14 @@ pub(super) async fn secret(
 
 async fn create(invocation: &Invocation, args: CreateArgs) -> Result<(), CliError> {
     let scope = args.scope.text()?;
-    let value = value(invocation, args.file.as_deref()).await?;
+    let value = read_value(invocation, args.file.as_deref()).await?;
     let request = CreateSecret { name: args.name, scope, value };
-    let made: Secret = invocation.client.post(&Route::new(&["secrets"]), &request).await?;
-    invocation.output.line(&made.name)
+    let created: Secret = invocation.client.post(&Route::new(&["secrets"]), &request).await?;
+    invocation.output.line(&created.name)
 }
 
 /// Reads the value from a file, standard input or a prompt. It is never an argument, which every process could read.
-async fn value(invocation: &Invocation, file: Option<&Path>) -> Result<SecretValue, CliError> {
+async fn read_value(invocation: &Invocation, file: Option<&Path>) -> Result<SecretValue, CliError> {
     let file = file.filter(|file| file.as_os_str() != "-");
     if file.is_none() && io::stdin().is_terminal() {
         let typed = terminal::ask_secret(&invocation.output, "Value: ").await?;
@@ -160,24 +160,24 @@ async fn value(invocation: &Invocation, file: Option<&Path>) -> Result<SecretVal
             let message = "the prompt takes one line, and got more: nothing was changed; name a file that has the value";
             return Err(CliError::Usage(message.to_owned()));
         }
-        return checked(Zeroizing::new(typed.as_bytes().to_vec()));
+        return check_size(Zeroizing::new(typed.as_bytes().to_vec()));
     }
     let read = match file {
-        Some(file) => std::fs::File::open(file).and_then(limited),
-        None => limited(io::stdin().lock()),
+        Some(file) => std::fs::File::open(file).and_then(read_limited),
+        None => read_limited(io::stdin().lock()),
     };
     let from = file.map_or_else(|| "standard input".to_owned(), |file| file.display().to_string());
-    checked(read.map_err(CliError::io(format!("can't read the secret from {from}")))?)
+    check_size(read.map_err(CliError::io(format!("can't read the secret from {from}")))?)
 }
 
-fn limited(from: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
+fn read_limited(from: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
     // The full capacity from the start: a vector that grows leaves copies of the value in memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(CONTENT_BYTES_MAX + 1));
     from.take(CONTENT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
-fn checked(value: Zeroizing<Vec<u8>>) -> Result<SecretValue, CliError> {
+fn check_size(value: Zeroizing<Vec<u8>>) -> Result<SecretValue, CliError> {
     match value.len() {
         0 => Err(CliError::Usage("the secret is empty: nothing was changed".to_owned())),
         1..=CONTENT_BYTES_MAX => Ok(SecretValue(value)),
@@ -238,45 +238,46 @@ async fn rm(invocation: &Invocation, args: &NamesArgs) -> Result<(), CliError> {
     failure.map_or(Ok(()), Err)
 }
 
-/// Shows the plan, rotates the secret unless `--dry-run` is set, and waits for the rollouts unless `--detach` is set.
+/// Shows the plan (the services that would be replaced), rotates the secret unless `--dry-run` is set, and waits for
+/// the rollouts unless `--detach` is set.
 async fn rotate(invocation: &Invocation, args: RotateArgs) -> Result<(), CliError> {
     let scope = args.scope.text()?;
-    let value = value(invocation, args.file.as_deref()).await?;
+    let value = read_value(invocation, args.file.as_deref()).await?;
     let (client, output) = (&invocation.client, &invocation.output);
     let route = Route::new(&["secrets", &args.name, "rotate"]);
     let mut request = RotateSecret { scope, value, dry_run: true };
-    let shown: SecretRotated = client.post(&route, &request).await?;
+    let preview: SecretRotated = client.post(&route, &request).await?;
     let lines = |colour| {
-        let plans = shown.plans.iter().map(|shown| plan::text(shown, colour));
+        let plans = preview.plans.iter().map(|plan| plan::text(plan, colour));
         plans.collect::<Vec<_>>().join("\n")
     };
     if args.dry_run {
-        return output.line(&if shown.plans.is_empty() {
+        return output.line(&if preview.plans.is_empty() {
             "No service mounts it: no container is replaced".to_owned()
         } else {
             lines(output.colour)
         });
     }
-    if output.progress != ProgressMode::Quiet && !shown.plans.is_empty() {
+    if output.progress != ProgressMode::Quiet && !preview.plans.is_empty() {
         output.note(&lines(output.colour_err));
     }
     let mut watches = vec![];
-    for project in shown.plans.iter().map(|plan| &plan.project) {
+    for project in preview.plans.iter().map(|plan| &plan.project) {
         let before = deployments::get(client, project).await?.services;
         let watch = ProjectWatcher::begin(invocation, project).await?;
         watches.push((project, watch, RolloutWait::from(&before)));
     }
     request.dry_run = false;
-    let done: SecretRotated = client.post(&route, &request).await?;
+    let rotated: SecretRotated = client.post(&route, &request).await?;
     if args.detach {
-        for plan in &done.plans {
+        for plan in &rotated.plans {
             output.note(&format!("It goes on; `fizz watch {}` shows it.", plan.project));
         }
         return Ok(());
     }
-    for (project, watch, waiting) in watches {
-        if let Some(plan) = done.plans.iter().find(|plan| plan.project == *project) {
-            wait_for_plan(watch, waiting, plan, done.event).await?;
+    for (project, watch, rollout_wait) in watches {
+        if let Some(plan) = rotated.plans.iter().find(|plan| plan.project == *project) {
+            wait_for_plan(watch, rollout_wait, plan, rotated.event).await?;
         }
     }
     Ok(())
@@ -312,10 +313,10 @@ key    shop/web       2 minutes ago   -";
 
     #[test]
     fn what_is_empty_or_too_long_is_no_secret() {
-        let checked = |length| checked(Zeroizing::new(vec![b'x'; length]));
-        assert!(checked(0).is_err() && checked(CONTENT_BYTES_MAX + 1).is_err());
-        assert_eq!(checked(CONTENT_BYTES_MAX).unwrap().0.len(), CONTENT_BYTES_MAX);
-        let endless = limited(io::repeat(b'x')).unwrap();
+        let check_size = |length| check_size(Zeroizing::new(vec![b'x'; length]));
+        assert!(check_size(0).is_err() && check_size(CONTENT_BYTES_MAX + 1).is_err());
+        assert_eq!(check_size(CONTENT_BYTES_MAX).unwrap().0.len(), CONTENT_BYTES_MAX);
+        let endless = read_limited(io::repeat(b'x')).unwrap();
         assert_eq!(endless.len(), CONTENT_BYTES_MAX + 1);
     }
 }

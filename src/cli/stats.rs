@@ -30,7 +30,7 @@ struct StatsRow {
     no_trunc: bool,
 }
 
-/// The fields of a container's resource usage that templates can use.
+/// The fields of a container's resource usage that a Go template in `--format` can use.
 const FIELDS: [Field<StatsRow>; 9] = [
     Field("ID", "CONTAINER ID", |row| row.measured(|stats| id(stats, row.no_trunc).to_owned())),
     Field("Name", "NAME", |row| row.name.clone().into()),

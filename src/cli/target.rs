@@ -18,7 +18,8 @@ pub(super) struct Target {
 }
 
 impl Target {
-    /// Finds the project or the service of a name. Without a name, the target is the project of this folder.
+    /// Finds the deployed project (a `Deployment` in the API) or the service with this name. Without a name, the target
+    /// is the project of this folder.
     pub(super) async fn find(
         invocation: &Invocation,
         name: Option<&str>,

@@ -1,5 +1,7 @@
 //! Go templates for the option `--format`: fields, pipelines, functions, variables, `if`, `range` and `with`. This is a
 //! part of the language of <https://pkg.go.dev/text/template>. The other parts of it are errors.
+//!
+//! As in Go, `dot` is the current value, which a template writes as `.`.
 
 use serde_json::Value;
 

@@ -114,18 +114,18 @@ pub(super) async fn up(invocation: &Invocation, args: UpArgs) -> Result<(), CliE
     let start_time = now();
     let route = Route::new(&["deployments", &project.name]);
     let before = deployments::get_optional(&invocation.client, &route).await?;
-    let mut waiting =
+    let mut rollout_wait =
         RolloutWait::from(&before.map(|deployment| deployment.services).unwrap_or_default());
     let deployed = deploy::deploy(invocation, &project, request, &args.flags, &mut watch).await?;
     let Some(deployed) = deployed else { return Ok(()) };
-    waiting.expect_changes(&deployed.plan);
-    waiting.until_complete = args.wait;
+    rollout_wait.expect_changes(&deployed.plan);
+    rollout_wait.until_complete = args.wait;
     let filter = services_to_wait_for(&project, &args.services, args.no_deps)?;
     watch.filter.clone_from(&filter);
     let is_detached = args.detach || args.wait || args.no_start;
     if is_detached {
         watch.set_continues_after_interrupt();
-        let snapshot = wait_until_up(&mut watch, &args, &deployed, &filter, &waiting).await?;
+        let snapshot = wait_until_up(&mut watch, &args, &deployed, &filter, &rollout_wait).await?;
         progress::canary_hints(&snapshot, &filter)
             .iter()
             .for_each(|text| invocation.output.note(text));
@@ -148,7 +148,7 @@ pub(super) async fn up(invocation: &Invocation, args: UpArgs) -> Result<(), CliE
             project: project.name.clone(),
         },
     };
-    foreground.run(&mut watch, &deployed, start_time, &filter, &waiting).await
+    foreground.run(&mut watch, &deployed, start_time, &filter, &rollout_wait).await
 }
 
 /// The request for the deployment that the options describe.
@@ -179,13 +179,13 @@ async fn wait_until_up(
     args: &UpArgs,
     deployed: &Deployed,
     filter: &ServiceFilter,
-    waiting: &RolloutWait,
+    rollout_wait: &RolloutWait,
 ) -> Result<Snapshot, CliError> {
     let timeout = args.wait_timeout.filter(|_| args.wait).map(Duration::from_secs);
     let condition = |snapshot: &Snapshot| match (args.no_start, args.wait) {
         (true, _) => watch::created(snapshot, filter),
-        (false, true) => waiting.check(snapshot, filter, watch::settled),
-        (false, false) => waiting.check(snapshot, filter, watch::started),
+        (false, true) => rollout_wait.check(snapshot, filter, watch::ready_and_stable),
+        (false, false) => rollout_wait.check(snapshot, filter, watch::started),
     };
     watch.wait_until(deployed.event, timeout, condition).await
 }

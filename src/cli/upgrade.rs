@@ -1,4 +1,4 @@
-//! `fizz cluster upgrade`: upgrades all nodes to one program, one node after the other.
+//! `fizz cluster upgrade`: upgrades all nodes to one Fizz binary (the `program`), one node after the other.
 
 use std::{
     fs, io,
@@ -84,7 +84,8 @@ fn route(segments: &[&str]) -> Route {
     Route::new(&[&["cluster", "upgrade"], segments].concat())
 }
 
-/// Uploads the program and starts the upgrade. With `--dry-run`, this only reads the plan.
+/// Uploads the program and starts the upgrade. With `--dry-run`, this only asks for the order of the nodes and for
+/// obstacles.
 async fn start(invocation: &Invocation, args: &UpgradeArgs) -> Result<Upgrade, CliError> {
     let client = &invocation.client;
     let mut request = StartUpgrade {
@@ -112,7 +113,8 @@ async fn start(invocation: &Invocation, args: &UpgradeArgs) -> Result<Upgrade, C
     client.post(&route(&[]), &request).await
 }
 
-/// Whether a restart of the only living node would lose the key of locked secrets. Older daemons have no lock.
+/// Whether a restart of the only living node would lose the key of locked secrets, which nodes keep only in memory
+/// (`fizz secret lock`). Older daemons have no lock.
 async fn loses_lock_key(invocation: &Invocation) -> bool {
     if !secrets_lock::status(invocation).await.is_ok_and(|lock| lock.locked) {
         return false;

@@ -1,4 +1,4 @@
-//! `fizz volume backup`, `backups` and `restore`.
+//! `fizz volume backup`, `backups` and `restore`: backups of volumes as snapshots in a restic repository.
 
 use std::{
     collections::BTreeMap,
@@ -74,7 +74,7 @@ impl BackupArgs {
         })
     }
 
-    /// The values that open `--repo`, from the variables that restic reads, and from files.
+    /// The credentials for `--repo`, from the variables that restic reads, and from files.
     fn secrets(&self) -> Result<BTreeMap<String, SecretValue>, CliError> {
         let mut secrets = BTreeMap::new();
         let Some(repository) = &self.repo else { return Ok(secrets) };

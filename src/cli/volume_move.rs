@@ -1,4 +1,8 @@
-//! `fizz volume mv`: moves data and its services to another node, and follows the move.
+//! `fizz volume mv`: moves a volume or bind-mounted data, and the services that use it, to another node, and shows the
+//! progress.
+//!
+//! The nodes copy the data in several passes while the services run. Then the services stop, the rest is copied, and
+//! they start on the new node. The old node renames its copy (`set_aside`), and keeps it under the names in `kept_as`.
 
 use std::time::Duration;
 
@@ -13,8 +17,9 @@ use crate::{
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long to wait for the queried node to learn of the move, and for stuck services or the old node's rename.
-const LAG_MAX: Duration = Duration::from_secs(15);
+/// How long to wait without progress: for the queried node to learn of the move, for a service that cannot start, or
+/// for the old node to rename its copy.
+const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// `fizz volume mv`.
 #[derive(Args, Debug)]
@@ -46,13 +51,13 @@ pub(super) async fn move_volume(invocation: &Invocation, args: &MoveArgs) -> Res
         });
         return Ok(());
     };
-    output.note(&announcement(started));
+    output.note(&start_text(started));
     if args.detach {
         return Ok(());
     }
-    let follower = Follower { invocation, volume: &after.volume, started_ms: started.started_ms };
+    let watcher = MoveWatcher { invocation, volume: &after.volume, started_ms: started.started_ms };
     tokio::select! {
-        result = follower.follow() => result,
+        result = watcher.watch() => result,
         _ = tokio::signal::ctrl_c() => {
             let (volume, from) = (&after.volume, &started.from_name);
             output.note(&format!("The move continues. `fizz volume mv {volume} {from}` cancels it."));
@@ -84,7 +89,7 @@ fn is_in_progress(last_move: &VolumeMove) -> bool {
     !matches!(last_move.state, MoveState::Done | MoveState::Failed)
 }
 
-fn announcement(started: &VolumeMove) -> String {
+fn start_text(started: &VolumeMove) -> String {
     let services: Vec<&str> = started.services.iter().map(|moved| moved.service.as_str()).collect();
     let with =
         if services.is_empty() { String::new() } else { format!(", with {}", services.join(", ")) };
@@ -97,17 +102,18 @@ fn announcement(started: &VolumeMove) -> String {
 }
 
 /// The line about a move's progress, if there is anything to say.
-fn progress_text(moving: &VolumeMove) -> Option<String> {
-    let (sent, total) = (decimal_bytes(moving.sent_bytes), decimal_bytes(moving.total_bytes));
-    match moving.state {
-        MoveState::Copying if moving.pass == 0 => None,
-        MoveState::Copying if moving.pass == 1 => Some(format!("Copying: {sent} of {total}")),
-        MoveState::Copying => Some(format!("Copying changes, pass {}: {sent}", moving.pass)),
-        MoveState::Finishing if !moving.services.is_empty() => {
+fn progress_text(volume_move: &VolumeMove) -> Option<String> {
+    let (sent, total) =
+        (decimal_bytes(volume_move.sent_bytes), decimal_bytes(volume_move.total_bytes));
+    match volume_move.state {
+        MoveState::Copying if volume_move.pass == 0 => None,
+        MoveState::Copying if volume_move.pass == 1 => Some(format!("Copying: {sent} of {total}")),
+        MoveState::Copying => Some(format!("Copying changes, pass {}: {sent}", volume_move.pass)),
+        MoveState::Finishing if !volume_move.services.is_empty() => {
             Some("Stopping the services, and copying the rest".to_owned())
         }
-        MoveState::Done if !moving.services.is_empty() => {
-            Some(format!("Starting the services on {}", moving.to_name))
+        MoveState::Done if !volume_move.services.is_empty() => {
+            Some(format!("Starting the services on {}", volume_move.to_name))
         }
         MoveState::Finishing
         | MoveState::Installing
@@ -137,23 +143,23 @@ fn summary(done: &VolumeMove) -> String {
     text
 }
 
-/// Follows one move.
-struct Follower<'a> {
+/// Polls one move until it ends.
+struct MoveWatcher<'a> {
     invocation: &'a Invocation,
     volume: &'a str,
     started_ms: u64,
 }
 
-impl Follower<'_> {
-    async fn follow(&self) -> Result<(), CliError> {
+impl MoveWatcher<'_> {
+    async fn watch(&self) -> Result<(), CliError> {
         let (output, mut last_text) = (&self.invocation.output, None);
         // When the move was last seen in progress.
         let mut last_progress = Instant::now();
         loop {
             sleep(POLL_INTERVAL).await;
-            let has_lagged = LAG_MAX <= last_progress.elapsed();
-            let Some(moving) = self.poll().await? else {
-                if has_lagged {
+            let is_stalled = STALL_TIMEOUT <= last_progress.elapsed();
+            let Some(volume_move) = self.poll().await? else {
+                if is_stalled {
                     return Err(CliError::Failed(format!(
                         "the move of `{}` is no longer known",
                         self.volume
@@ -162,23 +168,23 @@ impl Follower<'_> {
                 continue;
             };
             if let Some(text) =
-                progress_text(&moving).filter(|text| last_text.as_ref() != Some(text))
+                progress_text(&volume_move).filter(|text| last_text.as_ref() != Some(text))
             {
                 output.note(last_text.insert(text));
             }
-            let stuck = moving
+            let stuck = volume_move
                 .services
                 .iter()
                 .find_map(|moved| Some((&moved.service, moved.stuck.as_ref()?)));
-            let is_ready = moving.services.iter().all(|service| service.ready);
+            let is_ready = volume_move.services.iter().all(|service| service.ready);
             match stuck {
-                _ if moving.state != MoveState::Done => last_progress = Instant::now(),
-                _ if is_ready && (moving.set_aside || has_lagged) => {
-                    output.note(&summary(&moving));
+                _ if volume_move.state != MoveState::Done => last_progress = Instant::now(),
+                _ if is_ready && (volume_move.set_aside || is_stalled) => {
+                    output.note(&summary(&volume_move));
                     return Ok(());
                 }
-                Some((service, reason)) if has_lagged => {
-                    output.note(&summary(&VolumeMove { stopped_ms: None, ..moving.clone() }));
+                Some((service, reason)) if is_stalled => {
+                    output.note(&summary(&VolumeMove { stopped_ms: None, ..volume_move.clone() }));
                     return Err(CliError::Failed(format!(
                         "{service} does not become ready: {reason}"
                     )));
@@ -189,14 +195,15 @@ impl Follower<'_> {
         }
     }
 
-    /// The state of the move, if the asked node knows it. An error if the move has failed or cannot go on.
+    /// The state of the move, if the queried node knows it. An error if the move has failed or cannot continue.
     async fn poll(&self) -> Result<Option<VolumeMove>, CliError> {
         let Some(location) = locations(self.invocation, self.volume).await?.pop() else {
             return Ok(None);
         };
-        let moving = location.last_move.filter(|last_move| last_move.started_ms == self.started_ms);
+        let volume_move =
+            location.last_move.filter(|last_move| last_move.started_ms == self.started_ms);
         let (volume, owner) = (self.volume, location.node_name);
-        match moving {
+        match volume_move {
             Some(VolumeMove { state: MoveState::Failed, reason, .. }) => {
                 Err(CliError::Failed(format!(
                     "the move has failed, and {volume} stays on {owner}: {}",
@@ -206,7 +213,7 @@ impl Follower<'_> {
             Some(_) if location.node_dead => Err(CliError::Failed(format!(
                 "{owner}, which has {volume}, is dead: the services continue there when it returns"
             ))),
-            moving => Ok(moving),
+            volume_move => Ok(volume_move),
         }
     }
 }

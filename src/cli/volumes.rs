@@ -18,7 +18,7 @@ use super::{
 };
 use crate::api::wire::{Service, Standby, Volume};
 
-/// The fields of a volume that templates can use.
+/// The fields of a volume that a Go template in `--format` can use.
 const FIELDS: [Field<Volume>; 10] = [
     Field("Driver", "DRIVER", |volume| volume.driver.clone().into()),
     Field("Name", "VOLUME NAME", |volume| volume.name.clone().into()),
@@ -188,7 +188,8 @@ fn volumes_table(volumes: &[Volume]) -> String {
     table(headings, rows)
 }
 
-/// The copies of a volume with their ages, and what went wrong.
+/// The standby copies of a volume with their ages, and the last failure. Other nodes keep these copies for the case
+/// that the volume's own node dies.
 fn standby_text(standby: &Standby) -> String {
     let copies =
         standby.copies_ms.iter().map(|(node, time)| format!("{node} ({})", ago(now(), *time)));

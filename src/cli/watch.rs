@@ -9,7 +9,8 @@ use std::{
 use tokio::time::Instant;
 
 pub(super) use super::readiness::{
-    ConditionStatus, ServiceFilter, Snapshot, created, ready, removed, settled, started, stopped,
+    ConditionStatus, ServiceFilter, Snapshot, created, ready, ready_and_stable, removed, started,
+    stopped,
 };
 use super::{
     attached::ShutdownSignals,
@@ -21,9 +22,9 @@ use super::{
     invocation::Invocation,
     output::{FAINT, styled},
     pending_reasons, progress,
+    progress_display::ProgressDisplay,
     progress_row::{Row, Severity},
     progress_tracker::ProgressTracker,
-    screen::Screen,
 };
 use crate::api::wire::{Container, EventKind, LogLine};
 
@@ -36,10 +37,10 @@ const EVENT_BATCH_WINDOW: Duration = Duration::from_millis(20);
 /// How many of the last log lines of a failed container are shown.
 const LAST_LINES: usize = 10;
 
-/// How long a failure must last where the nodes may still roll the service back.
+/// How long a failure must last before it is reported, if the nodes may still roll the service back.
 const ROLLBACK_WAIT: Duration = Duration::from_secs(3);
 
-/// A project under watch.
+/// Watches one deployed project.
 pub(super) struct ProjectWatcher<'a> {
     invocation: &'a Invocation,
     project: String,
@@ -55,7 +56,7 @@ pub(super) struct ProjectWatcher<'a> {
     /// The time and the text of the last notice about what the command waits for.
     last_notice: (Instant, String),
     /// Shows the progress.
-    pub(super) screen: Screen,
+    pub(super) display: ProgressDisplay,
 }
 
 impl<'a> ProjectWatcher<'a> {
@@ -68,7 +69,7 @@ impl<'a> ProjectWatcher<'a> {
                 ended_before.insert(container.id, container.since_ms);
             }
         }
-        let screen = Screen::new(invocation.output);
+        let display = ProgressDisplay::new(invocation.output);
         let project = project.to_owned();
         Ok(Self {
             invocation,
@@ -79,7 +80,7 @@ impl<'a> ProjectWatcher<'a> {
             failing_since: None,
             filter: ServiceFilter::new(),
             last_notice: (Instant::now(), String::new()),
-            screen,
+            display,
         })
     }
 
@@ -95,7 +96,7 @@ impl<'a> ProjectWatcher<'a> {
     ) -> Result<Snapshot, CliError> {
         let events = self.invocation.client.events(Some(&self.project), None);
         let result = self.watch(events, condition).await;
-        self.screen.finish();
+        self.display.finish();
         result
     }
 
@@ -109,7 +110,7 @@ impl<'a> ProjectWatcher<'a> {
         let events = self.invocation.client.events(Some(&self.project), Some(event));
         let timeout = timeout.unwrap_or(Duration::from_secs(u64::from(u32::MAX)));
         let result = tokio::time::timeout(timeout, self.watch(events, condition)).await;
-        self.screen.finish();
+        self.display.finish();
         result.unwrap_or_else(|_| {
             Err(CliError::Failed(format!(
                 "timeout: project {} is not there after {} s\n  hint: `fizz ps -a -p {0}` shows what \
@@ -149,7 +150,7 @@ impl<'a> ProjectWatcher<'a> {
                 }
                 ConditionStatus::Failed { service, reason } => {
                     self.show_missed_changes(&snapshot);
-                    self.screen.finish();
+                    self.display.finish();
                     show_failure(self.invocation, &snapshot, &service).await;
                     let mut text =
                         format!("service {service}: {reason}") + &snapshot.init_hint(&service);
@@ -175,7 +176,7 @@ impl<'a> ProjectWatcher<'a> {
         if reasons != self.last_notice.1 && !reasons.is_empty() {
             let status = format!("Waiting for {reasons}");
             let name = self.project.clone();
-            self.screen.show(&Row { kind: "Project", name, status, severity: Severity::Working });
+            self.display.show(&Row { kind: "Project", name, status, severity: Severity::Working });
         }
         self.last_notice = (Instant::now(), reasons);
     }
@@ -184,12 +185,13 @@ impl<'a> ProjectWatcher<'a> {
     fn show_changes(&mut self, snapshot: &Snapshot) {
         for service in &snapshot.services {
             if let Some(row) = self.tracker.update_service(service) {
-                self.screen.show(&row);
+                self.display.show(&row);
             }
         }
     }
 
-    /// Replaces a failure by `Waiting` while the nodes may still roll the service back, as the result says more.
+    /// Replaces a failure by `Waiting` while the nodes may still roll the service back, as the result of the rollback
+    /// tells the user more.
     fn delay_failure(&mut self, snapshot: &Snapshot, status: ConditionStatus) -> ConditionStatus {
         let may_roll_back = match &status {
             ConditionStatus::Waiting | ConditionStatus::Done => false,
@@ -217,8 +219,9 @@ impl<'a> ProjectWatcher<'a> {
                 event = events.next() => {
                     let event = event?;
                     if let Some(row) = self.tracker.apply_event(&event) {
-                        self.screen.show(&row);
+                        self.display.show(&row);
                     }
+                    // The progress of a pull and the start of an operation (`ContainerDoing`) cause no early read.
                     if !matches!(event.kind, EventKind::ImageProgress | EventKind::ContainerDoing) {
                         let deadline = pause.deadline().min(Instant::now() + EVENT_BATCH_WINDOW);
                         pause.as_mut().reset(deadline);
@@ -226,7 +229,7 @@ impl<'a> ProjectWatcher<'a> {
                 }
                 () = &mut pause => return Ok(()),
                 status = signals.next() => {
-                    self.screen.finish();
+                    self.display.finish();
                     if self.continues_after_interrupt {
                         self.invocation.output.note(&continuation_text(&self.project));
                     }
@@ -240,7 +243,7 @@ impl<'a> ProjectWatcher<'a> {
     fn show_missed_changes(&mut self, snapshot: &Snapshot) {
         for container in &snapshot.containers {
             if let Some(row) = self.tracker.update_container(container) {
-                self.screen.show(&row);
+                self.display.show(&row);
             }
         }
     }

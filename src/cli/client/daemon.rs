@@ -48,8 +48,8 @@ pub(in crate::cli) enum Daemon {
 }
 
 impl Daemon {
-    /// The daemon that the options, the environment or the current context name. Without an output, SSH never logs in,
-    /// as it may prompt for a password.
+    /// The daemon that the options, the environment or the current context (as in `docker context`) name. Without an
+    /// `output`, SSH never logs in, as it may prompt for a password.
     pub(super) fn from_globals(globals: &Globals, output: Option<Output>) -> Self {
         Self::try_from_globals(globals, output)
             .unwrap_or_else(|error| Self::Unknown(error.to_string()))
@@ -136,7 +136,7 @@ impl Daemon {
         }
     }
 
-    /// Replaces the hint of a problem where the remedy differs for a client on another machine.
+    /// Replaces the hint in an error response where the remedy differs for a client on another machine.
     pub(super) fn adapt_hint(&self, mut problem: Problem) -> Problem {
         match self {
             Self::Tls(endpoint) if problem.kind == ProblemKind::Unauthenticated => {
@@ -150,7 +150,7 @@ impl Daemon {
         }
     }
 
-    /// Has the next connection verify that the daemon answers, as a request failed.
+    /// Records that a request failed, so that the next connection first checks that the daemon answers.
     pub(super) fn mark_unverified(&self) {
         match self {
             Self::Ssh(endpoint) => endpoint.mark_unverified(),

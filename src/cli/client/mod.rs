@@ -1,5 +1,6 @@
 //! The client of the daemon's HTTP API: HTTP/1.1 over a Unix socket or TLS, with JSON, newline-delimited JSON,
-//! server-sent events, tar streams, and upgraded sessions.
+//! server-sent events, tar streams, and sessions: upgraded connections to a process in a container. An error response
+//! is a *problem* document (RFC 9457).
 
 mod connection;
 mod daemon;
@@ -48,8 +49,8 @@ pub(in crate::cli) struct Client {
 }
 
 impl Client {
-    /// The client of the daemon that the options, the environment or the current context name. It prints a warning if
-    /// the daemon does not answer.
+    /// The client of the daemon that the options, the environment or the current context (as in `docker context`) name.
+    /// It prints a warning if the daemon does not answer.
     pub(in crate::cli) fn from_globals(globals: &Globals, output: Output) -> Self {
         Self { daemon: Daemon::from_globals(globals, Some(output)), output: Some(output) }
     }
@@ -195,7 +196,7 @@ impl Client {
         self.send(method, route, "application/x-tar", tar).await
     }
 
-    /// Uploads a Fizz program for an upgrade.
+    /// Uploads a Fizz binary for an upgrade.
     pub(in crate::cli) async fn upload_program(
         &self,
         route: &Route,
@@ -363,7 +364,7 @@ impl Client {
         connection::exchange(&self.daemon, stream, request).await
     }
 
-    /// The error for a response that is no problem document: it comes from another version of Fizz, or from another
+    /// The error for a response that is not a problem document: it comes from another version of Fizz, or from another
     /// program.
     async fn unexpected_response(&self, status: StatusCode) -> CliError {
         let version = match self.request_version().await {

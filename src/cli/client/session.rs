@@ -1,4 +1,4 @@
-//! A session with a process in a container: frames over an upgraded connection (see [`wire::frame`]).
+//! A session with a process in a container: frames over an upgraded HTTP connection (see [`wire::frame`]).
 
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;

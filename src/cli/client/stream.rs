@@ -95,7 +95,7 @@ fn parse_document<T: DeserializeOwned>(line: &[u8]) -> Result<T, CliError> {
     serde_json::from_slice(line).map_err(|error| malformed_response(&error.to_string()))
 }
 
-/// The error for a response that does not follow the protocol, as of a daemon of another version.
+/// The error for a response that does not follow the protocol, such as one from a daemon of another version.
 pub(in crate::cli) fn malformed_response(reason: &str) -> CliError {
     CliError::Daemon {
         message: format!("the daemon's answer can't be understood: {reason}"),

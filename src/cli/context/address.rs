@@ -4,7 +4,7 @@ use std::{borrow::Cow, fmt, net::Ipv6Addr, str::FromStr};
 
 use tokio_rustls::rustls::pki_types::{IpAddr, ServerName};
 
-/// The port of an address that names none.
+/// The port of the API, for an address without a port.
 const DEFAULT_PORT: u16 = 7782;
 
 /// The address of a node's API.

@@ -1,4 +1,5 @@
-//! Which daemon a command connects to: its options decide, then the environment, then the current context.
+//! Which daemon a command connects to: its options decide, then the environment, then the current context. As in
+//! Docker, a context is a named way to reach a daemon.
 
 use super::file::DEFAULT_CONTEXT;
 

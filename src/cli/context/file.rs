@@ -1,4 +1,5 @@
-//! `contexts.yaml`: the user's contexts, and which of them is the current one.
+//! `contexts.yaml`: the user's contexts, and which of them is the current one. As in Docker, a context is a named way
+//! to reach a daemon.
 //!
 //! ```yaml
 //! contexts:

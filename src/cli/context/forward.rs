@@ -2,8 +2,9 @@
 //! share one login.
 //!
 //! The user's own `ssh` logs in, with the keys, agents, jump hosts and prompts of the user's configuration. It stays in
-//! the background, and exits after ten idle minutes. The first command logs in under a lock, for which others wait. So
-//! a hundred commands at once need one login. If a node does not answer, the next one is tried.
+//! the background as the control master (ssh_config(5), `ControlMaster`), and exits after ten idle minutes. The first
+//! command logs in under a lock, for which others wait. So a hundred commands at once need one login. If a node does
+//! not answer, the next one is tried.
 
 use std::{
     fs::{self, DirBuilder, File, OpenOptions},
@@ -29,7 +30,7 @@ use tokio::{
 
 use super::{
     file::Context,
-    ssh::{ConnectionFiles, SocketState, explain_silence, login_error, ssh_command},
+    ssh::{ConnectionFiles, SocketState, explain_unresponsive_daemon, login_error, ssh_command},
 };
 use crate::cli::{error::CliError, output::Output};
 
@@ -60,7 +61,7 @@ const LOCK_NOTE_DELAY: Duration = Duration::from_secs(3);
 /// A daemon that is reached by SSH.
 #[derive(Debug)]
 pub(in crate::cli) struct SshEndpoint {
-    /// The name of the context.
+    /// The name of the context: the user's saved settings for this daemon, as in `docker context`.
     name: String,
     context: Context,
     files: ConnectionFiles,
@@ -292,7 +293,7 @@ impl SshEndpoint {
         let state =
             SocketState { exists: test_socket("-S").await, is_writable: test_socket("-w").await };
         self.end_control_master().await;
-        let (message, hint) = explain_silence(node, socket, state);
+        let (message, hint) = explain_unresponsive_daemon(node, socket, state);
         Err(CliError::Daemon { message, hint })
     }
 

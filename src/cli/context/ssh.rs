@@ -39,8 +39,9 @@ pub(super) struct ConnectionFiles {
 }
 
 impl ConnectionFiles {
-    /// The files of a context's connection in a directory. Contexts with the same nodes and options share a connection.
-    /// `None` if the directory's path is too long for a socket, or has characters that `ssh` would expand.
+    /// The files in a directory for the connection of a context (a daemon's saved address, as in `docker context`).
+    /// Contexts with the same nodes and options share a connection. `None` if the directory's path is too long for a
+    /// socket, or has characters that `ssh` would expand.
     pub(super) fn in_directory(directory: &Path, context: &Context) -> Option<Self> {
         let mut hash = Sha256::new();
         for option in [&context.socket, &context.ssh_config].into_iter().map(Option::as_deref) {
@@ -154,7 +155,11 @@ pub(super) struct SocketState {
 }
 
 /// The message and the hint for a node where the login succeeds, but no daemon answers.
-pub(super) fn explain_silence(node: &str, socket: &str, state: SocketState) -> (String, String) {
+pub(super) fn explain_unresponsive_daemon(
+    node: &str,
+    socket: &str,
+    state: SocketState,
+) -> (String, String) {
     let start_hint = "start it there with `sudo systemctl start fizz`; if it has another socket, make the context with `--socket`";
     let (message, hint) = match state {
         SocketState { exists: Some(false), .. } => (
@@ -259,7 +264,7 @@ mod tests {
     fn the_error_for_a_silent_daemon_has_a_hint() {
         let explain = |exists, is_writable| {
             let state = SocketState { exists, is_writable };
-            let (message, hint) = explain_silence("node1", "/run/fizz.sock", state);
+            let (message, hint) = explain_unresponsive_daemon("node1", "/run/fizz.sock", state);
             format!("{message}: {hint}")
         };
         for (text, expected) in [

@@ -1,4 +1,5 @@
-//! The file that stores a user's contexts, with a lock for commands that change it at the same time.
+//! The file that stores a user's contexts, with a lock for commands that change it at the same time. As in Docker, a
+//! context is a named way to reach a daemon.
 
 use std::{
     ffi::OsString,

@@ -19,7 +19,7 @@ use crate::{
         Millis,
         registry::{self, canonical_domain, login_key},
     },
-    runtime::credential_helper as helper,
+    runtime::credential_helper,
 };
 
 /// The configurations with registry logins, in order of precedence.
@@ -76,7 +76,7 @@ impl Logins {
             if config.store.is_empty() {
                 continue;
             }
-            match helper::list(&config.store).await {
+            match credential_helper::list(&config.store).await {
                 Ok(names) => {
                     registries.extend(names.iter().map(|name| canonical_domain(name).to_owned()));
                 }
@@ -121,7 +121,7 @@ async fn find_in_config(
     let helper = config.helpers.get(registry).or_else(|| config.helpers.get(key));
     let helper = helper.or(Some(&config.store)).filter(|text| !text.is_empty());
     if let Some(helper) = helper
-        && let Some(login) = helper::get(helper, key).await?
+        && let Some(login) = credential_helper::get(helper, key).await?
     {
         let (registry, [username, password, identity_token]) =
             (registry.to_owned(), login.into_parts());
@@ -132,7 +132,8 @@ async fn find_in_config(
     auth.map(|auth| from_auth(registry, auth)).transpose().map(Option::flatten)
 }
 
-/// The credentials in an entry of the file. `None` for an empty entry, which stands for credentials in a helper.
+/// The credentials in an entry of the file. `None` for an empty entry, which stands for credentials that a credential
+/// helper stores.
 fn from_auth(registry: &str, auth: &Auth) -> Result<Option<RegistryCredentials>, String> {
     let (mut username, mut password) = (auth.username.clone(), auth.password.clone());
     if !auth.auth.is_empty() {
@@ -149,8 +150,8 @@ fn from_auth(registry: &str, auth: &Auth) -> Result<Option<RegistryCredentials>,
     Ok(Some(RegistryCredentials { registry: registry.into(), username, password, identity_token }))
 }
 
-/// Warns about logins that expire, if the cluster has several nodes: those pull later with the credentials of this
-/// `up`.
+/// Warns about logins that expire, if the cluster has several nodes: other nodes may pull later with the credentials of
+/// this `up`.
 pub(super) async fn warn_of_expiry(
     invocation: &Invocation,
     credentials: &[RegistryCredentials],

@@ -11,11 +11,11 @@ use crate::compose::files::{FILE_BYTES_MAX, Files, STDIN};
 
 /// The local files. The path `-` is standard input, whose content is kept so that it can be read several times.
 #[derive(Debug, Default)]
-pub(super) struct Disk {
+pub(super) struct LocalFiles {
     stdin: OnceCell<Vec<u8>>,
 }
 
-impl Files for Disk {
+impl Files for LocalFiles {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         if path.as_os_str() != STDIN {
             return read_limited(File::open(path)?);

@@ -22,7 +22,7 @@ const SPINNER_INTERVAL: Duration = Duration::from_millis(100);
 const ROWS_DEFAULT: u16 = 24;
 
 /// A progress display.
-pub(super) struct Screen {
+pub(super) struct ProgressDisplay {
     output: Output,
     live_display: Option<LiveDisplay>,
 }
@@ -48,7 +48,7 @@ struct Line {
     is_shown: bool,
 }
 
-impl Screen {
+impl ProgressDisplay {
     /// Creates a display with the output's progress mode.
     #[must_use]
     pub(super) fn new(output: Output) -> Self {
@@ -84,7 +84,7 @@ impl Screen {
     }
 }
 
-impl Drop for Screen {
+impl Drop for ProgressDisplay {
     fn drop(&mut self) {
         self.finish();
     }

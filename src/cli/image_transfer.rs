@@ -1,4 +1,4 @@
-//! Pulls and pushes of images, with the progress that the daemon reports.
+//! Image transfers: the daemon pulls, pushes or shares an image, and the command shows the progress.
 
 use serde::Serialize;
 
@@ -6,9 +6,9 @@ use super::{
     client::Route,
     error::{CliError, problem_text},
     invocation::Invocation,
+    progress_display::ProgressDisplay,
     progress_row::{Row, Severity},
-    progress_tracker::TransferTracker,
-    screen::Screen,
+    progress_tracker::ImageTransferTracker,
 };
 use crate::api::wire::Progress;
 
@@ -19,7 +19,7 @@ pub(super) enum Direction<'a> {
     Pull,
     /// To a registry.
     Push,
-    /// From the engine of a node to the cluster.
+    /// From the container runtime of a node to the cluster's own image store.
     Share {
         /// The node's id or name.
         node: &'a str,
@@ -27,9 +27,9 @@ pub(super) enum Direction<'a> {
 }
 
 /// Runs transfers, and shows their progress.
-pub(super) struct Transfers<'a> {
+pub(super) struct ImageTransfers<'a> {
     pub(super) invocation: &'a Invocation,
-    pub(super) screen: &'a Screen,
+    pub(super) display: &'a ProgressDisplay,
     /// Whether to show only failures.
     pub(super) quiet: bool,
 }
@@ -53,7 +53,7 @@ impl Direction<'_> {
     }
 }
 
-impl Transfers<'_> {
+impl ImageTransfers<'_> {
     /// Has the daemon transfer an image, and returns the image's id. With `has_fallback`, the caller has another way
     /// to get the image, so a failure is shown as a warning.
     pub(super) async fn run(
@@ -71,11 +71,11 @@ impl Transfers<'_> {
             severity,
         };
         if !self.quiet {
-            self.screen.show(&row(in_progress.into(), Severity::Working));
+            self.display.show(&row(in_progress.into(), Severity::Working));
         }
         let route = direction.route();
         let mut lines = self.invocation.client.post_lines::<Progress>(&route, request).await?;
-        let mut tracker = TransferTracker::new(in_progress);
+        let mut tracker = ImageTransferTracker::new(in_progress);
         while let Some(progress) = lines.next().await? {
             if let Some(error) = &progress.error {
                 let problem = problem_text(error);
@@ -85,18 +85,18 @@ impl Transfers<'_> {
                 } else {
                     row("Failed".into(), Severity::Failed)
                 };
-                self.screen.show(&failed);
+                self.display.show(&failed);
                 return Err(CliError::Failed(format!("can't {verb} {image}: {problem}")));
             }
             if let Some(id) = progress.image {
                 if !self.quiet {
-                    self.screen.show(&row(done.into(), Severity::Done));
+                    self.display.show(&row(done.into(), Severity::Done));
                 }
                 return Ok(id);
             }
             let status = tracker.update(&progress);
             if !self.quiet {
-                self.screen.step(&row(status, Severity::Working));
+                self.display.step(&row(status, Severity::Working));
             }
         }
         let message = format!("the {verb} of {image} broke off; see the daemon's log");
