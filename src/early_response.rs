@@ -9,8 +9,8 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
-/// Closes a server's connection in stages: stops writing, and discards what the client sends until it closes, too.
-/// Closing a socket with unread data would reset it. The caller limits the time.
+/// Closes a server's connection in stages (a lingering close): stops writing, and discards what the client sends until
+/// it closes, too. Closing a socket with unread data would reset it. The caller limits the time.
 pub(crate) async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
     stream.shutdown().await?;
     tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.map(drop)

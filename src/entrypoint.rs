@@ -15,7 +15,8 @@ use crate::{
 /// Runs the program that the command line selects, and returns its exit status.
 #[must_use]
 pub fn run() -> ExitCode {
-    // containerd and rsync start this binary, too, with arguments that are not a command for users.
+    // containerd and rsync start this binary, too, with arguments that are not a command for users: to write a
+    // container's log, to copy its files, or as the remote shell of rsync.
     let arguments: Vec<String> = std::env::args_os()
         .skip(1)
         .map(|argument| argument.to_string_lossy().into_owned())

@@ -1,8 +1,8 @@
 //! Fizz: a container orchestrator with no leader.
 //!
-//! Layers are listed in reading order. A layer may use only those listed before it; `tests/tidy.rs` checks the order.
-//! The first layers are pure: no clock, no sockets, no files, no tasks. They decide, and the later ones do the input and
-//! output.
+//! Each top-level module is a layer. Layers are listed in reading order. A layer may use only those listed before it;
+//! `tests/tidy.rs` checks the order. The first layers are pure: no clock, no sockets, no files, no tasks. They decide,
+//! and the later ones do the input and output.
 
 // Pure layers.
 pub mod model;

@@ -1,5 +1,5 @@
-//! BPF, which Fizz's ingress in the kernel needs. Without it the firewall forwards the connections to published ports, so
-//! all findings are warnings.
+//! Checks the kernel's support for BPF. Fizz needs it for *ingress*: the load balancing of connections to published
+//! ports. Without it, firewall rules forward these connections, so all findings are warnings.
 
 use super::{Check, FactResult, Finding};
 
@@ -21,7 +21,7 @@ pub struct BpfFacts {
     pub has_bpffs: bool,
     /// The kernel's lockdown mode (`none`, `integrity` or `confidentiality`), if it has one.
     pub lockdown: Option<String>,
-    /// Why this node's ingress is degraded to the firewall, if it is.
+    /// Why this node's ingress has fallen back to firewall rules, if it has.
     pub ingress_degraded: Option<String>,
 }
 

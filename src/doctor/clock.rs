@@ -1,11 +1,12 @@
-//! Clock skew between the members, and whether NTP synchronises this machine's clock.
+//! Clock skew between the members (the nodes of the cluster), and whether NTP synchronises this machine's clock.
 
 use super::{Check, FactResult, Finding, Peer};
 use crate::model::CLOCK_ERROR_MAX;
 
 const NAME: &str = "clock";
 
-/// The offset from which a clock is reported, in milliseconds. From [`CLOCK_ERROR_MAX`] on a node refuses changes.
+/// The offset from which a clock is reported, in milliseconds. Beyond [`CLOCK_ERROR_MAX`] a node refuses to write to
+/// the cluster's state, as timestamps order the writes.
 const WARNING_MS: u64 = 100;
 
 /// The clock of this machine.

@@ -1,4 +1,5 @@
-//! The result of a check: findings, each with its severity, an explanation and a cure.
+//! The result of a check: findings, each with its severity, an explanation and the steps that fix it (`cure`). A check
+//! evaluates *facts*: what was measured or read on the machine.
 
 /// A fact, or the reason why it could not be determined.
 pub type FactResult<T> = Result<T, String>;

@@ -7,7 +7,8 @@ const NAME: &str = "http";
 /// The HTTP proxy of this node.
 #[derive(Clone, Debug, Default)]
 pub struct HttpFacts {
-    /// Whether the configuration lets this node serve routes.
+    /// Whether the configuration lets this node serve HTTP routes, which send the requests for a host and path to a
+    /// service.
     pub is_enabled: bool,
     /// The number of routes in the cluster.
     pub routes: usize,
@@ -15,18 +16,18 @@ pub struct HttpFacts {
     pub error: Option<String>,
     /// Why the proxy does not listen, for each such address.
     pub unbound: Vec<String>,
-    /// The certificates that need the user.
+    /// The certificates with a problem that the user must fix.
     pub certificates: Vec<CertificateProblem>,
 }
 
-/// A host whose certificate needs the user.
+/// A host whose certificate has a problem that the user must fix.
 #[derive(Clone, Debug)]
 pub struct CertificateProblem {
     /// The host.
     pub host: String,
     /// Whether clients still get a valid certificate.
     pub is_valid: bool,
-    /// The words of the authority, if it has refused an order.
+    /// The message of the certificate authority, if it has refused to issue the certificate.
     pub detail: Option<String>,
     /// What is wrong, and what to do.
     pub advice: String,

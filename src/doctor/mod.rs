@@ -1,4 +1,4 @@
-//! Diagnoses a machine: turns facts about it into findings.
+//! Diagnoses a machine: turns facts (what was measured or read there) into findings (problems, each with its fix).
 //!
 //! `daemon::doctor` collects the facts, and this module evaluates them. Each file has one check, with the facts that it
 //! needs. A check whose facts could not be determined is *not checked*, never healthy.
@@ -37,7 +37,7 @@ pub use udp::{Holder, PortClients, PortFacts};
 pub use volumes::FileServerFacts;
 pub use wireguard::{MeshMode, WireguardFacts};
 
-/// The facts about a machine, and about its connections to the other members.
+/// The facts about a machine, and about its connections to the other members: the nodes of its cluster.
 #[derive(Clone, Debug)]
 pub struct Facts {
     /// The ports on which this node listens.
@@ -73,6 +73,7 @@ pub struct Facts {
 /// Runs all checks.
 #[must_use]
 pub fn examine(facts: &Facts) -> Vec<Check> {
+    // Whether and how the node runs the mesh, the WireGuard network between the nodes.
     let mesh = facts.wireguard.mode;
     vec![
         udp::check(&facts.ports, &facts.peers),

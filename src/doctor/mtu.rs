@@ -1,4 +1,5 @@
 //! MTU black holes: packets that are too large for the path between two nodes and are dropped without an ICMP error.
+//! The *mesh* is the WireGuard network between the nodes. A *member* is a node of the cluster.
 
 use super::{Check, FactResult, Finding, MeshMode, Peer};
 use crate::topology::{MTU_BYTES_MIN, WIREGUARD_BYTES};

@@ -1,4 +1,5 @@
-//! Another member: this node's observations of it, and its own report.
+//! A peer, which is another member (node) of the cluster: this node's observations of it, and its own report. The
+//! *mesh* is the WireGuard network between the nodes.
 
 use std::net::SocketAddr;
 
@@ -35,9 +36,9 @@ pub struct PeerReport {
     pub udp_arrives_there: bool,
     /// A hash of its machine id (machine-id(5)), if it has one.
     pub machine_id_hash: Option<String>,
-    /// Its setting `network.overlay`.
+    /// Its setting `network.overlay`: the address range of all containers.
     pub overlay: Ipv4Net,
-    /// Its setting `network.node_prefix`.
+    /// Its setting `network.node_prefix`: the prefix length of the blocks of that range that nodes get.
     pub node_prefix: u8,
     /// How far its clock is ahead of this node's clock, in milliseconds.
     pub ahead_ms: i64,
@@ -59,8 +60,8 @@ pub struct MeshPath {
 }
 
 impl Peer {
-    /// `b (192.0.2.2:7780)`.
-    pub(super) fn title(&self) -> String {
+    /// The peer for messages, like `b (192.0.2.2:7780)`.
+    pub(super) fn name_and_address(&self) -> String {
         match self.address {
             Some(address) => format!("{} ({address})", self.name),
             None => self.name.clone(),

@@ -1,5 +1,5 @@
 //! Conflicts of the containers' address range with the machine's routes, with Docker's address pools and with the
-//! configuration of other members.
+//! configuration of other nodes. The range is used only with the mesh, the WireGuard network between the nodes.
 
 use ipnet::{IpNet, Ipv4Net};
 
@@ -21,9 +21,9 @@ pub struct Route {
 /// The containers' address range, and the ranges that may conflict with it.
 #[derive(Clone, Debug)]
 pub struct RangeFacts {
-    /// `network.overlay`.
+    /// The setting `network.overlay`: the address range of all containers.
     pub overlay: Ipv4Net,
-    /// `network.node_prefix`.
+    /// The setting `network.node_prefix`: the prefix length of the blocks of that range that nodes get.
     pub node_prefix: u8,
     /// The routes and addresses of the machine, except those of Fizz's own links.
     pub routes: FactResult<Vec<Route>>,

@@ -1,9 +1,9 @@
 //! Finds firewall chains that block containers' packets: forwarded packets, and DNS queries to this machine. It reads the
 //! output of `nft --json list ruleset` (libnftables-json(5)) and, for legacy iptables, that of `iptables-legacy -S`.
 //!
-//! Only matches on interfaces are evaluated, and a rule with any other match is skipped. So a chain that accepts
-//! containers' packets by their addresses is reported as blocking. Packets to this machine have an exception: a rule that
-//! accepts anything from a container's interface counts as one that accepts DNS queries.
+//! Only matches on interfaces (links, as in `ip link`) are evaluated, and a rule with any other match is skipped. So a
+//! chain that accepts containers' packets by their addresses is reported as blocking. Packets to this machine have an
+//! exception: a rule that accepts anything from a container's interface counts as one that accepts DNS queries.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +48,7 @@ pub struct BlockingChain {
 /// The outgoing link of packets for this machine. No real link can have this name.
 const THIS_MACHINE: &str = "this machine";
 
-/// The links of a packet.
+/// The incoming and the outgoing link of a packet.
 #[derive(Clone, Copy)]
 struct Flow<'a> {
     incoming: &'a str,

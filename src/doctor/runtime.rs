@@ -11,9 +11,9 @@ pub enum RuntimeProbe {
     Disabled,
     /// It answers.
     Running {
-        /// `docker`.
+        /// Its name, such as `docker`.
         name: String,
-        /// `28.2.2`.
+        /// Its version, such as `28.2.2`.
         version: String,
         /// Whether containers keep running when it restarts (Docker's `live-restore`).
         live_restore: bool,

@@ -1,4 +1,5 @@
-//! Blocked UDP: whether the datagrams of members arrive, and whether the ports for them are available.
+//! Blocked UDP: whether the datagrams of the other members (nodes) of the cluster arrive, and whether the ports for
+//! them are available. The *mesh* is the WireGuard network between the nodes.
 
 use std::net::SocketAddr;
 
@@ -18,7 +19,7 @@ pub struct PortFacts {
     pub setting: &'static str,
     /// The clients of the port.
     pub clients: PortClients,
-    /// The program that has the port.
+    /// The program that has bound the port.
     pub holder: FactResult<Holder>,
 }
 
@@ -33,7 +34,7 @@ pub enum PortClients {
     Prometheus,
 }
 
-/// The program that has a port.
+/// The program that has bound a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Holder {
     /// No program.
@@ -159,7 +160,7 @@ fn datagram_finding(peer: &Peer) -> Option<Finding> {
                 .cure(format!("let TCP port {port} in on {name}, as UDP is")),
         ),
         (Err(error), false) => Some(
-            Finding::warning(format!("{} answers neither by UDP nor by TCP", peer.title()))
+            Finding::warning(format!("{} answers neither by UDP nor by TCP", peer.name_and_address()))
                 .seen(format!("it is {}; by TCP: {error}", peer.state))
                 .why(match peer.state {
                     NodeState::Dead | NodeState::Failed => "what ran there was started elsewhere",

@@ -20,7 +20,7 @@ pub struct FileServerFacts {
     pub error: Option<String>,
     /// Whether the kernel has its file system, or a module for it.
     pub has_file_system: FactResult<bool>,
-    /// Whether the runtime needs a helper of mount(8) for it, and that is not installed.
+    /// Whether the runtime needs a mount(8) helper for it, such as `mount.nfs`, and that is not installed.
     pub lacks_mount_helper: bool,
 }
 

@@ -1,4 +1,5 @@
-//! WireGuard: whether the kernel or a userspace process can provide the device of the mesh.
+//! WireGuard: whether the kernel or a userspace process can provide the device for the *mesh*, the encrypted network
+//! between the nodes.
 
 use super::{Check, FactResult, Finding};
 
