@@ -35,7 +35,7 @@ pub struct HealthCheck {
     pub start_interval: Millis,
 }
 
-/// What a result says about the container.
+/// What the result of a check means for the container's health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// The state does not change: the container is starting, or has not failed often enough.

@@ -1,7 +1,7 @@
 //! The encryption of secrets, which are stored and sent only as ciphertext.
 //!
-//! There are two layers. A value is *sealed*: encrypted with age, for an identity that never changes. The result is
-//! *wrapped*: encrypted again with the cluster's key, which is rotated.
+//! There are two layers. A value is *sealed*: encrypted with age (age-encryption.org), for an identity (private key)
+//! that never changes. The result is *wrapped*: encrypted again with the cluster's key, which is rotated.
 //!
 //! This layer is pure with one exception: [`age`] takes the random bits of its file keys and ephemeral keys from the
 //! operating system.

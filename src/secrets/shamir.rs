@@ -5,8 +5,8 @@
 //! all polynomials at another point. [`THRESHOLD`] shares determine the polynomials. Fewer reveal nothing: they fit
 //! every possible key.
 //!
-//! The polynomial (0x11d) is that of `blahaj`, which the tests compare with. HashiCorp Vault uses that of AES (0x11b),
-//! so its test vectors do not apply to this code.
+//! The polynomial (0x11d) is that of the `blahaj` crate, which the tests compare with. HashiCorp Vault uses that of AES
+//! (0x11b), so its test vectors do not apply to this code.
 //!
 //! No branch and no memory access depends on a byte of the key or of a share, so the run time reveals nothing about
 //! them.

@@ -15,9 +15,9 @@ const SHARE_BYTES: usize = 6 + 4 + 1 + 1 + 32;
 /// A share of the key that the cluster's secrets are locked with.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Share {
-    /// The cluster whose secrets are locked.
+    /// A hash that identifies the cluster whose secrets are locked.
     pub cluster: ClusterHash,
-    /// The lock.
+    /// The id of the lock. Each run of `fizz secret lock` creates a new one.
     pub lock: LockId,
     /// The share's number, from 1 to [`SHARES`](super::SHARES): the point at which the polynomials are evaluated.
     pub number: u8,

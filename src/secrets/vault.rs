@@ -1,8 +1,8 @@
 //! Seals (encrypts) and opens (decrypts) values with age (C2SP age-encryption.org/v1, X25519 recipients). A *vault*
-//! holds the age identity for this. It stores no secrets.
+//! holds the age identity (private key) for this. It stores no secrets.
 //!
-//! The plaintext contains the value, the cluster's name and the secret's path. So a ciphertext that is copied to
-//! another path does not open.
+//! The plaintext contains the value, the cluster's name and the secret's path (its key in the replicated state). So a
+//! ciphertext that is copied to another path does not open.
 //!
 //! The *fingerprint* is the HMAC-SHA-256 of the plaintext (computed by the extract step of HKDF, RFC 5869), with a key
 //! that is derived from the identity. It shows that a value has changed, and reveals nothing without the key.
@@ -48,10 +48,10 @@ pub enum VaultError {
     /// The value was sealed to another identity, or was changed.
     #[error("the secret does not open with this node's key ({0}): deploy it again")]
     Open(String),
-    /// The value is wrapped with a key of the cluster that this node lacks.
+    /// The value has a second layer of encryption, with a generation (epoch) of the cluster's key that this node lacks.
     #[error("the secret is under key {0} of the cluster, which this node has not got yet")]
     UnknownKey(Epoch),
-    /// This node lacks the key that the cluster's secrets are locked with.
+    /// This node lacks the key of `fizz secret lock`, which is on no disk.
     #[error(
         "the cluster's secrets are locked: this node opens them once it reaches a member that has them open, or after \
          three people have run `fizz secret unlock`"
@@ -148,7 +148,7 @@ impl Vault {
         locked_vault_text(&self.authority_key)
     }
 
-    /// The age identity as text, for another member that opens the cluster's secrets.
+    /// The age identity as text, for another node that decrypts the cluster's secrets.
     #[must_use]
     pub fn identity(&self) -> Zeroizing<String> {
         Zeroizing::new(self.identity.to_string().expose_secret().to_owned())
@@ -165,7 +165,7 @@ impl Vault {
         self.seal_to(&self.identity.to_public(), path, value)
     }
 
-    /// Seals a value for one path, to the vault of another member.
+    /// Seals a value for one path, to the vault of another node.
     pub fn seal_for(
         &self,
         recipient: &str,

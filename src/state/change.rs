@@ -1,4 +1,4 @@
-//! The writes of the replicated state.
+//! The writes of the state that all nodes replicate. The state consists of *collections*: maps and sets of records.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub enum Change {
     Node(NodeId, Option<Arc<NodeRecord>>),
     /// Sets a service's record, or removes it.
     Service(ServiceKey, Option<Arc<ServiceRecord>>),
-    /// Sets a deployment's record, or removes it.
+    /// Sets the record of a deployment (a deployed Compose project), or removes it.
     Deployment(ProjectName, Option<Arc<DeploymentRecord>>),
     /// Adds a past version of a deployment, or removes it.
     Revision(RevisionKey, Option<Arc<RevisionRecord>>),
@@ -33,18 +33,18 @@ pub enum Change {
     IpAllocation(IpAllocation, Option<Arc<()>>),
     /// Sets the cluster's upgrade, or removes it.
     Upgrade(Option<Arc<UpgradeRecord>>),
-    /// Sets the grant of an access token, or revokes the token.
+    /// Sets the grant (permissions) of an access token, or revokes the token.
     Grant(GrantName, Option<Arc<GrantRecord>>),
     /// Sets a certificate's record, or removes it.
     Certificate(CertificateId, Option<Arc<CertificateRecord>>),
-    /// Sets the owner of a volume or a data path, or removes its record.
+    /// Sets the node that owns a volume or a bind mount's host path, or removes its record.
     Volume(String, Option<Arc<VolumeRecord>>),
 }
 
 /// A change with its identity, its time and its causal past.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Write {
-    /// The writer and the sequence number, which identify the write.
+    /// The id of the writing node and a sequence number, which identify the write.
     pub dot: Dot,
     /// The time of the write.
     pub stamp: Stamp,
@@ -151,7 +151,8 @@ impl Change {
         }
     }
 
-    /// The oldest encoding version that has its key. Members that read only older ones could not decode it.
+    /// The oldest version of the state's encoding that has its key. Nodes that read only older ones could not decode
+    /// it.
     pub(super) fn encoding_version_min(&self) -> EncodingVersion {
         match self {
             Self::Node(..)

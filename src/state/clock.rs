@@ -2,11 +2,11 @@
 
 use crate::model::WallTime;
 
-/// How far the hybrid clock may be ahead of this node's wall clock because of a peer's stamp, in milliseconds.
+/// How far the hybrid clock may be ahead of this node's wall clock because of a peer's timestamp, in milliseconds.
 pub(super) const DRIFT_MS_MAX: u64 = 500;
 
-/// The id of a writer of the replicated state: a random number that belongs to a data directory. A directory that was
-/// restored from a backup takes a new one, so that no sequence number is used twice.
+/// The id of a writer of the replicated state: a random number that belongs to a node's data directory. A directory
+/// that was restored from a backup takes a new one, so that no sequence number is used twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WriterId(pub u64);
 

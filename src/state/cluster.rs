@@ -1,4 +1,8 @@
 //! The replicated state of the cluster, and how writes change it.
+//!
+//! A *dot* is the id of a write: the id of the writing node and a sequence number. A *stamp* is its timestamp. A
+//! *member* is a node that has joined the cluster and not left it. An *encoding version* is a version of the format in
+//! which nodes store and exchange the replicated state.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -91,8 +95,9 @@ impl ClusterState {
         update
     }
 
-    /// Writes a change that is derived from the current value of the key. Its stamp is just after that of the value, so
-    /// that concurrent writes of others win. Without a current value it is like [`write`](Self::write).
+    /// Writes a change that this node has computed from the current value of the key, such as a status. Its stamp is
+    /// just after that of the value, so that concurrent writes of others win. Without a current value it is like
+    /// [`write`](Self::write).
     pub fn write_derived(&mut self, change: Change, now: WallTime) -> StateUpdate {
         let mut update = self.new_update();
         let current = self.collections.latest_write(&change.key()).map(|write| write.stamp);
@@ -159,7 +164,8 @@ impl ClusterState {
             }
             let (outcome, writer) = (self.collections.merge_outcome(&write), write.dot.writer);
             if !self.context.cloud_has_space_for(write.dot, &outcome) {
-                // The dot cloud has the superseded writes that the vector does not cover. Advancing it may free some.
+                // The *dot cloud* is a bounded set of superseded writes that the version vector does not cover.
+                // Advancing the vector may make room in it.
                 self.context.advance(writer, &mut update);
             }
             if !self.context.cloud_has_space_for(write.dot, &outcome) {
@@ -271,7 +277,7 @@ impl ClusterState {
             .min(self.encoding_version())
     }
 
-    /// The members that hold the cluster at an older encoding version.
+    /// The members that keep the cluster at an older encoding version.
     pub fn outdated_members(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.member_encoding_versions.outdated_members()
     }
@@ -308,7 +314,7 @@ impl ClusterState {
                 .any(|sibling| sibling.value.as_deref().is_some_and(has_left_state))
     }
 
-    /// The record of a node that was admitted and has not left.
+    /// The record of a node that was admitted (its join was accepted) and has not left.
     #[must_use]
     pub fn admitted_node(&self, node: NodeId) -> Option<&Arc<NodeRecord>> {
         self.nodes().get(&node).filter(|_| !self.has_left(node))
@@ -367,7 +373,7 @@ impl ClusterState {
         self.collections.upgrades.get(&())
     }
 
-    /// The grants of all access tokens.
+    /// The grants (permissions) of all access tokens.
     #[must_use]
     pub fn grants(&self) -> &LwwMap<GrantName, GrantRecord> {
         &self.collections.grants
@@ -400,7 +406,7 @@ impl ClusterState {
         &self.collections.deployments
     }
 
-    /// Whether a project's networks span the nodes.
+    /// Whether a project has overlay networks, which span the nodes.
     #[must_use]
     pub fn uses_overlay(&self, project: &ProjectName) -> bool {
         self.deployments().get(project).is_some_and(|deployment| deployment.overlay)

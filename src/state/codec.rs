@@ -1,9 +1,10 @@
-//! The state as rows of a durable store: one for each live write, and others for the causal context, the clock and the
-//! writer id.
+//! The replicated state as rows of a key-value store on disk. There is a row for each write that no other has
+//! superseded. The other rows have the set of writes seen so far, the clock, and this node's id as a writer.
 //!
-//! Keys and values are a version byte and a postcard document. The version byte of a write's value is its [encoding
-//! version](super::EncodingVersion). Its key is the same in every encoding version, so that the row is found when the
-//! write is removed.
+//! Keys and values are a version byte and a document of `postcard`, a binary format for `serde`. The version byte of a
+//! write's value is its [encoding version](super::EncodingVersion). Its key is the same in every encoding version, so
+//! that the row is found when the write is removed. A *dot* is the id of a write: the id of the writing node and a
+//! sequence number.
 
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +28,8 @@ pub struct Row {
     pub value: Option<Vec<u8>>,
 }
 
-/// The key of a row, as it is encoded.
+/// The key of a row, as it is encoded. `Seen` is an entry of the version vector, `Cloud` a superseded write that the
+/// vector does not cover yet, and `Collected` the last garbage-collected tombstone of a writer.
 #[derive(Serialize, Deserialize)]
 enum RowKey {
     WriterId,

@@ -1,9 +1,9 @@
-//! Errors of encoding and decoding rows and messages.
+//! Errors of encoding and decoding the replicated state, on disk and in messages.
 
 use crate::model::InvalidName;
 
-/// The version of the encoding of row keys, version vectors and inventories. Writes have their own:
-/// [`super::EncodingVersion`].
+/// The version of the encoding of row keys, version vectors and inventories (lists of the writes that a node has).
+/// Writes have their own: [`super::EncodingVersion`].
 pub(super) const VERSION: u8 = 1;
 
 /// A row or a message that cannot be encoded or decoded.

@@ -1,4 +1,9 @@
-//! The collections, and each of their operations for any record key.
+//! The collections of the replicated state. Each operation selects the collection by the type of the record's key.
+//!
+//! They are last-writer-wins maps ([`LwwMap`]) and observed-remove sets ([`OrSet`]). A *dot* is the id of a write: the
+//! id of the writing node and a sequence number. A write is *live* until a later write of the same key supersedes it.
+//! Concurrent live writes of a key are *siblings*. The *causal past* of a write is the earlier writes of the same key
+//! that its writer had seen.
 
 use std::sync::Arc;
 
@@ -177,7 +182,8 @@ impl Collections {
             || self.volumes.0.has_tombstone_only_keys()
     }
 
-    /// The keys with only tombstones, all of which are stable. Each comes with the tombstones and their causal pasts.
+    /// The keys with only tombstones, all of which are stable: every node has seen them. Each comes with the tombstones
+    /// and their causal pasts.
     pub(super) fn collectable(
         &self,
         is_stable: &dyn Fn(Dot, &VersionVector) -> bool,
@@ -242,7 +248,7 @@ impl Collections {
         stable_keys
     }
 
-    /// The collected tombstones of a collection, and their causal pasts.
+    /// The garbage-collected tombstones of a collection, and their causal pasts.
     pub(super) fn collected(&self, collection: Collection) -> &VersionVector {
         match collection {
             Collection::Nodes => self.nodes.0.collected(),
@@ -276,7 +282,7 @@ impl Collections {
         }
     }
 
-    /// The live write of a key with the latest stamp. The terms of volumes count before their stamps.
+    /// The live write of a key with the latest timestamp. For volumes, the later term wins first, as in Raft.
     pub(super) fn latest_write(&self, record_key: &RecordKey) -> Option<Write> {
         let term = |change: &Change| {
             let Change::Volume(_, Some(record)) = change else { return None };

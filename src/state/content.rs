@@ -1,4 +1,4 @@
-//! A hash of a state's visible content, which is equal on members that have seen the same writes.
+//! A hash of a state's visible content, which is equal on nodes that have seen the same writes.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,11 @@ use super::{
 };
 
 impl ClusterState {
-    /// The SHA-256 of the visible content: all live values with their dots and stamps, and for each map key with a
-    /// value whether a removal has won. Other tombstones are left out, because members collect them at different times.
+    /// The SHA-256 of the visible content: all values that no write has superseded, with the ids and timestamps of
+    /// their writes, and for each map key with a value whether a removal has won. Other tombstones are left out,
+    /// because nodes garbage-collect them at different times.
     ///
-    /// States with the same version vector and without gaps have the same hash.
+    /// States with the same version vector and without out-of-order writes have the same hash.
     pub fn content_hash(&self) -> Result<[u8; 32], CodecError> {
         let mut writes_by_key: BTreeMap<&RecordKey, Vec<Write>> = BTreeMap::new();
         for record_key in self.context.live().values() {

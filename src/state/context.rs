@@ -1,9 +1,11 @@
-//! The causal context: the writes that this state has seen, and the keys of the live ones.
+//! The causal context: the writes that this copy of the replicated state has seen, and the keys of the live ones. A
+//! write is *live* until a later write of the same key supersedes it. A *dot* is the id of a write: the id of the
+//! writing node and a sequence number.
 //!
 //! The version vector covers the writes that were seen without a gap. Of the writes that arrived out of order, live
-//! ones are in the index of live writes, and superseded ones in the dot cloud (Almeida, Shoker, Baquero, 2018, section
-//! 7.2). When the missing writes arrive, the vector covers all of them. Only the cloud needs a limit, as live writes
-//! are stored anyway.
+//! ones are in the index of live writes, and superseded ones in a set of dots, the *dot cloud* (Almeida, Shoker,
+//! Baquero, 2018, section 7.2). When the missing writes arrive, the vector covers all of them. Only the cloud needs a
+//! limit, as live writes are stored anyway.
 
 use std::{collections::BTreeSet, sync::Arc};
 

@@ -1,14 +1,14 @@
-//! Digests of version vectors: sixteen bytes by which two members find out whether they have seen the same writes.
+//! Digests of version vectors: sixteen bytes by which two nodes find out whether they have seen the same writes.
 //!
 //! A digest is the sum, modulo 2^128, of a hash of every entry (Bellare, Micciancio, 1997, "AdHASH"). So it does not
 //! depend on the order of the entries, and the change of an entry is applied in constant time. The sum does not resist
-//! an attacker who searches for collisions, but members are authenticated.
+//! an attacker who searches for collisions, but nodes are authenticated.
 
 use sha2::{Digest as _, Sha256};
 
 use super::clock::{Dot, WriterId};
 
-/// The number of buckets that writers are divided into, by their ids.
+/// The number of buckets that writers (the nodes that write to the state) are divided into, by their ids.
 pub const BUCKETS: usize = 64;
 
 /// The digest of a version vector, or of its entries in one bucket.

@@ -1,9 +1,10 @@
-//! The storage of every collection: the live writes of each key.
+//! The storage of every collection of the replicated state: the *live* writes of each key, which no other write has
+//! superseded.
 //!
 //! These are dotted version vectors (Preguiça, Baquero, Almeida, Fonte, Gonçalves, 2010 and 2012). A write is
-//! identified by its [`Dot`]. Its causal past has the writes of the key that its writer had seen, and it supersedes
-//! those. Writes that are not in each other's past are concurrent, and remain as *siblings*. Clocks are not used for
-//! this.
+//! identified by its [`Dot`]: the id of the writing node and a sequence number. Its causal past has the writes of the
+//! key that its writer had seen, and it supersedes those. Writes that are not in each other's past are concurrent, and
+//! remain as *siblings*. Clocks are not used for this.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -44,7 +45,7 @@ pub struct DottedMap<K: Ord, V> {
     siblings: RedBlackTreeMapSync<K, Vec<Sibling<V>>>,
     /// The keys that have only tombstones.
     tombstone_only_keys: BTreeSet<K>,
-    /// The collected tombstones and their causal pasts.
+    /// The garbage-collected tombstones and their causal pasts.
     collected: VersionVector,
 }
 
@@ -153,7 +154,7 @@ impl<K: Ord + Clone, V> DottedMap<K, V> {
         !self.tombstone_only_keys.is_empty()
     }
 
-    /// The keys with only tombstones, all of which are stable.
+    /// The keys with only tombstones, all of which are stable: every node has seen them.
     pub(super) fn collectable(
         &self,
         is_stable: &dyn Fn(Dot, &VersionVector) -> bool,

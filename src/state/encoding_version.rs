@@ -1,9 +1,9 @@
-//! Encoding versions: the versions of the encoding of writes, on disk and between members.
+//! Encoding versions: the versions of the encoding of writes, on disk and between the members (nodes) of a cluster.
 //!
-//! While a cluster is upgraded, its members run several releases. Each member announces the newest encoding version
-//! that it reads, in the `version` field of its record. All members write the newest encoding version that every member
-//! reads. It depends on the records alone, so there is no switch and no leader. `docs/protocol/state.md`, "Encoding
-//! versions", has the rules.
+//! While a cluster is upgraded, its members run several releases. Each member advertises the newest encoding version
+//! that it reads, in the `version` field of its record in the replicated state. All members write the newest encoding
+//! version that every member reads. It depends on the records alone, so there is no switch and no leader.
+//! `docs/protocol/state.md`, "Encoding versions", has the rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,13 +19,13 @@ pub struct EncodingVersion(pub u8);
 const SEPARATOR: &str = "+form.";
 
 impl EncodingVersion {
-    /// The encoding version of the first release. A node that announces none reads this one.
+    /// The encoding version of the first release. A node that advertises none reads this one.
     pub const FIRST: Self = Self(1);
     /// The newest encoding version that this release reads.
     pub const NEWEST: Self = Self(6);
 
-    /// The version that a node announces: its release and the newest encoding version that it reads, as `0.3.0+form.2`.
-    /// The first encoding version is not announced.
+    /// The version that a node advertises: its release and the newest encoding version that it reads, as
+    /// `0.3.0+form.2`. The first encoding version is not advertised.
     #[must_use]
     pub fn announced_version(self, release: &str) -> String {
         if self == Self::FIRST {
@@ -34,7 +34,7 @@ impl EncodingVersion {
         format!("{release}{SEPARATOR}{}", self.0)
     }
 
-    /// Parses the [announced version](Self::announced_version) of a node into its release and its newest encoding
+    /// Parses the [advertised version](Self::announced_version) of a node into its release and its newest encoding
     /// version.
     #[must_use]
     pub fn parse_announced(announced_version: &str) -> (&str, Self) {

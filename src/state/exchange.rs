@@ -1,9 +1,13 @@
-//! Anti-entropy between two members, which transfers only the writes that a member lacks.
+//! Anti-entropy between two members (nodes) of a cluster, which sends only the writes that a member lacks.
 //!
 //! It follows the anti-entropy of delta-state CRDTs (Almeida, Shoker, Baquero, 2018, section 6). Two members compare
-//! their digests first, then bucket digests, and then the version vectors of the buckets that differ. A *delta* has all
-//! live writes that the peer has not seen, and [`ClusterState::join`] completes it. `docs/protocol/state.md` has the
-//! proofs.
+//! hashes of their version vectors (*digests*) first, then the digest of each *bucket* of entries, and then the version
+//! vectors of the buckets that differ. A *delta* has all live writes that the peer has not seen, and
+//! [`ClusterState::join`] completes it. `docs/protocol/state.md` has the proofs.
+//!
+//! A *dot* is the id of a write: the id of the writing node and a sequence number. A write is *live* until a later
+//! write of the same key supersedes it. The *causal past* of a write is the earlier writes of the same key that its
+//! writer had seen.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,14 +24,15 @@ use super::{
 };
 use crate::model::WallTime;
 
-/// The part of a full exchange besides the delta: the sender's version vector, and the dots of all its live writes.
+/// The sender's version vector, and the dots of all its live writes. A *full exchange* sends this after the delta, so
+/// that the receiver can drop values whose tombstones it has missed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Inventory {
     /// The version vector of the sender.
     pub(super) seen: VersionVector,
     /// The dots of the sender's live writes.
     pub(super) live: BTreeSet<Dot>,
-    /// The tombstones that the sender has collected, with their causal pasts.
+    /// The tombstones that the sender has garbage-collected, with their causal pasts.
     pub(super) collected: BTreeMap<Collection, VersionVector>,
 }
 

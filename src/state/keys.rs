@@ -1,4 +1,5 @@
-//! The encodings of record keys, dots and version vectors.
+//! The encodings of the replicated state's record keys, dots and version vectors. A *dot* is the id of a write: the id
+//! of the writing node and a sequence number. [`RecordKey`] and [`SecretPath`] have the meaning of the keys.
 //!
 //! The order and the types of fields and variants never change, as in [`super::encodings`].
 

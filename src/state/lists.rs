@@ -1,5 +1,5 @@
-//! Lists in encodings. They are decoded without trust in their encoded length: memory is allocated only as items are
-//! read.
+//! Lists in the encodings of the replicated state. Decoding does not trust their encoded length: memory is allocated
+//! only as items are read.
 //!
 //! `serde` allocates up to a mebibyte for a `Vec` whose length is claimed by a few bytes.
 

@@ -1,8 +1,9 @@
 //! A last-writer-wins map (Shapiro, Preguiça, Baquero, Zawirski, 2011, section 3.2.2).
 //!
-//! A write supersedes all writes of its key that its writer had seen, whatever their stamps are (see [`DottedMap`]). Of
-//! concurrent writes the one with the greatest [`Stamp`] wins, whether it is a value or a removal. The others remain as
-//! conflicts until the next write of the key supersedes them.
+//! A write supersedes all writes of its key that its writer had seen, whatever their timestamps are (see
+//! [`DottedMap`]). Of concurrent writes the one with the greatest timestamp ([`Stamp`]) wins, whether it is a value or
+//! a removal. The others remain as conflicts until the next write of the key supersedes them. Concurrent writes of a
+//! key are *siblings*.
 
 use std::sync::Arc;
 
@@ -29,7 +30,7 @@ impl<K: Ord + Clone, V> LwwMap<K, V> {
         winner(self.0.siblings_of(key))?.value.as_ref()
     }
 
-    /// The dot of the winning write of a key.
+    /// The dot (unique id) of the winning write of a key.
     #[must_use]
     pub fn dot(&self, key: &K) -> Option<Dot> {
         winner(self.0.siblings_of(key)).map(|sibling| sibling.dot)
@@ -61,8 +62,8 @@ impl<K: Ord + Clone, V> LwwMap<K, V> {
             .filter(move |sibling| sibling.value.is_some() && Some(sibling.dot) != winner)
     }
 
-    /// The causal past of the next write of a key by this writer. It includes all collected tombstones: other members
-    /// may still have them, and would take the write for concurrent.
+    /// The writes that the next write of a key by this writer supersedes. They include all garbage-collected
+    /// tombstones: other nodes may still have them, and would treat the write as concurrent.
     pub(super) fn past_of(&self, key: &K, writer: WriterId) -> VersionVector {
         let mut past = self.0.past_of(key, writer);
         past.join(self.0.collected());

@@ -1,8 +1,9 @@
 //! The replicated state of the cluster: eleven collections, without a leader.
 //!
 //! The collections are delta-state CRDTs (Almeida, Shoker, Baquero, 2018) with one causal context. Every write has a
-//! [`Dot`], which is its writer's id and a sequence number; a [`Stamp`] of hybrid logical time (Kulkarni et al., 2014);
-//! and its causal past, which are the writes of the same key that its writer had seen. A write supersedes those.
+//! [`Dot`], which is the id of its writer (a node) and a sequence number; a [`Stamp`] of hybrid logical time (Kulkarni
+//! et al., 2014); and its causal past, which are the writes of the same key that its writer had seen. A write
+//! supersedes those.
 //!
 //! [`DottedMap`] stores the *live* writes: those that no other write has superseded. Last-writer-wins maps and
 //! observed-remove sets are two ways to read it. Writes may arrive in any order and repeatedly. A write is sent to

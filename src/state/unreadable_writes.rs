@@ -1,8 +1,8 @@
-//! Writes in an encoding version that this member does not read yet.
+//! Writes to the replicated state in a newer encoding than this member (node) can read.
 //!
-//! They are neither applied nor acknowledged. So each exchange brings them again, until this member is upgraded. All
-//! other writes of the exchange are applied. The sender's version vector is joined without the entries of those writers
-//! whose writes the unreadable ones may have superseded.
+//! They are neither applied nor acknowledged. So each anti-entropy exchange with a peer brings them again, until this
+//! member is upgraded. All other writes of the exchange are applied. The sender's version vector is merged (*joined*)
+//! without the entries of those writers whose writes the unreadable ones may have superseded.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ use super::{
 /// The writes of an exchange that this member cannot read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UnreadableWrites {
-    /// Their writers, and the writers in their causal pasts.
+    /// Their writers, and the writers in their causal pasts: the earlier writes of the same keys that they supersede.
     writers: BTreeSet<WriterId>,
 }
 
@@ -45,9 +45,9 @@ impl UnreadableWrites {
 
     /// The part of the sender's version vector that may be joined after all readable writes were applied.
     ///
-    /// If the sender has seen a write that is no longer live there, another write has superseded it. That must be known
-    /// here before the first one counts as seen. If an unreadable write did it, the first write has the same writer, or
-    /// its writer is in the causal past of the unreadable one.
+    /// If the sender has seen a write that it no longer has, another write has superseded it. That must be known here
+    /// before the first one counts as seen. If an unreadable write did it, the first write has the same writer, or its
+    /// writer is in the causal past of the unreadable one.
     #[must_use]
     pub fn joinable_part(&self, vector: &VersionVector) -> VersionVector {
         vector.iter().filter(|dot| !self.writers.contains(&dot.writer)).collect()

@@ -1,4 +1,7 @@
 //! Updates of the replicated state.
+//!
+//! A *dot* is the id of a write: the id of the writing node and a sequence number. A write is *live* until a later
+//! write of the same key supersedes it.
 
 use super::{
     change::{Change, Collection, RecordKey, Write},
@@ -9,7 +12,7 @@ use super::{
 use crate::model::{ContainerId, GrantName, NodeId, ProjectName};
 
 /// A change of the state. It must become durable as a whole before peers receive its writes.
-/// [`encode_rows`](super::encode_rows) converts it to rows.
+/// [`encode_rows`](super::encode_rows) converts it to rows for the disk.
 #[must_use = "an update that is not made durable is lost with the process"]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StateUpdate {
@@ -21,11 +24,12 @@ pub struct StateUpdate {
     pub(super) dropped: Vec<(RecordKey, Dot)>,
     /// The changed entries of the version vector.
     pub(super) seen: Vec<Dot>,
-    /// The dots that were added to the cloud. Some of them may be removed again by the same update.
+    /// The dots that were added to the *dot cloud*, the set of superseded writes that the version vector does not
+    /// cover. Some of them may be removed again by the same update.
     pub(super) added_to_cloud: Vec<Dot>,
     /// The dots that were removed from the cloud.
     pub(super) removed_from_cloud: Vec<Dot>,
-    /// The changed entries of the collected tombstones, by collection.
+    /// The changed entries of the garbage-collected tombstones, by collection.
     pub(super) collected: Vec<(Collection, Dot)>,
     /// The clock, if it has changed.
     pub(super) clock: Option<HybridClock>,
@@ -70,11 +74,11 @@ pub enum ChangedRecord<'a> {
     Address(&'a IpAllocation),
     /// The cluster's upgrade.
     Upgrade,
-    /// The grant of an access token.
+    /// The grant (permissions) of an access token.
     Grant(&'a GrantName),
     /// A certificate's record.
     Certificate(&'a CertificateId),
-    /// The owner of a volume or a data path.
+    /// The record of a volume or of a bind mount's host path.
     Volume(&'a str),
 }
 
@@ -120,8 +124,8 @@ pub enum ApplyOutcome {
     Applied(StateUpdate),
     /// The write was seen before.
     AlreadySeen,
-    /// The write arrived out of order, and the dot cloud is full. It arrives again with the next exchange. An exchange
-    /// with a deferred write must not end with [`join`](super::ClusterState::join).
+    /// The write arrived out of order, and the dot cloud is full. It arrives again with the next anti-entropy exchange.
+    /// An exchange with a deferred write must not end with [`join`](super::ClusterState::join).
     Deferred,
 }
 

@@ -1,4 +1,5 @@
-//! Version vectors.
+//! Version vectors. A *writer* is a node that writes to the replicated state. A [`Dot`] is the id of a write: its
+//! writer and a sequence number.
 
 use super::{
     clock::{Dot, WriterId},
@@ -57,7 +58,8 @@ impl VersionVector {
         }
     }
 
-    /// The entries of the writers in these buckets.
+    /// The entries of the writers in these buckets. Writers are divided into buckets by their ids, so that nodes can
+    /// compare their vectors in parts.
     #[must_use]
     pub fn restricted_to(&self, buckets: BucketSet) -> Self {
         Self(self.0.iter().filter(|dot| buckets.contains(bucket_of(dot.writer))).copied().collect())

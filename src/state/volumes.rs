@@ -1,18 +1,20 @@
-//! Reads the owners of volumes. Unlike in the other maps, concurrent writes are not decided by their stamps: a
-//! disconnected owner keeps writing, and its later writes must not undo a failover.
+//! Reads the records of volumes, each of which names the *owner*: the node that has the data.
+//!
+//! Of concurrent writes (*siblings*), the one with the greatest term wins, as in Raft. Unlike in the other maps, the
+//! timestamp does not come first: a disconnected owner keeps writing, and its later writes must not undo a failover.
 
 use std::sync::Arc;
 
 use super::{cluster::ClusterState, dotted_map::Sibling, records::VolumeRecord};
 
 impl ClusterState {
-    /// The record of a volume or a data path.
+    /// The record of a volume or of a bind mount's host path.
     #[must_use]
     pub fn volume(&self, name: &str) -> Option<&Arc<VolumeRecord>> {
         with_greatest_term(self.collections.volumes.0.siblings_of(&name.to_owned()))
     }
 
-    /// The records of all volumes and data paths that have one, sorted by name.
+    /// The records of all volumes and host paths that have one, sorted by name.
     pub fn volumes(&self) -> impl Iterator<Item = (&String, &Arc<VolumeRecord>)> {
         let entries = self.collections.volumes.0.iter();
         entries.filter_map(|(name, siblings)| Some((name, with_greatest_term(siblings)?)))

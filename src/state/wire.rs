@@ -1,12 +1,16 @@
-//! The encodings of writes, version vectors and inventories between members. The value of a write is encoded as in its
-//! row on disk.
+//! The encodings of writes, version vectors and inventories between the members (nodes) of a cluster. The value of a
+//! write is encoded as in its row on disk.
 //!
-//! A message is a version byte and a postcard document. Decoding checks everything, as messages come from other
-//! machines, and uses no more memory than a few times their length (see [`super::lists`]).
+//! A message is a version byte and a document of `postcard`, a binary format for `serde`. Decoding checks everything,
+//! as messages come from other machines, and uses no more memory than a few times their length (see [`super::lists`]).
 //!
 //! The version byte of a write is its [encoding version](EncodingVersion). From the second one on, all start with the
 //! same fields. So a member can decode the dot and the causal past of a write whose encoding version is too new
 //! ([`Envelope`]).
+//!
+//! A *dot* is the id of a write: the id of the writing node and a sequence number. Its *causal past* is the earlier
+//! writes of the same key that it supersedes. An *inventory* lists the dots of a node's *live* writes, which nothing
+//! has superseded.
 
 use std::sync::Arc;
 
@@ -37,8 +41,8 @@ pub const VECTOR_BYTES_MAX: usize = 1 << 20;
 /// The maximum length of an inventory. It is enough for about two million live writes.
 pub const INVENTORY_BYTES_MAX: usize = 4 << 20;
 
-/// The encoding of a write without its key and its dot. The writer of the stamp is that of the dot. A removal has no
-/// value.
+/// The encoding of a write without its key and its dot. The writer of the timestamp is that of the dot. A removal has
+/// no value.
 #[derive(Serialize, Deserialize)]
 struct Body<T> {
     wall: u64,

@@ -1,4 +1,4 @@
-//! The encoding of certificates, since the fifth encoding version.
+//! The encoding of certificates, since version 5 of the replicated state's encoding.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +11,7 @@ use crate::{
     },
 };
 
-/// The problems by their numbers.
+/// The reasons why an ACME order fails. The index is the encoded number.
 const PROBLEMS: [OrderProblem; 8] = [
     OrderProblem::Other,
     OrderProblem::NoAddress,

@@ -1,4 +1,4 @@
-//! The encoding of grants, since the third encoding version.
+//! The encoding of grants (the permissions of access tokens), since version 3 of the replicated state's encoding.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,10 @@
-//! The encodings of records on disk and between members, as types for `serde`.
+//! The encodings of the replicated state's records on disk and between nodes, as types for `serde`.
 //!
 //! Later releases must read them. So the order and the types of fields and variants never change, and additions need a
 //! new [`EncodingVersion`](super::EncodingVersion). Names are not encoded. The records themselves may change freely.
+//!
+//! [`super::records`] documents the fields. A *template* is one version of a service's definition and image, like a pod
+//! template. A *slot* is the number of a replica, as in `web-1`.
 
 mod certificate;
 mod grant;

@@ -1,4 +1,5 @@
-//! The encoding of nodes.
+//! The encoding of nodes' records in the replicated state. [`NodeRecord`] documents the fields, and [`MeshRecord`]
+//! those for the WireGuard mesh between the nodes.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -16,7 +17,7 @@ use crate::{
     },
 };
 
-/// The admitting node, the time, and the token with its maximum number of uses.
+/// The node that accepted the join, the time, and the join token with its maximum number of uses.
 type AdmissionEncoding = (u128, u64, Option<(u64, u16)>);
 
 #[derive(Serialize, Deserialize)]

@@ -1,4 +1,4 @@
-//! The encoding of the cluster's upgrade, since the second encoding version.
+//! The encoding of the rolling upgrade of Fizz itself, since version 2 of the replicated state's encoding.
 
 use serde::{Deserialize, Serialize};
 

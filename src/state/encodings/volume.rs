@@ -1,4 +1,6 @@
-//! The encoding of the owners of volumes, since the sixth encoding version.
+//! The encoding of volumes' records, since version 6 of the replicated state's encoding. A record names the *owner*,
+//! the node that has the data, and the nodes that keep *standby* copies for a failover. A *term* orders concurrent
+//! writes, as in Raft. [`VolumeRecord`] documents the fields.
 
 use serde::{Deserialize, Serialize};
 

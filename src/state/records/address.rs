@@ -1,4 +1,4 @@
-//! Overlay addresses of containers.
+//! The addresses of containers in the overlay network, which spans the nodes.
 
 use std::net::{IpAddr, Ipv4Addr};
 

@@ -1,5 +1,7 @@
-//! The records of the HTTP proxy's certificates. They have the public facts; the keys are secrets
+//! The records of the HTTP proxy's certificates. They have the public data; the keys are secrets
 //! ([`SecretPath::Certificate`](super::SecretPath::Certificate)).
+//!
+//! An *order* is a request to a certificate authority for a new certificate, as in ACME.
 
 use crate::model::{HostName, NodeId, WallTime};
 
@@ -42,7 +44,7 @@ pub struct CertificateRecord {
     pub failure: Option<OrderFailure>,
 }
 
-/// The public facts of a certificate.
+/// The public fields of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateInfo {
     /// The hosts that it is for.
@@ -57,12 +59,12 @@ pub struct CertificateInfo {
     pub renew_at: WallTime,
 }
 
-/// A node's claim to order a certificate.
+/// A node's lease on the order of a certificate. Other nodes do not order it meanwhile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OrderAttempt {
     /// The node that orders.
     pub node: NodeId,
-    /// When it made the claim.
+    /// When it took the lease.
     pub started: WallTime,
     /// The digest with which all nodes answer a TLS-ALPN-01 challenge (RFC 8737, section 3).
     pub tls_alpn: Option<[u8; 32]>,
@@ -94,7 +96,8 @@ pub enum OrderProblem {
     RateLimited,
     /// The authority does not issue certificates for this name.
     NameRefused,
-    /// The job for DNS records failed, or the authority did not find its record.
+    /// The user's job that publishes the TXT record of a DNS-01 challenge failed, or the authority did not find its
+    /// record.
     DnsRecord,
     /// The authority was not reached.
     AuthorityUnreachable,

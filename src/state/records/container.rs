@@ -1,4 +1,4 @@
-//! The records of containers, and the conditions that callers check.
+//! The records of containers in the replicated state, and the conditions that callers check.
 
 use std::{collections::BTreeMap, num::NonZeroU64, sync::Arc};
 
@@ -19,8 +19,8 @@ use crate::model::{
 /// | [`Self::is_healthy`] | yes | yes | |
 /// | [`Self::is_serving`] | yes | yes | yes |
 ///
-/// These methods use the record alone. `reconcile::ContainerView` also considers what the container's own node
-/// observes, and `node::View` whether the container's node is reachable.
+/// These methods use the record alone. `reconcile::ContainerView` also considers what the container's own node sees in
+/// the runtime, and `node::View` whether the container's node is reachable.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ContainerRecord {
     /// The container's id.
@@ -29,11 +29,11 @@ pub struct ContainerRecord {
     pub node: NodeId,
     /// The service's key.
     pub service: ServiceKey,
-    /// The replica's slot.
+    /// The replica's number, as in `web-1`.
     pub slot: Slot,
     /// Its name in the runtime.
     pub name: ContainerName,
-    /// The hash of its template.
+    /// The hash of its template: the version of the service's definition that it was created from.
     pub template_hash: TemplateHash,
     /// The settings of `fizz run`, if it is such a container.
     pub one_off: Option<OneOff>,
@@ -59,9 +59,9 @@ pub struct ContainerRecord {
     pub restart_count: u32,
     /// How many times the restart policy has restarted it since it last stayed up for `restart_policy.window`.
     pub restart_attempts: u32,
-    /// The number of restart requests that were applied to it.
+    /// The number of its service's restart requests (`fizz restart`) that were applied to it.
     pub applied_restarts: u64,
-    /// The start requests that were applied to it.
+    /// The start requests (`fizz start`, `fizz up`) that were applied to it.
     pub applied_starts: AppliedStarts,
     /// Whether its health check failed so many times that it must be replaced.
     pub liveness_failed: bool,
@@ -83,8 +83,8 @@ impl ContainerRecord {
         self.state.is_up() && self.is_withdrawn() && self.one_off.is_none()
     }
 
-    /// Whether its node is stopping it, or has stopped it, while its service should run. It does not count as completed,
-    /// and is restarted if it is still needed.
+    /// Whether its node is stopping it, or has stopped it, while its service should run, as in an update or a drain. It
+    /// does not count as completed, and is restarted if it is still needed.
     #[must_use]
     pub fn is_withdrawn(&self) -> bool {
         self.applied_starts == AppliedStarts::Withdrawn
@@ -145,7 +145,7 @@ impl ContainerRecord {
         }
     }
 
-    /// Whether it runs, is not terminating, and its health check has no verdict yet.
+    /// Whether it runs, is not terminating, and its health check has not decided yet.
     #[must_use]
     pub fn is_starting(&self) -> bool {
         self.state == ContainerState::Running && self.has_health_check && !self.is_terminating()
@@ -255,7 +255,7 @@ impl From<AppliedStarts> for u64 {
 /// The settings of a container of `fizz run`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OneOff {
-    /// The canonical definition as JSON.
+    /// The service's Compose definition with the changes of `fizz run`, as JSON.
     pub definition: Arc<str>,
     /// Whether it is removed when it has ended.
     pub remove: bool,

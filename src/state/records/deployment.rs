@@ -10,7 +10,7 @@ use crate::model::{ContentHash, Millis, NodeId, ProjectName, ServiceName, WallTi
 pub struct DeploymentRecord {
     /// The number of the current version. It increases with every change.
     pub version: u64,
-    /// The canonical model as JSON.
+    /// The merged and normalized Compose model, as `fizz config` prints it, as JSON.
     pub model: Arc<str>,
     /// The directory of its Compose file, on the client.
     pub working_dir: String,
@@ -18,7 +18,8 @@ pub struct DeploymentRecord {
     pub files: Vec<String>,
     /// When it was last changed.
     pub updated: WallTime,
-    /// Whether its networks span the nodes, through the mesh. Otherwise each node's runtime has networks of its own.
+    /// Whether it has overlay networks, which span the nodes through WireGuard. Otherwise each node's runtime has
+    /// networks of its own.
     pub overlay: bool,
     /// The options of its removal, while it is being removed. This record is deleted last.
     pub removal: Option<Removal>,
@@ -64,8 +65,8 @@ pub struct RevisionRecord {
     pub created_by: NodeId,
     /// If it was a rollback: the number of the version that it restored.
     pub returns_to: Option<u64>,
-    /// The canonical model without its services, as JSON.
+    /// The Compose model without its services, as JSON.
     pub model: Arc<str>,
-    /// The templates of its services.
+    /// The definition and image of each service.
     pub services: BTreeMap<ServiceName, Template>,
 }

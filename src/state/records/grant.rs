@@ -7,7 +7,7 @@ use crate::model::{AccessRole, NodeId, ProjectSelector, TokenId, WallTime};
 pub struct GrantRecord {
     /// The token's id.
     pub token: TokenId,
-    /// The hash that verifies the token.
+    /// A hash of the token's secret, with which nodes verify it.
     pub verifier: [u8; 32],
     /// The token's role.
     pub role: AccessRole,

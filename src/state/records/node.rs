@@ -1,4 +1,4 @@
-//! The records of nodes.
+//! The records of nodes in the replicated state. A *member* is a node that has joined the cluster and not left it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,26 +20,29 @@ pub struct NodeRecord {
     pub state: NodeState,
     /// When it entered its state.
     pub state_since: WallTime,
-    /// The address for members.
+    /// The address at which other members reach it.
     pub address: Option<SocketAddr>,
     /// Its id as a writer of the replicated state.
     pub writer: WriterId,
-    /// Its SWIM incarnation at its last start: the Unix time in seconds, or the previous incarnation plus one.
+    /// Its incarnation number for the SWIM failure detector at its last start: the Unix time in seconds, or the
+    /// previous incarnation plus one.
     pub incarnation: u32,
     /// How it joined the cluster. `None`: it created the cluster.
     pub admission: Option<Admission>,
-    /// The age recipient for which other members encrypt the cluster's keys.
+    /// The public key (a recipient of age-encryption.org) for which other members encrypt the cluster's keys.
     pub age_recipient: String,
-    /// The epoch of the newest cluster key that it has. Once it has left: the cluster's epoch after its departure.
+    /// The epoch (generation) of the newest cluster key that it has. Once it has left: the cluster's epoch after its
+    /// departure.
     pub key_epoch: u32,
-    /// The version of Fizz that it runs, with the newest encoding version that it reads: see
+    /// The version of Fizz that it runs, with the newest version of the state's encoding that it reads: see
     /// [`EncodingVersion::announced_version`](crate::state::EncodingVersion::announced_version).
     pub version: String,
     /// The labels from its configuration.
     pub labels: BTreeMap<String, String>,
     /// The settings that users made with commands.
     pub settings: NodeSettings,
-    /// Its local resources: volumes by their names in the runtime, paths with data, and images that were built on it.
+    /// What the scheduler must know about this machine, as strings: its volumes, host paths with data, locally built
+    /// images and devices, and the host ports and container names that other programs use.
     pub local_resources: BTreeSet<String>,
     /// The number of CPU cores.
     pub cpus: u32,
@@ -51,7 +54,7 @@ pub struct NodeRecord {
     pub kernel: String,
     /// The container runtime and its version. `None`: the runtime does not answer.
     pub runtime: Option<String>,
-    /// Its WireGuard key, endpoints and address blocks, if it is in a mesh.
+    /// Its WireGuard key, endpoints and address blocks, if it is in the WireGuard mesh between the nodes.
     pub mesh: Option<MeshRecord>,
 }
 
@@ -116,15 +119,15 @@ pub struct NodeSettings {
     pub availability: Availability,
 }
 
-/// The mesh settings of a node.
+/// A node's settings for the WireGuard mesh, which carries the overlay network of the containers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MeshRecord {
     /// The public key of its WireGuard device.
     pub key: PublicKey,
     /// The possible endpoints of its device, the likeliest first.
     pub endpoints: Vec<SocketAddr>,
-    /// The endpoints from which its device receives packets of peers, where peers do not announce them, as behind a NAT
-    /// (RFC 4787).
+    /// The endpoints from which its device receives packets of peers, where peers do not advertise them, as behind a
+    /// NAT (RFC 4787).
     pub observed_endpoints: BTreeMap<NodeId, SocketAddr>,
     /// The alive peers from which its device receives no packets.
     pub peers_without_direct_path: BTreeSet<NodeId>,
@@ -132,7 +135,8 @@ pub struct MeshRecord {
     pub degraded: bool,
     /// The reason why its firewall forwards the published ports, and not the eBPF programs. `None`: the programs do.
     pub ingress_degraded: Option<String>,
-    /// The address blocks of the overlay that it claims, each with the time of the claim.
+    /// The subnets of the overlay network that it has reserved for its containers, each with the time of the
+    /// reservation.
     pub claims: BTreeMap<Ipv4Net, WallTime>,
 }
 

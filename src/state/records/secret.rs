@@ -3,7 +3,7 @@
 use super::CertificateId;
 use crate::model::{LockId, NodeId, ProjectName, SecretName, SecretScope, SecretVersion, TokenId};
 
-/// The key of a secret.
+/// The key of a secret in the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SecretPath {
     /// A secret of a project, by its key under `secrets:`.
@@ -12,13 +12,14 @@ pub enum SecretPath {
     Registry(String),
     /// The record of a join token.
     Token(TokenId),
-    /// A key of the cluster, by its epoch, encrypted for one member.
+    /// A key of the cluster, by its epoch (generation), encrypted for one node.
     ClusterKey(u32, NodeId),
-    /// A secret that users store in the cluster, by its scope and name.
+    /// A secret of `fizz secret create`, by its scope (cluster, project or service) and name.
     Named(SecretScope, SecretName),
     /// A past version of a secret, to which a past version of a deployment refers.
     PastVersion(MountedSecret, SecretVersion),
-    /// The record of a lock of all secrets, by its epoch. A new lock replaces the previous one.
+    /// The record of `fizz secret lock`, which encrypts all secrets with a key that is on no disk. A new lock replaces
+    /// the previous one.
     Lock(LockId),
     /// A certificate's chain and its private key, in PEM.
     Certificate(CertificateId),
@@ -31,7 +32,7 @@ pub enum SecretPath {
 pub enum MountedSecret {
     /// A secret of a project, by its key under `secrets:`.
     Project(ProjectName, String),
-    /// A secret that users store in the cluster, by its scope and name.
+    /// A secret of `fizz secret create`, by its scope and name.
     Named(SecretScope, SecretName),
 }
 
@@ -97,10 +98,10 @@ impl SecretPath {
     }
 }
 
-/// An encrypted secret. Only members of the cluster can decrypt it.
+/// An encrypted secret. Only nodes of the cluster can decrypt it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SealedSecret {
-    /// The age file.
+    /// The value, encrypted with age (age-encryption.org), and usually again with the cluster's key.
     pub ciphertext: Vec<u8>,
     /// A keyed hash of the plaintext, to detect changes.
     pub fingerprint: [u8; 16],

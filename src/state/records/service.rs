@@ -13,15 +13,16 @@ use crate::model::{
 /// A service of a deployment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceRecord {
-    /// The current template of its containers.
+    /// The current definition and image of its containers.
     pub template: Template,
     /// The previous template while a rollout is in progress: the target of a rollback.
     pub previous: Option<Arc<Template>>,
     /// The rollout from the previous to the current template.
     pub rollout: Rollout,
-    /// The nodes that users requested for replicas.
+    /// The nodes on which replicas are to be placed, by slot (replica number): after a rebalance, or for new local
+    /// data.
     pub requested_nodes: BTreeMap<Slot, NodeId>,
-    /// For a scheduled service: the last tick before it was scheduled. Each later tick has a run, with the tick as its
+    /// For a service with a cron schedule: only scheduled times after this one get a run. A run has its time as its
     /// slot.
     pub scheduled_after: Option<ScheduledTime>,
     /// For a job: the completed replicas whose container records were deleted with their nodes. A new template or a
@@ -29,7 +30,7 @@ pub struct ServiceRecord {
     pub completed_slots: BTreeSet<Slot>,
     /// The number of replicas, from the definition or from `fizz scale`.
     pub replicas: u32,
-    /// The state that the user wants for its containers.
+    /// The desired state of its containers.
     pub intent: Intent,
     /// The number of restart requests. A container to which fewer were applied is restarted.
     pub restart_requests: u64,
@@ -65,10 +66,10 @@ impl ServiceRecord {
     }
 }
 
-/// The template from which containers are created.
+/// One version of a service's definition and image, from which containers are created, like a pod template.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Template {
-    /// The canonical definition as JSON.
+    /// The service's normalized Compose definition, as JSON.
     pub definition: Arc<str>,
     /// A hash of the definition, its configs and its secrets.
     pub base_hash: TemplateHash,
@@ -115,7 +116,7 @@ pub enum Stage {
     RollingBack,
 }
 
-/// The state that a user wants for a service's containers.
+/// The desired state of a service's containers, which users set with `fizz up`, `stop`, `rm` and `down`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Intent {
     /// Run the containers.

@@ -1,4 +1,4 @@
-//! The record of the cluster's upgrade.
+//! The record of the rolling upgrade of Fizz itself on all nodes.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ pub struct UpgradeRecord {
     pub bytes: u64,
     /// The version that the binary reports.
     pub version: String,
-    /// The binary's signature: the text of a minisign file.
+    /// The binary's signature: the text of a signature file of the minisign tool.
     pub signature: Option<String>,
     /// The stage of the upgrade.
     pub stage: UpgradeStage,

@@ -1,4 +1,8 @@
-//! The records of local data whose owner can change: volumes, and the paths of bind mounts.
+//! The records of data that can move between nodes: volumes, and the host paths of bind mounts (*data paths*).
+//!
+//! The *owner* is the node that has the data. A *standby copy* is a regularly updated copy of a volume on another node,
+//! for a failover. A move copies the data in *passes*, like repeated runs of rsync. The new owner then *installs* the
+//! copy: it renames it into the place of the data.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -35,8 +39,8 @@ pub struct VolumeRecord {
     pub restored_from: Option<WallTime>,
 }
 
-/// A period in which each write of a record follows from the one before. Of concurrent writes, that with the greater
-/// term counts.
+/// A period in which each write of a record follows from the one before. A failover begins a new one. Of concurrent
+/// writes, the one with the greater term wins, as in Raft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Term {
     /// The number of terms before it.
@@ -56,7 +60,7 @@ pub struct VolumeMove {
     pub started: WallTime,
     /// When the services began to stop.
     pub stopped: Option<WallTime>,
-    /// How far it is.
+    /// The phase that it has reached.
     pub phase: MovePhase,
     /// The progress of the current or the last pass.
     pub progress: CopyProgress,
@@ -128,9 +132,9 @@ impl VolumeRecord {
     /// Whether containers on a node may use the data now.
     #[must_use]
     pub fn is_usable_on(&self, node: NodeId) -> bool {
-        let is_frozen =
+        let is_in_last_pass =
             self.outgoing_move().is_some_and(|moving| moving.phase == MovePhase::LastPass);
-        self.owner == node && self.copy_to_install.is_none() && !is_frozen
+        self.owner == node && self.copy_to_install.is_none() && !is_in_last_pass
     }
 
     /// Whether the owner sends copies to a node.
