@@ -1,4 +1,4 @@
-//! The next step of a container.
+//! Decides the next action on a container: create, start, stop, remove, or wait.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::{
 /// A step that this node carries out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Record a new container for a slot, from this template.
+    /// Write the record of a new container for a slot (replica number) to the replicated state.
     CreateRecord(Slot, TemplateVersion),
     /// Create the container in the runtime, and start it if `start` is set.
     Launch {
@@ -62,7 +62,7 @@ pub enum StartReason {
     RestartPolicy,
 }
 
-/// Which of a service's templates a container is created from.
+/// Which template (version of the service's definition and image) a container is created from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TemplateVersion {
     /// The current template.
@@ -76,7 +76,7 @@ pub enum TemplateVersion {
 pub(super) struct ReplicaContext<'a> {
     /// The id of this node. Steps are returned only for containers of this node.
     pub(super) me: NodeId,
-    /// What a start waits for, if anything.
+    /// The dependency that a start waits for, if any, as text for users.
     pub(super) blocked: Option<&'a Arc<str>>,
     /// Like `blocked`, but `None` if the wait would not end without help. A restart by the restart policy waits for
     /// this instead of `blocked`.
@@ -91,7 +91,7 @@ pub(super) struct ReplicaContext<'a> {
     pub(super) stops_first: bool,
     /// The restart policy.
     pub(super) restart: RestartSpec,
-    /// For a singleton: the conditions for a start.
+    /// For a singleton, a service that must never run twice: the conditions for a start.
     pub(super) singleton_gate: Option<&'a SingletonGate>,
 }
 

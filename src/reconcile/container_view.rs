@@ -1,6 +1,7 @@
-//! A container's record together with what this node knows about it.
+//! A container's record from the replicated state, together with what this node knows about it.
 //!
-//! A container is *withdrawn* if its node stops it while its service should run, as in an update or a drain.
+//! A container is *withdrawn* if its node stops it while its service should run, as in an update or a drain. A
+//! *template* is one version of a service's definition and image, like a pod template.
 
 use crate::{
     model::{
@@ -23,11 +24,13 @@ pub struct ContainerView<'a> {
     pub backing_off: bool,
     /// Whether its process is alive. Its recorded state may be late.
     pub alive: bool,
-    /// Whether its service is a job. A completed container of a job is not started again by a start request.
+    /// Whether its service is a job, which runs to completion. A completed container of a job is not started again by a
+    /// start request.
     pub is_job: bool,
     /// Whether it must not start before a client has attached to it.
     pub waits_for_attach: bool,
-    /// For a singleton: whether this node has held the quorum without a gap since the container last ran here.
+    /// For a singleton, a service that must never run twice: whether this node has been in contact with a majority of
+    /// the nodes without a gap since the container last ran here.
     pub lease_held: bool,
     /// The state of the containers whose namespaces it shares.
     pub shared_namespaces: SharedNamespaces,
@@ -63,8 +66,8 @@ impl ContainerView<'_> {
         needs_replacement(self.record, restart) || has_lost_namespaces
     }
 
-    /// Whether it has carried out all start and restart requests, so that its state reflects the current definition and
-    /// health check.
+    /// Whether it has carried out all start and restart requests of users (`fizz start`, `fizz restart`), so that its
+    /// state reflects the current definition and health check.
     pub(super) fn has_applied_requests(&self, service: &ServiceRecord) -> bool {
         let has_completed = self.is_job && self.is_completed();
         // A container that survived a stop request records later start requests only after it has ended. They count as

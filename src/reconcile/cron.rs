@@ -1,6 +1,7 @@
-//! Scheduled runs: one run of a service at each tick of its schedule.
+//! Scheduled runs, as of a Kubernetes CronJob: one run of a service at each *tick*, a time that matches its cron
+//! schedule.
 //!
-//! Every member computes the ticks from the clock. A run's slot (its replica number) is its scheduled time. The run is
+//! Every node computes the ticks from the clock. A run's slot (its replica number) is its scheduled time. The run is
 //! placed like any replica, so that one node starts it, and its record tells the other nodes. During a partition each
 //! side starts its own run.
 
@@ -18,8 +19,8 @@ use crate::{
 /// How many of the last completed runs are kept, and how many of the last failed ones.
 const KEPT_MAX: usize = 3;
 
-/// How late a run may start without counting as missed. This leaves the members time to detect that the assigned node
-/// has died.
+/// How late a run may start without counting as missed. This leaves the other nodes time to detect that the assigned
+/// node has died.
 const LATE_MAX: Millis = Millis::from_secs(60);
 
 /// How far ahead of this node's clock a recorded tick may be. A tick further ahead comes from a clock that was wrong.

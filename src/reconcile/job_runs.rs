@@ -6,7 +6,7 @@ use crate::model::Slot;
 /// The pending and finished replicas of a job.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JobRuns {
-    /// The slots that have not finished, sorted.
+    /// The slots (replica numbers) that have not finished, sorted.
     pub pending: Vec<Slot>,
     /// The finished replicas with their nodes, sorted. They are not placed again.
     pub finished: Vec<Assignment>,

@@ -55,11 +55,11 @@ pub struct Project<'a> {
 pub struct ServiceView<'a> {
     /// The service's record in the replicated state.
     pub record: &'a ServiceRecord,
-    /// The decoded definition.
+    /// The service's decoded Compose definition.
     pub spec: &'a ServiceSpec,
     /// Whether it is a global service, with one replica on each node.
     pub is_global: bool,
-    /// Whether the project's networks and published ports span the nodes.
+    /// Whether the project has overlay networks, so that its networks and published ports span the nodes.
     pub uses_overlay: bool,
     /// Whether it writes to a volume that only one node has, so that two of its containers must not run at once.
     pub writes_local_volumes: bool,
@@ -69,7 +69,7 @@ pub struct ServiceView<'a> {
     pub assignments: Vec<Assignment>,
     /// The replicas that no node can take, with the reasons.
     pub unplaced: Vec<Unplaced>,
-    /// Its containers on living nodes, and the completed containers of a job on any node.
+    /// Its containers on nodes that are not dead, and the completed containers of a job on any node.
     pub containers: Vec<ContainerView<'a>>,
 }
 

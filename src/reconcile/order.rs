@@ -1,4 +1,7 @@
 //! The start and stop order of a project's services.
+//!
+//! A service's *pre-rollout jobs* are its `pre_deploy` job and its init containers. They complete before its containers
+//! start. A *scheduled* service runs on a cron schedule.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -93,7 +96,8 @@ pub(super) fn has_completed(project: &Project<'_>, name: &ServiceName) -> bool {
     project.services.get(name).is_none_or(|view| status(view) == DependencyStatus::Met)
 }
 
-/// What blocks a start if the container whose namespace the service joins does not run on this node.
+/// What blocks a start if the container whose namespace the service joins (as with `network_mode: service:db`) does not
+/// run on this node.
 fn stopped_namespace_owner(project: &Project<'_>, spec: &ServiceSpec) -> Option<Blocked> {
     let blocked_by = |name: &ServiceName| {
         let view = project.services.get(name)?;
@@ -272,7 +276,7 @@ pub(super) fn stopping_dependents<'a>(project: &'a Project<'_>) -> StoppingDepen
     let is_stopping =
         |view: &ServiceView<'_>, container: &ContainerView<'_>| match view.record.intent {
             // A node with an older Fizz release might never stop its container for the restart. So a container of
-            // another node counts only once that node has withdrawn it (marked it as stopping).
+            // another node counts only once that node has marked it as stopping (`is_withdrawn`).
             Intent::Run => {
                 let is_notified =
                     container.record.node == project.me || container.record.is_withdrawn();

@@ -8,13 +8,14 @@ use crate::model::Millis;
 /// What the rollout allows a replica to do now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct UpdatePermission {
-    /// Whether the replica may change to the new template, or has changed to it. Otherwise it keeps the previous one.
+    /// Whether the replica may change to the new version of its service, or has changed to it. Otherwise it keeps the
+    /// previous one.
     pub(super) may_update: bool,
     /// Whether a new container may be created while another one runs.
     pub(super) may_surge: bool,
     /// Whether the old container may stop before the new one is healthy.
     pub(super) may_stop: bool,
-    /// How long the new container must be healthy before the old one may stop.
+    /// How long the new container must be healthy before the old one may stop (`update_config.monitor`).
     pub(super) monitor: Millis,
 }
 

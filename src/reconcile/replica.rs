@@ -2,7 +2,10 @@
 //!
 //! The containers of a replica are first classified into sets, and then each set gets its steps. The new container is
 //! created while the old one runs. With `stop-first`, the old one then stops and is removed before the new one starts.
-//! With `start-first`, the old one stops once the new one has served for the monitor period.
+//! With `start-first`, the old one stops once the new one has served for the monitor period (`update_config.monitor`).
+//!
+//! A *template* is one version of a service's definition and image, like a pod template. A container *serves* if it is
+//! healthy and not terminating, like a ready pod.
 
 use super::{
     Assignment, ContainerView, StartReason, Step, TemplateVersion,
@@ -101,9 +104,9 @@ impl<'i, 'a> ReplicaContainers<'i, 'a> {
         };
         // A replacement from another template counts only after the monitor period: it may still fail.
         let supersedes = |other: &ContainerView<'_>, container: &ContainerView<'_>| {
-            let is_proven = other.record.template_hash == container.record.template_hash
+            let is_stable = other.record.template_hash == container.record.template_hash
                 || ctx.update.monitor <= other.time_in_state;
-            other.record.node == assignment.node && other.is_serving() && is_proven
+            other.record.node == assignment.node && other.is_serving() && is_stable
         };
         let is_surplus = |container: &ContainerView<'_>| {
             assignment.node != ctx.me && containers.iter().any(|other| supersedes(other, container))
@@ -165,7 +168,7 @@ fn steps_to_run(
     current_step.into_iter().chain(surplus).chain(replaced).collect()
 }
 
-/// The step that records a new container for a replica without a usable one.
+/// The step that writes the record of a new container for a replica without a usable one.
 fn record_step(
     assignment: Assignment,
     service: &ServiceRecord,
@@ -176,11 +179,12 @@ fn record_step(
     let is_in_backoff = containers
         .iter()
         .any(|container| container.backing_off && has_target_template(container, service, ctx));
-    let is_vacant = containers
+    let has_no_usable_container = containers
         .iter()
         .all(|container| !container.alive || container.must_be_replaced(ctx.restart));
-    let may_create =
-        assignment.node == ctx.me && !is_in_backoff && (ctx.update.may_surge || is_vacant);
+    let may_create = assignment.node == ctx.me
+        && !is_in_backoff
+        && (ctx.update.may_surge || has_no_usable_container);
     let template_version = match (ctx.update.may_update, &service.previous) {
         (false, Some(_)) => TemplateVersion::Previous,
         (true, _) | (false, None) => TemplateVersion::Current,
@@ -214,7 +218,7 @@ fn old_container_step(
     ctx: ReplicaContext<'_>,
 ) -> Option<Step> {
     let is_waiting = ctx.blocked.is_some() && !current.is_healthy();
-    // A singleton starts on one node only.
+    // A singleton, which must never run twice, starts on one node only.
     let may_start = all_stopped && (current.record.node == ctx.me || ctx.singleton_gate.is_none());
     let may_continue = container.record.state.has_ended()
         && !container.record.is_withdrawn()

@@ -1,13 +1,14 @@
 //! Rolling updates: which replicas of a service may be updated or moved now while the others serve, and how the rollout
 //! ends.
 //!
-//! There is no leader. Each node computes from the replicated state which replicas may change, in slot order. So a node
-//! with an older state may be behind the others, but never ahead. The project's coordinator writes the outcome once,
-//! because it could not be derived from the containers' states later.
+//! There is no leader. Each node computes from the replicated state which replicas may change, in the order of their
+//! slots (replica numbers). So a node with an older state may be behind the others, but never ahead. The project's
+//! coordinator writes the outcome once, because it could not be derived from the containers' states later.
 //!
 //! A *template* is one version of a service's definition and image. The *coordinator* is the node that writes a
 //! project's cluster-wide results; every node computes which one that is. The *monitor period* is how long a new
-//! container must be healthy to count as ready (`update_config.monitor`).
+//! container must be healthy to count as ready (`update_config.monitor`). A container *serves* if it is healthy and not
+//! terminating, like a ready pod.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -280,7 +281,7 @@ fn replica_progress(
     }
 }
 
-/// How many replicas may still change now. The replicas draw on the budget in slot order, so that all nodes compute the
+/// How many replicas may still change now. The replicas use up the budget in slot order, so that all nodes compute the
 /// same result.
 struct Budget {
     /// How many new containers may still be started.
@@ -322,7 +323,7 @@ impl Budget {
         }
     }
 
-    /// Draws the next replica's permission from the budget.
+    /// Decides what the next replica may do, and subtracts it from the budget.
     fn permit(&mut self, replica: &ReplicaProgress, monitor: Millis) -> UpdatePermission {
         let is_first = replica.is_prioritized();
         self.reserved_starts -= usize::from(is_first);
@@ -354,8 +355,8 @@ impl Budget {
     }
 }
 
-/// The permissions of all replicas. `jobs_completed`: whether the pre-deploy jobs have completed. No replica is updated
-/// before that.
+/// The permissions of all replicas. `jobs_completed`: whether the service's `pre_deploy` job and init containers have
+/// completed. No replica is updated before that.
 pub(super) fn progress(
     view: &ServiceView<'_>,
     containers_by_replica: &ContainersByReplica<'_>,

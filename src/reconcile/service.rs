@@ -1,4 +1,7 @@
 //! Plans a reconcile pass of a project: the steps of its containers, and the status of each service.
+//!
+//! A *step* is an action on a container. A *template* is one version of a service's definition and image, like a pod
+//! template. A *singleton* is a service that must never run twice. Its *gate* has the conditions for its start.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -59,7 +62,7 @@ pub fn plan(project: &Project<'_>, is_selected: impl Fn(&ServiceName) -> bool) -
             ),
         };
         let containers_by_replica = group_by_replica(view);
-        // The service's rollout waits for its pre-deploy jobs.
+        // The service's rollout waits for its `pre_deploy` job and its init containers.
         let jobs_completed =
             view.spec.pre_rollout_jobs().all(|service| order::has_completed(project, service));
         let progress = match view.spec.deploy.mode.is_job() {
@@ -86,9 +89,9 @@ pub fn plan(project: &Project<'_>, is_selected: impl Fn(&ServiceName) -> bool) -
 }
 
 /// Whether containers that start now must wait for the service's pre-deploy jobs and init containers. They need not
-/// wait after a completed rollout or during a rollback, as a job that runs then is for another version. Scheduled runs
-/// always wait. A global service also waits for this node's init containers if its version has not run here yet, as on
-/// a node that joined later.
+/// wait after a completed rollout or during a rollback, as a job that runs then is for another version. Runs of a cron
+/// schedule always wait. A global service also waits for this node's init containers if its version has not run here
+/// yet, as on a node that joined later.
 fn job_requirement(me: NodeId, view: &ServiceView<'_>) -> JobRequirement {
     let is_rolled_out = match view.record.rollout.stage {
         Stage::Done | Stage::RollingBack => view.spec.extension.cron.is_none(),

@@ -1,4 +1,4 @@
-//! The singleton gate: the conditions for starting a container that must never run twice.
+//! The conditions for starting a container of a *singleton*, a service that must never run twice.
 
 use std::sync::Arc;
 
@@ -15,12 +15,13 @@ pub struct SingletonGate {
     pub blocks_all: Option<Arc<str>>,
     /// The reason why containers that have not run on this node yet may not start: another node may still run them.
     pub first_start_waits_for: Option<Arc<str>>,
-    /// How long a new container's record must exist before the container starts, so that all nodes have seen the
-    /// record.
+    /// How long a new container's record must exist in the replicated state before the container starts, so that all
+    /// nodes have seen the record.
     pub record_age_min: Millis,
     /// The time until the next reconcile pass, if nothing happens before.
     pub wake: Option<Millis>,
-    /// Whether this node stops its singletons until other nodes answer again.
+    /// Whether this node has lost contact with a majority of the nodes. It then stops its singletons until they answer
+    /// again.
     pub is_quorum_lost: bool,
 }
 
@@ -30,11 +31,11 @@ impl SingletonGate {
         if self.blocks_all.is_some() || container.lease_held {
             return self.blocks_all.clone();
         }
-        let announcement = || {
+        let record_too_new = || {
             (container.time_in_state < self.record_age_min)
                 .then(|| "all nodes to have heard of it".into())
         };
-        self.first_start_waits_for.clone().or_else(announcement)
+        self.first_start_waits_for.clone().or_else(record_too_new)
     }
 
     /// The time until the next reconcile pass for this node's containers, if nothing happens before.

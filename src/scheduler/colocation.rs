@@ -1,4 +1,6 @@
 //! Places services that must share one node.
+//!
+//! A *slot* is the number of a replica, as in `web-1`. A *holder* is an existing container of a slot.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -18,7 +20,7 @@ pub(super) struct Colocation<'s, 'a> {
     holders: Vec<Vec<&'a SlotHolder>>,
 }
 
-/// The slots that fit on one node.
+/// The replicas that fit on one node, and those that do not.
 #[derive(Default)]
 pub(super) struct NodeFit {
     /// The slots that fit, each with the position of its service's request.
@@ -46,12 +48,12 @@ impl<'s, 'a> Colocation<'s, 'a> {
             let best = if self.awaits_initial_data_node() { None } else { self.best_node() };
             best.map(|index| (index, PlacementReason::Chosen))
         };
-        let stranded = || {
+        let kept_on_draining_node = || {
             let is_draining =
                 |schedulability: Schedulability| schedulability == Schedulability::Draining;
             self.current_node(is_draining, false).map(|index| (index, PlacementReason::Stranded))
         };
-        requested.or_else(kept).or_else(chosen).or_else(stranded)
+        requested.or_else(kept).or_else(chosen).or_else(kept_on_draining_node)
     }
 
     /// Whether the volume of any service is to be created on a node that is unreachable now.
@@ -74,7 +76,7 @@ impl<'s, 'a> Colocation<'s, 'a> {
 
     /// The node that has most of the slots. Of several such nodes, it is the one with the newest container; if the
     /// services have local data, the one with the oldest. `checks_data`: whether a container that has not been started
-    /// yet counts only on a node with the services' data.
+    /// yet counts only on a node with the services' volumes and bind-mounted data.
     fn current_node(
         &self,
         may_keep: impl Fn(Schedulability) -> bool,
@@ -111,7 +113,8 @@ impl<'s, 'a> Colocation<'s, 'a> {
         ranks.into_iter().max_by_key(|(_, rank)| *rank).map(|(index, _)| index)
     }
 
-    /// The node with the highest score where all slots fit. If there is none, the node where most slots fit.
+    /// The node with the highest rendezvous-hash score where all slots fit. If there is none, the node where most slots
+    /// fit.
     fn best_node(&self) -> Option<usize> {
         let seed = slot_seed(service_seed(self.context.requests.first()?.service), Slot(0));
         let entries = self.context.node_table.entries();

@@ -1,10 +1,11 @@
-//! Devices and generic resources: what nodes have, what containers claim, and which devices a new container gets.
+//! Devices such as GPUs, and Compose's `generic_resources`: what nodes have, what containers ask for, and which devices
+//! a new container gets.
 //!
 //! Replicas of one service share no device that they ask for by number. Different services do, as on a Docker host.
 //! Generic resources are never shared.
 //!
-//! A node publishes both among its local resources, as strings that begin with `device/` and `generic/`. No volume, path
-//! or image has these prefixes.
+//! A node advertises both in the same set of strings as its volumes, host paths and images (its *local resources*), as
+//! strings that begin with `device/` and `generic/`. No volume, path or image has these prefixes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -148,7 +149,7 @@ impl DeviceClaim {
     }
 }
 
-/// A request in the words of a message: `nvidia gpu`, `gpu 0, 1`.
+/// A request as text for users: `nvidia gpu`, `gpu 0, 1`.
 fn describe(request: &DeviceRequest) -> String {
     let driver = request.driver.as_deref().filter(|driver| *driver != "cdi");
     let class = request.capabilities.iter().find(|capability| *capability == "gpu");

@@ -6,7 +6,7 @@
 //! Each node gets a share of the keys in proportion to its weight. When a weight changes, only the keys that this node
 //! gains or loses move.
 //!
-//! Nothing here may ever change: members of different versions must agree. So logarithms come from a table that is
+//! Nothing here may ever change: nodes with different Fizz releases must agree. So logarithms come from a table that is
 //! computed with integers only, and scores are compared as fractions, without rounding.
 
 use std::cmp::Ordering;
@@ -92,8 +92,8 @@ impl PartialEq for Score {
 
 impl Eq for Score {}
 
-/// The seed of a service, from which the seeds of its slots are derived: the FNV-1a hash (Fowler, Noll, Vo) of its
-/// name.
+/// The seed of a service, from which the seeds of its slots (replica numbers) are derived: the FNV-1a hash (Fowler,
+/// Noll, Vo) of its name.
 pub(super) fn service_seed(key: &ServiceKey) -> u64 {
     let name_parts = [key.project.as_str(), "/", key.service.as_str()];
     name_parts.iter().flat_map(|part| part.bytes()).fold(0xcbf2_9ce4_8422_2325, |hash, byte| {

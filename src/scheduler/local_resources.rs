@@ -1,7 +1,7 @@
-//! Local resources that bind services to the nodes that have them: local volumes, data paths of bind mounts, and images
-//! that are in no registry.
+//! *Local resources* are things that only some nodes have, so that services which need them must run there: local
+//! volumes, host paths of bind mounts with data, and images that are in no registry.
 //!
-//! A node publishes its local resources as one set of strings: a volume as its name, which has neither `/` nor `:`, a
+//! A node advertises its local resources as one set of strings: a volume as its name, which has neither `/` nor `:`, a
 //! path as it is, and an image as `image:` and the first digits of its id.
 
 use std::collections::BTreeSet;
@@ -45,7 +45,7 @@ pub fn built_image_resource(id: &ImageId) -> Option<String> {
         .map(|text: String| IMAGE_PREFIX.to_owned() + &text)
 }
 
-/// The resource in the words of a message: `volume shop_data`.
+/// The resource as text for users: `volume shop_data`.
 pub(super) fn describe(resource: &str) -> String {
     match resource {
         _ if is_path(resource) => format!("data {resource}"),

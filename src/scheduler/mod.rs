@@ -1,4 +1,4 @@
-//! Placement: every member computes the same assignments from the same state.
+//! Assigns replicas to nodes. Every node computes the same assignments from the same state.
 //!
 //! Rendezvous hashing (Thaler, Ravishankar, 1998): each node has a score for each key, and the highest wins. When a
 //! node is removed, only its own replicas move.
@@ -12,7 +12,7 @@ mod node_loads;
 mod node_info;
 mod node_capacity;
 mod replicated;
-mod external_uses;
+mod taken_ports_and_names;
 mod devices;
 mod local_resources;
 mod colocation;
@@ -22,7 +22,6 @@ mod usage;
 pub use devices::{
     DeviceClaim, DeviceHolder, DeviceHolderRelation, NodeDevices, Shortage, select_devices,
 };
-pub use external_uses::ExternalReservation;
 pub use local_resources::{
     built_image_resource, data_mounts, is_image, is_path, paths as data_paths,
 };
@@ -35,6 +34,7 @@ pub use request::{
     RANK_STOPPED_MAX, SlotHolder, UnplacedSlot,
 };
 pub use rules::{PlacementRules, ServiceRelations, placement_order};
+pub use taken_ports_and_names::ExternalReservation;
 pub(crate) use usage::addresses_overlap;
 pub use usage::{HostPort, PlacedContainer, ResourceClaim, Usage};
 
@@ -52,8 +52,8 @@ pub fn coordinator(
     nodes.into_iter().max_by_key(|node| (score(project.as_str(), *node), *node))
 }
 
-/// A node's score for a key, for rendezvous hashing. The function must never change: members of different versions must
-/// agree.
+/// A node's score for a key, for rendezvous hashing. The function must never change: nodes with different Fizz releases
+/// must agree.
 #[must_use]
 pub fn score(key: &str, node: NodeId) -> u64 {
     let hash = Sha256::new().chain_update(node.0.to_be_bytes()).chain_update(key).finalize();

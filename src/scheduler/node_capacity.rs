@@ -1,4 +1,8 @@
-//! The remaining capacity of a node while a group is being placed.
+//! The remaining capacity of a node while a group of services is being placed. A group is one service, or several that
+//! must share a node.
+//!
+//! A *slot* is the number of a replica, as in `web-1`. A *holder* is an existing container of a slot. A *claim* is the
+//! resources that one container needs.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +29,7 @@ pub(super) struct PlacementContext<'a> {
     has_reservations: bool,
     /// What the group's own containers use already, by node.
     group_usage: Vec<&'a BTreeMap<NodeId, ServiceUsage>>,
-    /// The devices and generic resources that count, for each service that has such.
+    /// The devices and `generic_resources` that placement considers, for each service that asks for any.
     counted_devices: BTreeMap<&'a ServiceKey, DeviceClaim>,
 }
 
@@ -81,8 +85,8 @@ impl<'a> PlacementContext<'a> {
         Self { counted_devices: context.count_devices(), ..context }
     }
 
-    /// The part of each service's claim to devices that counts. Nodes that are away are considered, too, so that a
-    /// service waits for the node with its devices.
+    /// The part of each service's claim to devices that counts. Unreachable and dead nodes are considered, too, so that
+    /// a service waits for the node with its devices.
     fn count_devices(&self) -> BTreeMap<&'a ServiceKey, DeviceClaim> {
         let claims = self
             .requests
@@ -178,7 +182,7 @@ impl<'a> PlacementContext<'a> {
         self.missing_image(request, index).is_none() && self.missing_data(request, index).is_none()
     }
 
-    /// A service's local image, if only other nodes have it.
+    /// A service's locally built image, if only other nodes have it.
     pub(super) fn missing_image(
         &self,
         request: &PlacementRequest<'a>,
@@ -187,7 +191,8 @@ impl<'a> PlacementContext<'a> {
         self.missing_resource(request.rules.image()?, index, |_| true)
     }
 
-    /// A service's volume or data path, if only other nodes have it. A global service has its own data on each node.
+    /// A service's volume or bind-mounted host path, if only other nodes have it. A global service has its own data on
+    /// each node.
     pub(super) fn missing_data(
         &self,
         request: &PlacementRequest<'a>,
@@ -520,7 +525,7 @@ fn external_conflicts<'a>(
     let rules = request.rules;
     let conflicts =
         node.into_iter().flat_map(move |node| node.external_conflicts(rules.resource_claim()));
-    conflicts.map(|external_use| Rejection::External(external_use.clone()))
+    conflicts.map(|taken| Rejection::External(taken.clone()))
 }
 
 impl<'a> NodeCapacity<'a> {

@@ -7,8 +7,8 @@ use std::{
 
 use super::{
     devices::NodeDevices,
-    external_uses::ExternalReservation,
     hash::{WEIGHT_MAX, node_seed},
+    taken_ports_and_names::ExternalReservation,
     usage::ResourceClaim,
 };
 use crate::model::NodeId;
@@ -34,8 +34,9 @@ pub struct NodeInfo {
     pub runtime: RuntimeAvailability,
     /// Whether its containers stay and new ones are accepted.
     pub schedulability: Schedulability,
-    /// The node's local resources: volumes, paths with data, and images; also the host ports and container names that
-    /// programs other than Fizz use there ([`ExternalReservation`]), and its devices ([`NodeDevices`]).
+    /// What the node advertises about its machine, as strings: its volumes, host paths with data, and locally built
+    /// images; also the host ports and container names that programs other than Fizz use there
+    /// ([`ExternalReservation`]), and its devices ([`NodeDevices`]).
     pub local_resources: BTreeSet<String>,
 }
 
@@ -123,13 +124,13 @@ pub struct NodeTable {
 #[derive(Clone, Debug)]
 pub(super) struct NodeEntry {
     pub(super) node_info: NodeInfo,
-    /// The node's seed for scores.
+    /// The node's seed for the scores of rendezvous hashing.
     pub(super) seed: u64,
-    /// The node's weight for scores and shares.
+    /// The node's weight, from its CPUs. It gets replicas in proportion to this.
     pub(super) weight: u64,
     /// The architecture as Docker names it: `amd64`.
     pub(super) architecture: String,
-    external_uses: Vec<ExternalReservation>,
+    taken_ports_and_names: Vec<ExternalReservation>,
     pub(super) devices: NodeDevices,
 }
 
@@ -215,7 +216,7 @@ impl NodeEntry {
                 cpus => cpus.min(WEIGHT_MAX),
             },
             architecture: architecture(&node_info.architecture),
-            external_uses: node_info
+            taken_ports_and_names: node_info
                 .local_resources
                 .iter()
                 .filter_map(|resource| ExternalReservation::parse(resource))
@@ -230,7 +231,7 @@ impl NodeEntry {
         &'a self,
         resource_claim: &'a ResourceClaim,
     ) -> impl Iterator<Item = &'a ExternalReservation> {
-        self.external_uses.iter().filter(|external_use| external_use.conflicts_with(resource_claim))
+        self.taken_ports_and_names.iter().filter(|taken| taken.conflicts_with(resource_claim))
     }
 }
 

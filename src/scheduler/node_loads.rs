@@ -1,10 +1,10 @@
 //! The number of a service's containers on each node and for each label value, and the share of each node.
 //!
 //! A node's share is the load bound of consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam:
-//! "Consistent hashing with bounded loads", 2018) with no slack: with the `k`th replica no node has more than `k *
-//! weight / sum of weights`, rounded up. So three equal nodes get 2, 1 and 1 of four replicas. Over the values of a
-//! spread label, replicas are spread evenly, regardless of the weights of the nodes with each value, as Docker does it.
-//! The nodes with one value then share its replicas by weight.
+//! "Consistent hashing with bounded loads", 2018) with no slack: with the `k`th replica no node has more than
+//! `k * weight / sum of weights`, rounded up. So three equal nodes get 2, 1 and 1 of four replicas. Over the values of
+//! a spread label (`deploy.placement.preferences`), replicas are spread evenly, regardless of the weights of the nodes
+//! with each value, as Docker does it. The nodes with one value then share its replicas by weight.
 
 use std::{cmp::Ordering, collections::BTreeMap};
 
@@ -16,12 +16,12 @@ pub(super) struct NodeLoads {
     pub(super) nodes: Vec<NodeLoad>,
     /// The positions in `nodes` of those that can take one more container.
     pub(super) available: Vec<usize>,
-    /// For each spread label, the number of containers in each group of nodes. A group has the nodes with equal values
-    /// of this label and of all labels before it.
+    /// For each spread label (a *level*), the number of containers in each group of nodes. A group has the nodes with
+    /// equal values of this label and of all labels before it.
     levels: Vec<Vec<u64>>,
-    /// The groups of the last level, or one group of all nodes without spread labels.
+    /// The groups of the last spread label, or one group of all nodes without spread labels.
     pools: Vec<Pool>,
-    /// Whether another service would have to leave any of the nodes.
+    /// Whether another service would have to leave any of the nodes, because of its anti-affinity for this one.
     any_would_evict: bool,
 }
 
@@ -107,8 +107,9 @@ impl NodeLoads {
         loads
     }
 
-    /// The position of the node with the highest score for a slot, among the nodes with the lowest load. Spread labels
-    /// are compared first, and nodes that no other service has to leave are preferred.
+    /// The position of the node with the highest rendezvous-hash score for a slot (replica number), among the nodes
+    /// with the lowest load. Spread labels are compared first, and nodes that no other service has to leave are
+    /// preferred.
     pub(super) fn best_node(&self, slot_seed: u64) -> Option<usize> {
         let mut nodes = self.available.clone();
         if self.any_would_evict && nodes.iter().any(|node| !self.nodes[*node].would_evict) {
@@ -136,8 +137,9 @@ impl NodeLoads {
         best.map(|(.., position)| position)
     }
 
-    /// The position of the node with the highest score for a slot, among the nodes below their quota. Nodes that no
-    /// other service has to leave are preferred.
+    /// The position of the node with the highest score for a slot, among the nodes below their quota: the number of
+    /// replicas that each would get if all were placed from scratch. Nodes that no other service has to leave are
+    /// preferred.
     pub(super) fn best_node_below_quota(&self, slot_seed: u64, quotas: &[u64]) -> Option<usize> {
         let is_below_quota = |position: &usize| self.nodes[*position].count < quotas[*position];
         let mut nodes: Vec<usize> = self.available.iter().copied().filter(is_below_quota).collect();

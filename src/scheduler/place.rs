@@ -1,4 +1,7 @@
 //! Places a group of services, and explains placements.
+//!
+//! A *slot* is the number of a replica, as in `web-1`. A *holder* is an existing container of a slot. Services are
+//! *colocated* if they must share a node.
 
 use std::sync::Arc;
 
@@ -39,7 +42,7 @@ pub struct NodeExplanation {
     /// The service's slots on the node.
     pub slots: Vec<(Slot, PlacementReason)>,
     /// The reasons against one more container on the node. If this is empty and the node has no slots, the node is
-    /// suitable, but others have higher scores.
+    /// suitable, but others have higher rendezvous-hash scores.
     pub rejections: Vec<Rejection>,
 }
 

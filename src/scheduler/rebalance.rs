@@ -1,4 +1,5 @@
-//! Rebalancing: moves running replicas so that every node gets its share.
+//! Rebalancing: moves running replicas so that every node gets its *share*, a number of replicas in proportion to its
+//! CPUs.
 //!
 //! A new node does not cause moves by itself. Moves are computed only on a user's request, and as few as possible. They
 //! are computed in two stages:
@@ -24,12 +25,12 @@ use super::{
 };
 use crate::model::{NodeId, ServiceKey, Slot, WallTime};
 
-/// The move of a slot from one node to another.
+/// The move of a replica from one node to another.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Move {
-    /// The slot's service.
+    /// The replica's service.
     pub service: ServiceKey,
-    /// The replica's number, as in `web-1`.
+    /// The slot: the replica's number, as in `web-1`.
     pub slot: Slot,
     /// The current node.
     pub from: NodeId,
@@ -68,13 +69,14 @@ struct Rebalancer<'a> {
     moves: Vec<Move>,
 }
 
-/// A placement group with its movable replicas.
+/// Services that are placed together, with their movable replicas.
 struct BalancedGroup<'a> {
     requests: Vec<PlacementRequest<'a>>,
     colocated: bool,
     /// For each service, the nodes that users chose for its slots, including the moves so far.
     requested_nodes: Vec<BTreeMap<Slot, NodeId>>,
-    /// The slots that may move: each slot by itself, or all slots of a colocated group together.
+    /// The slots that may move: each slot by itself, or all slots together if the services are colocated (must share a
+    /// node).
     movable: Vec<MovableGroup>,
     /// The loads of a replicated service.
     loads: Option<NodeLoads>,

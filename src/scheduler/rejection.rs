@@ -4,9 +4,9 @@ use std::fmt;
 
 use super::{
     devices::Shortage,
-    external_uses::ExternalReservation,
     local_resources,
     node_info::{RuntimeAvailability, Schedulability},
+    taken_ports_and_names::ExternalReservation,
 };
 use crate::model::{ContainerName, ServiceKey, ServiceName, Slot, spec::Constraint};
 
@@ -47,7 +47,7 @@ pub enum Rejection {
     },
     /// Only other nodes have a volume, data or the image that the service needs.
     MissingResource {
-        /// The local resource, as nodes advertise it.
+        /// The volume's name, the host path, or the image, as nodes advertise it.
         resource: String,
         /// The names of the nodes that have it, and whether these accept containers.
         nodes: Vec<(String, Schedulability)>,
@@ -75,7 +75,7 @@ pub enum Rejection {
         /// The node's total, in bytes.
         total_bytes: u64,
     },
-    /// Too few devices or generic resources are free.
+    /// Too few devices or `generic_resources` are free.
     Devices(Shortage),
     /// Another container uses the service's host port.
     Port {
@@ -83,7 +83,7 @@ pub enum Rejection {
         port: u16,
         /// The service of the container that uses it.
         owner: ServiceKey,
-        /// The slot of the container that uses it.
+        /// The slot (replica number) of the container that uses it.
         slot: Slot,
     },
     /// A container of another service has the service's `container_name`.
@@ -211,7 +211,7 @@ impl fmt::Display for Rejection {
                     owner.project, owner.service
                 )
             }
-            Self::External(external_use) => write!(f, "{external_use}"),
+            Self::External(taken) => write!(f, "{taken}"),
             Self::Affinity(service) => {
                 write!(f, "{service}, to which it is to be near, is not there")
             }

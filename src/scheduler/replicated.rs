@@ -1,7 +1,9 @@
-//! Spreads a replicated service over the nodes. Placed slots stay. The others go to the nodes with the highest scores
-//! that are below their quota.
+//! Spreads a replicated service over the nodes. Replicas that have a node stay there. The others go to the nodes with
+//! the highest rendezvous-hash scores that are below their *quota*, the number of replicas that they would get if all
+//! were placed from scratch.
 //!
-//! `node_loads` counts the containers of each node and chooses the node of the next slot.
+//! A *slot* is the number of a replica, as in `web-1`. A *holder* is an existing container of a slot. `node_loads`
+//! counts the containers of each node and chooses the node of the next slot.
 
 use super::{
     hash::{service_seed, slot_seed},
@@ -181,7 +183,7 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
         if !self.is_unplaced(holders[0].slot) {
             return;
         }
-        let stranded = holders.iter().find_map(|holder| {
+        let kept = holders.iter().find_map(|holder| {
             let index = self.context.node_table.index(holder.node)?;
             let is_draining = self.context.node_table.entries()[index].node_info.schedulability
                 == Schedulability::Draining;
@@ -190,7 +192,7 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
                 && self.fits(index, Some(holder));
             may_stay.then_some((holder.slot, index))
         });
-        if let Some((slot, index)) = stranded {
+        if let Some((slot, index)) = kept {
             self.assign(slot, index, PlacementReason::Stranded);
         }
     }
@@ -205,7 +207,7 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
     }
 
     /// The quota of each eligible node: the number of containers that it would get if all slots were placed from
-    /// scratch. It does not depend on the slots that are placed already, so that all members place the remaining slots
+    /// scratch. It does not depend on the slots that are placed already, so that all nodes place the remaining slots
     /// alike.
     fn quotas(&self) -> Vec<u64> {
         let eligible: Vec<usize> =

@@ -1,4 +1,6 @@
 //! The scheduler's requests and results.
+//!
+//! A *slot* is the number of a replica, as in `web-1`.
 
 use std::{cmp::Reverse, collections::BTreeMap, fmt, sync::Arc};
 
@@ -8,17 +10,17 @@ use crate::model::{ContainerId, NodeId, ServiceKey, ServiceName, Slot, WallTime}
 /// The highest [`SlotHolder::rank`] of a container that does not run.
 pub const RANK_STOPPED_MAX: u8 = 5;
 
-/// A container that holds a slot now.
+/// An existing container of a slot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlotHolder {
     /// The slot that it holds.
     pub slot: Slot,
     /// The node that runs it.
     pub node: NodeId,
-    /// How far the container has come. Of several containers in one slot, the one with the highest rank stays.
-    /// 0: it has not been started yet, so that moving it costs nothing.
+    /// The container's state as a number, from not created to healthy. Of several containers in one slot, the one with
+    /// the highest rank stays. 0: it has not been started yet, so that moving it costs nothing.
     pub rank: u8,
-    /// Whether it was created from the current template.
+    /// Whether it was created from the current version of its service.
     pub is_current: bool,
     /// When it was created. Of several containers with the same rank, the newest stays: while a node was unreachable,
     /// the other nodes replaced its containers, and its reports may be outdated when it returns. With a local volume
@@ -47,11 +49,11 @@ pub struct PlacementRequest<'a> {
     /// The number of containers.
     pub count: Count,
     /// The slots, in order, if they are not simply numbered from 1: the pending slots of a job, or the runs of a
-    /// scheduled service. Ignored for [`Count::OnePerNode`].
+    /// service with a cron schedule. Ignored for [`Count::OnePerNode`].
     pub slots_to_place: Option<&'a [Slot]>,
     /// The containers that hold the service's slots now, in any order.
     pub holders: &'a [SlotHolder],
-    /// The nodes that users requested for slots.
+    /// The nodes on which slots are to be placed if possible: after a rebalance, or for new local data.
     pub requested_nodes: &'a BTreeMap<Slot, NodeId>,
 }
 
@@ -155,7 +157,7 @@ pub enum PlacementReason {
     Kept,
     /// A user requested this node.
     Requested,
-    /// The node has the highest score of all eligible ones.
+    /// The node has the highest rendezvous-hash score of all eligible ones.
     Chosen,
     /// The node is draining, but no other node can take the slot.
     Stranded,

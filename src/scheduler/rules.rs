@@ -1,4 +1,4 @@
-//! The placement rules of one service, computed once from its definition.
+//! The placement rules of one service, computed once from its Compose definition.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -61,7 +61,7 @@ pub(super) struct Platform {
     text: String,
 }
 
-/// The relations between the services of a project that their placement rules depend on.
+/// What a service's placement rules need to know about the other services of its project.
 #[derive(Clone, Debug, Default)]
 pub struct ServiceRelations {
     /// For each service, the services with an anti-affinity for it.
@@ -176,7 +176,7 @@ impl PlacementRules {
         &self.resource_claim
     }
 
-    /// The service's behaviour during a network partition, if the Compose file sets it.
+    /// The service's behaviour during a network partition (`x-fizz.partition`), if the Compose file sets it.
     #[must_use]
     pub fn partition(&self) -> Option<PartitionMode> {
         self.partition

@@ -28,7 +28,7 @@ pub struct ResourceClaim {
     pub ports: Vec<HostPort>,
     /// The container name that the service sets (`container_name`).
     pub name: Option<ContainerName>,
-    /// Devices and generic resources.
+    /// Devices such as GPUs, and Compose's `generic_resources`.
     pub devices: DeviceClaim,
 }
 
@@ -80,11 +80,11 @@ impl ResourceClaim {
 pub struct PlacedContainer<'a> {
     /// The container's service.
     pub service: &'a ServiceKey,
-    /// The container's slot.
+    /// The container's slot: its replica number.
     pub slot: Slot,
     /// When the container was created. Of two containers with the same host port, the older keeps the port.
     pub created: WallTime,
-    /// The resources that its template asks for.
+    /// The resources that its service asks for.
     pub resource_claim: &'a ResourceClaim,
 }
 
@@ -215,7 +215,7 @@ impl Usage {
         self.services.get(service)
     }
 
-    /// The oldest considered container that uses a port of a node, at an address that overlaps.
+    /// The oldest container that `is_considered` selects and that uses a port of a node, at an address that overlaps.
     pub(super) fn owner(
         &self,
         node: NodeId,
@@ -229,7 +229,7 @@ impl Usage {
             .find(|owner| addresses_overlap(owner.address, port.address) && is_considered(owner))
     }
 
-    /// The oldest considered container that has a name on a node.
+    /// The oldest container that `is_considered` selects and that has a name on a node.
     pub(super) fn owner_of_name(
         &self,
         node: NodeId,

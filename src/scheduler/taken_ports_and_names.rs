@@ -1,8 +1,8 @@
 //! Container names and host ports of a node that programs other than Fizz use.
 //!
-//! A node publishes them among its local resources ([`NodeInfo::local_resources`](super::NodeInfo::local_resources)),
-//! as strings that begin with `taken/`. No volume, path or image has this prefix. Members of an earlier version ignore
-//! these strings.
+//! A node advertises them in the same set of strings as its volumes, host paths and images
+//! ([`NodeInfo::local_resources`](super::NodeInfo::local_resources)), as strings that begin with `taken/`. No volume,
+//! path or image has this prefix. Nodes with an earlier Fizz release ignore these strings.
 
 use std::fmt;
 
@@ -30,7 +30,7 @@ pub enum ExternalReservation {
 }
 
 impl ExternalReservation {
-    /// The string that a node publishes for it.
+    /// The string that a node advertises for it.
     #[must_use]
     pub fn to_text(&self) -> String {
         match self {
@@ -42,7 +42,7 @@ impl ExternalReservation {
         }
     }
 
-    /// Parses a published string. `None` if it describes another local resource.
+    /// Parses an advertised string. `None` if it describes something else, such as a volume.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (kind, rest) = text.strip_prefix(PREFIX)?.split_once('/')?;
