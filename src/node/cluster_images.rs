@@ -1,4 +1,8 @@
-//! The rules for images of the cluster: which of them are needed, and which nodes keep copies.
+//! *Images of the cluster* are images that the nodes store themselves, without a registry. This module decides which of
+//! them are needed, and which nodes keep copies.
+//!
+//! A *template* is one version of a service's definition and image, like a pod template. Its *pin* is the id or digest
+//! of the exact image.
 
 use std::collections::BTreeSet;
 
@@ -9,14 +13,15 @@ use crate::{
     state::{ClusterState, EncodingVersion, Feature, Template},
 };
 
-/// Releases that do not read the sixth encoding version would run any image of the service's name.
+/// Fizz releases that do not read version 6 of the replicated state's encoding would run any image of the service's
+/// name.
 pub const CLUSTER_IMAGES: Feature = Feature {
     name: "images of the cluster",
     encoding_version: EncodingVersion(6),
     first_release: "0.2",
 };
 
-/// Errors for requested images of the cluster that are malformed, or that members would misread.
+/// Errors for requested images of the cluster that are malformed, or that nodes with an older release would misread.
 pub(super) fn cluster_image_errors(store: &Store, request: &DeployRequest) -> Vec<FieldError> {
     let claimed = request.images.iter().filter(|(_, pin)| ClusterImage::is_claimed_by(pin));
     let errors = claimed.filter_map(|(service, pin)| {

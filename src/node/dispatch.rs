@@ -84,8 +84,8 @@ impl Node {
         }
     }
 
-    /// Accepts the key of a lock, from another member or from users' shares, and starts the containers that have waited
-    /// for it.
+    /// Accepts the key that `fizz secret lock` has locked the secrets with, from another node or from users' Shamir
+    /// shares, and starts the containers that have waited for it.
     pub(super) fn accept_lock_key(&mut self, lock: LockId, key: Key) -> Result<Response, Refusal> {
         let Some(cluster_keys) = self.store.cluster.keys() else { return Ok(Response::Done) };
         let result = self.store.secrets_lock.accept_key(lock, key, cluster_keys, &self.store.state);
@@ -96,7 +96,7 @@ impl Node {
         Ok(Response::Done)
     }
 
-    /// Leaves the cluster at the end of this step. Another member has recorded the departure already.
+    /// Leaves the cluster once this event is handled. Another node has recorded the departure already.
     fn leave(&mut self) -> Result<Response, Refusal> {
         if !self.store.cluster.is_joined() {
             let reason = "this node is in no cluster: there is nothing to leave";

@@ -1,4 +1,7 @@
 //! Effects: the actions that a node asks the daemon to carry out.
+//!
+//! The [`Node`](super::Node) only decides. The daemon around it does all input and output. A *member* is a node of the
+//! cluster.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -24,15 +27,16 @@ use crate::{
 /// container: each is answered by one [`super::Event::OperationFinished`], and a container has at most one in progress.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// Commit these updates of the state to disk, all or none. The daemon carries out the other effects of a step only
-    /// after that, so that nothing becomes visible that a crash could undo. The exception is a [`Send`](Self::Send)
-    /// without `once_durable`.
+    /// Commit these updates of the replicated state to disk, all or none. The daemon carries out the other effects of
+    /// the same event only after that, so that nothing becomes visible that a crash could undo. The exception is a
+    /// [`Send`](Self::Send) without `once_durable`.
     Persist(Vec<StateUpdate>),
     /// Answer a request.
     Reply(RequestId, Result<Response, Refusal>),
     /// Publish an event to the API's clients.
     Notify(ApiEvent),
-    /// Create and start a container, with its networks, volumes, image and files, and run its hooks.
+    /// Create and start a container, with its networks, volumes, image and files (configs and secrets), and run its
+    /// `post_start` hooks.
     Launch(Box<Launch>),
     /// Start an existing container, after an update of its files, and run its hooks.
     Start(Box<Launch>),
@@ -102,37 +106,39 @@ pub enum Effect {
     },
     /// Inspect a container in the runtime. Answered by [`super::Event::ContainerObserved`].
     Inspect(ContainerId, RuntimeId),
-    /// Send a sealed datagram to a member.
+    /// Send an encrypted datagram to a member.
     Send {
         /// The member's address.
         to: SocketAddr,
-        /// The sealed datagram.
+        /// The encrypted datagram.
         datagram: Vec<u8>,
         /// Whether to send the datagram only once all earlier writes of this node are durable.
         once_durable: bool,
     },
-    /// Fetch the writes that this node lacks over a stream. Answered by any number of [`super::Event::Fetched`], and
-    /// then one [`super::Event::FetchEnded`].
+    /// Fetch the writes that this node lacks from a member, over a stream instead of datagrams. Answered by any number
+    /// of [`super::Event::Fetched`], and then one [`super::Event::FetchEnded`].
     Fetch(Fetch),
-    /// Unwrap a key of the cluster and store it on disk. Answered by [`super::Event::KeyUnwrapped`].
+    /// Unwrap (decrypt) this epoch (generation) of the cluster's key, and store it on disk. Answered by
+    /// [`super::Event::KeyUnwrapped`].
     UnwrapKey(Epoch, Arc<SealedSecret>),
-    /// Wrap a key of the cluster for a member that lacks it, with this age recipient. The result is stored by
-    /// [`super::Request::PutSecret`].
+    /// Wrap (encrypt) a key of the cluster for a member that lacks it, with the member's public key. The result is
+    /// stored by [`super::Request::PutSecret`].
     WrapKey(Epoch, NodeId, String),
     /// Create the next key of the cluster, and pass it to [`super::Request::Rotate`].
     RotateKey,
-    /// Fetch the key of this lock of the cluster's secrets from another member. Answered by [`super::Event::LockKey`].
+    /// Fetch the key of `fizz secret lock`, which nodes keep only in memory, from another member. Answered by
+    /// [`super::Event::LockKey`].
     FetchLockKey(LockId),
-    /// Open the vault of the cluster's secrets with this identity.
+    /// Give the vault, which decrypts the cluster's secrets, its private key.
     OpenVault(OpenVault),
     /// Stop the membership: the node has sent its last datagrams and has left the cluster.
     LeftCluster,
 }
 
-/// The identity that opens the cluster's secrets, and whether it may be stored on disk.
+/// The private key that decrypts the cluster's secrets, and whether it may be stored on disk.
 #[derive(Clone, PartialEq, Eq)]
 pub struct OpenVault {
-    /// The age identity.
+    /// The private key, an identity of age (age-encryption.org).
     pub identity: Zeroizing<String>,
     /// Whether the secrets are locked, so that the identity must not be stored on disk.
     pub is_locked: bool,
@@ -154,7 +160,8 @@ pub struct Fetch {
     pub address: Option<SocketAddr>,
     /// The version vector of this node. The member sends the writes that it does not include.
     pub version_vector: VersionVector,
-    /// Set if this node joins the cluster again, as this writer. The member then admits it first, and sends all writes.
+    /// Set if this node joins the cluster again, with this id for its writes. The member then admits it first, and
+    /// sends all writes.
     pub rejoin_as: Option<WriterId>,
 }
 
@@ -167,9 +174,9 @@ pub struct Launch {
     pub name: ContainerName,
     /// The service's key.
     pub service: ServiceKey,
-    /// The replica's slot.
+    /// The replica's number, as in `web-1`.
     pub slot: Slot,
-    /// The hash of the template that the container is created from.
+    /// The hash of the version of the service's definition that the container is created from.
     pub template_hash: TemplateHash,
     /// Whether this is a container of `fizz run`.
     pub one_off: bool,
@@ -251,7 +258,7 @@ pub enum EventSubject {
     Service(ServiceKey),
     /// A certificate, by its name.
     Certificate(HostName),
-    /// A volume or a data path.
+    /// A volume, or the host path of a bind mount.
     Volume(String),
     /// A container.
     Container {

@@ -1,4 +1,5 @@
-//! The events that a node handles.
+//! The events that a node handles. The daemon reports them, often as the result of an [`Effect`](super::Effect). A
+//! *member* is a node of the cluster.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,7 +26,8 @@ pub enum Event {
     RuntimeFound(Arc<str>),
     /// All containers in the runtime with this node's label, and the health checks that their images define.
     ContainersListed(Vec<ObservedContainer>, BTreeMap<ImageId, HealthSpec>),
-    /// The node's local resources: volumes, images, data paths, and ports and names that other programs use.
+    /// What this machine has: volumes, images, host paths with data, devices, and ports and names that other programs
+    /// use.
     NodeInventory(NodeInventory),
     /// The runtime does not answer, for this reason.
     RuntimeLost(Arc<str>),
@@ -44,19 +46,20 @@ pub enum Event {
     Datagram(SocketAddr, Vec<u8>),
     /// The number of [`super::Effect::Persist`] effects since the start that are durable.
     Persisted(u64),
-    /// Writes that were fetched from a member.
+    /// Writes of the replicated state that were fetched from a member.
     Fetched(NodeId, Vec<Write>),
-    /// A fetch from this member has ended. If it is complete, it has the member's version vector or inventory.
+    /// A fetch from this member has ended. If it is complete, it has the member's version vector, or the list of all
+    /// its writes.
     FetchEnded(NodeId, Option<Fetched>),
-    /// A key of the cluster was unwrapped and is on disk; `None` if it could not be unwrapped.
+    /// An epoch (generation) of the cluster's key was decrypted and is on disk; `None` if it could not be decrypted.
     KeyUnwrapped(Epoch, Option<Key>),
-    /// The key of a lock of the cluster's secrets, from another member.
+    /// The key that `fizz secret lock` has locked the secrets with, from another member.
     LockKey(LockId, Key),
-    /// The state of the network under the mesh has changed.
+    /// The state of the physical network that carries the WireGuard mesh has changed.
     Underlay(Box<Underlay>),
-    /// Probe these members now, for the doctor.
+    /// Probe these members now, for the checks of `fizz doctor`.
     ProbeMembers(Vec<NodeId>),
-    /// A container's ingress health has changed.
+    /// A container has begun or ceased to accept the connections to its published ports.
     IngressHealth(ContainerId, IngressHealth),
     /// A container of this node answers over IPv6 now, or no longer does.
     AnswersOverIpv6(ContainerId, bool),
@@ -65,7 +68,8 @@ pub enum Event {
 }
 
 impl Event {
-    /// Whether handling the event writes to the state, so that it must wait until the node may write.
+    /// Whether handling the event writes to the state, so that it must wait until the node has synced its state after a
+    /// start.
     pub(super) fn leads_to_writes(&self) -> bool {
         match self {
             Self::Requested(..)
@@ -104,7 +108,8 @@ pub enum IngressHealth {
     Silent,
 }
 
-/// This node's current addresses and connectivity in the underlay, the network that carries the mesh.
+/// This node's current addresses and connectivity in the underlay, the physical network that carries the WireGuard
+/// mesh.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Underlay {
     /// The address at which other members reach this node.
@@ -113,9 +118,9 @@ pub struct Underlay {
     pub key: PublicKey,
     /// The endpoints at which the device may be reached, the most likely first.
     pub endpoints: Vec<SocketAddr>,
-    /// The observed endpoints of peers that use other endpoints than they announce, such as those behind a NAT.
+    /// The observed endpoints of peers that use other endpoints than they advertise, such as those behind a NAT.
     pub observed_endpoints: BTreeMap<NodeId, SocketAddr>,
-    /// The living peers from which the device receives nothing.
+    /// The peers that are alive and from which the device receives nothing.
     pub peers_without_direct_path: BTreeSet<NodeId>,
     /// Why the firewall forwards the published ports instead of the eBPF programs, if it does.
     pub ingress_degraded: Option<String>,

@@ -8,7 +8,7 @@ use crate::{
     state::{Change, EncodingVersion, Feature, GrantRecord},
 };
 
-/// The encoding version that introduced grants.
+/// Grants need version 3 of the replicated state's encoding on all nodes.
 const ACCESS_TOKENS: Feature =
     Feature { name: "access tokens", encoding_version: EncodingVersion(3), first_release: "0.2" };
 

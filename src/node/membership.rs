@@ -1,4 +1,7 @@
 //! Requests that change the cluster: the admission and removal of nodes, key rotation, and labels.
+//!
+//! A *member* is a node of the cluster. An *epoch* is a generation of the key that all nodes of the cluster share. It
+//! is stored *wrapped* (encrypted) for each member. A *writer id* identifies a node's writes to the replicated state.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -11,7 +14,7 @@ use crate::{
     },
 };
 
-/// Admits a node. It is a member from this write on.
+/// Accepts a node's request to join. It is a member from this write on.
 pub(super) fn admit(
     store: &mut Store,
     request: AdmitRequest,
@@ -78,7 +81,8 @@ pub(super) fn readmit(
     let mut record = NodeRecord::clone(store.state.admitted_node(node).ok_or_else(not_found)?);
     record.writer = writer;
     if record.is_member() {
-        // As the record says that it is alive again, the cluster returns to an encoding version that it can read.
+        // As the record says that it is alive again, the cluster returns to a version of the state's encoding that it
+        // can read.
         record.state = NodeState::Alive;
     }
     store.write(Change::Node(node, Some(Arc::new(record))), now);

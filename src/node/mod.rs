@@ -1,8 +1,8 @@
 //! A node of the cluster as a sans-I/O state machine: events go in, effects come out.
 //!
 //! [`Node::handle`] is the whole orchestrator. It owns no clock, no socket, no file and no task: the daemon carries out
-//! its effects and reports the results as events. After each event, the node reconciles the desired with the observed
-//! state and starts the health checks that are due.
+//! its *effects* (actions such as starting a container) and reports the results as events. After each event, the node
+//! reconciles the desired with the observed state and starts the health checks that are due.
 
 mod agent;
 mod certificates;
@@ -76,8 +76,8 @@ pub use secrets::{
     wrapping::NAMED_SECRETS,
 };
 pub use upgrade::{
+    order::{UpgradeBlocker, UpgradeReadiness, UpgradeStep},
     requests::planned_upgrade,
-    turns::{UpgradeBlocker, UpgradeReadiness, UpgradeStep},
 };
 pub use view::{CheckResult, ClusterView, LastContact, MemberStatus, Traffic, View};
 pub use volumes::backups::{BackupSource, ConfiguredBackup};
@@ -99,22 +99,22 @@ use host::overlay::AddressAllocator;
 use store::Store;
 use volumes::VolumeController;
 
-/// A member of the cluster. It only dispatches events to its controllers, which own their fields and get the store as
-/// an argument.
+/// A node. It only dispatches events to its controllers, which own their fields and get the store (the replicated state
+/// and its indexes) as an argument.
 #[derive(Debug)]
 pub struct Node {
     store: Store,
     agent: Agent,
     volumes: VolumeController,
     gc: GarbageCollector,
-    /// Whether the node leaves its cluster at the end of this step.
+    /// Whether the node leaves its cluster at the end of this *step*, the handling of one event.
     is_leaving: bool,
 }
 
 impl Node {
     /// A node that starts with the state from its disk. `initial_record` is its own record as measured now, `seed` the
-    /// seed of its random choices. A deployment that this version cannot read is reported as stuck, and its containers
-    /// stay as they are.
+    /// seed of its random choices. A deployment that this Fizz release cannot read is reported as stuck (in need of a
+    /// user's help), and its containers stay as they are.
     #[must_use]
     pub fn new(me: NodeId, initial_record: NodeRecord, state: ClusterState, seed: u64) -> Self {
         let store = Store::new(me, initial_record, state, seed);
@@ -137,12 +137,12 @@ impl Node {
 
     /// Handles one event, and returns what the daemon is to do.
     pub fn handle(&mut self, event: Event, now: Now) -> Vec<Effect> {
-        // After a start, a member defers writes until it has synced with its peers.
+        // After a start, a node in a cluster defers writes until it has synced with its peers.
         if event.leads_to_writes() && !self.store.cluster.may_write() {
             self.store.outbox.extend(self.store.cluster.defer(event));
             return self.take_effects(now);
         }
-        let is_due = self.local_wake().is_some_and(|moment| moment <= now.moment);
+        let is_due = self.local_wake().is_some_and(|wake| wake <= now.moment);
         let mut needs_reconcile = self.apply_event(event, now) | is_due;
         let deferred = self.store.cluster.take_deferred_events();
         if !deferred.is_empty() {
@@ -263,7 +263,8 @@ impl Node {
         &self.store.state
     }
 
-    /// The placements of a project from this node's last reconcile pass. The simulator checks that all nodes agree.
+    /// The placements (the node of each replica) of a project from this node's last reconcile pass. The simulation
+    /// tests check that all nodes agree.
     #[must_use]
     pub fn placements(&self, project: &ProjectName) -> Option<&Placements> {
         self.store.projects.placements(project)

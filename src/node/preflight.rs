@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::Refusal;
 
-/// The reason why a part of a model cannot run in the cluster's current state.
+/// The reason why a part of a Compose model cannot run in the cluster's current state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FieldError {
     /// The path of the value in the model: `services`, `web`, `ports`.

@@ -15,7 +15,7 @@ pub enum Refusal {
         /// The name in the request.
         name: String,
     },
-    /// The model is invalid. Each line is one problem.
+    /// The Compose model is invalid. Each line is one problem.
     #[error("the model has {} problem(s)", .0.len())]
     Invalid(Vec<String>),
     /// The deployment has changed since the request was planned.

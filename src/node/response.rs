@@ -18,7 +18,7 @@ pub enum Response {
     Done,
     /// The plan of a deployment, which was applied unless it was a dry run.
     Planned(Box<DeploymentPlan>),
-    /// A one-off container was recorded.
+    /// The record of a container of `fizz run` was written.
     Recorded(ContainerId),
     /// The explanation of a service's placement.
     Explained(Box<PlacementExplanation>),
@@ -26,20 +26,20 @@ pub enum Response {
     Moves(Vec<Move>),
     /// The plans of the deployments that a secret's new value requires, by project.
     SecretRotated(Vec<(ProjectName, DeploymentPlan)>),
-    /// The cluster's secrets have this new lock, or their lock was removed.
+    /// The cluster's secrets have this new lock (`fizz secret lock`), or their lock was removed.
     SecretsLocked(LockId),
 }
 
 /// The explanation of a service's placement.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PlacementExplanation {
-    /// The slots with their nodes, and the reason for each.
+    /// The slots (replica numbers) with their nodes, and the reason for each.
     pub assignments: Vec<(Slot, NodeId, String)>,
     /// The slots that no node can run, and the reasons.
     pub unplaced: Vec<(Slot, String)>,
     /// The reasons against each node; empty if it is suitable.
     pub nodes: Vec<(NodeId, Vec<String>)>,
-    /// The services that it is colocated with.
+    /// The services that it must share a node with.
     pub colocated_with: Vec<ServiceName>,
 }
 
@@ -56,9 +56,9 @@ pub struct DeploymentPlan {
     pub networks: Vec<String>,
     /// The keys of the volumes that are created.
     pub volumes: Vec<String>,
-    /// The services that are not in the model, but are kept.
+    /// The services that are not in the Compose files, but are kept.
     pub orphans: Vec<ServiceName>,
-    /// Whether its networks span the nodes.
+    /// Whether it has overlay networks, which span the nodes.
     pub overlay: bool,
     /// The services that can run only on one node.
     pub required_nodes: Vec<RequiredNode>,

@@ -1,4 +1,5 @@
-//! An immutable snapshot of a node for readers. The daemon takes a new one after each change.
+//! An immutable snapshot of a node for readers such as the API. The daemon takes a new one after each change. A
+//! *member* is a node of the cluster.
 
 use std::{
     borrow::Cow,
@@ -26,11 +27,11 @@ pub struct View {
     pub me: NodeId,
     /// The replicated state, as this node knows it.
     pub state: Arc<ClusterState>,
-    /// The decoded specs of the deployments.
+    /// The decoded Compose definitions (specs) of the deployments.
     pub projects: BTreeMap<ProjectName, Arc<ProjectSpec>>,
     /// The specs of earlier versions of services with HTTP routes, as containers of these versions may still run.
     pub template_specs: TemplateSpecs,
-    /// The current activity of each container that has one.
+    /// What is being done with each container, if anything: pulling, starting, waiting.
     pub activities: BTreeMap<ContainerId, Activity>,
     /// The last health checks of each container, the newest last.
     pub checks: BTreeMap<ContainerId, Vec<CheckResult>>,
@@ -40,13 +41,13 @@ pub struct View {
     pub ready: BTreeSet<ServiceKey>,
     /// The status of the container runtime.
     pub runtime: RuntimeStatus,
-    /// The address ranges of the overlay, if this node is in the mesh.
+    /// The address ranges of the containers' overlay network, if this node is in the WireGuard mesh.
     pub address_plan: Option<AddressPlan>,
     /// This node's view of the cluster, if it is in one.
     pub cluster: Option<ClusterView>,
-    /// The keys of the locks on the cluster's secrets that this node has.
+    /// The keys of `fizz secret lock` that this node has in memory.
     pub lock_keys: LockKeys,
-    /// What the daemon is to do with local data now.
+    /// The copies and renames of volumes that the daemon is to make now.
     pub volume_tasks: Vec<VolumeTask>,
 }
 
@@ -57,7 +58,7 @@ impl View {
         self.state.node_name(id)
     }
 
-    /// Removes the wrapping with the cluster's keys from a sealed secret, so that the vault can open it.
+    /// Decrypts the outer layer of a secret, which uses the cluster's keys. The daemon's vault decrypts the inner one.
     pub fn unwrap_secret<'a>(
         &self,
         sealed: &'a SealedSecret,
@@ -128,7 +129,8 @@ pub struct ClusterView {
     pub keys: Keyring,
     /// Whether this node has synchronized its state with the other members, so that it may write.
     pub ready: bool,
-    /// This node's local health score (Lifeguard): 0 is healthy, 8 is the worst.
+    /// This node's local health score, from the Lifeguard extension of the SWIM failure detector: 0 is healthy, 8 is
+    /// the worst.
     pub local_health_score: u64,
     /// The difference between this node's clock and those of the others, in milliseconds. Positive if it is ahead.
     pub clock_error_ms: Option<i64>,
@@ -140,7 +142,8 @@ pub struct ClusterView {
     pub endpoints: BTreeMap<NodeId, SocketAddr>,
     /// What this node has received from each member.
     pub contacts: BTreeMap<NodeId, LastContact>,
-    /// For each member, the newest cluster key that both it and this node are known to have.
+    /// For each member, the newest epoch (generation) of the cluster's key that both it and this node are known to
+    /// have.
     pub epochs: BTreeMap<NodeId, Epoch>,
 }
 

@@ -1,4 +1,8 @@
-//! Gives this node's containers their overlay addresses and published ports (see [`crate::node::host::overlay`]).
+//! Gives this node's containers their addresses in the overlay network, and their published ports (see
+//! [`crate::node::host::overlay`]).
+//!
+//! Each node *claims* (reserves) *blocks*, subnets of the overlay network, by naming them in its record in the
+//! replicated state. The overlay network runs over the *mesh* of WireGuard tunnels between the nodes.
 
 use std::{collections::BTreeSet, net::Ipv4Addr, ops::Range, sync::Arc};
 
@@ -42,7 +46,8 @@ impl Agent {
     }
 
     /// Allocates the IPv6 address of a container that answers over IPv6, or frees it if the container no longer does.
-    /// If this node may not write now, the daemon reports it again later.
+    /// If this node may not write yet, as it has not synced its state since its start, the daemon reports it again
+    /// later.
     pub(in crate::node) fn ipv6_support_changed(
         &self,
         store: &mut Store,
@@ -261,7 +266,7 @@ fn set_ipv6_allocation(
     }
 }
 
-/// Updates this node's record after a change of the network under the mesh.
+/// Updates this node's record after a change of the underlay, the physical network that carries the mesh.
 pub(in crate::node) fn underlay_changed(store: &mut Store, underlay: Underlay) {
     store.host.initial_record.address = underlay.address;
     if let Some(allocator) = &mut store.host.address_allocator {
@@ -324,7 +329,7 @@ fn free_address(store: &mut Store, address: Ipv4Addr, id: ContainerId, now: Now)
     set_ipv6_allocation(store, address, id, false, now);
 }
 
-/// Frees the addresses of a removed member's containers.
+/// Frees the addresses of a removed node's containers.
 pub(super) fn release_addresses_of(store: &mut Store, containers: &[ContainerId], now: Now) {
     let allocations = store
         .state
@@ -343,8 +348,8 @@ fn networks_of(project: &ProjectSpec, spec: &ContainerSpec) -> Vec<String> {
     networks.map(|network| network.name.clone()).collect()
 }
 
-/// The published ports of a container. From a range, each replica gets the port of its slot. `free_ports` are the ports
-/// to choose from if the service chooses none.
+/// The published ports of a container. From a range, each replica gets the port of its slot (replica number).
+/// `free_ports` are the ports to choose from if the service chooses none.
 fn published_ports(
     spec: &ContainerSpec,
     slot: Slot,

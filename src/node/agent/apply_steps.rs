@@ -1,4 +1,8 @@
-//! Applies the steps of `reconcile`: writes records and emits effects for the daemon.
+//! Applies the steps (actions on containers) that `reconcile` has planned. A step writes records to the replicated
+//! state, and returns *effects*: the calls to the runtime that the daemon is to make.
+//!
+//! A *slot* is the number of a replica, as in `web-1`. A *template* is one version of a service's definition and image,
+//! like a pod template.
 
 use std::sync::Arc;
 
@@ -75,8 +79,8 @@ impl Agent {
         now: Now,
     ) {
         let Some(record) = store.state.container(id) else { return };
-        // A singleton is only created now and starts with a later step, which checks again that it may run: the pull of
-        // its image can take long.
+        // A singleton, which must never run twice, is only created now and starts with a later step, which checks again
+        // that it may run: the pull of its image can take long.
         let start =
             start && !(record.one_off.is_none() && store.projects.is_singleton(&record.service));
         let has_ended = record.state.has_ended();
@@ -125,9 +129,9 @@ impl Agent {
     }
 }
 
-/// Withdraws a container: records that it is about to stop while its service should run. Otherwise other nodes would
-/// count it as serving, and might stop their replicas, too. A withdrawn container starts again if the service still
-/// needs it.
+/// Records that a container is *withdrawn*: it is about to stop while its service should run. Otherwise other nodes
+/// would count it as serving, and might stop their replicas, too. A withdrawn container starts again if the service
+/// still needs it.
 fn mark_stopping(store: &mut Store, key: &ServiceKey, container: ContainerId, now: Now) {
     let intent = store.state.services().get(key).map(|service| service.intent);
     // The record of a container that has failed its liveness checks says already that it has ended.
@@ -155,7 +159,7 @@ pub(super) fn new_container_record(
     }
 }
 
-/// Records that a container has carried out all start requests, and with `restarts` all restart requests, too.
+/// Records that a container has carried out all start requests of users, and with `restarts` all restart requests, too.
 pub(super) fn mark_starts_applied(store: &mut Store, id: ContainerId, restarts: bool, now: Now) {
     let Some(record) = store.state.container(id) else { return };
     let Some(service) = store.state.services().get(&record.service).cloned() else { return };

@@ -1,5 +1,5 @@
-//! Reconcile batches: the services of a project that are reconciled in one step, and the plan for them. A small project
-//! is one batch.
+//! Reconcile batches: the services of a project that are reconciled in one step of the event loop, and the plan for
+//! them. A small project is one batch. A *pass* reconciles all batches of a project once.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -41,7 +41,7 @@ impl Batch {
 }
 
 impl Agent {
-    /// The next steps of this node for a batch, and the status of its services.
+    /// This node's next actions on the containers of a batch, and the status of its services.
     pub(super) fn plan_batch(
         &self,
         store: &mut Store,
@@ -63,7 +63,7 @@ impl Agent {
         let context: BTreeSet<ServiceName> =
             batch.related_services.iter().chain(dependents).cloned().collect();
         let previous_placements = store.projects.take_placements(name);
-        // The placements of all services are known after the first complete pass.
+        // The placements (the node of each replica) of all services are known after the first complete pass.
         pass.is_stale |= previous_placements.is_none();
         let mut placements = previous_placements.unwrap_or_default();
         // If the placements of these services change, other batches were reconciled with the old ones.

@@ -1,4 +1,5 @@
-//! The owners of the namespaces and volumes that containers of this node share, and the targets of their links.
+//! Finds the containers that a container of this node refers to: the *owners* of the namespaces and volumes that it
+//! shares (as with `network_mode: service:db` or `volumes_from`), and the targets of its Compose `links`.
 
 use std::sync::Arc;
 

@@ -14,8 +14,8 @@ use crate::{
 impl Agent {
     /// Accepts the removal of a container of this node, if the container does not run or `force` is set.
     ///
-    /// An operation in progress is no reason to refuse. A short job can end before its launch has finished, and a client
-    /// that has seen it end cannot know that.
+    /// The request is accepted even while the container is being created or started. A short job can end before its
+    /// start has been reported, and a client that has seen it end cannot know that.
     pub(in crate::node) fn request_removal(
         &mut self,
         store: &mut Store,

@@ -1,4 +1,5 @@
-//! Health checks of this node's containers: starts their monitors, and applies the results.
+//! Health checks of this node's containers: starts their *monitors*, which schedule the checks and count failures, and
+//! applies the results.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -28,8 +29,8 @@ impl Agent {
     }
 
     /// Replaces the health monitor of a running container if its service's or image's health check has changed. The
-    /// container stays in its state until the new monitor has a verdict. `run_time` is the time since its process
-    /// started.
+    /// container stays in its state until the new monitor has decided whether it is healthy. `run_time` is the time
+    /// since its process started.
     pub(super) fn update_health_monitor(
         &mut self,
         store: &mut Store,
@@ -44,7 +45,7 @@ impl Agent {
         let is_starting = record.state == ContainerState::Running;
         let had_health_check = record.has_health_check || !is_starting;
         if store.projects.spec_of_template(&record.service, record.template_hash).is_none() {
-            // This version cannot read the deployment, so its containers stay as they are.
+            // This Fizz release cannot read the deployment, so its containers stay as they are.
             return;
         }
         let check = self.health_check_of(store, id);

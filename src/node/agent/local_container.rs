@@ -1,4 +1,5 @@
-//! The volatile state of a container of this node. It is not stored, as the runtime reports it again after a restart.
+//! The in-memory state of a container of this node. It is not stored on disk, as the runtime reports it again after a
+//! restart.
 
 use std::{collections::VecDeque, net::Ipv4Addr, sync::Arc};
 
@@ -54,12 +55,12 @@ pub(super) struct RemovalRequest {
     pub(super) volumes: bool,
 }
 
-/// The volatile state of a container of this node.
+/// The in-memory state of a container of this node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LocalContainer {
     /// The operation in progress.
     pub(super) operation: Option<Operation>,
-    /// The current activity, as users see it.
+    /// What is being done with the container, as users see it: pulling, starting, waiting.
     pub(super) activity: Option<Activity>,
     /// The container's overlay address, if it has one.
     pub(super) address: Option<Ipv4Addr>,
@@ -80,7 +81,7 @@ pub(super) struct LocalContainer {
     /// The time in a report that contradicts `started_at` or `ended_at`. If it is repeated, the report was not late,
     /// but the clock was set back.
     pub(super) contradicting_report: Option<WallTime>,
-    /// Its health monitor.
+    /// The schedule and the failure count of its health checks.
     pub(super) monitor: Option<Monitor>,
     /// Whether a health check is in progress, perhaps for a previous monitor.
     pub(super) is_probing: bool,
@@ -106,7 +107,8 @@ pub(super) struct LocalContainer {
     pub(super) is_removed: bool,
     /// Whether the container must not start before a client has attached to it.
     pub(super) waits_for_attach: bool,
-    /// For a singleton: whether this node has held the quorum without a gap since the container last ran.
+    /// For a singleton, a service that must never run twice: whether this node has held the quorum (contact with a
+    /// majority of the nodes) without a gap since the container last ran.
     pub(super) lease_held: bool,
     /// For a singleton: when this node lost the quorum, so that the container must stop.
     pub(super) lease_lost_at: Option<Moment>,

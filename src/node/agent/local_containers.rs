@@ -1,4 +1,4 @@
-//! The volatile state of all containers of this node.
+//! The in-memory state of all containers of this node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct LocalContainers {
     containers: BTreeMap<ContainerId, LocalContainer>,
-    /// The containers without a record that the runtime has reported once.
+    /// The containers that the runtime has reported once, and that have no record in the replicated state.
     unrecorded: BTreeSet<ContainerId>,
     /// Whether the runtime has listed its containers since the start of this node.
     has_listed: bool,
@@ -53,7 +53,7 @@ impl LocalContainers {
     }
 
     /// Handles the ids in a list of the runtime. Returns whether this is its first list since the start of this node.
-    /// Only that list lets this node adopt containers without a record at once.
+    /// Only that list lets this node adopt containers without a record at once, by writing a record for them.
     pub(super) fn begin_listing(&mut self, listed: &BTreeSet<ContainerId>) -> bool {
         let is_first = !std::mem::replace(&mut self.has_listed, true);
         if is_first {
@@ -96,7 +96,7 @@ impl LocalContainers {
         due.map(apply).collect()
     }
 
-    /// Starts the health checks that are due, and returns their effects.
+    /// Starts the health checks that are due, and returns the effects that make the daemon run them.
     pub(super) fn start_checks(&mut self, state: &ClusterState, now: Moment) -> Vec<Effect> {
         let mut checks = vec![];
         for (&container, local_container) in &mut self.containers {
@@ -118,7 +118,7 @@ impl LocalContainers {
         checks
     }
 
-    /// The current activity of each container.
+    /// What is being done with each container: pulling, starting, waiting.
     pub(super) fn activities(&self) -> BTreeMap<ContainerId, Activity> {
         self.containers
             .iter()

@@ -1,7 +1,8 @@
 //! Runs the containers that are assigned to this node, as the kubelet does: it applies the steps of `reconcile`, and
 //! records what the runtime and the health checks report.
 //!
-//! A *step* is either an action of `reconcile` on a container, or the handling of one event by the node.
+//! A *step* is an action on a container, such as a start. The [`Store`] has the replicated state. A *teardown* removes
+//! the networks and volumes of a deleted project.
 
 pub(super) mod addresses;
 mod apply_steps;
@@ -36,7 +37,8 @@ use teardown::Teardowns;
 pub(super) struct Agent {
     containers: LocalContainers,
     teardowns: Teardowns,
-    /// Whether singletons may run here.
+    /// Whether this node is in contact with a majority of the nodes. Only then may it run singletons, services that
+    /// must never run twice.
     quorum: Quorum,
 }
 
@@ -94,7 +96,7 @@ impl Agent {
         self.containers.get(&id)?.address
     }
 
-    /// The current activity of each container that has one.
+    /// What is being done with each container, if anything: pulling, starting, waiting.
     pub(super) fn activities(&self) -> BTreeMap<ContainerId, Activity> {
         self.containers.activities()
     }
@@ -105,7 +107,7 @@ impl Agent {
     }
 }
 
-/// Enqueues the projects that an event on this machine affects.
+/// Enqueues the projects that an event on this machine affects, so that they are reconciled.
 pub(super) fn enqueue_affected_projects(store: &mut Store, event: &Event) {
     match event {
         Event::ContainersListed(..) | Event::RuntimeLost(_) | Event::RuntimeFound(_) => {

@@ -1,4 +1,4 @@
-//! Applies the runtime's reports about containers to their records.
+//! Applies the runtime's reports about containers to their records in the replicated state.
 //!
 //! A container is *withdrawn* if its node stops it while its service should run, as in an update or a drain.
 
@@ -63,7 +63,7 @@ impl Agent {
         }
         if is_first_listing {
             self.containers.end_first_listing();
-            fail_unattended_runs(store, now);
+            fail_unattached_one_offs(store, now);
         }
         if runtime_is_back {
             self.reattach_running_containers(store);
@@ -208,7 +208,7 @@ impl Agent {
                 let local_container = self.containers.entry(id);
                 local_container.image_health = image_health.or(local_container.image_health.take());
                 local_container.namespace_owners.clone_from(&observed.namespace_owners);
-                // In the overlay, this node allocates addresses and ports, not the runtime.
+                // In the overlay network, this node allocates addresses and ports, not the runtime.
                 let is_in_overlay = local_container.address.is_some();
                 store.update_container_record(id, now, |record| {
                     record.runtime_id = Some(observed.runtime_id.clone());
@@ -241,7 +241,8 @@ impl Agent {
         }
     }
 
-    /// Handles a container that the runtime does not have any more, because a user removed it. Its slot is free again.
+    /// Handles a container that the runtime does not have any more, because a user removed it. Its replica then gets a
+    /// new container.
     fn container_missing(&mut self, store: &mut Store, id: ContainerId, now: Now) {
         self.containers.forget_unrecorded(id);
         let Some(record) = store.state.container(id) else { return };
@@ -469,7 +470,7 @@ impl Agent {
 
 /// Fails containers of `fizz run` that were waiting for a client to attach when the daemon stopped. That client is
 /// gone, and they must not run without one.
-fn fail_unattended_runs(store: &mut Store, now: Now) {
+fn fail_unattached_one_offs(store: &mut Store, now: Now) {
     let is_waiting = |container: &&Arc<ContainerRecord>| {
         let waits_for_attach =
             container.one_off.as_ref().is_some_and(|one_off| one_off.waits_for_attach);

@@ -1,4 +1,4 @@
-//! One-off containers (`fizz run`).
+//! One-off containers: those of `fizz run`, as of `docker compose run`.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -19,7 +19,7 @@ use crate::{
 };
 
 impl Agent {
-    /// Records a container for `fizz run`, if this is the node for it.
+    /// Writes the record of a container for `fizz run`. If another node must run it, the refusal names that node.
     pub(in crate::node) fn run_one_off(
         &mut self,
         store: &mut Store,

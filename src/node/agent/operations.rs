@@ -1,4 +1,7 @@
-//! Starts operations on this node's containers. A container has at most one at a time.
+//! Starts operations on this node's containers: launch (create and start), start, reconnect, stop and remove. A
+//! container has at most one at a time. The node returns each as an [`Effect`], which the daemon carries out.
+//!
+//! A container's *template* is the version of its service's definition and image that it is created from.
 
 use super::{
     Agent,
@@ -88,7 +91,7 @@ impl Agent {
         let service_record = store.state.services().get(&record.service)?;
         // This node's other replicas with the same name. The new container replaces one of them. It never takes the
         // name of another project's container, or of a container of `fizz run`.
-        let namesakes: Vec<_> = store
+        let same_name_containers: Vec<_> = store
             .containers
             .of_name(&record.name)
             .filter(|container| {
@@ -97,7 +100,7 @@ impl Agent {
                 container.node == store.me && are_replicas && is_same_project && container.id != id
             })
             .collect();
-        let replaced = namesakes.iter().find(|namesake| namesake.runtime_id.is_some());
+        let replaced = same_name_containers.iter().find(|other| other.runtime_id.is_some());
         let parsed = store.projects.get(&record.service.project)?;
         let has_image_id = record.desired_image.as_ref().and_then(built_image_resource).is_some();
         let is_built = has_image_id && parsed.has_local_image(&record.service.service);
@@ -131,7 +134,7 @@ impl Agent {
                 && (service.has_build || service.pull != PullPolicy::Never),
             address: self.containers.get(&id).and_then(|container| container.address),
             runtime_id: record.runtime_id.clone(),
-            has_temporary_name: !namesakes.is_empty(),
+            has_temporary_name: !same_name_containers.is_empty(),
             replaced_container: replaced.and_then(|container| container.runtime_id.clone()),
             keep_volumes: !service_record.renew_volumes,
             namespace_owners: self.namespace_owners_of(store, &record.service.project, service),
@@ -172,7 +175,7 @@ impl Agent {
         match operation {
             Operation::Stop => self.operation_progressed(store, id, Activity::Stopping),
             Operation::Remove => self.operation_progressed(store, id, Activity::Removing),
-            // The executor reports the progress of these.
+            // The daemon reports the progress of these.
             Operation::Launch | Operation::Start | Operation::Reconnect => {}
         }
     }

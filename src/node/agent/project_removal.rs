@@ -1,4 +1,4 @@
-//! Removes what a deleted project has left on this node, and then its records.
+//! Removes what a deleted project has left on this node, and then its records in the replicated state.
 //!
 //! The *coordinator* is the node that writes a project's cluster-wide results. Every node computes which one that is.
 
@@ -36,7 +36,7 @@ impl Agent {
         self.delete_deployment_if_torn_down(store, project, now);
     }
 
-    /// Removes a deleted deployment that this version cannot decode. Its containers stop in any order, and without
+    /// Removes a deleted deployment that this Fizz release cannot decode. Its containers stop in any order, and without
     /// their grace periods.
     pub(super) fn remove_undecodable_deployment(
         &mut self,
@@ -77,8 +77,8 @@ impl Agent {
         }
     }
 
-    /// Deletes the record of a removed deployment once no living node has containers of it. Only the coordinator does
-    /// this; if it fails, another node becomes the coordinator.
+    /// Deletes the record of a removed deployment once only dead nodes have containers of it, if any. Only the
+    /// coordinator does this; if it fails, another node becomes the coordinator.
     pub(super) fn delete_deployment_if_torn_down(
         &mut self,
         store: &mut Store,

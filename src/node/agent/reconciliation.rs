@@ -1,4 +1,5 @@
-//! Reconciles projects: places the replicas, asks `reconcile` for this node's steps, and applies them.
+//! Reconciles projects: places the replicas, asks `reconcile` for this node's *steps* (actions on containers), and
+//! applies them. A *pass* reconciles a project once. It handles a large project in *batches* of services.
 //!
 //! The *coordinator* is the node that writes a project's cluster-wide results, such as the outcome of a rollout. A node
 //! is *settling* shortly after a partition heals. It then records no new containers, as the records of existing ones
@@ -33,7 +34,7 @@ use crate::{
 const ROUNDS_MAX: usize = 3;
 
 /// The maximum number of steps that one reconcile pass applies. The next pass applies the others, so that the node
-/// answers other members in between.
+/// answers other nodes in between.
 const STEPS_MAX: usize = 64;
 
 /// The number of a project's services and containers that add one millisecond to the pause between its reconcile
@@ -41,11 +42,11 @@ const STEPS_MAX: usize = 64;
 /// thousand events.
 const ITEMS_PER_MILLI: usize = 20;
 
-/// The maximum number of services and containers that one step reconciles. The next step reconciles the others.
+/// The maximum number of services and containers that are reconciled after one event. The others follow after the next.
 const BATCH_MAX: usize = 64;
 
 impl Agent {
-    /// Reconciles the enqueued projects, up to the budget of one step of the event loop.
+    /// Reconciles the enqueued projects, up to `BATCH_MAX` services and containers.
     pub(in crate::node) fn reconcile_projects(&mut self, store: &mut Store, now: Now) {
         store.refresh_node_cache();
         store.enqueue_projects_waiting_for_resources();
@@ -199,9 +200,9 @@ impl Agent {
         (plan, held_back, budget != 0)
     }
 
-    /// Marks all start requests so far as applied for running containers, as an old request would otherwise start them
-    /// again after they have exited. If a container's health check has changed, the new check must have a verdict
-    /// first.
+    /// Marks all start requests (`fizz start`, `fizz up`) so far as applied for running containers, as an old request
+    /// would otherwise start them again after they have exited. If a container's health check has changed, the new
+    /// check must first decide whether it is healthy.
     fn mark_running_starts_applied(
         &self,
         store: &mut Store,
@@ -233,7 +234,7 @@ impl Agent {
         }
     }
 
-    /// Clears the activity of containers that no longer wait.
+    /// Clears the "waiting for" status of containers that no longer wait.
     fn clear_waiting_activities(
         &mut self,
         store: &Store,
@@ -283,7 +284,8 @@ impl Agent {
     }
 }
 
-/// The pause until a project's next reconcile pass. It is 0 for projects with singletons.
+/// The pause until a project's next reconcile pass. It is 0 for projects with singletons, services that must never run
+/// twice.
 fn pass_interval(store: &Store, project: &ProjectName) -> Millis {
     if store.projects.with_singletons().contains(project) {
         return Millis(0);
@@ -292,8 +294,8 @@ fn pass_interval(store: &Store, project: &ProjectName) -> Millis {
     Millis(((services + store.containers.of_project(project).count()) / ITEMS_PER_MILLI) as u64)
 }
 
-/// Whether the project's coordinator has anything to write. Usually it has not, and computing the coordinator needs
-/// a search through all members.
+/// Whether the project's coordinator has anything to write. Usually it has not, and computing the coordinator needs a
+/// search through all nodes.
 fn has_cluster_changes(store: &Store, project: &ProjectName) -> bool {
     let has_moves =
         || store.state.services_of(project).any(|(_, service)| !service.requested_nodes.is_empty());
@@ -320,7 +322,7 @@ fn write_cluster_changes(
     if has_changes {
         store.reparse_project(project);
     }
-    remove_late_changed_services(store, project, now);
+    remove_services_changed_during_removal(store, project, now);
     drop_finished_moves(store, project, now);
 }
 
@@ -340,7 +342,7 @@ fn services_to_delete(store: &Store, project: &ProjectName) -> Vec<ServiceName> 
 
 /// Removes services that a user has changed while their deployment was being removed. The node that accepted the
 /// change had not received the removal yet, or it would have refused.
-fn remove_late_changed_services(store: &mut Store, project: &ProjectName, now: Now) {
+fn remove_services_changed_during_removal(store: &mut Store, project: &ProjectName, now: Now) {
     let Some(removal) = removal_of(store, project).cloned() else { return };
     let changed = store.state.services_of(project);
     let changed =
@@ -359,6 +361,7 @@ fn write_rollout_outcome(store: &mut Store, key: &ServiceKey, outcome: RolloutOu
     let (state, reason) = match &outcome {
         RolloutOutcome::Succeeded => ("done", None),
         RolloutOutcome::Pause(reason) => ("paused", Some(reason.clone())),
+        // The API calls a rollout that is being rolled back `returning`.
         RolloutOutcome::RollBack(reason) => ("returning", Some(reason.clone())),
     };
     let is_rollback = matches!(outcome, RolloutOutcome::RollBack(_));

@@ -1,4 +1,4 @@
-//! Deletes the records of containers.
+//! Deletes the records of containers from the replicated state.
 
 use std::sync::Arc;
 
@@ -44,8 +44,9 @@ impl Agent {
         }
     }
 
-    /// Deletes the records of containers on nodes that have left. The member that removed the node deleted them
-    /// already. But the node may have written them again before it learned of its removal.
+    /// Deletes the records of containers on nodes that have left the cluster. They were deleted with the node's
+    /// removal. But the node may have written them again before it learned of that. Only the project's coordinator, one
+    /// node that all nodes compute alike, deletes them.
     pub(super) fn delete_containers_of_left_nodes(
         &mut self,
         store: &mut Store,

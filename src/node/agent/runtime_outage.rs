@@ -12,10 +12,10 @@ use crate::{
 impl Agent {
     /// After a timeout, marks this node as without a runtime and its containers as failed, so that they fail over to
     /// other nodes. Containers that still run are removed once the runtime answers again. Containers that only this
-    /// node may run are not affected, and neither are singletons.
+    /// node may run are not affected, and neither are singletons, services that must never run twice.
     pub(in crate::node) fn fail_over_on_runtime_outage(&mut self, store: &mut Store, now: Now) {
         let RuntimeStatus::Down(reason) = store.host.runtime.status() else { return };
-        if store.runtime_failover_at().is_none_or(|moment| moment > now.moment) {
+        if store.runtime_failover_at().is_none_or(|deadline| deadline > now.moment) {
             return;
         }
         let reason: Arc<str> = format!("the container runtime is away: {reason}").into();

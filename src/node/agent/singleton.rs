@@ -1,9 +1,9 @@
 //! Singletons: services that must never run twice.
 //!
-//! Three rules ensure this. A node runs a singleton's container only while it is certainly part of a quorum (see
-//! [`quorum`]), and stops it otherwise. An ack of a ping proves the quorum for the time of a [`LEASE`]. A container on
-//! a new node starts only after every disconnected node has had time to notice its lost quorum and stop the old
-//! container. Between connected nodes, the old container stops before the new one starts.
+//! Three rules ensure this. A node runs a singleton's container only while it is certainly part of a quorum (more than
+//! half of the cluster's nodes, see [`quorum`]), and stops it otherwise. An ack of a ping proves the quorum for the
+//! time of a [`LEASE`]. A container on a new node starts only after every disconnected node has had time to notice its
+//! lost quorum and stop the old container. Between connected nodes, the old container stops before the new one starts.
 //!
 //! The *gate* is the set of conditions that a singleton's container must meet to start.
 
@@ -75,7 +75,7 @@ impl Agent {
         self.stop_singletons_without_quorum(store, singleton_containers, now);
     }
 
-    /// Sends pings to enough members for a quorum, if a round of pings is due.
+    /// Sends pings to enough nodes for a quorum, if a round of pings is due.
     fn ping_for_quorum(&mut self, store: &mut Store, others: &[NodeId], now: Now) {
         if !self.quorum.take_due_probe(now.moment) {
             return;
@@ -201,8 +201,8 @@ impl Agent {
             .spec_of_template(&record.service, record.template_hash)
             .map(|service| &service.container);
         let grace = spec.and_then(|spec| spec.stop_grace).unwrap_or(STOP_GRACE).min(STOP_GRACE);
-        // The container is withdrawn (marked as stopped by its node), so that it starts again if it is still needed. It
-        // counts as stopped on request, too: otherwise a job that exits with status 0 would count as completed.
+        // The container is marked as stopped by its node (`withdraw`), so that it starts again if it is still needed.
+        // It counts as stopped on request, too: otherwise a job that exits with status 0 would count as completed.
         store.update_container_record(container, now, |record| {
             record.withdraw();
             record.stopped_on_request = true;
@@ -227,7 +227,7 @@ fn singleton_containers<'a>(
         .map(|container| container.id)
 }
 
-/// The other members that have joined and not left, including dead ones.
+/// The other nodes that have joined the cluster and not left it, including dead ones.
 fn other_members(store: &Store) -> impl Iterator<Item = NodeId> + '_ {
     store.state.members().map(|(id, _)| id).filter(|id| *id != store.me)
 }

@@ -16,7 +16,8 @@ enum Teardown {
     InProgress,
     /// The removal failed. It is retried at this time.
     Failed(Moment),
-    /// This node has removed everything. The coordinator deletes the deployment's record.
+    /// This node has removed everything. One node, the project's coordinator, then deletes the deployment from the
+    /// replicated state.
     Done,
 }
 

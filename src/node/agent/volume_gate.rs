@@ -1,7 +1,7 @@
 //! Lets this node's containers run only while the records of their volumes allow it.
 //!
-//! A volume's record names its *owner*, the node that has its data. The *gate* blocks the services that use the volume
-//! on all other nodes, and during the last phases of a move.
+//! A volume's record in the replicated state names its *owner*, the node that has its data. The *gate* blocks the
+//! services that use the volume on all other nodes, and during the last phases of a move.
 
 use std::collections::BTreeSet;
 
@@ -22,8 +22,9 @@ use crate::{
 };
 
 impl Agent {
-    /// Replaces the steps of those `services` that may not use their data on this node. Their containers stop and none
-    /// starts. They are removed only once the data has moved away: after a failed move they start again.
+    /// Replaces the planned steps (actions on containers) of those `services` that may not use their data on this node.
+    /// Their containers stop and none starts. They are removed only once the data has moved away: after a failed move
+    /// they start again.
     pub(super) fn gate_by_volumes(
         &self,
         store: &Store,
@@ -67,8 +68,8 @@ impl Agent {
         }
     }
 
-    /// The last start on this node of a container in a volume's colocation group. `None` if one of them is running or
-    /// has an operation in progress.
+    /// The last start on this node of a container whose service uses a volume, or must share a node with one that does.
+    /// `None` if one of them is running or has an operation in progress.
     pub(in crate::node) fn last_start_if_stopped(
         &self,
         store: &Store,
@@ -86,8 +87,8 @@ impl Agent {
     }
 }
 
-/// Whether another living node owns the volume and has installed its data, so that this node's containers are no longer
-/// needed.
+/// Whether another node that is not dead owns the volume and has put its copy of the data in place, so that this node's
+/// containers are no longer needed.
 pub(super) fn has_moved_away(store: &Store, record: &VolumeRecord) -> bool {
     record.owner != store.me && record.copy_to_install.is_none() && is_owner_alive(store, record)
 }

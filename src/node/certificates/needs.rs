@@ -1,7 +1,8 @@
-//! Which hosts need a certificate, where each gets it from, and whose turn it is to order one.
+//! Which hosts need a certificate, where each gets it from, and which node orders (requests) it from the certificate
+//! authority.
 //!
-//! There is no leader. For each host, the living nodes are ranked by a hash. When an order is due, the first node
-//! claims it, and each further node waits [`ORDER_TIME_MAX`] longer than the previous one. So a node that dies, or
+//! There is no leader. For each host, the nodes that are alive are ranked by a hash. When an order is due, the first
+//! node claims it, and each further node waits [`ORDER_TIME_MAX`] longer than the previous one. So a node that dies, or
 //! cannot order, only delays the certificate.
 //!
 //! A *claim* is a lease on an order, stored in the certificate's record. A *managed* certificate is one that the
@@ -29,7 +30,7 @@ const CLOCK_ERROR_TOLERATED: Millis = Millis::from_secs(30);
 /// The longest pause that an authority can ask for.
 pub(super) const RETRY_AFTER_MAX: Millis = Millis::from_secs(7 * 24 * 3600);
 
-/// A host that routes serve by HTTPS.
+/// A host name that the HTTP proxy's routes serve by HTTPS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateNeed {
     /// The services of these routes.
@@ -215,17 +216,18 @@ impl View {
         own.chain(managed).cloned().collect()
     }
 
-    /// Whether this node may order and maintain certificates: it has synchronized its state, can seal keys, and has the
-    /// right time.
+    /// Whether this node may order and maintain certificates: it has synced its state with the other nodes, can encrypt
+    /// private keys (secrets are not locked), and has a correct clock.
     #[must_use]
     pub fn can_order(&self) -> bool {
-        let is_fit = |cluster: &ClusterView| {
+        let is_synced_with_correct_clock = |cluster: &ClusterView| {
             cluster.ready
                 && cluster
                     .clock_error_ms
                     .is_none_or(|error| error.unsigned_abs() <= CLOCK_ERROR_TOLERATED.0)
         };
-        !self.lock_keys.is_locked() && self.cluster.as_ref().is_none_or(is_fit)
+        !self.lock_keys.is_locked()
+            && self.cluster.as_ref().is_none_or(is_synced_with_correct_clock)
     }
 
     /// For how long a host's order must have been due before this node claims it. `None`: it is not due.
@@ -241,7 +243,7 @@ impl View {
             return Some(Millis(0));
         }
         let mut queue = self.order_queue(host);
-        // A node whose claim has run out has had its turn.
+        // A node whose claim has expired does not try again.
         queue.retain(|node| Some(*node) != claimant);
         // After a failure the next node goes first, as the cause may be on the node that tried.
         let failures =
@@ -259,7 +261,7 @@ impl View {
         self.order_queue(host).first() == Some(&self.me)
     }
 
-    /// This node and the living members, in the order of their turns for a host.
+    /// This node and the other nodes that are alive, in the order in which they try to get a host's certificate.
     fn order_queue(&self, host: &HostName) -> Vec<NodeId> {
         let members = self.cluster.iter().flat_map(|cluster| &cluster.members);
         let living =

@@ -1,8 +1,10 @@
-//! Handles requests about the HTTP proxy's certificates: users' changes, and the steps of this node's orders.
+//! Handles requests about the HTTP proxy's certificates: users' changes, and the progress of this node's *orders*, its
+//! requests to a certificate authority.
 //!
-//! An order begins with a *claim*: a lease in the certificate's record. The claim, its updates and a failure are
-//! *derived writes*, which lose against concurrent ordinary writes, such as a newly issued certificate or a user's
-//! change.
+//! An order begins with a *claim*: a lease in the certificate's record in the replicated state. The claim, its updates
+//! and a failure are *derived writes*, which lose against concurrent ordinary writes, such as a newly issued
+//! certificate or a user's change. A *managed* certificate is one that the cluster orders and renews. Private keys
+//! arrive *sealed*: already encrypted.
 
 use std::sync::Arc;
 
@@ -20,7 +22,7 @@ use crate::{
     },
 };
 
-/// Certificates came with the fifth encoding version.
+/// Certificates need version 5 of the replicated state's encoding on all nodes.
 pub const CERTIFICATES: Feature =
     Feature { name: "certificates", encoding_version: EncodingVersion(5), first_release: "0.2" };
 
@@ -94,7 +96,8 @@ fn certificate(store: &Store, key: &CertificateId) -> Result<CertificateRecord, 
     record.ok_or_else(|| Refusal::NotFound { what: "certificate", name: key.name.to_string() })
 }
 
-/// The change that stores a secret, wrapped with the cluster's keys.
+/// The change that stores a secret, encrypted again with the cluster's keys. Fails if this node lacks the key of
+/// `fizz secret lock`.
 fn secret_change(store: &Store, path: SecretPath, sealed: SealedSecret) -> Result<Change, Refusal> {
     check_unlocked(store)?;
     let wrapped = wrap_secret(store, &path, sealed);

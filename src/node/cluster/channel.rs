@@ -1,5 +1,6 @@
-//! The encrypted channel to the other members. It seals and opens packets, and stores each member's key epoch and
-//! address.
+//! The encrypted channel to the other members (nodes) of the cluster. It seals (encrypts) and opens (decrypts) gossip
+//! packets, and stores each member's address and key epoch. An *epoch* is a generation of the key that all nodes of the
+//! cluster share.
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
@@ -44,7 +45,7 @@ impl Channel {
         }
     }
 
-    /// Accepts packets from a node with a record, and rejects them from one without.
+    /// Accepts packets from a node with a record in the replicated state, and rejects them from one without.
     pub(super) fn update_peer(&mut self, id: NodeId, record: Option<&NodeRecord>) {
         let position = self.peers.binary_search_by_key(&id, |peer| peer.id);
         let peer = record.map(|node| KnownSender { id, epoch: Epoch(node.key_epoch) });
@@ -75,7 +76,8 @@ impl Channel {
     /// Before its first packet, a member may have a newer key than its record says, and none of the older keys any
     /// more. It may also lack this node's newest key: its data directory was restored from a backup without the keys,
     /// or both sides of a partition have rotated the key. So until then, each key that the member may have is tried in
-    /// turn, the newest first. A starting node waits only briefly for answers, so no key may be left to chance.
+    /// turn, the newest first. A starting node waits only briefly for answers, so the keys are tried in order, not at
+    /// random.
     fn epoch_for(&mut self, receiver: NodeId) -> Epoch {
         let shared = self.shared_epoch(receiver);
         if let Some(shared) = shared.filter(|_| self.opener.epoch_of(receiver).is_some()) {
@@ -90,7 +92,7 @@ impl Channel {
         candidates.into_iter().nth_back(index).unwrap_or_else(|| self.keys.newest())
     }
 
-    /// Seals a packet as a datagram for a member. Under an old key it carries no writes.
+    /// Seals a packet as a datagram for a member. Under an old key it carries no writes of the replicated state.
     pub(in crate::node) fn seal(&mut self, receiver: NodeId, packet: &Packet) -> Option<Vec<u8>> {
         let epoch = self.epoch_for(receiver);
         let is_old = epoch < self.keys.newest();

@@ -1,4 +1,8 @@
 //! The cluster's keys on this node: which it has, which it passes on, and which it forgets.
+//!
+//! All members (nodes) share one key, which is rotated. An *epoch* is a generation of it. To pass a key on, a node
+//! *wraps* (encrypts) it with a member's public key, and stores the result in the replicated state. The cluster's keys
+//! wrap secrets, too.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -78,8 +82,9 @@ impl Cluster {
         // A member writes its record once it has a key. So when this node has all writes up to that record, no secret
         // can arrive any more that the member wrapped with an older key.
         let is_complete = |(id, node): (&NodeId, &Arc<NodeRecord>)| {
-            let dot = state.nodes().dot(id).filter(|dot| dot.writer == node.writer);
-            dot.is_some_and(|dot| state.version_vector().contains(dot))
+            let last_write =
+                state.nodes().dot(id).filter(|last_write| last_write.writer == node.writer);
+            last_write.is_some_and(|last_write| state.version_vector().contains(last_write))
         };
         let secret_epochs =
             state.secrets().iter().filter_map(|(_, sealed)| secrets::epoch_of(sealed));
@@ -90,7 +95,8 @@ impl Cluster {
     }
 
     /// The effects that wrap the newest key for nodes that joined during its rotation: they received the old key, and
-    /// the new one was not wrapped for them. The first member in the ring that has the new key does this.
+    /// the new one was not wrapped for them. Of the members that are not dead and have the new key, the one with the
+    /// lowest id does this.
     pub(in crate::node) fn wrap_missing_keys(&self, state: &ClusterState) -> Vec<Effect> {
         let Some(member) = &self.0 else { return vec![] };
         let newest = member.channel.keys.newest();
@@ -126,7 +132,7 @@ impl Cluster {
     }
 }
 
-/// Whether the key of an epoch outlasts the loss of the node `me`: another member has it, or there is no other member.
+/// Whether the key of an epoch survives the loss of the node `me`: another member has it, or there is no other member.
 #[must_use]
 pub fn is_key_replicated(state: &ClusterState, me: NodeId, epoch: Epoch) -> bool {
     let others = state.members().filter(|(id, _)| *id != me);

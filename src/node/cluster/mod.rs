@@ -1,5 +1,6 @@
-//! This node's membership in a cluster: the other members, the gossip with them, and the events that are deferred until
-//! this node may write.
+//! This node's membership in a cluster: the other members (nodes), the gossip with them, and the events that are
+//! deferred until this node may write. After a start, a node writes to the replicated state only once it has compared
+//! that with the other members.
 //!
 //! [`Gossip`] is the protocol; [`Channel`] encrypts and decrypts its packets.
 
@@ -35,18 +36,19 @@ const DEFERRED_EVENTS_MAX: usize = 1_024;
 pub struct ClusterConfig {
     /// The cluster's keys.
     pub keys: Keyring,
-    /// The number of this start. The daemon stores it on disk, as no two starts may have the same number.
+    /// The SWIM incarnation number of this start. The daemon stores it on disk, as no two starts may have the same
+    /// number.
     pub incarnation: u32,
     /// The configuration of the failure detector.
     pub config: swim::Config,
-    /// The configuration of the mesh, if the node is to join it.
+    /// The configuration of the WireGuard mesh between the nodes, if the node is to join it.
     pub mesh: Option<MeshConfig>,
 }
 
 /// What a node needs to take part in the mesh.
 #[derive(Clone, Debug)]
 pub struct MeshConfig {
-    /// The address ranges of the overlay.
+    /// The address ranges of the containers' overlay network.
     pub plan: AddressPlan,
     /// The public key of the node's WireGuard device.
     pub key: PublicKey,
@@ -68,12 +70,12 @@ struct Member {
     channel: Channel,
     /// The states of the other members, with the times of the last changes.
     member_states: BTreeMap<NodeId, (NodeState, WallTime)>,
-    /// The batches of updates that are not durable yet. For each: its number, the state's digest after it, and whether
-    /// the state is safe for garbage collection.
+    /// The batches of updates that are not durable yet. For each: its number, the digest (hash of the version vector)
+    /// after it, and whether the state is safe for garbage collection.
     pending_batches: VecDeque<(u64, Digest, bool)>,
     /// The events that wait until the node may write.
     deferred_events: Vec<Event>,
-    /// The epochs of the cluster's keys that the daemon is unwrapping.
+    /// The epochs (generations) of the cluster's key that the daemon is decrypting.
     keys_being_unwrapped: BTreeSet<Epoch>,
     /// When this node was started.
     started_at: Moment,
@@ -81,7 +83,7 @@ struct Member {
     last_in_sync: Moment,
     /// The members that were dead and are alive again, and until when this node waits for what they have written in the
     /// meantime.
-    returning_members: BTreeMap<NodeId, Moment>,
+    revived_members: BTreeMap<NodeId, Moment>,
 }
 
 impl Cluster {
@@ -106,7 +108,7 @@ impl Cluster {
             keys_being_unwrapped: BTreeSet::new(),
             started_at: now.moment,
             last_in_sync: now.moment,
-            returning_members: BTreeMap::new(),
+            revived_members: BTreeMap::new(),
         })))
     }
 
@@ -150,7 +152,7 @@ impl Cluster {
         matches!(self.node_state(id), Some(NodeState::Alive | NodeState::Unreachable))
     }
 
-    /// The index of this node in the ring.
+    /// The index of this node in the *ring*: the list of members that are not dead, sorted by id.
     pub(super) fn ring_position(&self) -> Option<usize> {
         let member = self.0.as_ref()?;
         member.gossip.membership().ring().iter().position(|id| *id == member.me)
@@ -164,7 +166,7 @@ impl Cluster {
 
 /// Packets from and to the other members.
 impl Cluster {
-    /// Opens a datagram.
+    /// Decrypts a datagram.
     pub(super) fn open(
         &mut self,
         from: SocketAddr,
@@ -200,7 +202,7 @@ impl Cluster {
     }
 
     /// The effect that fetches the writes that this node lacks from a member. With `rejoin_as`, this node joins the
-    /// cluster again as that writer.
+    /// cluster again, and its writes have that writer id.
     pub(super) fn fetch(
         &mut self,
         from: NodeId,
@@ -290,7 +292,7 @@ impl Cluster {
 /// The other members.
 impl Cluster {
     /// Tells the gossip protocol which nodes' records have changed. Returns the nodes that are no longer members
-    /// although they did not announce their departure, and the protocol's outputs.
+    /// although they sent no message that they leave, and the protocol's outputs.
     pub(super) fn nodes_changed(
         &mut self,
         nodes: BTreeSet<NodeId>,
@@ -336,8 +338,8 @@ impl Cluster {
                 member.channel.traffic.refutations += 1;
             }
             (Some(NodeState::Dead), NodeState::Alive) => {
-                member.returning_members.retain(|_, until| now.moment < *until);
-                member.returning_members.insert(id, now.moment + CATCH_UP_MAX);
+                member.revived_members.retain(|_, until| now.moment < *until);
+                member.revived_members.insert(id, now.moment + CATCH_UP_MAX);
             }
             (Some(_) | None, _) => {}
         }
@@ -356,24 +358,24 @@ impl Cluster {
     pub(super) fn note_caught_up_with(&mut self, id: NodeId, now: Moment) -> bool {
         let Some(member) = &mut self.0 else { return false };
         let settled_at = now + PROPAGATION_TIME;
-        if member.returning_members.get(&id).is_none_or(|until| *until <= settled_at) {
+        if member.revived_members.get(&id).is_none_or(|until| *until <= settled_at) {
             return false;
         }
-        member.returning_members.values_mut().for_each(|until| *until = settled_at.min(*until));
+        member.revived_members.values_mut().for_each(|until| *until = settled_at.min(*until));
         true
     }
 
-    /// Until when this node creates no containers, because members have returned. After a partition, the services,
-    /// containers and members of the other side become known in any order, and this node must not create containers
-    /// that already run there.
+    /// Until when this node creates no containers, because dead members are alive again. After a partition, the
+    /// services, containers and members of the other side become known in any order, and this node must not create
+    /// containers that already run there.
     pub(super) fn settling_until(&self, now: Moment) -> Option<Moment> {
-        let waits = self.0.as_ref()?.returning_members.values().copied();
+        let waits = self.0.as_ref()?.revived_members.values().copied();
         waits.filter(|until| now < *until).max()
     }
 
     /// Whether a member was dead and is alive again, and its state may not have arrived yet.
-    pub(super) fn is_returning(&self, id: NodeId, now: Moment) -> bool {
-        let until = self.0.as_ref().and_then(|member| member.returning_members.get(&id));
+    pub(super) fn is_catching_up_with(&self, id: NodeId, now: Moment) -> bool {
+        let until = self.0.as_ref().and_then(|member| member.revived_members.get(&id));
         until.is_some_and(|until| now < *until)
     }
 

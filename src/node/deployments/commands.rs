@@ -1,5 +1,5 @@
 //! Users' requests about deployed services: down, start, stop, restart, kill, remove and scale. Most change a service's
-//! *intent*, its desired state: running, stopped, without containers, or deleted. Reconciling carries that out.
+//! desired state: running, stopped, without containers, or deleted. Reconciling carries that out.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -86,7 +86,7 @@ fn deployment_removal(
     Some(Change::Deployment(name.clone(), Some(Arc::new(record))))
 }
 
-/// Applies a verb to the named services of a project, or to all.
+/// Applies a verb (a command such as start or stop) to the named services of a project, or to all.
 pub(in crate::node) fn apply_verb(
     store: &mut Store,
     project: &ProjectName,

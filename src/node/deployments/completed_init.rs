@@ -1,4 +1,5 @@
-//! Init containers that a deployment does not run again, because their service already runs the planned template.
+//! Init containers that a deployment does not run again, because their service already runs the planned *template*, the
+//! version of its definition and image. A *slot* is the number of a replica.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Scheduled services: the times of their next runs.
+//! Scheduled services, which run on a cron schedule (`x-fizz.cron`): the times of their next runs.
 
 use crate::{
     model::{Millis, Moment, ProjectName, ScheduledTime, ServiceKey, WallTime, spec::ServiceSpec},

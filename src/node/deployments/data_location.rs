@@ -1,7 +1,9 @@
-//! The nodes that services must run on, because of local data or a locally built image.
+//! The nodes that services must run on, because of local data (volumes and bind-mounted host paths) or a locally built
+//! image.
 //!
 //! A *colocation group* is a set of services that must share a node. A service's *requested nodes* tell the scheduler
-//! where to place each slot (replica number).
+//! where to place each slot (replica number). A node *advertises* its data and built images in its record in the
+//! replicated state.
 
 use std::{
     borrow::Cow,
@@ -112,12 +114,12 @@ fn data_node(
     parsed: &ParsedProject,
     group: &[ServiceName],
 ) -> Option<(NodeId, bool)> {
-    let affinities = group
+    let local_data = group
         .iter()
         .filter_map(|service| parsed.rules.get(service))
         .flat_map(PlacementRules::local_volumes_and_paths);
     let advertised =
-        affinities.flat_map(|resource| store.node_cache.nodes_with_resource(resource)).next();
+        local_data.flat_map(|resource| store.node_cache.nodes_with_resource(resource)).next();
     let current = store.projects.get(&parsed.spec.name);
     // A node with an older Fizz release does not advertise the data of its containers.
     let keeps_data = |service: &ServiceName| {
@@ -186,7 +188,7 @@ fn first_node(store: &Store, parsed: &ParsedProject, group: &[ServiceName]) -> O
     let has_conflict = !store
         .host
         .advertised_resources
-        .conflicting_uses(group.iter().filter_map(|service| parsed.rules.get(service)))
+        .conflicting_ports_and_names(group.iter().filter_map(|service| parsed.rules.get(service)))
         .is_empty();
     let key =
         |service: &ServiceName| ServiceKey { project: project.clone(), service: service.clone() };
@@ -206,12 +208,13 @@ fn first_node(store: &Store, parsed: &ParsedProject, group: &[ServiceName]) -> O
     });
     let group = PlacementGroup { requests: requests.collect(), colocated: 1 < group.len() };
     let usage = store.containers.usage();
-    let verdicts =
+    let explanations =
         scheduler::explain(&group, &keys.first()?.service, store.node_cache.nodes(), usage);
-    let own_verdict = verdicts.iter().find(|verdict| verdict.node == store.me);
+    let own_explanation = explanations.iter().find(|explanation| explanation.node == store.me);
     if !has_conflict
-        && own_verdict
-            .is_some_and(|verdict| verdict.rejections.is_empty() || !verdict.slots.is_empty())
+        && own_explanation.is_some_and(|explanation| {
+            explanation.rejections.is_empty() || !explanation.slots.is_empty()
+        })
     {
         return Some(store.me);
     }
@@ -223,7 +226,7 @@ fn first_node(store: &Store, parsed: &ParsedProject, group: &[ServiceName]) -> O
 }
 
 /// Chooses the nodes of services with new volumes, and records them in `requested_nodes`. Otherwise nodes that disagree
-/// about which members are alive could place such a service differently, and create its volume twice.
+/// about which nodes are alive could place such a service differently, and create its volume twice.
 pub(super) fn choose_nodes_for_new_volumes(
     store: &Store,
     parsed: &ParsedProject,
@@ -239,7 +242,7 @@ pub(super) fn choose_nodes_for_new_volumes(
         |service: &ServiceName| ServiceKey { project: project.clone(), service: service.clone() };
     let mut records: BTreeMap<ServiceName, &mut ServiceRecord> = decisions
         .iter_mut()
-        // A scheduled service has a new slot for each run.
+        // A service with a cron schedule has a new slot for each run.
         .filter(|decision| decision.record.scheduled_after.is_none())
         .map(|decision| (decision.plan.service.clone(), &mut decision.record))
         .collect();

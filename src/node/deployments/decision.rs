@@ -1,7 +1,8 @@
-//! The planned change of a deployment, and how it is written to the state.
+//! The planned change of a deployment, and how it is written to the replicated state.
 //!
 //! A *deployment* is a project as it is deployed. A *template* is one version of a service's definition and image, like
-//! a pod template. A *revision* is an entry of the deployment's history.
+//! a pod template. A *revision* is an entry of the deployment's history. The *model* is the project's merged and
+//! normalized Compose files.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -49,7 +50,7 @@ pub(in crate::node) struct NewDeployment<'a> {
     pub(in crate::node) version: u64,
     /// The version that is restored, if this is a rollback.
     pub(super) rollback_to: Option<u64>,
-    /// Whether the project's networks span the nodes.
+    /// Whether the project has overlay networks, which span the nodes.
     pub(in crate::node) overlay: bool,
     /// The time that replaced containers may take to stop.
     pub(in crate::node) grace: Option<Millis>,
@@ -73,8 +74,8 @@ pub(super) fn next_rollout(
     let is_ready = store.last_reported.is_ready(key);
     let (previous, rollout) =
         reconcile::begin_rollout(current, template, has_canary && !is_job, is_ready);
-    // A job has no previous template to roll back to. The runs of a scheduled service keep the template that they
-    // were created from.
+    // A job has no previous template to roll back to. The runs of a service with a cron schedule keep the template that
+    // they were created from.
     let is_scheduled = spec.extension.cron.is_some();
     let rollout = if is_scheduled { Rollout::default() } else { rollout };
     (previous.filter(|_| !is_job), rollout)
@@ -104,8 +105,8 @@ pub(in crate::node) fn orphans(
     }
 }
 
-/// Writes a deployment. The record of its revision is the last write, so that a member with that record has all
-/// writes of the deployment (`docs/protocol/state.md`, "Deployments").
+/// Writes a deployment. The record of its revision is the last write, so that a node with that record has all writes of
+/// the deployment (`docs/protocol/state.md`, "Deployments").
 pub(in crate::node) fn apply(
     store: &mut Store,
     name: &ProjectName,

@@ -1,4 +1,5 @@
-//! Deploys a model: checks it, and decides the change of each service. [`super::decision`] writes the result.
+//! Deploys a *model*, a project's merged and normalized Compose files: checks it, and decides the change of each
+//! service. [`super::decision`] writes the result.
 //!
 //! A *template* is one version of a service's definition and image. Its hash does not cover the pinned image. A
 //! *pre-rollout job* is a service's `pre_deploy` job or one of its init containers.
@@ -128,8 +129,8 @@ pub(in crate::node) fn deploy(
     Ok(Response::Planned(Box::new(planned)))
 }
 
-/// The Compose files of a new deployment. While it has orphans, it keeps the files of other folders, so that a client
-/// can still tell where the orphans came from.
+/// The Compose files of a new deployment. While it has orphans (deployed services that the model lacks), it keeps the
+/// files of other folders, so that a client can still tell where the orphans came from.
 fn compose_files(
     store: &Store,
     project: &ProjectSpec,
@@ -339,7 +340,7 @@ fn template_hash_with(
     definition.hash.template_hash(contents)
 }
 
-/// The intent of a service after a request.
+/// The desired state of a service after a request.
 fn intent_of(
     project: &ProjectSpec,
     spec: &ServiceSpec,

@@ -1,4 +1,5 @@
-//! Checks the HTTP routes of a deployment against the cluster.
+//! Checks the HTTP routes (`x-fizz.http`) of a deployment against those of other projects, and the releases of the
+//! nodes.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -11,12 +12,12 @@ use crate::{
     state::{EncodingVersion, Feature},
 };
 
-/// Releases that do not read the fifth encoding version cannot decode a service with routes.
+/// Fizz releases that do not read version 5 of the replicated state's encoding cannot decode a service with routes.
 pub const HTTP_ROUTES: Feature =
     Feature { name: "HTTP routes", encoding_version: EncodingVersion(5), first_release: "0.2" };
 
-/// Errors for routes that members cannot read, or that conflict with those of other projects. A conflict with a
-/// route from labels is no error: these labels may be meant for another proxy.
+/// Errors for routes that some nodes cannot read, or that conflict with those of other projects. A conflict with a
+/// route from container labels, such as Traefik's, is no error: these labels may be meant for another proxy.
 pub(super) fn route_errors(
     store: &Store,
     project: &ProjectSpec,

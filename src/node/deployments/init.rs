@@ -1,4 +1,7 @@
 //! Init containers: jobs that run before a service, and that are deployed and removed with it.
+//!
+//! Each is stored as a service of its own. A *template* is one version of a service's definition and image, like a pod
+//! template. A *revision* is an entry of a deployment's history. A *slot* is the number of a replica.
 
 use std::{collections::BTreeSet, slice, sync::Arc};
 
@@ -105,8 +108,8 @@ pub(in crate::node) fn roll_back_init_containers(store: &mut Store, key: &Servic
     }
 }
 
-/// The template of a service in an earlier revision, with copies of the referenced definitions that have changed
-/// since.
+/// The template of a service in an earlier revision, with copies of its networks, volumes, configs and secrets that
+/// have changed since.
 fn template_from_revision(
     store: &Store,
     revision: &RevisionRecord,

@@ -1,11 +1,14 @@
 //! Migrates deployments from the runtime's local networks to overlay networks, which span the nodes.
+//!
+//! A service's *template* is the version of its definition and image. When its hash changes, the containers are
+//! replaced.
 
 use std::sync::Arc;
 
 use super::{
     decision::{Decision, NewDeployment, apply},
     lookup::refuse_during_removal,
-    overlay::overlay_obstacle,
+    overlay::overlay_unavailable_reason,
     ports::conflicts,
     rollout::{decide_rollback, deployment_at_version},
 };
@@ -33,7 +36,7 @@ pub(in crate::node) fn migrate(
         let reason = format!("the networks of `{name}` span the nodes already");
         return Err(Refusal::Conflict(reason));
     }
-    if let Some(reason) = overlay_obstacle(store) {
+    if let Some(reason) = overlay_unavailable_reason(store) {
         return Err(Refusal::Conflict(reason));
     }
     let services = store.state.services_of(name);

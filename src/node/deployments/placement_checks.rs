@@ -1,5 +1,8 @@
 //! Checks before a deployment: whether nodes can run its services, and whether other containers or programs use the
 //! ports and names that these need.
+//!
+//! A *slot* is the number of a replica. A node's *local resources* are what it advertises about its machine, such as
+//! volumes, and the ports and names that other programs have taken.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,9 +35,10 @@ pub(super) fn check_placement(
     let local_node = node_table.get(store.me).cloned();
     if let Some(mut node) = local_node.filter(|_| store.host.advertised_resources.is_complete()) {
         // The node's record may be older than the last listing of its resources.
-        let uses = store.host.advertised_resources.conflicting_uses(next.rules.values());
+        let taken =
+            store.host.advertised_resources.conflicting_ports_and_names(next.rules.values());
         node.local_resources.retain(|resource| ExternalReservation::parse(resource).is_none());
-        node.local_resources.extend(uses);
+        node.local_resources.extend(taken);
         node_table.set(store.me, Some(node));
     }
     let project = &next.spec.name;
@@ -51,7 +55,7 @@ pub(super) fn check_placement(
             Some((key, record))
         });
         let placement = place_planned(store, next, records.collect(), &node_table, now);
-        for unplaced in lasting_unplaced(&placement, project) {
+        for unplaced in permanently_unplaced(&placement, project) {
             let is_job = next
                 .spec
                 .services
@@ -100,7 +104,7 @@ fn replica_name_conflicts(
         let key = ServiceKey { project: project.clone(), service: service.clone() };
         let slots = (1..=decision.record.replicas).map(Slot);
         let mut names = slots.filter_map(|slot| definition::container_name(&key, slot, spec).ok());
-        let name = names.find(|name| store.host.advertised_resources.has_external_use(&ExternalReservation::Name(name.clone())))?;
+        let name = names.find(|name| store.host.advertised_resources.is_taken(&ExternalReservation::Name(name.clone())))?;
         let message = format!(
             "the name `{name}` is taken by a container that is not Fizz's; remove that, with `docker compose down` \
              if it is of this project, or choose another project name with `-p`"
@@ -112,23 +116,26 @@ fn replica_name_conflicts(
 
 /// The first unplaced replica of each service. Replicas are left out if the reason is temporary, or is a conflict
 /// within the project, which this deployment may resolve.
-fn lasting_unplaced<'a>(placement: &'a Placement, project: &ProjectName) -> Vec<&'a UnplacedSlot> {
+fn permanently_unplaced<'a>(
+    placement: &'a Placement,
+    project: &ProjectName,
+) -> Vec<&'a UnplacedSlot> {
     let is_direct = |slot: &&UnplacedSlot| {
         let is_indirect = |rejection: &Rejection| matches!(rejection, Rejection::Colocated(..));
         slot.rejections.is_empty()
             || slot.rejections.iter().any(|(_, rejection)| !is_indirect(rejection))
     };
     let has_direct = placement.unplaced.iter().any(|slot| is_direct(&slot));
-    let is_lasting = |slot: &&UnplacedSlot| {
+    let is_permanent = |slot: &&UnplacedSlot| {
         !slot
             .rejections
             .iter()
             .any(|(_, rejection)| rejection.is_temporary() || is_of_project(rejection, project))
     };
     let unplaced = placement.unplaced.iter().filter(|slot| is_direct(slot) || !has_direct);
-    let mut lasting: Vec<&UnplacedSlot> = unplaced.filter(is_lasting).collect();
-    lasting.dedup_by(|a, b| a.service == b.service);
-    lasting
+    let mut permanent: Vec<&UnplacedSlot> = unplaced.filter(is_permanent).collect();
+    permanent.dedup_by(|a, b| a.service == b.service);
+    permanent
 }
 
 /// Whether the conflict is with another service of the project, which the same deployment may change.

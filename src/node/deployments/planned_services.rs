@@ -7,7 +7,9 @@ use crate::{
     state::{ClusterState, Intent, ServiceRecord},
 };
 
-/// The planned change of one service. `current` is its current record, and `record` the new one.
+/// The planned change of one service. `current` is its current record in the replicated state, and `record` the new
+/// one. Containers are replaced if the hash of the template (the definition that they are created from) or the image
+/// changes.
 pub(super) fn planned_service(
     store: &Store,
     key: &ServiceKey,

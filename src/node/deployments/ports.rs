@@ -1,5 +1,6 @@
-//! Conflicts between services over ports that all nodes publish, and over container names. Each port and each name
-//! belongs to one service, as two services with the same port would each get some of the connections.
+//! Conflicts between services over ports that all nodes publish (as Swarm's routing mesh does), and over container
+//! names. Each port and each name belongs to one service, as two services with the same port would each get some of the
+//! connections.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +22,7 @@ struct ClusterPort<'a> {
 }
 
 /// Errors for the selected services of a deployment whose ports or container names other services use. Ports are
-/// checked if the deployment's networks span the nodes, and names otherwise.
+/// checked if the deployment has overlay networks, and names otherwise.
 pub(super) fn conflicts(
     store: &Store,
     project: &ProjectSpec,

@@ -1,4 +1,7 @@
 //! Users' control of rollouts: pause, resume, promote, abort, and roll back to an earlier version.
+//!
+//! A *template* is one version of a service's definition and image, like a pod template. A *revision* is an entry of a
+//! deployment's history, with the templates of that version.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,5 @@
-//! Periodic garbage collection: tombstones, members that have left, old keys, and records without an owner.
+//! Periodic garbage collection of the replicated state: tombstones, members (nodes) that have left, old keys, and
+//! records whose node or project is gone.
 //!
 //! The *ring* is the list of members that are not dead, sorted by id. Its first member does the work that only one must
 //! do. Where any member may do it, each waits longer than the one before it in the ring.
@@ -15,7 +16,8 @@ use crate::{
 /// The time for which a restored cluster keeps the records of nodes from its backup, in case the nodes join again.
 const BACKUP_RECORD_MAX: Millis = Millis::from_secs(30 * 24 * 3_600);
 
-/// The time for which an absent member keeps the cluster at an older encoding version.
+/// The time for which an absent member keeps the cluster at an older version of the state's encoding, as it runs an
+/// older release.
 const ABSENCE_MAX: Millis = Millis::from_secs(30 * 24 * 3_600);
 
 impl GarbageCollector {
@@ -36,9 +38,9 @@ impl GarbageCollector {
         self.record_absences(store, now);
     }
 
-    /// Handles writes that arrived out of order from a writer that is gone. The missing writes before them may be lost,
-    /// and then no version vector would ever include the later ones. So this node writes the current values of their
-    /// keys again.
+    /// Handles writes that arrived out of order from a writer (a node's data directory) that is gone. The missing
+    /// writes before them may be lost, and then no version vector would ever include the later ones. So this node
+    /// writes the current values of their keys again.
     fn rewrite_orphaned_writes(&mut self, store: &mut Store, now: Now) {
         let orphans = store.state.orphaned_changes();
         let ring_position = store.cluster.ring_position().unwrap_or_default();
@@ -112,7 +114,8 @@ fn collect_tombstones(store: &mut Store) {
     }
     let acknowledged = store.cluster.acknowledged_by_others(&store.state);
     // Every member must have seen every deletion of a node first: one that has not may still hold that node's writes.
-    let is_known_to_all = |dot: Dot| acknowledged.values().all(|vector| vector.contains(dot));
+    let is_known_to_all =
+        |write_id: Dot| acknowledged.values().all(|vector| vector.contains(write_id));
     if store.state.node_tombstones().all(is_known_to_all) {
         let update = store.state_mut().collect_tombstones(&acknowledged);
         if !update.is_empty() {
@@ -122,7 +125,7 @@ fn collect_tombstones(store: &mut Store) {
 }
 
 /// Deletes a departed member's record once all members know that it left, and the cluster uses a key that it never had.
-/// Also deletes expired placeholders from a backup.
+/// Also deletes the expired records of nodes that are known only from a restored backup.
 fn delete_left_nodes(store: &mut Store, now: Now) {
     if !store.cluster.is_first_in_ring() {
         return;

@@ -1,7 +1,7 @@
 //! Rotates the cluster's key again if a removed node got it by a concurrent rotation.
 //!
-//! A member that does not know of a removal gives its new key to the removed node, too. The record of the removed node
-//! shows this, so it stays until the key is one that the node does not have.
+//! A node that does not know of a removal gives its new key to the removed node, too. The record of the removed node
+//! shows this, so it stays until the key is one that the node does not have. An *epoch* is a generation of the key.
 
 use super::GarbageCollector;
 use crate::{
@@ -12,8 +12,8 @@ use crate::{
 };
 
 impl GarbageCollector {
-    /// Asks for a rotation if the key is exposed. The grace period lets missing keys arrive, and lets members earlier
-    /// in the ring go first.
+    /// Asks for a rotation if the key is exposed. The grace period lets missing keys arrive, and lets nodes with lower
+    /// ids (earlier in the *ring*) go first.
     pub(super) fn rotate_exposed_key(&mut self, store: &mut Store, now: Now) {
         let (state, epoch) = (&store.state, store.cluster.key_epoch());
         let is_exposed = state.nodes().iter().any(|(id, _)| is_key_exposed_to(state, epoch, *id));
@@ -24,7 +24,7 @@ impl GarbageCollector {
     }
 }
 
-/// Whether a node has left, and may have the key of this epoch although its departure did not leave it that key.
+/// Whether a node has left, and may have the key of this epoch although it was not meant to keep that key.
 pub(super) fn is_key_exposed_to(state: &ClusterState, epoch: Epoch, node: NodeId) -> bool {
     let records = || {
         let conflicts = state.nodes().conflicts(&node).filter_map(|write| write.value.as_ref());
@@ -34,10 +34,10 @@ pub(super) fn is_key_exposed_to(state: &ClusterState, epoch: Epoch, node: NodeId
         |record: &&NodeRecord| record.state == NodeState::Left && !record.is_backup_placeholder();
     let departure_epochs = records().filter(is_departure).map(|record| Epoch(record.key_epoch));
     let Some(departure_epoch) = departure_epochs.max() else { return false };
-    let copy_stamp = state.secrets().stamp(&SecretPath::ClusterKey(epoch.0, node));
+    let key_copy_written_at = state.secrets().stamp(&SecretPath::ClusterKey(epoch.0, node));
     if epoch == departure_epoch {
         // A node that left without a rotation keeps its earlier copy, as its user chose.
-        return state.nodes().stamp(&node) < copy_stamp;
+        return state.nodes().stamp(&node) < key_copy_written_at;
     }
     let has_created_key = |record: &NodeRecord| {
         state.secrets().iter().any(|(path, _)| {
@@ -46,7 +46,7 @@ pub(super) fn is_key_exposed_to(state: &ClusterState, epoch: Epoch, node: NodeId
         })
     };
     epoch.number() <= departure_epoch.number()
-        || copy_stamp.is_some()
+        || key_copy_written_at.is_some()
         || records().any(|record| record.key_epoch == epoch.0 || has_created_key(record))
 }
 

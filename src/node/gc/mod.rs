@@ -8,14 +8,14 @@ mod timers;
 use crate::model::Moment;
 use timers::GcTimers;
 
-/// The controller that removes what no member needs any more.
+/// The controller that removes what no node needs any more.
 #[derive(Debug, Default)]
 pub(super) struct GarbageCollector {
     timers: GcTimers,
 }
 
 impl GarbageCollector {
-    /// The collector of a member that has just started.
+    /// The collector of a node that has just started.
     pub(super) fn new(now: Moment) -> Self {
         Self { timers: GcTimers::new(now) }
     }

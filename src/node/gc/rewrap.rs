@@ -1,4 +1,5 @@
-//! Wraps secrets again that have an older cluster key or lock.
+//! Wraps (encrypts) secrets again after the cluster's key was rotated, or after `fizz secret lock` has changed the
+//! *lock*, an additional key that nodes keep only in memory.
 
 use std::sync::Arc;
 
@@ -6,22 +7,22 @@ use super::GarbageCollector;
 use crate::{
     node::{
         Now,
-        secrets::wrapping::{due_wrapping, stale_secrets, wrapping_keys},
+        secrets::wrapping::{desired_wrapping, stale_secrets, wrapping_keys},
         store::Store,
     },
     secrets,
     state::Change,
 };
 
-/// The maximum number of bytes of secrets that are wrapped again in one step.
+/// The maximum number of bytes of secrets that are wrapped again at once.
 const REWRAPPED_BYTES_MAX: usize = 1 << 20;
 
 impl GarbageCollector {
     /// Wraps secrets that have an older cluster key or lock with the newest ones. A user's concurrent change of a
     /// secret wins over this.
     ///
-    /// The first member in the ring does it at once. The others follow after a grace period, as the first one may be
-    /// locked, or may never have had the older key.
+    /// The first node in the *ring* (the nodes that are not dead, sorted by id) does it at once. The others follow
+    /// after a grace period, as the first one may lack the lock's key, or may never have had the older key.
     pub(in crate::node) fn rewrap_secrets(&mut self, store: &mut Store, now: Now) {
         let has_stale = stale_secrets(store).next().is_some();
         let ring_position = store.cluster.ring_position().unwrap_or_default();
@@ -34,7 +35,7 @@ impl GarbageCollector {
         // Secrets that this node cannot unwrap do not change.
         let wrapped = stale_secrets(store).filter_map(|(path, sealed)| {
             let wrapped =
-                secrets::rewrap(keys, due_wrapping(keys, path, sealed).lock, sealed.clone());
+                secrets::rewrap(keys, desired_wrapping(keys, path, sealed).lock, sealed.clone());
             (wrapped != *sealed).then(|| (path.clone(), wrapped))
         });
         let mut budget = REWRAPPED_BYTES_MAX;

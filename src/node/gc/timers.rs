@@ -1,5 +1,7 @@
-//! The timers of a member's garbage collection: the time of the last run, and grace periods for records without an
-//! owner.
+//! The timers of a node's garbage collection: the time of the last run, and grace periods for records whose *owner*
+//! (their node or project) is gone.
+//!
+//! The *ring* is the list of the cluster's members (nodes) that are not dead, sorted by id.
 
 use std::collections::BTreeMap;
 
@@ -17,15 +19,15 @@ const GRACE_PERIOD_STEP: Millis = Millis(2_000);
 #[derive(Debug, Default)]
 pub(super) struct GcTimers {
     last_run: Moment,
-    /// For out-of-order writes of writers that are gone.
+    /// For out-of-order writes of nodes that are gone.
     pub(super) orphaned_writes: GracePeriod,
     /// For containers of unknown nodes.
     pub(super) ownerless_containers: GracePeriods<ContainerId>,
     /// For services of removed projects.
     pub(super) undeployed_services: GracePeriods<ServiceKey>,
-    /// For absent members that keep the cluster at an older encoding version.
+    /// For absent members that keep the cluster at an older version of the replicated state's encoding.
     pub(super) absent_members: GracePeriod,
-    /// For secrets that the first member in the ring does not wrap with the newest key.
+    /// For secrets that the first member in the ring does not encrypt again with the newest key.
     pub(super) stale_secrets: GracePeriod,
     /// For a cluster key that a removed node has.
     pub(super) exposed_key: GracePeriod,

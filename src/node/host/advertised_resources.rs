@@ -1,7 +1,8 @@
-//! The local resources that this node advertises to the other members. Services that need its local volumes, data paths
-//! or locally built images run here. Services that need a port or name that other programs use here run elsewhere.
+//! What this machine has, and what the node advertises of it in its record in the replicated state (its *local
+//! resources*). Services that need its local volumes, bind-mounted host paths with data or locally built images run
+//! here. Services that need a port or name that other programs use here run elsewhere.
 //!
-//! An *external use* is a host port or container name that a program other than Fizz has taken.
+//! A host port or container name is *taken* if a program other than Fizz uses it.
 
 use std::{collections::BTreeSet, path::Path};
 
@@ -30,7 +31,7 @@ pub struct NodeInventory {
     pub network_mounts: BTreeSet<String>,
     /// The container names and host ports that other programs use. Only those that a service needs are advertised.
     pub external_uses: BTreeSet<ExternalReservation>,
-    /// The devices and the generic resources.
+    /// The devices such as GPUs, and Compose's `generic_resources`.
     pub devices: NodeDevices,
 }
 
@@ -132,7 +133,8 @@ impl AdvertisedResources {
         }
     }
 
-    /// Removes a volume that a user has removed from this node through the API, or data that was set aside.
+    /// Removes a volume that a user has removed from this node through the API, or data that was renamed because it has
+    /// moved to another node.
     pub(in crate::node) fn volume_removed(&mut self, volume: &str, projects: &Projects) {
         self.paths_and_images.remove(volume);
         if let Some(resources) = &mut self.resources {
@@ -156,7 +158,7 @@ impl AdvertisedResources {
         }
         advertised.extend(self.paths_and_images.iter().cloned());
         advertised.extend(resources.devices.to_resources());
-        advertised.extend(self.conflicting_uses(projects.rules()));
+        advertised.extend(self.conflicting_ports_and_names(projects.rules()));
         self.advertised = advertised;
     }
 
@@ -171,16 +173,16 @@ impl AdvertisedResources {
         }
     }
 
-    /// Whether the external uses in the node's record differ from those to advertise.
+    /// Whether the taken ports and names in the node's record differ from those to advertise.
     pub(in crate::node) fn has_unadvertised_uses(&self, current: Option<&NodeRecord>) -> bool {
-        let is_external_use = |resource: &&String| ExternalReservation::parse(resource).is_some();
+        let is_taken_entry = |resource: &&String| ExternalReservation::parse(resource).is_some();
         let recorded = current.into_iter().flat_map(|node| &node.local_resources);
         self.resources.is_some()
-            && !recorded.filter(is_external_use).eq(self.advertised.iter().filter(is_external_use))
+            && !recorded.filter(is_taken_entry).eq(self.advertised.iter().filter(is_taken_entry))
     }
 
-    /// The external uses on this machine that conflict with what services need.
-    pub(in crate::node) fn conflicting_uses<'a>(
+    /// The taken ports and names on this machine that conflict with what services need.
+    pub(in crate::node) fn conflicting_ports_and_names<'a>(
         &self,
         rules: impl Iterator<Item = &'a PlacementRules>,
     ) -> BTreeSet<String> {
@@ -194,18 +196,14 @@ impl AdvertisedResources {
             rules.map(|rules| &**rules.resource_claim()).filter(is_exclusive).collect();
         let external_uses = resources.external_uses.iter();
         external_uses
-            .filter(|external_use| {
-                resource_claims.iter().any(|claim| external_use.conflicts_with(claim))
-            })
+            .filter(|taken| resource_claims.iter().any(|claim| taken.conflicts_with(claim)))
             .map(ExternalReservation::to_text)
             .collect()
     }
 
     /// Whether another program uses this name or port on this machine.
-    pub(in crate::node) fn has_external_use(&self, external_use: &ExternalReservation) -> bool {
-        self.resources
-            .as_ref()
-            .is_some_and(|resources| resources.external_uses.contains(external_use))
+    pub(in crate::node) fn is_taken(&self, taken: &ExternalReservation) -> bool {
+        self.resources.as_ref().is_some_and(|resources| resources.external_uses.contains(taken))
     }
 
     /// Whether a path is on a network file system.
@@ -224,7 +222,7 @@ pub(in crate::node) fn paths_and_images(me: NodeId, state: &ClusterState) -> BTr
     let resources = state.nodes().get(&me).into_iter().flat_map(|node| &node.local_resources);
     let mut paths_and_images: BTreeSet<String> =
         resources.filter(|text| is_path(text) || is_image(text)).cloned().collect();
-    // Earlier versions advertised paths as they were written in Compose files, such as `/srv//db`.
+    // Earlier releases advertised paths as they were written in Compose files, such as `/srv//db`.
     let paths =
         paths_and_images.iter().filter(|text| is_path(text)).map(|text| lexical::clean(text));
     let paths: Vec<String> = paths.collect();

@@ -1,4 +1,5 @@
-//! The status of this machine's container runtime, and what this node advertises about it.
+//! The status of this machine's container runtime, and what this node advertises about it to the other nodes, in its
+//! record in the replicated state.
 
 use std::sync::Arc;
 
@@ -47,7 +48,7 @@ impl ContainerRuntime {
     }
 
     /// Notes that the runtime answers. This is advertised only once the node knows the state of its containers, as the
-    /// other members rely on that.
+    /// other nodes rely on that.
     pub(in crate::node) fn found(&mut self, name: &str) {
         self.name = Some(name.to_owned());
         self.down_since = None;
@@ -80,7 +81,7 @@ impl ContainerRuntime {
 
     /// When to advertise the runtime as unavailable. `None` if it answers, or is advertised as unavailable already.
     pub(in crate::node) fn unavailable_at(&self) -> Option<Moment> {
-        self.down_since.filter(|_| self.advertised.is_none()).map(|moment| moment + OUTAGE_MAX)
+        self.down_since.filter(|_| self.advertised.is_none()).map(|since| since + OUTAGE_MAX)
     }
 
     /// Advertises the runtime as unavailable.

@@ -1,4 +1,4 @@
-//! This machine as the node advertises it to the other members.
+//! This machine as the node advertises it to the other nodes.
 
 pub(super) mod advertised_resources;
 pub(super) mod container_runtime;
@@ -12,15 +12,15 @@ use advertised_resources::AdvertisedResources;
 use container_runtime::ContainerRuntime;
 use overlay::AddressAllocator;
 
-/// The measured facts from which this node's own record is written.
+/// The properties of this machine, from which the node writes its own record in the replicated state.
 #[derive(Debug)]
 pub(super) struct Host {
-    /// The record as measured at the start, with the current address and writer id. What changes later is in the other
-    /// fields.
+    /// The record as measured at the start, with the current address, and the id that its writes carry. What changes
+    /// later is in the other fields.
     pub(super) initial_record: NodeRecord,
     pub(super) runtime: ContainerRuntime,
     pub(super) advertised_resources: AdvertisedResources,
-    /// Allocates the addresses of this node's containers, if the node is in the mesh.
+    /// Allocates the addresses of this node's containers, if the node is in the WireGuard mesh.
     pub(super) address_allocator: Option<AddressAllocator>,
 }
 

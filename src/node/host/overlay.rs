@@ -1,4 +1,5 @@
-//! Allocates the overlay addresses of this node's containers from the address blocks that the node claims.
+//! Allocates the addresses of this node's containers in the overlay network. They come from *blocks*, subnets that the
+//! node *claims* (reserves) in its *mesh record*, the replicated record of its WireGuard settings.
 //!
 //! A node allocates addresses from its own blocks only. It uses a new block after a delay, so that the other nodes can
 //! receive its claim first. If two halves of a cluster have claimed the same block, [`Blocks`] determines on every node
@@ -80,7 +81,7 @@ impl AddressAllocator {
         self.plan
     }
 
-    /// Updates the mesh record after a change of the network under the mesh.
+    /// Updates the mesh record after a change of the underlay, the physical network that carries WireGuard.
     pub(in crate::node) fn underlay_changed(&mut self, underlay: Underlay) {
         let Underlay {
             address: _,
@@ -96,7 +97,7 @@ impl AddressAllocator {
             (peers_without_direct_path, ingress_degraded);
     }
 
-    /// This node's mesh record as it must be written. It keeps the claims of the current record, even if another member
+    /// This node's mesh record as it must be written. It keeps the claims of the current record, even if another node
     /// wrote that.
     pub(in crate::node) fn record(&self, current: Option<&MeshRecord>) -> MeshRecord {
         let mut mesh = self.mesh.clone();
@@ -151,8 +152,9 @@ impl AddressAllocator {
         (self.mesh.claims.len() < count_before).then(|| self.mesh.clone())
     }
 
-    /// Whether this node frees an address: it owns the address's block. The first member in the ring also frees the
-    /// addresses of blocks that nobody owns, as writes of removed members may still arrive.
+    /// Whether this node frees an address: it owns the address's block. One node (`is_first`: it has the lowest id of
+    /// those that are not dead) also frees the addresses of blocks that nobody owns, as writes of removed nodes may
+    /// still arrive.
     pub(in crate::node) fn frees_address(&self, allocation: &IpAllocation, is_first: bool) -> bool {
         let address = self.plan.container_v4(allocation.address);
         let holder = address.map(|address| self.blocks.holder(self.plan.block_of(address)));

@@ -1,5 +1,5 @@
 //! Whether a node has reported its containers since its last start or failure. Until then, the records of its
-//! containers may still say that they run.
+//! containers in the replicated state may still say that they run.
 
 use crate::{
     model::{Millis, Moment, NodeId, ProjectName},
@@ -17,8 +17,9 @@ pub(super) fn has_synced(store: &Store, id: NodeId, now: Moment) -> bool {
     }
     let nodes = store.state.nodes();
     let has_reported = nodes.get(&id).is_some_and(|node| node.runtime.is_some());
-    let is_received = nodes.dot(&id).is_some_and(|dot| store.state.version_vector().contains(dot));
-    has_reported && is_received && !store.cluster.is_returning(id, now)
+    let is_received =
+        nodes.dot(&id).is_some_and(|last_write| store.state.version_vector().contains(last_write));
+    has_reported && is_received && !store.cluster.is_catching_up_with(id, now)
 }
 
 /// When to reconcile a project again because some of its containers' nodes have yet to report them.

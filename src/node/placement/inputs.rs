@@ -1,7 +1,8 @@
 //! What the placement of a service depends on besides its rules: its containers, its runs and its data.
 //!
-//! A *slot* is the number of a replica, and a *holder* is an existing container of a slot. A replica is *frozen* if a
-//! rollout may not update it yet and its image was built locally.
+//! A *slot* is the number of a replica, and a *holder* is an existing container of a slot. A *template* is one version
+//! of a service's definition and image, like a pod template. A replica is *frozen* if a rollout may not update it yet
+//! and its image was built locally.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -220,9 +221,10 @@ pub(super) fn frozen_replicas<'a>(
     Some(FrozenReplicas { template, unfrozen_count })
 }
 
-/// The records of the volumes that tie a colocation group to the nodes that own them. Global services are not tied, as
-/// they have their own data on each node. A service with `partition: available` is not tied to a dead owner, unless it
-/// has standby copies.
+/// The records of the volumes that tie a colocation group (services that must share a node) to the nodes that own them
+/// (have their data). Global services are not tied, as they have their own data on each node. A service with
+/// `partition: available` is not tied to a dead owner, unless other nodes keep standby copies of its data for a
+/// failover.
 pub(in crate::node) fn binding_volumes<'a>(
     store: &'a Store,
     project: &ProjectName,
@@ -250,8 +252,9 @@ pub(in crate::node) fn is_owner_alive(store: &Store, record: &VolumeRecord) -> b
     record.owner == store.me || store.cluster.is_alive(record.owner)
 }
 
-/// The slot holders of a singleton. If the records say that several of its containers run, only the last to start
-/// counts as running. The records of the others date from before their node was partitioned or its daemon was killed.
+/// The slot holders of a singleton, a service that must never run twice. If the records say that several of its
+/// containers run, only the last to start counts as running. The records of the others date from before their node was
+/// partitioned or its daemon was killed.
 fn singleton_holders(
     records: &[&Arc<ContainerRecord>],
     slot_holder: impl Fn(&Arc<ContainerRecord>) -> SlotHolder,

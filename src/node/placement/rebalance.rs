@@ -1,4 +1,7 @@
-//! Moves replicas to nodes that have fewer than their share.
+//! `fizz rebalance`: moves replicas to nodes that have fewer than their share, which is in proportion to their CPUs.
+//!
+//! A move is stored in the service's record, as the requested node of a *slot* (replica number). A *colocation group*
+//! is a set of services that must share a node.
 
 use super::{
     inputs::{PlacementInput, placement_group, placement_inputs},

@@ -1,5 +1,9 @@
 //! Assigns the replicas of services to nodes, from this node's view of the cluster, and explains the result. Also
-//! chooses a project's coordinator, and the node for a one-off container.
+//! chooses a project's coordinator (the node that writes its cluster-wide results), and the node for a container of
+//! `fizz run`.
+//!
+//! A *slot* is the number of a replica, as in `web-1`. A *colocation group* is a set of services that must share a
+//! node.
 
 use std::{
     borrow::Cow,
@@ -39,8 +43,8 @@ pub(in crate::node) fn place(store: &Store, project: &ProjectName, now: Now) -> 
 }
 
 /// Places the replicas of `services` again, and those of `others` that have no placement yet. Returns whether any
-/// placement has changed. `is_first`: whether this is the first placement of these services in this step. Large groups
-/// are placed only then.
+/// placement has changed. `is_first`: whether this is the first placement of these services since the last event. Large
+/// groups are placed only then.
 pub(in crate::node) fn place_services(
     store: &Store,
     project: &ProjectName,
@@ -222,25 +226,27 @@ pub(in crate::node) fn explain(
     response.unplaced = unplaced
         .map(|slot| (slot.slot, store.node_cache.describe_rejections(&slot.rejections)))
         .collect();
-    let verdicts = scheduler::explain(
+    let explanations = scheduler::explain(
         &request_group,
         &key.service,
         store.node_cache.nodes(),
         store.containers.usage(),
     );
     let describe = |rejection: &Rejection| rejection.describe_for(key);
-    response.nodes = verdicts
+    response.nodes = explanations
         .iter()
-        .map(|verdict| (verdict.node, verdict.rejections.iter().map(describe).collect()))
+        .map(|explanation| {
+            (explanation.node, explanation.rejections.iter().map(describe).collect())
+        })
         .collect();
     response.colocated_with =
         group.iter().filter(|service| **service != key.service).cloned().collect();
     Ok(Response::Explained(Box::new(response)))
 }
 
-/// Whether this node is the project's coordinator: the only node that writes results for the whole cluster, such as
-/// the end of a rollout. Every node computes it from the project's name and the living nodes. A node whose runtime
-/// does not answer is chosen only if no living node has a working runtime.
+/// Whether this node is the project's coordinator: the only node that writes results for the whole cluster, such as the
+/// end of a rollout. Every node computes it from the project's name and the nodes that are not dead. A node whose
+/// runtime does not answer is chosen only if none of them has a working runtime.
 pub(in crate::node) fn is_coordinator(store: &Store, project: &ProjectName) -> bool {
     let living_nodes = || {
         let nodes = store.state.nodes().iter();
@@ -271,10 +277,10 @@ pub(in crate::node) fn place_one_off(store: &Store, key: &ServiceKey, now: Now) 
     };
     let assignments = || group.iter().flat_map(|service| placements.assignments(service));
     // A node that has data or an image that these services need and this node lacks.
-    let affinities = group.iter().filter_map(|service| parsed.rules.get(service));
-    let mut affinities =
-        affinities.flat_map(|rules| rules.local_volumes_and_paths().chain(rules.image()));
-    let data_node = affinities.find_map(|resource| {
+    let group_rules = group.iter().filter_map(|service| parsed.rules.get(service));
+    let mut resources =
+        group_rules.flat_map(|rules| rules.local_volumes_and_paths().chain(rules.image()));
+    let data_node = resources.find_map(|resource| {
         let nodes = || store.node_cache.nodes_with_resource(resource);
         if nodes().any(|node| node == store.me) { None } else { nodes().next() }
     });

@@ -1,5 +1,7 @@
-//! Service definitions: decodes the canonical Compose model, which is stored as JSON, into specs. Also derives
-//! container names, replica counts and template hashes.
+//! Service definitions: decodes the Compose *model* (a project's merged and normalized files, stored as JSON) into
+//! *specs*, its typed form. Also derives container names, replica counts and template hashes.
+//!
+//! A *template* is one version of a service's definition and image, like a pod template.
 
 use serde_json::{Map, Value};
 
@@ -167,7 +169,7 @@ fn decode_with(
     }
 }
 
-/// The name of the container in a slot.
+/// The name of the container in a slot (replica number).
 pub(in crate::node) fn container_name(
     key: &ServiceKey,
     slot: Slot,
@@ -224,8 +226,7 @@ pub(in crate::node) fn forced_template_hash(base: TemplateHash, nonce: u64) -> T
     TemplateHash(base.0 ^ u128::from(nonce).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835))
 }
 
-/// The template hash of a service whose networks span the nodes, from the hash of the same definition with local
-/// networks.
+/// The template hash of a service with overlay networks, from the hash of the same definition with local networks.
 pub(in crate::node) fn overlay_template_hash(
     base: TemplateHash,
     spec: &ServiceSpec,

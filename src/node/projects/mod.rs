@@ -1,5 +1,8 @@
-//! What this node has computed from the deployments: their parsed projects, and their placements from the last
-//! reconcile pass.
+//! What this node has computed from the deployments: their parsed projects, and their placements (the node of each
+//! replica) from the last reconcile pass.
+//!
+//! A *spec* is a decoded Compose definition. A *template* is one version of a service's definition and image, like a
+//! pod template. A *step* is the handling of one event.
 
 pub(super) mod definition;
 mod definition_cache;
@@ -202,8 +205,9 @@ impl Projects {
         self.rules().any(needs)
     }
 
-    /// The projects with a service that needs one of these resources. A resource can also state that a port or a name
-    /// is used by another program, which affects the services that need this port or name.
+    /// The projects with a service that needs one of these resources. A resource is a string that a node advertises. It
+    /// can also state that a port or a name is used by another program, which affects the services that need this port
+    /// or name.
     pub(super) fn affected_by_resources(
         &self,
         resources: &BTreeSet<String>,
@@ -261,7 +265,7 @@ impl Projects {
         Some((project, service, spec))
     }
 
-    /// The data paths of a service's containers with this template hash.
+    /// The bind-mounted host paths with the data of a service's containers with this template hash.
     pub(super) fn data_paths(
         &self,
         key: &ServiceKey,
@@ -347,8 +351,8 @@ impl Projects {
         }
     }
 
-    /// Whether a service is a singleton: two containers of it must never run at once. Standby copies of its data make
-    /// it one. A global service is never one.
+    /// Whether a service is a singleton: two containers of it must never run at once. A service is one, too, if other
+    /// nodes keep standby copies of its data for a failover. A global service is never one.
     pub(super) fn is_singleton(&self, key: &ServiceKey) -> bool {
         let partition = self.rules_of(key).and_then(|rules| rules.partition());
         let is_global = self.spec_of(key).is_some_and(|service| service.deploy.mode.is_global());

@@ -1,6 +1,6 @@
-//! A model that was parsed before its deployment, with everything that depends on the model alone. For a thousand
-//! services, parsing takes longer than a step may. So the caller parses the model before it sends the request, and
-//! drops it after the answer.
+//! A Compose model (a project's merged and normalized files) that was parsed before its deployment, with everything
+//! that depends on the model alone. For a thousand services, parsing takes longer than the event loop may block. So the
+//! caller parses the model before it sends the request, and drops it after the answer.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -23,7 +23,7 @@ pub struct ParsedModel {
     /// The model without its services.
     pub(in crate::node) model_without_services: Value,
     pub(in crate::node) definitions: BTreeMap<ServiceName, Definition>,
-    /// The project parsed twice: with networks of one node, and with networks that span the nodes. `None` if images are
+    /// The project parsed twice: with the runtime's local networks, and with overlay networks. `None` if images are
     /// built or never pulled, because the result then depends on the nodes' local images, too.
     parsed_projects: Option<[ParsedProject; 2]>,
 }
@@ -34,7 +34,7 @@ pub(in crate::node) struct Definition {
     /// The definition as JSON.
     pub(in crate::node) text: Arc<str>,
     pub(in crate::node) hash: DefinitionHash,
-    /// The template hash, if the service mounts no configs and no secrets.
+    /// The hash that decides whether its containers are replaced, if the service mounts no configs and no secrets.
     pub(in crate::node) template_hash: TemplateHash,
     /// Why its containers cannot be named, if so.
     pub(in crate::node) name_error: Option<String>,

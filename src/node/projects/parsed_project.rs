@@ -1,7 +1,7 @@
 //! A parsed deployment with its placement rules. It is computed once after each change of the deployment.
 //!
 //! A *template* is one version of a service's definition and image, like a pod template. During a rollout a service has
-//! two.
+//! two. A *spec* is a decoded Compose definition. A *data path* is the host path of a bind mount with a service's data.
 
 use std::{
     borrow::Cow,
@@ -37,7 +37,8 @@ pub(in crate::node) struct ParsedProject {
     services_by_path: Arc<BTreeMap<String, Vec<ServiceName>>>,
     /// The services whose image is built or never pulled, and in no registry as far as the node knows.
     local_image_services: Arc<BTreeSet<ServiceName>>,
-    /// The services that use a volume with standby copies, or share a node with one that does.
+    /// The services that use a volume with standby copies (copies on other nodes, for a failover), or share a node with
+    /// one that does.
     standby_services: Arc<BTreeSet<ServiceName>>,
     /// For each service, the services that depend on it.
     dependents: Arc<BTreeMap<ServiceName, Vec<ServiceName>>>,
@@ -416,8 +417,8 @@ fn limits_placement(image: &ImageId, is_local: bool) -> bool {
     is_local || ClusterImage::is_claimed_by(image)
 }
 
-/// The services whose image the project builds or never pulls, except those whose image is in a registry or in
-/// the cluster. `pinned_image` is the image that a service is pinned to.
+/// The services whose image the project builds or never pulls, except those whose image is in a registry or in the
+/// image store of the cluster's nodes. `pinned_image` is the image that a service is pinned to.
 fn local_image_services<'a>(
     project: &ProjectSpec,
     pinned_image: impl Fn(&ServiceName) -> Option<&'a ImageId>,

@@ -1,4 +1,4 @@
-//! The placements of a project's replicas, as this node computes them.
+//! The placements of a project's replicas, as this node computes them: the node of each replica, or why it has none.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,7 @@
 //! Requests about the HTTP proxy's certificates.
+//!
+//! An *order* is a request to a certificate authority, as in ACME. A *managed* certificate is one that the cluster
+//! orders and renews.
 
 use crate::{
     model::{HostName, NodeId, WallTime},
@@ -8,7 +11,7 @@ use crate::{
 /// A request about the HTTP proxy's certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CertificateRequest {
-    /// Store a user's certificate or authority, with its sealed chain and key.
+    /// Store a user's certificate or authority, with its encrypted chain and key.
     Add(CertificateId, CertificateInfo, SealedSecret),
     /// Remove a certificate with its key. A managed one is ordered again if a route needs it.
     Remove(CertificateId),
@@ -23,11 +26,12 @@ pub enum CertificateRequest {
     },
     /// Remove the ACME account. Certificates stay until they expire.
     RemoveAccount,
-    /// Claim the order of a host's certificate for this node.
+    /// Take the lease on the order of a host's certificate, so that no other node orders it.
     Claim(HostName),
     /// Let all nodes answer the TLS-ALPN-01 challenge of this node's order with this digest.
     PresentChallenge(HostName, [u8; 32]),
-    /// Leave this node's order to another node, as the job for DNS records can run only there.
+    /// Leave this node's order to another node, as the user's job that publishes the record of the DNS-01 challenge can
+    /// run only there.
     HandOver(HostName, NodeId),
     /// Store the certificate that this node has obtained.
     Issued(HostName, CertificateInfo, SealedSecret),
@@ -82,7 +86,7 @@ impl OrderError {
         Self { problem, detail: detail.to_string(), retry_at: None }
     }
 
-    /// An error without advice of its own.
+    /// An error that fits no other kind of problem.
     #[must_use]
     pub fn other(detail: impl ToString) -> Self {
         Self::new(OrderProblem::Other, detail)

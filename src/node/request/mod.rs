@@ -38,7 +38,7 @@ pub enum Request {
     Rollout(ProjectName, Vec<ServiceName>, RolloutVerb),
     /// Roll back a deployment.
     Rollback(Box<RollbackRequest>),
-    /// Make a deployment's networks span the nodes.
+    /// Change a deployment's networks to overlay networks, which span the nodes.
     Migrate(MigrateRequest),
     /// Explain the placement of a service's replicas.
     Explain(ServiceKey),
@@ -47,7 +47,7 @@ pub enum Request {
         /// Only return the planned moves.
         dry_run: bool,
     },
-    /// Set whether this node accepts and keeps containers.
+    /// Cordon, drain or uncordon this node.
     SetAvailability(Availability),
     /// Create a one-off container of a service (`fizz run`).
     Run(Box<RunRequest>),
@@ -62,9 +62,9 @@ pub enum Request {
         /// Remove its anonymous volumes, too.
         volumes: bool,
     },
-    /// Admit a node to the cluster.
+    /// Accept a node's request to join the cluster.
     Admit(Box<AdmitRequest>),
-    /// Admit a member again, which continues with another writer id.
+    /// Admit a node again whose data directory was restored from a backup. Its writes have this new id.
     Readmit(NodeId, WriterId),
     /// Remove a node from the cluster.
     RemoveNode {
@@ -77,27 +77,27 @@ pub enum Request {
     },
     /// Rotate the cluster key.
     Rotate(Box<KeyRotation>),
-    /// Store a sealed secret, or remove it.
+    /// Store an encrypted secret, or remove it.
     PutSecret(SecretPath, Option<SealedSecret>),
     /// Give a secret a new value, and roll out the services that mount it.
     RotateSecret(Box<RotateSecretRequest>),
-    /// Lock the cluster's secrets with a new key, or remove the lock.
+    /// Lock the cluster's secrets with a new key that is on no disk, as Swarm's autolock does, or remove the lock.
     LockSecrets(Box<LockRequest>),
-    /// Give this node the key of the lock on the cluster's secrets, which was combined from its shares.
+    /// Give this node the key of the lock on the cluster's secrets, which was combined from users' Shamir shares.
     UnlockSecrets(LockId, Key),
     /// Set labels of this node. `None` removes a label.
     SetLabels(BTreeMap<String, Option<String>>),
     /// Report that a volume was removed from this node.
     VolumeRemoved(String),
-    /// Move data to another node, or report on a task with local data.
+    /// Move a volume to another node, or report on a task that copies or restores one.
     Volume(Box<VolumeRequest>),
-    /// Start or control an upgrade of the cluster, or report the progress of this node.
+    /// Start or control an upgrade of Fizz on all nodes, or report the progress of this node.
     Upgrade(Box<UpgradeRequest>),
-    /// Store the grant of a new access token.
+    /// Store the grant (permissions) of a new access token.
     CreateGrant(GrantName, Box<GrantRecord>),
     /// Revoke an access token.
     RevokeGrant(GrantName),
-    /// Change the HTTP proxy's certificates, or report the progress of an order.
+    /// Change the HTTP proxy's certificates, or report the progress of an ACME order.
     Certificate(Box<CertificateRequest>),
     /// Leave the cluster.
     Leave,
@@ -226,9 +226,9 @@ pub struct AdmitRequest {
     pub name: NodeName,
     /// The node's version of Fizz.
     pub version: String,
-    /// The writer id of the node.
+    /// The id that the node's writes to the replicated state carry.
     pub writer: WriterId,
-    /// The age recipient that the cluster's keys are wrapped for.
+    /// The node's public key (a recipient of age-encryption.org), for which the cluster's keys are encrypted.
     pub age_recipient: String,
     /// The address at which the node listens.
     pub address: SocketAddr,
@@ -243,7 +243,7 @@ pub struct LockRequest {
     pub key: Key,
     /// Whether secrets are locked with the key. If not, the lock is removed.
     pub is_locked: bool,
-    /// The identity that secrets are sealed to.
+    /// The private key (an age identity) that decrypts the secrets.
     pub identity: Zeroizing<String>,
 }
 
@@ -254,13 +254,13 @@ impl std::fmt::Debug for LockRequest {
     }
 }
 
-/// A new cluster key, wrapped for each member that must get it.
+/// A new cluster key, encrypted for each node that must get it.
 #[derive(Clone, Debug)]
 pub struct KeyRotation {
-    /// The key's epoch, which follows the newest one.
+    /// The key's epoch (generation), which follows the newest one.
     pub epoch: Epoch,
     /// The key, which the daemon has already stored on disk.
     pub key: Key,
-    /// The wrapped key for each other member.
+    /// The encrypted key for each other node.
     pub wrapped: BTreeMap<NodeId, SealedSecret>,
 }

@@ -14,15 +14,15 @@ use crate::{
     state::{SealedSecret, SecretPath, Stage},
 };
 
-/// The deployment of a model, with the options of `fizz up`.
+/// The deployment of a Compose model, with the options of `fizz up`.
 #[derive(Clone, Debug, Default)]
 pub struct DeployRequest {
-    /// The canonical model. Ignored if there is a `parsed_model`.
+    /// The merged and normalized Compose files, as `fizz config` prints them. Ignored if there is a `parsed_model`.
     pub model: Value,
-    /// The model, parsed in advance, as parsing a large one takes longer than a step may. The caller keeps a copy until
-    /// the response, as dropping it takes long, too.
+    /// The model, parsed in advance, as parsing a large one takes longer than the event loop may block. The caller
+    /// keeps a copy until the response, as dropping it takes long, too.
     pub parsed_model: Option<Arc<ParsedModel>>,
-    /// The project's secrets, by their key in the Compose file.
+    /// The project's secrets, encrypted, by their key in the Compose file.
     pub secrets: BTreeMap<String, SealedSecret>,
     /// The credentials of registries, by host.
     pub credentials: BTreeMap<String, SealedSecret>,
@@ -35,7 +35,7 @@ pub struct DeployRequest {
     /// Do not deploy their dependencies.
     pub no_deps: bool,
     /// Replace the containers of `services` even if nothing has changed. The number, which must not have been used
-    /// before, changes their template hash.
+    /// before, changes their template hash, which decides whether containers are up to date.
     pub force_recreate: Option<u64>,
     /// Like `force_recreate`, for the dependencies of `services`.
     pub always_recreate_deps: Option<u64>,
@@ -80,7 +80,7 @@ impl DeployRequest {
     }
 }
 
-/// A new value for a named secret.
+/// A new value for a secret of `fizz secret create`.
 #[derive(Clone, Debug)]
 pub struct RotateSecretRequest {
     /// The secret.
@@ -153,7 +153,7 @@ pub enum RolloutVerb {
     Resume,
     /// Update all replicas, not only the canaries.
     Promote,
-    /// Roll back to the previous template.
+    /// Roll back to the previous version of the service.
     Abort,
 }
 
@@ -207,7 +207,7 @@ pub struct RollbackRequest {
     pub dry_run: bool,
 }
 
-/// The deployment whose networks are to span the nodes.
+/// The deployment whose networks are to become overlay networks, which span the nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MigrateRequest {
     /// The project's name.
@@ -227,7 +227,7 @@ pub struct RunRequest {
     pub service: ServiceName,
     /// The container's name. `None` means a generated one.
     pub name: Option<ContainerName>,
-    /// The definition of the container, as the service's canonical definition with the changes of `fizz run`.
+    /// The definition of the container, as the service's normalized Compose definition with the changes of `fizz run`.
     pub definition: Value,
     /// Do not start the service's dependencies.
     pub no_deps: bool,

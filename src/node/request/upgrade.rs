@@ -1,4 +1,4 @@
-//! Requests about the upgrade of the cluster.
+//! Requests about the rolling upgrade of Fizz itself on all nodes.
 
 use crate::{
     model::{BlobDigest, NodeId, WallTime},
@@ -33,9 +33,9 @@ pub struct UpgradeStart {
     pub binary: BlobDigest,
     /// Its length in bytes.
     pub bytes: u64,
-    /// The version that it says it has.
+    /// The version that the binary reports.
     pub version: String,
-    /// The text of its minisign file.
+    /// Its signature, in the format of the minisign tool.
     pub signature: Option<String>,
     /// The first node to run it.
     pub canary: Option<NodeId>,

@@ -1,5 +1,6 @@
 //! Requests about local data, and the tasks that the daemon carries out with it. A *volume* here is a local volume by
-//! its name, or the data of bind mounts by its path.
+//! its name, or the data of bind mounts by its path. Its *owner* is the node that has the data. A move copies the data
+//! in *passes*, like repeated runs of rsync.
 
 use crate::{
     model::{Millis, NodeId, ServiceKey, WallTime},
@@ -37,13 +38,14 @@ impl VolumeRequest {
     }
 }
 
-/// Work on local data. The node lists its tasks in its view. The daemon runs each of them once while it is listed, and
-/// ends a copy that is no longer listed. A task may be repeated after a restart.
+/// Work on local data. The node lists its tasks in its snapshot for readers, the [`View`](crate::node::View). The
+/// daemon runs each of them once while it is listed, and ends a copy that is no longer listed. A task may be repeated
+/// after a restart.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct VolumeTask {
     /// The volumes that the task is for, sorted.
     pub group: Vec<String>,
-    /// Those of them that have files of their own.
+    /// Those of them that have files of their own, unlike a path below another one.
     pub with_files: Vec<String>,
     /// What to do.
     pub action: VolumeAction,
@@ -59,16 +61,18 @@ pub enum VolumeAction {
         /// When the move was requested.
         started: WallTime,
     },
-    /// Copy the rest, and complete the copy. No container uses the files.
+    /// Copy the rest after the services have stopped, and complete the copy.
     LastPass {
         /// The receiving node.
         to: NodeId,
         /// When the move was requested.
         started: WallTime,
-        /// When a container of the services last started. If another one starts during the pass, the task is another.
+        /// When a container of the services last started. If another one starts during the pass, a new task replaces
+        /// this one.
         last_start: WallTime,
     },
-    /// Make a new standby copy when it is due. The services are paused for its last pass.
+    /// Update the standby copy that another node keeps for a failover, when that is due. The services are paused for
+    /// its last pass.
     Refresh {
         /// The node that keeps the copy.
         to: NodeId,

@@ -1,7 +1,8 @@
 //! This node's view of the lock on the cluster's secrets: the lock keys that it has, and those that it is fetching.
 //!
 //! While secrets are *locked*, decrypting them also needs the lock's key, which is on no disk. The lock's record in the
-//! replicated state is encrypted with that key, and holds the age identity that decrypts the secrets.
+//! replicated state is encrypted with that key, and holds the private key (an *identity* of age-encryption.org) that
+//! decrypts the secrets. That record is encrypted with the cluster's key, too.
 
 use std::collections::BTreeSet;
 
@@ -42,7 +43,7 @@ impl SecretsLock {
         cluster: &Keyring,
         state: &ClusterState,
     ) -> Result<(), String> {
-        let record = lock_records(state).find(|(epoch, _)| *epoch == lock);
+        let record = lock_records(state).find(|(id, _)| *id == lock);
         let (_, record) = record.ok_or("this lock was replaced by a newer one")?;
         let mut keys = self.keys.clone();
         keys.add(lock, key);

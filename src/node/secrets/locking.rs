@@ -1,7 +1,7 @@
-//! The request that locks the cluster's secrets, or removes their lock.
+//! The request that locks the cluster's secrets as Swarm's autolock does, or removes their lock.
 //!
-//! While secrets are locked, the key that opens them is on no disk. A node that starts fetches it from another member.
-//! If no member has it, users must enter enough shares of it.
+//! While secrets are locked, the key that decrypts them is on no disk. A node that starts fetches it from another node.
+//! If no node has it, users must enter enough Shamir shares of it.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::{
     state::{Change, EncodingVersion, Feature, SecretPath},
 };
 
-/// The encoding version that introduced locks.
+/// Locks need version 4 of the replicated state's encoding on all nodes.
 const LOCKED_SECRETS: Feature =
     Feature { name: "locked secrets", encoding_version: EncodingVersion(4), first_release: "0.2" };
 

@@ -1,4 +1,5 @@
-//! The cluster's secrets: the values that containers get, their encryption, and their lock.
+//! The cluster's secrets: the values that containers get, their encryption, and their lock (`fizz secret lock`), an
+//! additional key that is on no disk.
 
 pub(super) mod lock;
 pub(super) mod locking;

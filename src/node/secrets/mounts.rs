@@ -4,7 +4,8 @@
 //! ([`SECRET_VERSION`]). So a service that is rolled back gets the earlier value, and replicas that a rollout has not
 //! updated yet keep theirs.
 //!
-//! A *named secret* is one that `fizz secret create` stores. Compose files refer to it as `external`.
+//! A *named secret* is one that `fizz secret create` stores. Compose files refer to it as `external`. A *sealed* value
+//! is an encrypted one. A *template* is one version of a service's definition and image, like a pod template.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -189,7 +190,7 @@ pub fn secret_of_container<'a>(
 }
 
 /// The named secret that a project refers to by `name`. If several are available in the project, the one with the
-/// narrowest scope wins.
+/// narrowest scope (service, project, cluster) wins.
 pub(super) fn named_secret<'a>(
     state: &'a ClusterState,
     project: &ProjectName,
@@ -227,7 +228,7 @@ pub fn named_secrets(state: &ClusterState) -> impl Iterator<Item = (&SecretScope
 }
 
 /// Writes the version of each secret into a model: that of the value in the request, or else of the current value.
-/// Writes none while a member runs an earlier version of Fizz, which would not keep earlier values.
+/// Writes none while a node runs an earlier Fizz release, which would not keep earlier values.
 pub fn pin_secret_versions(
     state: &ClusterState,
     project: &ProjectName,

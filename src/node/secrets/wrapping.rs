@@ -1,7 +1,9 @@
 //! Wraps secrets with the newest cluster key and the current lock, and finds those that have older ones.
 //!
-//! *Wrapping* is the outer layer of a secret's encryption. It must be renewed, because removed nodes may know an older
-//! key, and users may still hold the shares of an older lock.
+//! *Wrapping* is the outer layer of a secret's encryption; a *sealed* secret has the inner one. It uses the key that
+//! all members (nodes) share, whose generations are *epochs*, and the key of `fizz secret lock` (the *lock*), if there
+//! is one. It must be renewed, because removed nodes may know an older key, and users may still hold the Shamir shares
+//! of an older lock.
 
 use crate::{
     node::{Refusal, is_key_replicated, store::Store},
@@ -9,7 +11,8 @@ use crate::{
     state::{EncodingVersion, Feature, SealedSecret, SecretPath},
 };
 
-/// The encoding version that introduced named secrets (`fizz secret create`), earlier values of secrets, and wrapping.
+/// The version of the replicated state's encoding that introduced named secrets (`fizz secret create`), earlier values
+/// of secrets, and wrapping.
 pub const NAMED_SECRETS: Feature = Feature {
     name: "secrets outside projects",
     encoding_version: EncodingVersion(3),
@@ -46,10 +49,10 @@ pub(in crate::node) fn stale_secrets(
     wrapping_keys(store).into_iter().flat_map(|keys| {
         let stored = store.state.secrets().iter().map(|(path, sealed)| (path, &**sealed));
         stored.filter(|(path, _)| is_wrapped_by_keys(path)).filter(move |(path, sealed)| {
-            let due = due_wrapping(keys, path, sealed);
+            let desired = desired_wrapping(keys, path, sealed);
             secrets::wrapping_of(sealed).is_none_or(|wrapping| {
-                wrapping != due
-                    && wrapping.epoch <= due.epoch
+                wrapping != desired
+                    && wrapping.epoch <= desired.epoch
                     && keys.cluster.contains(wrapping.epoch)
             })
         })
@@ -65,7 +68,7 @@ pub(in crate::node) fn check_unlocked(store: &Store) -> Result<(), Refusal> {
 }
 
 /// The wrapping that a secret should have. The record of a lock stays wrapped with that lock itself.
-pub(in crate::node) fn due_wrapping(
+pub(in crate::node) fn desired_wrapping(
     keys: WrappingKeys<'_>,
     path: &SecretPath,
     sealed: &SealedSecret,

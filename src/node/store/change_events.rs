@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-/// The state as this node has last reported it.
+/// The replicated state as this node has last reported it in API events.
 #[derive(Debug)]
 pub(in crate::node) struct ReportedState {
     deployments: BTreeMap<ProjectName, Arc<DeploymentRecord>>,
@@ -128,7 +128,8 @@ impl ReportedState {
         Some(ApiEvent::new(kind, EventSubject::Project(name.clone()), version, None))
     }
 
-    /// The event about a certificate that was issued or removed, or whose order has begun or failed.
+    /// The event about a certificate that was issued or removed, or whose order from the certificate authority has
+    /// begun or failed.
     fn certificate_updated(
         &mut self,
         key: &CertificateId,
@@ -185,7 +186,8 @@ impl ReportedState {
     }
 
     /// The event about a service's record that is about to change. If the change may require new containers or
-    /// restarts, the last status is outdated, and the service is settling until it is reconciled.
+    /// restarts, the last status is outdated, and the service is reported as `settling` (neither ready nor stuck) until
+    /// it is reconciled.
     pub(super) fn service_written(
         &mut self,
         key: &ServiceKey,

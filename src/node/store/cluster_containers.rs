@@ -16,7 +16,8 @@ use crate::{
     state::ContainerRecord,
 };
 
-/// A container's resource claim on its node; `None` without a container.
+/// A container's node, and its resource claim: the CPU, memory, host ports, name and devices that it reserves there.
+/// `None` without a container.
 type NodeClaim = Option<(NodeId, Arc<ResourceClaim>)>;
 
 /// The containers of the whole cluster.

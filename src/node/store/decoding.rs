@@ -1,5 +1,5 @@
-//! Decodes the definitions of deployments, as they are needed for reconciling. A large deployment of another node is
-//! decoded over several steps.
+//! Decodes the Compose definitions of deployments from their stored JSON, as they are needed for reconciling. A large
+//! deployment of another node is decoded over several steps of the event loop.
 
 use std::sync::Arc;
 

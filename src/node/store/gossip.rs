@@ -1,4 +1,5 @@
-//! Gossip with the other members: passes datagrams and events to the protocol, and carries out its outputs.
+//! Gossip with the other members (nodes) of the cluster: passes datagrams and events to the protocol, and carries out
+//! its outputs.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -166,7 +167,8 @@ impl Store {
         outputs
     }
 
-    /// Loads the members and the wrapped keys from the state when the node starts.
+    /// Loads the members and the generations (epochs) of the cluster's key, which are encrypted for this node, from the
+    /// state when the node starts.
     pub(in crate::node) fn join_configured_cluster(&mut self, now: Now) {
         let nodes: BTreeSet<NodeId> = self.state.nodes().iter().map(|(id, _)| *id).collect();
         let (mut outputs, mut member_states) = (VecDeque::new(), BTreeMap::new());
@@ -199,8 +201,9 @@ impl Store {
         self.apply_lock_records();
     }
 
-    /// Gives this node a new writer id, because its data directory was restored from a backup. With the old id it could
-    /// reuse the numbers of writes that other members have already received.
+    /// Gives this node a new writer id, which its writes to the replicated state carry, because its data directory was
+    /// restored from a backup. With the old id it could reuse the numbers of writes that other members have already
+    /// received.
     fn continue_as_new_writer(&mut self) {
         let writer = WriterId(self.random.next_u64());
         let update = self.state_mut().take_new_writer_id(writer);
@@ -219,7 +222,8 @@ impl Store {
         self.outbox.push(Effect::LeftCluster);
     }
 
-    /// Applies the records of locks: fetches missing keys, and opens the vault.
+    /// Applies the records of `fizz secret lock`: fetches missing lock keys, and gives the daemon the private key that
+    /// decrypts secrets.
     pub(in crate::node) fn apply_lock_records(&mut self) {
         if let Some(cluster_keys) = self.cluster.keys() {
             self.outbox.extend(self.secrets_lock.apply_lock_records(cluster_keys, &self.state));

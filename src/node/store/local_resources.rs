@@ -1,4 +1,5 @@
-//! This node's local resources: volumes, data paths, images, and the ports and names that other programs use.
+//! What this node advertises about its machine, for the scheduler: volumes, data paths (bind-mounted host paths with
+//! data), images, and the ports and names that other programs use.
 
 use std::collections::BTreeSet;
 

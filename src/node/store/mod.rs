@@ -3,7 +3,8 @@
 //! Every write, local or by gossip, updates the indexes, enqueues the projects that it affects, and adds its effects to
 //! the outbox. The store knows nothing of the controllers that use it.
 //!
-//! A *step* is the handling of one event. The *outbox* collects the step's writes and effects for the daemon.
+//! A *step* is the handling of one event. The *outbox* collects the step's writes and *effects*, the actions that the
+//! daemon is to carry out. A *member* is a node of the cluster.
 
 pub(super) mod change_events;
 pub(super) mod cluster_containers;
@@ -103,7 +104,7 @@ impl Store {
         self.join_configured_cluster(now);
     }
 
-    /// When the next reconcile pass is due. A node that may not write yet reconciles nothing.
+    /// When the next reconcile pass is due. A node reconciles nothing until it has synced its state after a start.
     pub(super) fn next_reconcile(&self) -> Option<Moment> {
         // A stale node cache is refreshed at once: if this node's own record was the last write, no other event may
         // come to refresh it.

@@ -43,8 +43,9 @@ impl NodeCache {
         std::mem::take(&mut self.dirty)
     }
 
-    /// Refreshes a node. `node` is `None` if the scheduler must not use it. Returns the local resources that were added
-    /// or removed, or `None` if anything else has changed, which may affect every project.
+    /// Refreshes a node. `node` is `None` if the scheduler must not use it. Returns the advertised resources (volumes,
+    /// host paths, images, devices, taken ports and names) that were added or removed, or `None` if anything else has
+    /// changed, which may affect every project.
     pub(in crate::node) fn update(
         &mut self,
         id: NodeId,

@@ -1,4 +1,5 @@
-//! Refreshes the node cache, and enqueues the projects that a change of a node affects.
+//! Refreshes the scheduler's cached data about the nodes, and enqueues the projects that a change of a node affects, so
+//! that they are reconciled.
 
 use super::{Store, node_cache};
 use crate::{
@@ -20,8 +21,8 @@ impl Store {
             let membership_state =
                 is_known.then(|| (self.cluster.node_state(id), self.state.has_left(id)));
             let node = self.node_info(id);
-            // Most fields of a node's record do not affect placement, and a local resource affects only the projects
-            // that need it.
+            // Most fields of a node's record do not affect placement, and a local resource (such as a volume or a built
+            // image) affects only the projects that need it.
             match self.node_cache.update(id, node, membership_state) {
                 None => self.work_queue.enqueue_all(),
                 Some(resources) => {
@@ -61,7 +62,8 @@ impl Store {
         }
     }
 
-    /// Corrects a node's local resources by the volume records: a volume with a record counts only on its owner.
+    /// Corrects a node's local resources by the volume records: a volume with a record counts only on its owner, the
+    /// node that the record names.
     pub(super) fn with_owned_data(&self, mut node: NodeInfo) -> NodeInfo {
         for (name, record) in self.state.volumes() {
             if record.owner == node.id {

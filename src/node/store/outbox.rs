@@ -1,4 +1,5 @@
-//! The output of a step: the state updates first, then the other effects.
+//! The output of a *step*, the handling of one event: the updates of the replicated state first, then the other
+//! *effects*, the actions that the daemon is to carry out.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -17,7 +18,7 @@ pub(in crate::node) struct Outbox {
     updates: Vec<StateUpdate>,
     /// The number of writes in the updates.
     write_count: usize,
-    /// This node's own writes, to announce to the other members.
+    /// This node's own writes, to send to the other nodes by gossip.
     writes: Vec<Write>,
     /// The nodes whose records this node has written since the membership was last updated.
     written_nodes: BTreeSet<NodeId>,
@@ -59,12 +60,12 @@ impl Outbox {
         self.updates.push(update);
     }
 
-    /// Queues this node's writes for the other members.
+    /// Queues this node's writes for the other nodes.
     pub(super) fn announce(&mut self, writes: &[Write]) {
         self.writes.extend_from_slice(writes);
     }
 
-    /// The writes to announce to the other members.
+    /// Takes the writes to send to the other nodes.
     pub(in crate::node) fn take_announced(&mut self) -> Vec<Write> {
         std::mem::take(&mut self.writes)
     }

@@ -1,4 +1,5 @@
-//! This node's own record: the measured machine, its local resources, and its settings.
+//! This node's own record in the replicated state: the properties of its machine, its local resources (such as volumes,
+//! built images and devices), and its settings.
 
 use std::sync::Arc;
 
@@ -10,20 +11,21 @@ use crate::{
     state::{Change, EncodingVersion, Feature, NodeRecord},
 };
 
-/// Earlier releases place replicas without regard to devices. While a member runs such a release, no node publishes its
-/// devices, so that all members decide alike.
+/// Earlier releases place replicas without regard to devices. While a node runs such a release, no node advertises its
+/// devices, so that all nodes decide alike.
 const DEVICES: Feature =
     Feature { name: "devices", encoding_version: EncodingVersion(6), first_release: "0.2" };
 
 impl Store {
-    /// This node's record with only what it measures itself: without settings, mesh and key epoch.
+    /// This node's record with only what it measures itself: without settings, WireGuard mesh data and the epoch
+    /// (generation) of the cluster's key.
     pub(super) fn measured_record(&self) -> NodeRecord {
         let (local_resources, runtime) =
             (self.host.advertised_resources.for_record(None), self.host.runtime.advertised());
         NodeRecord { local_resources, runtime, ..self.host.initial_record.clone() }
     }
 
-    /// Writes this node's own record if it has changed, or if another member wrote it last.
+    /// Writes this node's own record if it has changed, or if another node wrote it last.
     pub(in crate::node) fn write_own_record(&mut self, now: Now) {
         let current = self.state.nodes().get(&self.me).map(|node| &**node);
         if self.state.has_left(self.me) || !self.cluster.may_write() {
@@ -50,7 +52,7 @@ impl Store {
             record.settings.clone_from(&current.settings);
         }
         let has_new_state = current.is_none_or(|current| current.state != record.state);
-        // Members keep old keys until the latest write of each node's record is that node's own.
+        // Nodes keep old cluster keys until the latest write of each node's record is that node's own.
         let is_own_write =
             self.state.nodes().dot(&self.me).is_some_and(|dot| dot.writer == record.writer);
         if !is_own_write || current != Some(&record) {
@@ -76,7 +78,8 @@ impl Store {
         }
     }
 
-    /// When a recently claimed block may be used for containers that wait for an address.
+    /// When a subnet of the overlay network that this node has recently reserved may be used for containers that wait
+    /// for an address.
     pub(in crate::node) fn addresses_due(&self) -> Option<Moment> {
         let may_write = self.cluster.may_write() && !self.state.has_left(self.me);
         self.host.address_allocator.as_ref().filter(|_| may_write)?.due()

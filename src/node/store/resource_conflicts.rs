@@ -1,5 +1,6 @@
 //! Resources of a node that containers compete for: host ports, names, CPU and memory. If a container takes or releases
-//! some, the projects that compete for them are enqueued.
+//! some, the projects that compete for them are enqueued for reconciling. A container's *claim* is the set of these
+//! resources that it reserves.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Changes the records of services.
+//! Changes the records of services in the replicated state.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use crate::{
 
 impl Store {
     /// Resets the rollout of a service that was scaled to 0 or removed, and now gets containers again. As for a new
-    /// service, they are all created from the current template, after its init containers have completed. `next` is the
-    /// service's new record.
+    /// service, they are all created from the current definition and image, after its init containers have completed.
+    /// `next` is the service's new record.
     pub(in crate::node) fn reset_rollout_if_empty(
         &self,
         key: &ServiceKey,
@@ -48,8 +48,8 @@ impl Store {
         }
     }
 
-    /// Changes the derived status in a service's record, such as the progress of its rollout. A user's concurrent
-    /// request on another node takes precedence over this change.
+    /// Changes the status that nodes compute in a service's record, such as the progress of its rollout. A user's
+    /// concurrent request on another node takes precedence over this change.
     pub(in crate::node) fn update_service_status(
         &mut self,
         key: &ServiceKey,

@@ -1,4 +1,7 @@
-//! API events about the owners of volumes. Every node reports each change once, with the same text.
+//! API events about moves and failovers of volumes. Every node reports each change once, with the same text.
+//!
+//! A volume's *owner* is the node that has its data. A *standby copy* is a regularly updated copy of a volume on
+//! another node, for a failover.
 
 use std::{collections::BTreeMap, sync::Arc};
 

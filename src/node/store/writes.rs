@@ -10,7 +10,7 @@ use crate::{
 };
 
 impl Store {
-    /// The replicated state, for a change. Existing views keep the old state.
+    /// The replicated state, for a change. Existing snapshots keep the old state.
     pub(in crate::node) fn state_mut(&mut self) -> &mut ClusterState {
         Arc::make_mut(&mut self.state)
     }
@@ -20,7 +20,7 @@ impl Store {
         self.write_batch(vec![change], now);
     }
 
-    /// Writes several changes with the same stamp. If two nodes write batches concurrently, the same batch wins for
+    /// Writes several changes with the same timestamp. If two nodes write batches concurrently, the same batch wins for
     /// every key that both change.
     pub(in crate::node) fn write_batch(&mut self, changes: Vec<Change>, now: Now) {
         if changes.is_empty() {
@@ -31,8 +31,8 @@ impl Store {
         self.finish_write(update, api_events, now);
     }
 
-    /// Writes a change that a node has derived from users' requests. A concurrent write for a user's request wins over
-    /// it.
+    /// Writes a change that a node has computed by itself, such as a status. A concurrent write for a user's request
+    /// wins over it.
     pub(in crate::node) fn write_derived(&mut self, change: Change, now: Now) {
         let api_events = self.prepare_write(std::slice::from_ref(&change));
         let update = self.state_mut().write_derived(change, now.wall);
@@ -73,8 +73,8 @@ impl Store {
         api_events
     }
 
-    /// Handles an update of the state that this node has written: makes it durable, announces it to the other members,
-    /// and publishes its API events.
+    /// Handles an update of the state that this node has written: makes it durable, sends it to the other nodes by
+    /// gossip, and publishes its API events.
     fn finish_write(&mut self, update: StateUpdate, api_events: Vec<ApiEvent>, now: Now) {
         for write in update.writes() {
             if let Change::Container(id, _) = write.change {
@@ -144,7 +144,7 @@ impl Store {
         self.outbox.report([api_event]);
     }
 
-    /// Publishes a container's new activity.
+    /// Publishes what is being done with a container now: pulling, starting, waiting.
     pub(in crate::node) fn notify_activity(&mut self, id: ContainerId, activity: Activity) {
         if let Some(subject) = self.subject(id) {
             self.outbox.report([ApiEvent::container_activity(subject, activity)]);

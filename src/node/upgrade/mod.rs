@@ -1,4 +1,4 @@
-//! The rolling upgrade of the cluster's binaries.
+//! The rolling upgrade of the Fizz binary on all nodes.
 
 pub(super) mod requests;
-pub(super) mod turns;
+pub(super) mod order;

@@ -1,8 +1,9 @@
-//! Requests about the upgrade of the cluster: start, pause, resume, abort, and the progress reports of this node.
+//! Requests about the rolling upgrade of Fizz itself on all nodes: start, pause, resume, abort, and the progress
+//! reports of this node.
 
 use std::sync::Arc;
 
-use super::turns::participants;
+use super::order::participants;
 use crate::{
     model::{NodeId, WallTime},
     node::{
@@ -14,7 +15,7 @@ use crate::{
     },
 };
 
-/// Upgrade records came with the second encoding version.
+/// Upgrades need version 2 of the replicated state's encoding on all nodes.
 const UPGRADES: Feature = Feature {
     name: "upgrades of the whole cluster",
     encoding_version: EncodingVersion(2),
@@ -79,8 +80,8 @@ fn control_upgrade(
 ) -> Result<Response, Refusal> {
     let no_upgrade = || Refusal::Conflict("no upgrade of the cluster is under way".to_owned());
     let current = Arc::clone(store.state.upgrade().ok_or_else(no_upgrade)?);
-    let turn = view.upgrade_step(&current);
-    if matches!(turn, UpgradeStep::Finished | UpgradeStep::Blocked(UpgradeBlocker::Aborted)) {
+    let step = view.upgrade_step(&current);
+    if matches!(step, UpgradeStep::Finished | UpgradeStep::Blocked(UpgradeBlocker::Aborted)) {
         return Err(no_upgrade());
     }
     let mut upgrade = UpgradeRecord::clone(&current);
@@ -90,7 +91,7 @@ fn control_upgrade(
         UpgradeVerb::Abort => UpgradeStage::Aborted,
     };
     if verb == UpgradeVerb::Resume
-        && matches!(turn, UpgradeStep::Blocked(UpgradeBlocker::Failed(..)))
+        && matches!(step, UpgradeStep::Blocked(UpgradeBlocker::Failed(..)))
     {
         // A node stores its failure under the upgrade's start time. A new start time makes it try again.
         upgrade.started = next_start_time(Some(current.started), now);
@@ -124,8 +125,8 @@ fn write_upgrade(store: &mut Store, upgrade: UpgradeRecord, now: Now) {
     }
 }
 
-/// Builds the record of a new upgrade. `target` is the node that received the request. Fails if a member's release is
-/// too old to read upgrade records.
+/// Builds the record of a new upgrade. `target` is the node that received the request. Fails if a node's release is too
+/// old to read upgrade records.
 pub fn planned_upgrade(
     state: &ClusterState,
     target: NodeId,

@@ -14,7 +14,8 @@ use crate::{
     state::{ClusterState, EncodingVersion, Feature},
 };
 
-/// Releases that do not read the sixth encoding version ignore `x-fizz.backup`, and would make no backups.
+/// Fizz releases that do not read version 6 of the replicated state's encoding ignore `x-fizz.backup`, and would make
+/// no backups.
 const VOLUME_BACKUPS: Feature = Feature {
     name: "backups of volumes",
     encoding_version: EncodingVersion(6),
@@ -58,15 +59,16 @@ impl BackupSource {
         })
     }
 
-    /// Whether the data is on its way to another owner.
+    /// Whether the data is being moved to another node.
     #[must_use]
     pub fn is_moving(&self, view: &View) -> bool {
         view.state.volume(self.as_str()).is_some_and(|record| !record.is_settled())
     }
 
-    /// The members that have the data, including dead ones. That is the recorded owner, if there is one. Otherwise it
-    /// is the nodes with containers that mount the data. If none of those is alive, nodes that advertise the data
-    /// count, too. So a node with an outdated copy does not count while the services run elsewhere.
+    /// The nodes that have the data, including dead ones. That is the node that the volume's record names as its owner,
+    /// if there is a record. Otherwise it is the nodes with containers that mount the data. If none of those is alive,
+    /// nodes that advertise the data count, too. So a node with an outdated copy does not count while the services run
+    /// elsewhere.
     #[must_use]
     pub fn holders(&self, view: &View) -> BTreeSet<NodeId> {
         let owner = view.state.volume(self.as_str()).map(|record| record.owner);
@@ -122,7 +124,7 @@ pub struct ConfiguredBackup<'a> {
     pub project: &'a ProjectSpec,
     /// Its settings.
     pub spec: &'a BackupSpec,
-    /// The path of the volume or of the service's mounts in the model.
+    /// The path of the volume or of the service's mounts in the Compose model.
     place: Vec<&'a str>,
 }
 
@@ -152,7 +154,7 @@ impl<'a> ConfiguredBackup<'a> {
         volumes.chain(paths)
     }
 
-    /// Whether the schedule has a tick after `handled_until`, up to `now`. Several missed ticks cause one backup.
+    /// Whether the cron schedule has a time after `handled_until`, up to `now`. Several missed times cause one backup.
     #[must_use]
     pub fn is_due(&self, handled_until: WallTime, now: WallTime) -> bool {
         let after = ScheduledTime::from_time(handled_until);
@@ -162,7 +164,8 @@ impl<'a> ConfiguredBackup<'a> {
     }
 }
 
-/// The data of a project whose backup needs the named secret `name` for a selected credential, if there is any.
+/// The data of a project whose backup needs the secret `name` of `fizz secret create` for a selected credential, if
+/// there is any.
 pub(in crate::node) fn backup_using_secret(
     project: &ProjectSpec,
     name: &str,

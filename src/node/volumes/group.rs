@@ -1,4 +1,6 @@
 //! Volume groups: volumes, writable bind mounts and services that must be on one node, and so move together.
+//!
+//! A volume's record in the replicated state names its *owner*, the node whose copy counts.
 
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
@@ -87,7 +89,7 @@ pub(super) fn global_user_of(store: &Store, volume: &str) -> Option<ServiceKey> 
 /// Checks that no service outside a group runs on this node with a mount of the group's paths: after a move it would
 /// keep the old files. A global service may read them, as it reads the files of each node.
 pub(super) fn check_other_users(store: &Store, group: &VolumeGroup) -> Result<(), String> {
-    let members: BTreeSet<ServiceKey> = group.services().collect();
+    let group_services: BTreeSet<ServiceKey> = group.services().collect();
     for (project, parsed) in store.projects.iter() {
         for spec in parsed.spec.services.values() {
             let key = ServiceKey { project: project.clone(), service: spec.name.clone() };
@@ -95,7 +97,9 @@ pub(super) fn check_other_users(store: &Store, group: &VolumeGroup) -> Result<()
                 .filter(|(_, is_written)| *is_written || !spec.deploy.mode.is_global());
             let mount =
                 mounts.find(|(path, _)| group.volumes.iter().any(|outer| is_within(path, outer)));
-            let Some((path, _)) = mount.filter(|_| !members.contains(&key)) else { continue };
+            let Some((path, _)) = mount.filter(|_| !group_services.contains(&key)) else {
+                continue;
+            };
             if store
                 .containers
                 .of_service(&key)
@@ -231,7 +235,7 @@ pub(super) fn update_volumes(
     write_volumes(store, records.collect(), now);
 }
 
-/// Whether a member says that it has data of this name, regardless of its owner.
+/// Whether a node advertises data of this name, regardless of its owner.
 pub(super) fn advertises(store: &Store, node: NodeId, name: &str) -> bool {
     store.state.admitted_node(node).is_some_and(|record| record.local_resources.contains(name))
 }

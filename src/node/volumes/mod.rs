@@ -1,4 +1,5 @@
-//! The data on this node's disks: its moves to other nodes, its standby copies and its backups.
+//! The volumes and bind-mounted data on this node's disks: their moves to other nodes, their standby copies (copies on
+//! other nodes, for a failover) and their backups.
 
 pub(super) mod backups;
 pub(super) mod group;

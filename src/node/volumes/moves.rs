@@ -20,7 +20,7 @@ use crate::{
     state::{CopyProgress, EncodingVersion, Feature, MovePhase, VolumeMove, VolumeRecord},
 };
 
-/// The encoding version that introduced the owners of volumes.
+/// Moves need version 6 of the replicated state's encoding on all nodes.
 const MOVES: Feature = Feature {
     name: "moves of volumes",
     encoding_version: EncodingVersion(6),
@@ -28,8 +28,8 @@ const MOVES: Feature = Feature {
 };
 
 impl VolumeController {
-    /// Starts to move a volume of this node with its group. Repeating the request changes nothing, and a move to this
-    /// node cancels the one in progress.
+    /// Starts to move a volume of this node with its *group*: the other volumes and paths that must stay on the same
+    /// node. Repeating the request changes nothing, and a move to this node cancels the one in progress.
     pub(super) fn start_move(
         &mut self,
         store: &mut Store,
@@ -93,7 +93,7 @@ impl VolumeController {
     }
 
     /// Ends the moves of this node that cannot succeed any more.
-    pub(super) fn fail_hopeless_moves(&self, store: &mut Store, now: Now) {
+    pub(super) fn fail_impossible_moves(&self, store: &mut Store, now: Now) {
         let own = store.state.volumes().filter(|(_, record)| record.owner == store.me);
         let failures = own.filter_map(|(name, record)| {
             let (to, me) = (record.outgoing_move()?.to, store.state.node_name(store.me));

@@ -1,4 +1,5 @@
-//! The owner of data that was restored from a backup.
+//! Makes this node the *owner* (the node whose copy counts) of a volume or host path that it has restored from a
+//! backup.
 
 use super::group::write_volumes;
 use crate::{
@@ -25,14 +26,15 @@ pub(super) fn volume_restored(
 }
 
 /// Advertises restored data, so that its services run here. If the volume's record names a dead owner, this node takes
-/// over in a new term, as in a failover. The old owner renames its data to `NAME.before-TIME` when it returns.
+/// over in a new term, which wins over the old owner's writes as in Raft. The old owner renames its data to
+/// `NAME.before-TIME` when it returns.
 fn take_over_restored(store: &mut Store, volume: &str, now: Now) -> Result<Response, Refusal> {
     if let Some(current) = store.state.volume(volume).filter(|record| record.owner != store.me) {
         if is_owner_alive(store, current) {
             let owner = store.state.node_name(current.owner);
             return Err(Refusal::Conflict(format!("{owner} is alive, and owns the data")));
         }
-        // Members of the group without files of their own have nothing to restore.
+        // Volumes that move together with this one and have no files of their own have nothing to restore.
         let records = store.state.volumes().filter(|(name, record)| {
             *name == volume
                 || (!record.has_files

@@ -1,9 +1,11 @@
-//! Standby copies (`x-fizz.standby`): which nodes keep a copy of a volume, and when one of them takes over.
+//! Standby copies (`x-fizz.standby`): which nodes keep a copy of a volume, and when one of them takes over. The copies
+//! are updated at an interval.
 //!
 //! The *owner* is the node whose data counts, and a *holder* is a node that keeps a copy. The services of such a volume
-//! are *singletons*: they run only on a node that is part of a quorum. A holder takes over only when it could start a
-//! singleton, so the old owner has stopped the services by then. A takeover begins a new *term* of the volume's record.
-//! As in Raft, a write of a later term wins. `docs/decisions/031-data-has-one-owner.md` has the reasons.
+//! are *singletons*: they run only on a node that is part of a quorum (more than half of the nodes). A holder takes
+//! over only when it could start a singleton, so the old owner has stopped the services by then. A takeover begins a
+//! new *term* of the volume's record. As in Raft, a write of a later term wins.
+//! `docs/decisions/031-data-has-one-owner.md` has the reasons.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -95,11 +97,11 @@ fn claim_volume(store: &mut Store, volume: &str, now: Now) {
     }
 }
 
-/// Updates the nodes that keep copies of a group of this node.
+/// Updates the nodes that keep copies of a *group* of this node: volumes and paths that must be on one node.
 fn choose_holders(store: &mut Store, agent: &Agent, volume: &str, group: &VolumeGroup, now: Now) {
     let Some(spec) = standby_spec_of(store, &group.volumes) else { return };
-    let unprotected = group.services().find(|key| !store.projects.is_singleton(key));
-    let records = records_for(store, group, now).and_then(|records| match unprotected {
+    let non_singleton = group.services().find(|key| !store.projects.is_singleton(key));
+    let records = records_for(store, group, now).and_then(|records| match non_singleton {
         Some(key) => Err(format!(
             "{key} shares the data and is no singleton: give it `x-fizz.partition: singleton`"
         )),
@@ -116,19 +118,21 @@ fn choose_holders(store: &mut Store, agent: &Agent, volume: &str, group: &Volume
         }
     };
     let mut holders = common_holders(records.iter().map(|(_, record)| record));
-    // A dead holder may have taken over just before it died, with nobody hearing of it. A new term overrules that.
+    // A dead holder may have taken over just before it died, without any other node receiving that write. A new term
+    // overrules that.
     let has_lost_holder = holders.keys().any(|node| !store.cluster.is_alive(*node))
         && agent.has_exclusive_quorum(store, now);
     let term = has_lost_holder.then(|| next_term(records.iter().map(|(_, record)| record), now));
     holders.retain(|node, _| term.is_none() || store.cluster.is_alive(*node));
     let had_none = holders.is_empty();
-    let obstacle = adjust_holders(store, &mut holders, group, spec, now);
+    let last_rejection = adjust_holders(store, &mut holders, group, spec, now);
     for (_, record) in &mut records {
         (record.standby, record.term) = (holders.clone(), term.unwrap_or(record.term));
         if had_none {
-            let obstacle = obstacle.as_deref().unwrap_or("there is no other node");
-            record.standby_failure =
-                holders.is_empty().then(|| format!("no node can keep a copy: {obstacle}").into());
+            let last_rejection = last_rejection.as_deref().unwrap_or("there is no other node");
+            record.standby_failure = holders
+                .is_empty()
+                .then(|| format!("no node can keep a copy: {last_rejection}").into());
         }
     }
     write_volumes(store, records, now);
@@ -143,13 +147,13 @@ fn adjust_holders(
     spec: StandbySpec,
     now: Now,
 ) -> Option<String> {
-    let mut obstacle = None;
+    let mut last_rejection = None;
     let mut is_suitable = |node: NodeId| {
         let checked = match group.volumes.iter().find(|volume| advertises(store, node, volume)) {
             Some(volume) => Err(format!("{} still has `{volume}`", store.state.node_name(node))),
             None => check_destination(store, group, (store.me, node), now),
         };
-        checked.map_err(|reason| obstacle = Some(reason)).is_ok()
+        checked.map_err(|reason| last_rejection = Some(reason)).is_ok()
     };
     let wanted = usize::from(spec.copies);
     // A dead holder may soon return, so it counts as suitable. Only a new term removes it.
@@ -175,7 +179,7 @@ fn adjust_holders(
     let is_complete = chosen.len() == wanted && chosen.iter().all(|node| holders[node].is_some());
     holders
         .retain(|node, _| !is_complete || chosen.contains(node) || !store.cluster.is_alive(*node));
-    obstacle
+    last_rejection
 }
 
 /// Takes over the group of a volume whose owner is dead, if this node has the newest data and no other node can
@@ -197,7 +201,8 @@ fn take_over(store: &mut Store, agent: &Agent, volume: &str, record: &VolumeReco
     let is_alive = |node: NodeId| node == store.me || store.cluster.is_alive(node);
     let mut holders = common_holders(records.iter().map(|record| &***record));
     holders.retain(|node, _| is_alive(*node));
-    // The previous owner keeps its data until the new owner has installed the copy. Until then its data is the newest.
+    // The previous owner keeps its data until the new owner has installed the copy, by renaming it into place. Until
+    // then its data is the newest.
     let uninstalled = records.iter().all(|record| record.copy_to_install.is_some());
     let previous = record
         .previous_owner

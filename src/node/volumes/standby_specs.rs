@@ -1,4 +1,6 @@
-//! Which volumes and services have standby copies.
+//! Which volumes have *standby copies* (`x-fizz.standby`): regularly updated copies on other nodes, one of which takes
+//! over if the volume's *owner*, the node with the data, dies. Their services are *singletons*, which must never run
+//! twice.
 
 use crate::{
     model::spec::{DeployMode, MountKind, ProjectSpec, StandbySpec, is_node_local_volume},
@@ -6,7 +8,8 @@ use crate::{
     state::{ClusterState, EncodingVersion, Feature},
 };
 
-/// Older releases ignore `x-fizz.standby`, and would run its services outside a quorum.
+/// Older releases ignore `x-fizz.standby`, and would run its services on a node without a quorum (contact with a
+/// majority of the nodes).
 pub(super) const STANDBY: Feature =
     Feature { name: "standby copies", encoding_version: EncodingVersion(6), first_release: "0.2" };
 
@@ -55,18 +58,20 @@ pub(in crate::node) fn standby_specs(
     volumes.filter_map(|volume| Some((&volume.name, volume.extension.standby?)))
 }
 
-/// The settings for a group: the most copies and the shortest interval that any of its volumes has.
+/// The settings for volumes that must be on one node: the most copies and the shortest interval that any of its volumes
+/// has.
 pub(super) fn standby_spec_of(store: &Store, volumes: &[String]) -> Option<StandbySpec> {
     let specs =
         standby_specs(store).filter(|(name, _)| volumes.contains(name)).map(|(_, spec)| spec);
     specs.reduce(|a, b| StandbySpec { copies: a.copies.max(b.copies), every: a.every.min(b.every) })
 }
 
-/// Whether this node may have to begin a term, so that it must know whether it is part of a quorum.
+/// Whether this node may have to take over a volume or overrule another node's takeover, so that it must know whether
+/// it is part of a quorum.
 pub(in crate::node) fn takes_part_in_volume_failover(store: &Store) -> bool {
     store.state.volumes().any(|(_, record)| {
         let may_take_back = record.previous_owner == Some(store.me) && !record.is_settled();
-        // An owner without holders counts, too: if it lost track of its quorum after a takeover, its containers
+        // An owner without standby copies counts, too: if it lost track of its quorum after a takeover, its containers
         // would wait for the dead node a second time.
         let has_standby =
             || !record.standby.is_empty() || standby_spec_of(store, &record.group).is_some();

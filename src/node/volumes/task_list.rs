@@ -1,4 +1,5 @@
-//! What a node keeps in memory about its work on local data.
+//! What a node keeps in memory about its work on volumes: moves, and standby copies (copies on other nodes, for a
+//! failover).
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,8 @@
-//! Derives this node's tasks with local data from the records of volumes, and handles their results.
+//! Derives this node's tasks with volumes (copy, put in place, rename, discard) from the volumes' records in the
+//! replicated state, and handles their results. The daemon carries them out.
+//!
+//! A volume's *owner* is the node whose copy counts. A *group* is a set of volumes and paths that must be on one node.
+//! A *standby copy* is a regularly updated copy of a volume on another node, for a failover.
 
 use super::{
     VolumeController,
@@ -52,7 +56,7 @@ impl VolumeController {
             return;
         }
         store.refresh_node_cache();
-        self.fail_hopeless_moves(store, now);
+        self.fail_impossible_moves(store, now);
         let obsolete =
             store.state.volumes().filter(|(name, record)| is_obsolete(store, name, record));
         let removals = obsolete.map(|(name, _)| Change::Volume(name.clone(), None)).collect();

@@ -1,4 +1,4 @@
-//! Whose turn it is to order a certificate, when nodes die, claim at once, or are partitioned.
+//! Which node orders a certificate, when nodes die, claim at once, or are partitioned.
 
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
-//! The order in which the nodes of a cluster are upgraded: one at a time.
+//! The order in which the members (nodes) of a cluster get a new Fizz binary: one at a time.
 //!
-//! The upgrade's record lists the nodes in order. A node begins once all nodes before it run the new binary, are alive
-//! and have a container runtime that answers. So no two nodes are upgraded at once, and a broken binary affects only
-//! the first node. This holds even with a stale record: a node that has it sees an earlier node as not upgraded yet,
-//! and waits.
+//! The upgrade's record in the replicated state lists the nodes in order. A node begins once all nodes before it run
+//! the new binary, are alive and have a container runtime that answers. So no two nodes are upgraded at once, and a
+//! broken binary affects only the first node. This holds even with a stale record: a node that has it sees an earlier
+//! node as not upgraded yet, and waits.
 
 use std::sync::Arc;
 
@@ -48,7 +48,7 @@ pub enum UpgradeBlocker {
 
 /// The next step of an upgrade. `readiness` returns `None` for a node that has left the cluster; such nodes are
 /// skipped.
-fn turn(
+fn next_step(
     upgrade: &UpgradeRecord,
     readiness: impl Fn(NodeId) -> Option<UpgradeReadiness>,
 ) -> UpgradeStep {
@@ -56,8 +56,8 @@ fn turn(
         let members = upgrade.nodes.iter();
         members.filter_map(|(id, progress)| Some((*id, progress, readiness(*id)?)))
     };
-    // A node that has begun finishes its upgrade, even if the upgrade was paused or aborted meanwhile. One that is away
-    // does not hold back an abort: it may never return.
+    // A node that has begun finishes its upgrade, even if the upgrade was paused or aborted meanwhile. One that is not
+    // ready does not delay an abort: it may never return.
     let mut upgrading = members().filter(|(_, progress, _)| **progress == NodeUpgrade::Upgrading);
     let is_aborted = upgrade.stage == UpgradeStage::Aborted;
     if let Some((id, ..)) =
@@ -120,7 +120,7 @@ impl View {
     /// The next step of an upgrade, as far as this node knows.
     #[must_use]
     pub fn upgrade_step(&self, upgrade: &UpgradeRecord) -> UpgradeStep {
-        turn(upgrade, |node| self.readiness(node))
+        next_step(upgrade, |node| self.readiness(node))
     }
 
     /// Whether a member is alive and its container runtime answers. `None` if the node is not a member.
@@ -180,14 +180,14 @@ mod tests {
             let all_readiness = [0; 3].map(|_| READINESS[choose_index(3)]);
             let record = upgrade(stage, &nodes);
             let readiness = |id: NodeId| all_readiness[usize::try_from(id.0).unwrap() - 1];
-            check(&record, all_readiness, &turn(&record, readiness));
+            check(&record, all_readiness, &next_step(&record, readiness));
         }
     }
 
     #[test]
     fn a_node_begins_only_when_all_before_it_are_upgraded_and_ready() {
-        check_all_cases(|record, all_readiness, turn| {
-            let UpgradeStep::Node(id) = turn else { return };
+        check_all_cases(|record, all_readiness, step| {
+            let UpgradeStep::Node(id) = step else { return };
             let index = usize::try_from(id.0).unwrap() - 1;
             assert!(
                 all_readiness[index].is_some(),
@@ -214,11 +214,11 @@ mod tests {
 
     #[test]
     fn an_upgrade_is_finished_exactly_when_every_member_is_upgraded() {
-        check_all_cases(|record, all_readiness, turn| {
+        check_all_cases(|record, all_readiness, step| {
             let mut members =
                 record.nodes.iter().zip(all_readiness).filter(|(_, readiness)| readiness.is_some());
             let is_finished = members.all(|((_, progress), _)| *progress == NodeUpgrade::Upgraded);
-            assert_eq!(*turn == UpgradeStep::Finished, is_finished, "{record:?} {all_readiness:?}");
+            assert_eq!(*step == UpgradeStep::Finished, is_finished, "{record:?} {all_readiness:?}");
         });
     }
 
@@ -230,27 +230,34 @@ mod tests {
             Some(if id == NodeId(1) { UpgradeReadiness::NotReady } else { UpgradeReadiness::Ready })
         };
         let running = upgrade(UpgradeStage::Running, &[Upgraded, Waiting]);
-        assert_eq!(turn(&running, ready), UpgradeStep::Node(NodeId(2)));
+        assert_eq!(next_step(&running, ready), UpgradeStep::Node(NodeId(2)));
         assert_eq!(
-            turn(&running, first_not_ready),
+            next_step(&running, first_not_ready),
             UpgradeStep::Blocked(UpgradeBlocker::NotReady(NodeId(1)))
         );
         let paused = upgrade(UpgradeStage::Paused, &[Upgraded, Waiting]);
-        assert_eq!(turn(&paused, ready), UpgradeStep::Blocked(UpgradeBlocker::Paused));
+        assert_eq!(next_step(&paused, ready), UpgradeStep::Blocked(UpgradeBlocker::Paused));
         let broken = upgrade(UpgradeStage::Running, &[failed(), Waiting]);
         let blocker = UpgradeBlocker::Failed(NodeId(1), "it did not start".into());
-        assert_eq!(turn(&broken, ready), UpgradeStep::Blocked(blocker));
+        assert_eq!(next_step(&broken, ready), UpgradeStep::Blocked(blocker));
         let without_first = |id| (id != NodeId(1)).then_some(UpgradeReadiness::Ready);
-        assert_eq!(turn(&broken, without_first), UpgradeStep::Node(NodeId(2)), "it was removed");
+        assert_eq!(
+            next_step(&broken, without_first),
+            UpgradeStep::Node(NodeId(2)),
+            "it was removed"
+        );
     }
 
     #[test]
     fn an_abort_ends_an_upgrade_whose_current_node_is_away() {
         let aborted =
             upgrade(UpgradeStage::Aborted, &[NodeUpgrade::Upgrading, NodeUpgrade::Waiting]);
-        assert_eq!(turn(&aborted, |_| Some(UpgradeReadiness::Ready)), UpgradeStep::Node(NodeId(1)));
         assert_eq!(
-            turn(&aborted, |_| Some(UpgradeReadiness::NotReady)),
+            next_step(&aborted, |_| Some(UpgradeReadiness::Ready)),
+            UpgradeStep::Node(NodeId(1))
+        );
+        assert_eq!(
+            next_step(&aborted, |_| Some(UpgradeReadiness::NotReady)),
             UpgradeStep::Blocked(UpgradeBlocker::Aborted)
         );
     }
@@ -272,7 +279,7 @@ mod tests {
                 }
                 let record = &versions[received[index]];
                 let me = record.nodes[index].0;
-                if turn(record, |_| Some(UpgradeReadiness::Ready)) != UpgradeStep::Node(me) {
+                if next_step(record, |_| Some(UpgradeReadiness::Ready)) != UpgradeStep::Node(me) {
                     continue;
                 }
                 let mut next = record.clone();
