@@ -21,7 +21,9 @@ pub fn run() -> ExitCode {
         .skip(1)
         .map(|argument| argument.to_string_lossy().into_owned())
         .collect();
-    if let Some(code) = runtime::helper(&arguments).or_else(|| rsync::remote_shell(&arguments)) {
+    if let Some(code) =
+        runtime::run_container_subprogram(&arguments).or_else(|| rsync::remote_shell(&arguments))
+    {
         return code;
     }
     match cli::invoke::<DaemonArgs>(std::env::args_os(), daemon::doctor::examine_without_daemon) {

@@ -28,7 +28,7 @@ use crate::{
     node::{Now, Refusal, Request, Response, View},
     registry::NodeImages,
     runtime::{Runtime, RuntimeError},
-    scheduler::ExternalReservation,
+    scheduler::TakenPortOrName,
     secrets::VaultError,
     state::{SealedSecret, SecretPath},
     topology::zone::AddressOrder,
@@ -48,8 +48,8 @@ pub type Sealer = Arc<dyn Fn(&SecretPath, &[u8]) -> Result<SealedSecret, VaultEr
 
 /// Finds the host ports and container names that containers need on this machine, and that programs other than Fizz
 /// already use. The given project is taken into account even if it is not deployed yet.
-pub type ExternalUses = Arc<
-    dyn Fn(ProjectSpec) -> BoxFuture<'static, Result<BTreeSet<ExternalReservation>, RuntimeError>>
+pub type TakenPortsAndNames = Arc<
+    dyn Fn(ProjectSpec) -> BoxFuture<'static, Result<BTreeSet<TakenPortOrName>, RuntimeError>>
         + Send
         + Sync,
 >;
@@ -253,7 +253,7 @@ pub struct Backend {
     /// The container runtime.
     pub runtime: Arc<dyn Runtime>,
     /// Finds the host ports and container names that other programs use.
-    pub external_uses: ExternalUses,
+    pub taken_ports_and_names: TakenPortsAndNames,
     /// Encrypts secrets as soon as a request has been read.
     pub seal: Sealer,
     /// Operations on the cluster itself.

@@ -81,7 +81,7 @@ pub(super) fn answer(
             |container| container.name.to_string(),
         ),
         // The outcome for a client that has no address yet.
-        outcome: NameOutcome::Stranger,
+        outcome: NameOutcome::UnknownClient,
         records: vec![],
         resolvers: vec![],
     };
@@ -102,7 +102,7 @@ pub(super) fn answer(
             answer.resolvers = resolvers.iter().map(ToString::to_string).collect();
             NameOutcome::Forwarded
         }
-        Answer::UnknownClient => NameOutcome::Stranger,
+        Answer::UnknownClient => NameOutcome::UnknownClient,
     };
     answer
 }

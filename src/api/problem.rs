@@ -385,7 +385,7 @@ fn refusal_problem(refusal: &Refusal) -> ProblemType {
         }
         Refusal::VersionConflict { .. } => (
             S::PRECONDITION_FAILED,
-            K::Overtaken,
+            K::VersionConflict,
             "another change came first",
             "plan again and look at what changed".into(),
         ),

@@ -294,7 +294,7 @@ fn note_ignored(invocation: &Invocation, ignored: &Problems) -> Result<(), CliEr
     Ok(())
 }
 
-/// Returns the result of a deployment. If it failed because the project had changed since the plan (`Overtaken`),
+/// Returns the result of a deployment. If it failed because the project had changed since the plan (`VersionConflict`),
 /// prints those changes.
 pub(super) async fn explain_conflict(
     invocation: &Invocation,
@@ -302,7 +302,7 @@ pub(super) async fn explain_conflict(
     plan: &Plan,
     result: Result<Deployed, CliError>,
 ) -> Result<Deployed, CliError> {
-    if result.as_ref().is_err_and(|error| error.is_kind(&ProblemKind::Overtaken)) {
+    if result.as_ref().is_err_and(|error| error.is_kind(&ProblemKind::VersionConflict)) {
         note_conflict(invocation, project, plan.version).await;
     }
     result

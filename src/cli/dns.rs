@@ -101,8 +101,8 @@ fn explain_outcome(answer: &NameAnswer) -> Option<(String, bool)> {
                 true,
             ));
         }
-        // `Stranger`: the client has no address yet in the mesh, the WireGuard network between the nodes.
-        NameOutcome::Stranger | NameOutcome::Other(_) => {
+        // `UnknownClient`: the client has no address yet in the mesh, the WireGuard network between the nodes.
+        NameOutcome::UnknownClient | NameOutcome::Other(_) => {
             format!("{asker} has no address of the mesh yet, and is told to ask again")
         }
     };

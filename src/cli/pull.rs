@@ -394,7 +394,7 @@ fn report_failures(
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::model::spec::{ContainerSpec, DeploySpec, ServiceExtension};
+    use crate::model::spec::{ContainerSpec, DeploySpec, ServiceFizzSettings};
 
     /// A service with an image.
     pub(in crate::cli) fn service(name: &str, image: &str, has_build: bool) -> ServiceSpec {
@@ -407,7 +407,7 @@ pub(super) mod tests {
             has_build,
             attach: true,
             container: ContainerSpec { image: image.into(), ..ContainerSpec::default() },
-            extension: ServiceExtension::default(),
+            x_fizz: ServiceFizzSettings::default(),
             init_containers: vec![],
         }
     }

@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::{
-    model::{Moment, WallTime},
+    model::{MonotonicTime, WallTime},
     node::Now,
 };
 
-/// Reads the time. A [`Moment`] is a monotonic time, in milliseconds since the start of the clock.
+/// Reads the time. A [`MonotonicTime`] is a monotonic time, in milliseconds since the start of the clock.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     start: Instant,
@@ -27,11 +27,11 @@ impl Clock {
     pub fn now(self) -> Now {
         let since_start = self.start.elapsed();
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Now { moment: Moment(millis(since_start)), wall: WallTime(millis(since_epoch)) }
+        Now { monotonic: MonotonicTime(millis(since_start)), wall: WallTime(millis(since_epoch)) }
     }
 
     /// Waits until a monotonic time. Returns at once if it has passed.
-    pub async fn sleep_until(self, moment: Moment) {
+    pub async fn sleep_until(self, moment: MonotonicTime) {
         let instant = self.start + Duration::from_millis(moment.0);
         tokio::time::sleep_until(instant.into()).await;
     }

@@ -182,7 +182,7 @@ fn api_backend(
         view: view.clone(),
         events: Arc::clone(&shared.log),
         runtime: Arc::clone(runtime),
-        external_uses: query_external_uses(&shared.inspector),
+        taken_ports_and_names: query_external_uses(&shared.inspector),
         seal: sealer(&data.vault),
         cluster: Arc::clone(&member_context.admin) as _,
         authority: Arc::new(Authority::new(&data.authority_key)),
@@ -232,7 +232,7 @@ fn create_node(
     initial_record.age_recipient = data.node_vault.recipient();
     initial_record.address = own_address::advertised(&config.cluster, &state, me);
     let encoding_version_max = upgrade::encoding_version();
-    initial_record.version = encoding_version_max.announced_version(env!("CARGO_PKG_VERSION"));
+    initial_record.version = encoding_version_max.advertised_version(env!("CARGO_PKG_VERSION"));
     let advertised = initial_record.address;
     let node = Node::new(
         me,
@@ -268,10 +268,10 @@ fn sealer(vault: &Arc<SharedVault>) -> Sealer {
     Arc::new(move |path, value| vault.seal(path, value))
 }
 
-fn query_external_uses(inspector: &Arc<ContainerInspector>) -> api::ExternalUses {
+fn query_external_uses(inspector: &Arc<ContainerInspector>) -> api::TakenPortsAndNames {
     let inspector = Arc::clone(inspector);
     Arc::new(move |planned| {
         let inspector = Arc::clone(&inspector);
-        Box::pin(async move { inspector.external_uses(Some(&planned)).await })
+        Box::pin(async move { inspector.taken_ports_and_names(Some(&planned)).await })
     })
 }

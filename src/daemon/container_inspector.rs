@@ -18,7 +18,7 @@ use super::{
     config::Config,
     data_paths::{self, PathStatus},
     devices::DeviceDiscovery,
-    external_uses, sandbox,
+    sandbox, taken_ports_and_names,
 };
 use crate::{
     model::{
@@ -27,7 +27,7 @@ use crate::{
     },
     node::{NodeInventory, Observation, View},
     runtime::{Runtime, RuntimeError, VolumeInfo, labels},
-    scheduler::{ExternalReservation, NodeDevices, built_image_resource, is_path},
+    scheduler::{NodeDevices, TakenPortOrName, built_image_resource, is_path},
     state::Template,
 };
 
@@ -202,12 +202,12 @@ impl ContainerInspector {
 
     /// The container names and host ports that services need, but that programs other than Fizz have taken on this
     /// machine. `planned` is a project that is about to be deployed, whose needs count, too.
-    pub(super) async fn external_uses(
+    pub(super) async fn taken_ports_and_names(
         &self,
         planned: Option<&ProjectSpec>,
-    ) -> Result<BTreeSet<ExternalReservation>, RuntimeError> {
+    ) -> Result<BTreeSet<TakenPortOrName>, RuntimeError> {
         let view = self.view.borrow().clone();
-        external_uses::inspect(self.runtime.as_ref(), &view, planned).await
+        taken_ports_and_names::inspect(self.runtime.as_ref(), &view, planned).await
     }
 
     /// The devices and the generic resources of this machine.
@@ -226,11 +226,11 @@ impl ContainerInspector {
         let names = |volumes: Vec<VolumeInfo>| {
             volumes.into_iter().map(|volume| volume.name).collect::<BTreeSet<_>>()
         };
-        let external_uses = self.external_uses(None).await?;
+        let taken_ports_and_names = self.taken_ports_and_names(None).await?;
         Ok(NodeInventory {
             project_volumes: names(project_volumes),
             external_volumes: names(external_volumes),
-            external_uses,
+            taken_ports_and_names,
             devices: self.devices().await?,
             ..NodeInventory::default()
         })

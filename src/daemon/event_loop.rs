@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{
     api::{EventLog, Metrics, PendingRequest},
-    model::{Millis, Moment, NodeName},
+    model::{Millis, MonotonicTime, NodeName},
     node::{Effect, Event, Node, Refusal, RequestId, Response, View},
 };
 
@@ -164,7 +164,7 @@ impl EventLoop {
         restart: CancellationToken,
     ) -> StopReason {
         let mut replies = PendingReplies::default();
-        let (mut last_tick, mut last_view) = (Moment::default(), Moment::default());
+        let (mut last_tick, mut last_view) = (MonotonicTime::default(), MonotonicTime::default());
         let mut watchdog = self.watchdog.map(|interval| (interval, Instant::now()));
         let mut batch = VecDeque::new();
         loop {
@@ -205,7 +205,7 @@ impl EventLoop {
                 () = std::future::ready(()), if !batch.is_empty() => {}
             }
             self.fill_batch(&mut batch, &mut replies);
-            let now = self.clock.now().moment;
+            let now = self.clock.now().monotonic;
             if tick.is_some_and(|at| at <= now) && !batch.iter().any(is_tick) {
                 batch.push_back(Event::Tick);
                 last_tick = now;
@@ -258,10 +258,10 @@ impl EventLoop {
     fn handle_batch(
         &mut self,
         batch: &mut VecDeque<Event>,
-        last_view: &mut Moment,
+        last_view: &mut MonotonicTime,
         replies: &mut PendingReplies,
     ) -> Option<StopReason> {
-        let start = self.clock.now().moment;
+        let start = self.clock.now().monotonic;
         let event_count = batch.len();
         let mut view_changed = *last_view + VIEW_INTERVAL <= start;
         let mut deferred = vec![];
@@ -284,7 +284,7 @@ impl EventLoop {
                     deferred.push(effect);
                 }
             }
-            if STEP_TIME_MAX <= self.clock.now().moment - start {
+            if STEP_TIME_MAX <= self.clock.now().monotonic - start {
                 break;
             }
         }
@@ -302,7 +302,7 @@ impl EventLoop {
             }
         }
         self.commits.start_commit();
-        let duration = self.clock.now().moment - start;
+        let duration = self.clock.now().monotonic - start;
         if SLOW_STEP_MS < duration.0 {
             warn!(%duration, "a step took long");
         }
@@ -407,7 +407,7 @@ async fn wait_for_watchdog(watchdog: Option<(Duration, Instant)>) {
     }
 }
 
-async fn wait_until(clock: Clock, at: Option<Moment>) {
+async fn wait_until(clock: Clock, at: Option<MonotonicTime>) {
     match at {
         Some(at) => clock.sleep_until(at).await,
         None => std::future::pending().await,

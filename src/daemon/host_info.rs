@@ -18,8 +18,8 @@ pub fn host_name() -> Option<NodeName> {
 /// The version that this node advertises to other nodes: its release, and the newest encoding version (format of the
 /// replicated records) that it reads.
 #[must_use]
-pub fn announced_version() -> String {
-    EncodingVersion::NEWEST.announced_version(env!("CARGO_PKG_VERSION"))
+pub fn advertised_version() -> String {
+    EncodingVersion::NEWEST.advertised_version(env!("CARGO_PKG_VERSION"))
 }
 
 /// Creates this node's record, with the current facts about the machine.
@@ -36,7 +36,7 @@ pub fn measure(
     };
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     NodeRecord {
-        version: announced_version(),
+        version: advertised_version(),
         labels,
         cpus: u32::try_from(cores).unwrap_or(u32::MAX),
         memory_bytes: memory_bytes().unwrap_or(0),

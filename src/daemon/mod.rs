@@ -57,7 +57,7 @@ pub mod store;
 pub mod stream;
 mod systemd;
 mod tcp_listener;
-mod external_uses;
+mod taken_ports_and_names;
 mod file_servers;
 pub mod tasks;
 mod upgrade;

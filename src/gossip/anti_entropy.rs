@@ -17,7 +17,7 @@ use super::{
     ring_range::RingRange,
 };
 use crate::{
-    model::{Millis, Moment, NodeId, Now},
+    model::{Millis, MonotonicTime, NodeId, Now},
     state::{ClusterState, CodecError, VersionVector},
 };
 
@@ -51,7 +51,7 @@ impl Gossip {
                 state,
             );
         } else if peer_digest != self.durable_digest {
-            let elapsed = |time: Moment| now.moment - time;
+            let elapsed = |time: MonotonicTime| now.monotonic - time;
             let is_due =
                 self.last_exchange_at.is_none_or(|time| EXCHANGE_INTERVAL <= elapsed(time));
             let has_lost_writes = IDLE_EXCHANGE_INTERVAL <= elapsed(self.last_change_at)
@@ -70,8 +70,8 @@ impl Gossip {
 
     pub(super) fn start_exchange(&mut self, peer: NodeId, state: &ClusterState, now: Now) {
         let has_restarted = !self.has_synced();
-        let packet = self.exchanges.start(peer, has_restarted, state, now.moment);
-        self.last_exchange_at = Some(now.moment);
+        let packet = self.exchanges.start(peer, has_restarted, state, now.monotonic);
+        self.last_exchange_at = Some(now.monotonic);
         self.outputs.push(Output::Send(peer, packet));
     }
 

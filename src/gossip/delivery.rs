@@ -41,8 +41,8 @@ impl Gossip {
         };
         self.check_for_restored_backup(last_own_write);
         if project_of(&write.change).is_some() {
-            self.last_change_at = now.moment;
-            self.hold_back.hold(write.clone(), now.moment);
+            self.last_change_at = now.monotonic;
+            self.hold_back.hold(write.clone(), now.monotonic);
             return DeliveryOutcome::Held(write);
         }
         if self.apply_all(vec![write], state, now) {
@@ -65,7 +65,7 @@ impl Gossip {
     /// Delivers the held-back writes that are ready.
     pub(super) fn deliver_ready_writes(&mut self, state: &mut Arc<ClusterState>, now: Now) {
         loop {
-            let writes = self.hold_back.take_ready(state, now.moment);
+            let writes = self.hold_back.take_ready(state, now.monotonic);
             if writes.is_empty() {
                 return;
             }
@@ -82,7 +82,7 @@ impl Gossip {
         state: &mut Arc<ClusterState>,
         now: Now,
     ) -> bool {
-        let (complete, partial) = self.hold_back.split(writes, peer_vector, state, now.moment);
+        let (complete, partial) = self.hold_back.split(writes, peer_vector, state, now.monotonic);
         self.apply_all(complete, state, now) && partial.is_empty()
     }
 
@@ -118,14 +118,14 @@ impl Gossip {
     /// Reports an update of the state that came from other members.
     fn state_updated(&mut self, update: StateUpdate, now: Now) {
         if !update.is_empty() {
-            self.last_change_at = now.moment;
+            self.last_change_at = now.monotonic;
             self.outputs.push(Output::StateChanged(update));
         }
     }
 
     /// Starts to fetch what this member lacks from a peer, unless such a fetch is in progress.
     pub(super) fn start_fetch(&mut self, peer: NodeId, now: Now) {
-        if self.fetches.start(peer, now.moment) {
+        if self.fetches.start(peer, now.monotonic) {
             self.outputs.push(Output::Fetch(peer));
         }
     }

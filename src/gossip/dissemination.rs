@@ -41,7 +41,7 @@ impl Gossip {
         let relayed = BroadcastPayload { announcements: known, ..payload.clone() };
         self.relay(range, &relayed, Output::Send);
         for dot in missing {
-            self.fetches.add_announcement(dot, range, now.moment);
+            self.fetches.add_announcement(dot, range, now.monotonic);
             self.start_fetch(sender, now);
         }
         for bytes in &payload.writes {

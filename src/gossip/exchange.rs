@@ -17,7 +17,7 @@ use std::{
 
 use super::packet::{BucketDigest, BucketVersions, LISTS_BYTES_MAX, Packet, WRITE_BYTES_MAX};
 use crate::{
-    model::{Millis, Moment, NodeId},
+    model::{Millis, MonotonicTime, NodeId},
     state::{
         BUCKETS, BucketSet, ClusterState, Dot, EncodingVersion, UnreadableWrites, VersionVector,
         Write, encode_write_in,
@@ -99,7 +99,7 @@ pub(super) struct LocalState<'a> {
 struct Exchange {
     /// This member's version vector when the buckets were compared.
     initial_vector: Arc<VersionVector>,
-    expires_at: Moment,
+    expires_at: MonotonicTime,
     /// The peer's version vector entries, once received.
     peer_versions: Option<BucketVersions>,
     /// The indices of the received packets.
@@ -140,7 +140,7 @@ impl Exchanges {
         peer: NodeId,
         has_restarted: bool,
         state: &ClusterState,
-        now: Moment,
+        now: MonotonicTime,
     ) -> Packet {
         let restarted_writer = has_restarted.then(|| state.writer_id());
         self.last_number = self.last_number.wrapping_add(1);
@@ -157,7 +157,7 @@ impl Exchanges {
         peer_digests: &[(u8, BucketDigest)],
         last_seen_of_receiver: u64,
         local: LocalState<'_>,
-        now: Moment,
+        now: MonotonicTime,
     ) -> ExchangeOutput {
         let peer_digests: BTreeMap<usize, BucketDigest> = peer_digests
             .iter()
@@ -284,7 +284,7 @@ impl Exchanges {
         ExchangeOutput { packets, needs_fetch, ..ExchangeOutput::default() }
     }
 
-    fn insert(&mut self, exchange_id: ExchangeId, state: &ClusterState, now: Moment) {
+    fn insert(&mut self, exchange_id: ExchangeId, state: &ClusterState, now: MonotonicTime) {
         self.active.retain(|_, exchange| now < exchange.expires_at);
         if EXCHANGES_MAX <= self.active.len() {
             self.active.pop_first();

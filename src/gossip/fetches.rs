@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use super::ring_range::RingRange;
 use crate::{
-    model::{Millis, Moment, NodeId},
+    model::{Millis, MonotonicTime, NodeId},
     state::{Dot, Write},
 };
 
@@ -28,7 +28,7 @@ pub(super) struct Fetches {
 /// A fetch from one member.
 #[derive(Clone, Debug)]
 pub(super) struct Fetch {
-    started_at: Moment,
+    started_at: MonotonicTime,
     /// Whether this member joins the cluster again by this fetch.
     pub(super) is_rejoin: bool,
     /// Whether one of its writes was deferred: the state could not apply it yet.
@@ -42,7 +42,7 @@ pub(super) struct Fetch {
 /// An announcement for a write that this member does not have yet.
 #[derive(Clone, Debug)]
 struct Announcement {
-    received_at: Moment,
+    received_at: MonotonicTime,
     /// The ranges of node ids to relay the announcement in.
     ranges: Vec<RingRange>,
 }
@@ -50,7 +50,7 @@ struct Announcement {
 impl Fetches {
     /// Starts a fetch from a member, unless one is in progress. That one is repeated after its end, as it may miss
     /// newer writes. Returns whether a fetch was started.
-    pub(super) fn start(&mut self, peer: NodeId, now: Moment) -> bool {
+    pub(super) fn start(&mut self, peer: NodeId, now: MonotonicTime) -> bool {
         if let Some(fetch) = self.active.get_mut(&peer) {
             fetch.needs_refetch |= fetch.started_at < now;
             return false;
@@ -68,7 +68,7 @@ impl Fetches {
 
     /// Starts the fetch with which this member joins the cluster again, unless a fetch is in progress. Returns whether
     /// it was started.
-    pub(super) fn start_rejoin(&mut self, peer: NodeId, now: Moment) -> bool {
+    pub(super) fn start_rejoin(&mut self, peer: NodeId, now: MonotonicTime) -> bool {
         let has_started = self.start(peer, now);
         if let Some(fetch) = self.active.get_mut(&peer).filter(|_| has_started) {
             fetch.is_rejoin = true;
@@ -101,7 +101,7 @@ impl Fetches {
     }
 
     /// Adds an announcement, to be relayed within a range once its write has arrived.
-    pub(super) fn add_announcement(&mut self, dot: Dot, range: RingRange, now: Moment) {
+    pub(super) fn add_announcement(&mut self, dot: Dot, range: RingRange, now: MonotonicTime) {
         self.announcements
             .retain(|_, announcement| now < announcement.received_at + ANNOUNCEMENT_AGE_MAX);
         if ANNOUNCEMENTS_MAX <= self.announcements.len() {

@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    model::{Millis, Moment, ProjectName},
+    model::{Millis, MonotonicTime, ProjectName},
     state::{
         Change, ClusterState, Dot, RevisionKey, SealedSecret, SecretPath, VersionVector, Write,
         WriterId,
@@ -34,9 +34,9 @@ const PARTIAL_MAX: Millis = Millis(10_000);
 #[derive(Clone, Debug, Default)]
 pub(super) struct HoldBack {
     /// The writes, with the time of their arrival.
-    waiting: BTreeMap<Dot, (Moment, Write)>,
+    waiting: BTreeMap<Dot, (MonotonicTime, Write)>,
     /// The projects with a partial deployment at a peer, with the time when it was first seen.
-    partial_projects: BTreeMap<ProjectName, Moment>,
+    partial_projects: BTreeMap<ProjectName, MonotonicTime>,
 }
 
 /// The project of a change, if its writes are held back.
@@ -58,7 +58,7 @@ pub(super) fn project_of(change: &Change) -> Option<&ProjectName> {
 
 impl HoldBack {
     /// Keeps a write until it can be delivered. If the queue is full, the next anti-entropy round brings it again.
-    pub(super) fn hold(&mut self, write: Write, now: Moment) {
+    pub(super) fn hold(&mut self, write: Write, now: MonotonicTime) {
         if self.waiting.len() < WAITING_MAX {
             self.waiting.entry(write.dot).or_insert((now, write));
         }
@@ -71,7 +71,7 @@ impl HoldBack {
     }
 
     /// Removes and returns writes that can be delivered now. After they were applied, more may be ready.
-    pub(super) fn take_ready(&mut self, state: &ClusterState, now: Moment) -> Vec<Write> {
+    pub(super) fn take_ready(&mut self, state: &ClusterState, now: MonotonicTime) -> Vec<Write> {
         self.waiting
             .retain(|dot, (arrived_at, _)| now < *arrived_at + WAIT_MAX && !state.has_seen(*dot));
         let writers: BTreeSet<WriterId> = self.waiting.keys().map(|dot| dot.writer).collect();
@@ -110,7 +110,7 @@ impl HoldBack {
         writes: Vec<Write>,
         peer_vector: &VersionVector,
         state: &ClusterState,
-        now: Moment,
+        now: MonotonicTime,
     ) -> (Vec<Write>, Vec<Write>) {
         let writes: Vec<Write> =
             writes.into_iter().filter(|write| !state.has_seen(write.dot)).collect();

@@ -30,7 +30,7 @@ impl Gossip {
     /// Measures the offset of a peer's clock by its ack, unless the round trip took too long to tell.
     pub(super) fn update_clock_offset(&mut self, peer: NodeId, clock: Clock, now: Now) {
         let Some(ping_sent_at) = self.swim.last_acked_ping(peer) else { return };
-        let round_trip = now.moment - ping_sent_at;
+        let round_trip = now.monotonic - ping_sent_at;
         let offset = clock.offset_beyond_round_trip(now.wall.0, round_trip.0);
         if offset != 0 || round_trip <= CLOCK_ERROR_MAX {
             self.clock_offsets.insert(peer, offset);

@@ -57,7 +57,7 @@ pub use stream_messages::{
 pub use token::{ClusterHash, Role, TOKEN_FIELDS_BYTES, Token, TokenFields, psk_for};
 
 use crate::{
-    model::{Millis, Moment, NodeId, Now, Random},
+    model::{Millis, MonotonicTime, NodeId, Now, Random},
     state::{ClusterState, Digest, VersionVector, WriterId},
     swim::{self, Config, Incarnation, MessageKind, Swim},
 };
@@ -91,10 +91,10 @@ pub struct Gossip {
     /// records.
     allows_tombstone_gc: bool,
     /// When the last new write of another member arrived.
-    last_change_at: Moment,
+    last_change_at: MonotonicTime,
     /// When this member last started an exchange.
-    last_exchange_at: Option<Moment>,
-    started_at: Moment,
+    last_exchange_at: Option<MonotonicTime>,
+    started_at: MonotonicTime,
     startup_phase: StartupPhase,
     /// The members whose state this member has fully applied since its start.
     synced_with: BTreeSet<NodeId>,
@@ -129,9 +129,9 @@ impl Gossip {
             clock_offsets: BTreeMap::new(),
             durable_digest: state.digest(),
             allows_tombstone_gc: false,
-            last_change_at: now.moment,
+            last_change_at: now.monotonic,
             last_exchange_at: None,
-            started_at: now.moment,
+            started_at: now.monotonic,
             startup_phase: startup_phase_of(me, state),
             synced_with: BTreeSet::new(),
             reported_last_write: BTreeSet::new(),
@@ -170,7 +170,7 @@ impl Gossip {
 
     /// When the next [`Input::Tick`] is due, unless another input comes before.
     #[must_use]
-    pub fn next_wake(&self) -> Moment {
+    pub fn next_wake(&self) -> MonotonicTime {
         let startup_wake = match (self.startup_phase, self.last_exchange_at) {
             (StartupPhase::Ready, _) => None,
             (StartupPhase::Comparing | StartupPhase::Rejoining, None) => Some(self.started_at),
@@ -178,7 +178,7 @@ impl Gossip {
                 Some(last_exchange_at + STARTUP_INTERVAL)
             }
         };
-        startup_wake.into_iter().fold(self.swim.next_wake(), Moment::min)
+        startup_wake.into_iter().fold(self.swim.next_wake(), MonotonicTime::min)
     }
 
     /// Sets the digest of the durable state, and whether others may use its version vector to collect tombstones.
@@ -229,7 +229,7 @@ impl Gossip {
                     &short_digests,
                     last_seen,
                     local,
-                    now.moment,
+                    now.monotonic,
                 );
                 self.apply_exchange_output(sender, output, state, now);
                 if restarted_writer.is_some() {
@@ -291,7 +291,7 @@ impl Gossip {
             self.update_clock_offset(sender, ack_payload.clock, now);
         }
         let may_compare =
-            self.last_exchange_at.is_none_or(|time| EXCHANGE_INTERVAL <= now.moment - time);
+            self.last_exchange_at.is_none_or(|time| EXCHANGE_INTERVAL <= now.monotonic - time);
         if is_pending_member && may_compare && self.has_synced() {
             self.start_exchange(sender, state, now);
         }

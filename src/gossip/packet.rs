@@ -146,7 +146,7 @@ impl Packet {
     /// The part of a packet that is trusted if it was sealed with an older key, as its sender may be a removed member:
     /// no writes, and membership updates only about the sender itself.
     #[must_use]
-    pub fn without_unproven_claims(self, sender: NodeId) -> Self {
+    pub fn trusted_part_under_old_key(self, sender: NodeId) -> Self {
         let mut packet = self.without_writes();
         match &mut packet {
             Self::Swim(message, _) => {

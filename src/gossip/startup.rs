@@ -27,7 +27,7 @@ impl Gossip {
         let is_rejoining = self.startup_phase == StartupPhase::Rejoining;
         let is_alone = self.swim.ring().len() < 2;
         let has_timed_out =
-            self.started_at + STARTUP_MAX <= now.moment && !self.fetches.is_active();
+            self.started_at + STARTUP_MAX <= now.monotonic && !self.fetches.is_active();
         let needs_exchange =
             |node: &&NodeId| **node != self.me && (is_rejoining || !self.has_compared_with(node));
         let mut peers: Vec<NodeId> =
@@ -38,16 +38,16 @@ impl Gossip {
         if !is_rejoining && (is_alone || has_timed_out || has_compared) {
             return self.become_ready();
         }
-        if self.last_exchange_at.is_some_and(|time| now.moment < time + STARTUP_INTERVAL) {
+        if self.last_exchange_at.is_some_and(|time| now.monotonic < time + STARTUP_INTERVAL) {
             return;
         }
-        self.last_exchange_at = Some(now.moment);
+        self.last_exchange_at = Some(now.monotonic);
         let peer_count = peers.len().min(if is_rejoining { 1 } else { STARTUP_PEERS });
         for _ in 0..peer_count {
             let peer = peers.swap_remove(self.random.below(peers.len()));
             if !is_rejoining {
                 self.start_exchange(peer, state, now);
-            } else if !self.fetches.is_active() && self.fetches.start_rejoin(peer, now.moment) {
+            } else if !self.fetches.is_active() && self.fetches.start_rejoin(peer, now.monotonic) {
                 self.outputs.push(Output::Rejoin(peer));
             }
         }

@@ -6,7 +6,7 @@
 //! has failed and is replaced.
 
 use crate::model::{
-    Millis, Moment,
+    Millis, MonotonicTime,
     spec::{HealthSpec, HealthTest},
 };
 
@@ -54,11 +54,11 @@ pub struct Monitor {
     check: HealthCheck,
     /// Whether the container has not passed a check yet.
     is_starting: bool,
-    start_period_end: Moment,
+    start_period_end: MonotonicTime,
     /// The number of failures in a row.
     failures: u32,
     /// When the next check is due; `None` while one runs.
-    due: Option<Moment>,
+    due: Option<MonotonicTime>,
     has_verdict: bool,
 }
 
@@ -104,7 +104,7 @@ impl HealthCheck {
 impl Monitor {
     /// A monitor for a container whose process has started at this time.
     #[must_use]
-    pub fn new(check: HealthCheck, started: Moment) -> Self {
+    pub fn new(check: HealthCheck, started: MonotonicTime) -> Self {
         let start_period_end = started + check.start_period;
         let mut monitor = Self {
             check,
@@ -121,7 +121,12 @@ impl Monitor {
     /// A monitor for a container that has run for `uptime`, for instance under an earlier daemon. Its first
     /// check is due at once. `is_starting` if the container has not passed a check yet.
     #[must_use]
-    pub fn resumed(check: HealthCheck, is_starting: bool, uptime: Millis, now: Moment) -> Self {
+    pub fn resumed(
+        check: HealthCheck,
+        is_starting: bool,
+        uptime: Millis,
+        now: MonotonicTime,
+    ) -> Self {
         let start_period_end = now + Millis(check.start_period.0.saturating_sub(uptime.0));
         Self {
             check,
@@ -147,7 +152,7 @@ impl Monitor {
 
     /// When the next check is due; `None` while one runs.
     #[must_use]
-    pub fn due(&self) -> Option<Moment> {
+    pub fn due(&self) -> Option<MonotonicTime> {
         self.due
     }
 
@@ -157,12 +162,12 @@ impl Monitor {
     }
 
     /// Ends a check without a result. The next one is due after the usual interval.
-    pub fn skip_check(&mut self, now: Moment) {
+    pub fn skip_check(&mut self, now: MonotonicTime) {
         self.due = Some(now + self.interval(now));
     }
 
     /// Ends a check with a result.
-    pub fn record_result(&mut self, passed: bool, now: Moment) -> Verdict {
+    pub fn record_result(&mut self, passed: bool, now: MonotonicTime) -> Verdict {
         let is_in_start_period = self.is_in_start_period(now);
         let verdict = if passed {
             (self.is_starting, self.failures) = (false, 0);
@@ -184,12 +189,12 @@ impl Monitor {
         verdict
     }
 
-    fn is_in_start_period(&self, now: Moment) -> bool {
+    fn is_in_start_period(&self, now: MonotonicTime) -> bool {
         self.is_starting && now < self.start_period_end
     }
 
     /// The time until the next check.
-    fn interval(&self, now: Moment) -> Millis {
+    fn interval(&self, now: MonotonicTime) -> Millis {
         if self.is_in_start_period(now) {
             self.check.start_interval.min(self.check.interval)
         } else {
@@ -216,47 +221,48 @@ mod tests {
 
     #[test]
     fn a_container_is_unhealthy_after_its_retries_and_fails_after_twice_as_many() {
-        let mut monitor = Monitor::new(check(), Moment(0));
-        let verdicts: Vec<Verdict> =
-            (1..=4).map(|number| monitor.record_result(false, Moment(number * 100))).collect();
+        let mut monitor = Monitor::new(check(), MonotonicTime(0));
+        let verdicts: Vec<Verdict> = (1..=4)
+            .map(|number| monitor.record_result(false, MonotonicTime(number * 100)))
+            .collect();
         let (undecided, unhealthy) = (Verdict::Undecided, Verdict::BecameUnhealthy);
         assert_eq!(verdicts, [undecided, unhealthy, unhealthy, Verdict::LivenessFailed]);
     }
 
     #[test]
     fn one_success_resets_the_count_of_failures() {
-        let mut monitor = Monitor::new(check(), Moment(0));
-        assert_eq!(monitor.record_result(false, Moment(100)), Verdict::Undecided);
-        assert_eq!(monitor.record_result(true, Moment(200)), Verdict::Passed);
-        assert_eq!(monitor.record_result(false, Moment(300)), Verdict::Undecided);
+        let mut monitor = Monitor::new(check(), MonotonicTime(0));
+        assert_eq!(monitor.record_result(false, MonotonicTime(100)), Verdict::Undecided);
+        assert_eq!(monitor.record_result(true, MonotonicTime(200)), Verdict::Passed);
+        assert_eq!(monitor.record_result(false, MonotonicTime(300)), Verdict::Undecided);
     }
 
     #[test]
     fn failures_in_the_start_period_do_not_count_until_the_first_success() {
         let check =
             HealthCheck { start_period: Millis(1000), start_interval: Millis(10), ..check() };
-        let mut monitor = Monitor::new(check, Moment(0));
-        assert_eq!(monitor.due(), Some(Moment(10)));
+        let mut monitor = Monitor::new(check, MonotonicTime(0));
+        assert_eq!(monitor.due(), Some(MonotonicTime(10)));
         for millis in [10, 20, 30] {
-            assert_eq!(monitor.record_result(false, Moment(millis)), Verdict::Undecided);
+            assert_eq!(monitor.record_result(false, MonotonicTime(millis)), Verdict::Undecided);
         }
-        assert_eq!(monitor.record_result(true, Moment(40)), Verdict::Passed);
-        assert_eq!(monitor.due(), Some(Moment(140)));
-        assert_eq!(monitor.record_result(false, Moment(140)), Verdict::Undecided);
-        assert_eq!(monitor.record_result(false, Moment(240)), Verdict::BecameUnhealthy);
+        assert_eq!(monitor.record_result(true, MonotonicTime(40)), Verdict::Passed);
+        assert_eq!(monitor.due(), Some(MonotonicTime(140)));
+        assert_eq!(monitor.record_result(false, MonotonicTime(140)), Verdict::Undecided);
+        assert_eq!(monitor.record_result(false, MonotonicTime(240)), Verdict::BecameUnhealthy);
     }
 
     #[test]
     fn a_resumed_monitor_keeps_the_rest_of_the_start_period() {
         let check = HealthCheck { start_period: Millis(1000), ..check() };
-        let mut resumed = Monitor::resumed(check.clone(), true, Millis(400), Moment(5000));
-        assert_eq!(resumed.due(), Some(Moment(5000)));
-        assert_eq!(resumed.record_result(false, Moment(5599)), Verdict::Undecided);
-        assert_eq!(resumed.record_result(false, Moment(5600)), Verdict::Undecided);
-        assert_eq!(resumed.record_result(false, Moment(5601)), Verdict::BecameUnhealthy);
-        let mut resumed = Monitor::resumed(check, false, Millis(400), Moment(5000));
-        assert_eq!(resumed.record_result(false, Moment(5000)), Verdict::Undecided);
-        assert_eq!(resumed.record_result(false, Moment(5001)), Verdict::BecameUnhealthy);
+        let mut resumed = Monitor::resumed(check.clone(), true, Millis(400), MonotonicTime(5000));
+        assert_eq!(resumed.due(), Some(MonotonicTime(5000)));
+        assert_eq!(resumed.record_result(false, MonotonicTime(5599)), Verdict::Undecided);
+        assert_eq!(resumed.record_result(false, MonotonicTime(5600)), Verdict::Undecided);
+        assert_eq!(resumed.record_result(false, MonotonicTime(5601)), Verdict::BecameUnhealthy);
+        let mut resumed = Monitor::resumed(check, false, Millis(400), MonotonicTime(5000));
+        assert_eq!(resumed.record_result(false, MonotonicTime(5000)), Verdict::Undecided);
+        assert_eq!(resumed.record_result(false, MonotonicTime(5001)), Verdict::BecameUnhealthy);
     }
 
     #[test]

@@ -11,7 +11,7 @@ mod host;
 mod id;
 mod label;
 mod lifecycle;
-mod moment;
+mod time;
 mod observed;
 mod random;
 pub(crate) mod registry;
@@ -35,8 +35,8 @@ pub use id::{
 };
 pub use label::check_label;
 pub use lifecycle::{ContainerEvent, ContainerState, InvalidTransition, NodeEvent, NodeState};
-pub use moment::{CLOCK_ERROR_MAX, Millis, Moment, Now, WallTime};
 pub use observed::{ObservedContainer, ObservedPort, RuntimeId, RuntimeState};
 pub use random::{Random, mix};
 pub use schedule::{Schedule, ScheduledTime, TimeZone};
 pub use secret::SecretScope;
+pub use time::{CLOCK_ERROR_MAX, Millis, MonotonicTime, Now, WallTime};

@@ -33,7 +33,7 @@ pub(super) fn admit(
              (`node.name` in its configuration)"
         )));
     }
-    let (release, encoding_version) = EncodingVersion::parse_announced(&version);
+    let (release, encoding_version) = EncodingVersion::parse_advertised(&version);
     if encoding_version < store.state.encoding_version() {
         return Err(Refusal::Conflict(format!(
             "the nodes of this cluster write records that `{name}` can't read, as it has fizz \

@@ -85,7 +85,7 @@ pub use volumes::standby_specs::standby_warning;
 
 use crate::{
     gossip::Input,
-    model::{Moment, NodeId, ProjectName},
+    model::{MonotonicTime, NodeId, ProjectName},
     state::{ClusterState, NodeRecord},
 };
 use agent::{
@@ -131,7 +131,7 @@ impl Node {
     #[must_use]
     pub fn with_cluster(mut self, config: ClusterConfig, now: Now) -> Self {
         self.store.join(config, now);
-        self.gc = GarbageCollector::new(now.moment);
+        self.gc = GarbageCollector::new(now.monotonic);
         self
     }
 
@@ -142,7 +142,7 @@ impl Node {
             self.store.outbox.extend(self.store.cluster.defer(event));
             return self.take_effects(now);
         }
-        let is_due = self.local_wake().is_some_and(|wake| wake <= now.moment);
+        let is_due = self.local_wake().is_some_and(|wake| wake <= now.monotonic);
         let mut needs_reconcile = self.apply_event(event, now) | is_due;
         let deferred = self.store.cluster.take_deferred_events();
         if !deferred.is_empty() {
@@ -248,12 +248,12 @@ impl Node {
 
     /// When the next [`Event::Tick`] is due, unless another event comes before.
     #[must_use]
-    pub fn next_wake(&self) -> Option<Moment> {
+    pub fn next_wake(&self) -> Option<MonotonicTime> {
         self.local_wake().into_iter().chain(self.store.cluster.next_wake()).min()
     }
 
     /// Like [`Self::next_wake`], without the timers of the gossip protocol.
-    fn local_wake(&self) -> Option<Moment> {
+    fn local_wake(&self) -> Option<MonotonicTime> {
         self.agent.next_wake(&self.store).into_iter().chain(self.store.next_reconcile()).min()
     }
 
@@ -307,7 +307,7 @@ impl Node {
 
     /// Ends a step and returns its effects, the writes first.
     fn take_effects(&mut self, now: Now) -> Vec<Effect> {
-        self.store.announce_writes(now);
+        self.store.gossip_writes(now);
         if std::mem::take(&mut self.is_leaving) {
             self.store.announce_departure(now);
         }

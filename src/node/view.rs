@@ -12,7 +12,7 @@ use super::{Activity, RuntimeStatus, VolumeTask, host::container_runtime::RUNTIM
 use crate::{
     gossip::{Epoch, Keyring, RejectReason},
     model::{
-        ContainerId, Millis, Moment, NodeId, NodeState, ProjectName, ServiceKey, WallTime,
+        ContainerId, Millis, MonotonicTime, NodeId, NodeState, ProjectName, ServiceKey, WallTime,
         spec::ProjectSpec,
     },
     secrets::{self, LockKeys, VaultError, WrappingKeys},
@@ -135,7 +135,7 @@ pub struct ClusterView {
     /// The difference between this node's clock and those of the others, in milliseconds. Positive if it is ahead.
     pub clock_error_ms: Option<i64>,
     /// When another member was last seen to have the same state as this node.
-    pub last_in_sync: Moment,
+    pub last_in_sync: MonotonicTime,
     /// Counts of sent and received datagrams, and of events that this node has seen.
     pub traffic: Traffic,
     /// The address of each member's last datagram.
@@ -159,12 +159,12 @@ impl ClusterView {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LastContact {
     /// When its last datagram arrived.
-    pub last_datagram: Option<Moment>,
+    pub last_datagram: Option<MonotonicTime>,
     /// When this node sent the last ping that the member has acknowledged directly.
-    pub last_acked_ping: Option<Moment>,
+    pub last_acked_ping: Option<MonotonicTime>,
     /// The addresses that sent datagrams of an earlier run of the member, as a copy of its machine does, with the
     /// arrival of the last one. Such datagrams may be replayed, so the sender is not proven.
-    pub replay_sources: BTreeMap<SocketAddr, Moment>,
+    pub replay_sources: BTreeMap<SocketAddr, MonotonicTime>,
 }
 
 /// The status of a member.

@@ -119,7 +119,7 @@ pub(super) fn runs<'a>(
 
 /// Whether a run must wait until the one that it replaces has ended.
 pub(super) fn waits_for_replaced_run(view: &ServiceView<'_>, assignment: Assignment) -> bool {
-    let cron = view.spec.extension.cron.as_ref();
+    let cron = view.spec.x_fizz.cron.as_ref();
     let is_replacing = cron.is_some_and(|cron| cron.concurrency == ConcurrencyPolicy::Replace);
     is_replacing
         && view

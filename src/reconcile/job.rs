@@ -34,7 +34,7 @@ pub fn is_finished(
     if !spec.deploy.mode.is_job() || container.one_off.is_some() {
         return false;
     }
-    if spec.extension.cron.is_some() {
+    if spec.x_fizz.cron.is_some() {
         return cron::is_finished(container, spec.deploy.restart);
     }
     container.has_completed()
@@ -60,7 +60,7 @@ pub fn job_runs<'a>(
             return Some(JobRuns::default());
         }
     }
-    if let Some(cron_spec) = &spec.extension.cron {
+    if let Some(cron_spec) = &spec.x_fizz.cron {
         return Some(cron::runs(service, cron_spec, spec.deploy.restart, containers, now));
     }
     let is_global = spec.deploy.mode.is_global();
@@ -101,7 +101,7 @@ pub(super) fn progress(
         limit => limit as usize,
     };
     let restart = view.spec.deploy.restart;
-    let is_cron = view.spec.extension.cron.is_some();
+    let is_cron = view.spec.x_fizz.cron.is_some();
     let is_up_to_date = |container: &ContainerView<'_>| {
         is_cron || container.matches_template(&view.record.template)
     };
@@ -142,7 +142,7 @@ pub(super) fn job_steps(
     containers: &[ContainerView<'_>],
     context: ReplicaContext<'_>,
 ) -> Vec<Step> {
-    let is_cron = view.spec.extension.cron.is_some();
+    let is_cron = view.spec.x_fizz.cron.is_some();
     match view.record.intent {
         Intent::Run => steps_to_run(assignment, view, containers, context),
         // A stopped scheduled service creates no containers in advance.
@@ -168,7 +168,7 @@ fn steps_to_run(
     let has_finished =
         |container: &ContainerView<'_>| is_finished(container.record, service, view.spec);
     // A scheduled run keeps the template that it was created from.
-    let is_cron = view.spec.extension.cron.is_some();
+    let is_cron = view.spec.x_fizz.cron.is_some();
     let is_up_to_date =
         |container: &ContainerView<'_>| is_cron || container.matches_template(&service.template);
     let candidates = containers.iter().filter(|container| {
@@ -226,7 +226,7 @@ pub(super) fn is_ready(view: &ServiceView<'_>) -> bool {
     };
     let containers =
         || view.containers.iter().filter(|container| container.record.one_off.is_none());
-    if view.spec.extension.cron.is_some() {
+    if view.spec.x_fizz.cron.is_some() {
         // A scheduled service is ready while it waits for its next tick, whatever the result of its runs.
         return view.unplaced.is_empty();
     }

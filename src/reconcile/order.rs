@@ -181,7 +181,7 @@ fn dependency_status(
         DependencyCondition::Completed => format!("{name} to complete"),
     };
     let restart = view.spec.deploy.restart;
-    if view.spec.extension.cron.is_some() {
+    if view.spec.x_fizz.cron.is_some() {
         return scheduled_dependency_status(view, condition, awaited);
     }
     // While a rollout waits for a user, containers of the previous version count too.

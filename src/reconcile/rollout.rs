@@ -384,7 +384,7 @@ pub(super) fn progress(
 /// Whether the rollout's stage allows the update of a replica. `position`: the replica's position in slot order.
 fn is_eligible(view: &ServiceView<'_>, position: usize, jobs_completed: bool) -> bool {
     let is_canary =
-        || view.spec.extension.canary.is_none_or(|canary_count| position < canary_count as usize);
+        || view.spec.x_fizz.canary.is_none_or(|canary_count| position < canary_count as usize);
     match view.record.rollout.stage {
         Stage::Done => true,
         Stage::Progressing | Stage::RollingBack => jobs_completed,

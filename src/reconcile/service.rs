@@ -94,7 +94,7 @@ pub fn plan(project: &Project<'_>, is_selected: impl Fn(&ServiceName) -> bool) -
 /// yet, as on a node that joined later.
 fn job_requirement(me: NodeId, view: &ServiceView<'_>) -> JobRequirement {
     let is_rolled_out = match view.record.rollout.stage {
-        Stage::Done | Stage::RollingBack => view.spec.extension.cron.is_none(),
+        Stage::Done | Stage::RollingBack => view.spec.x_fizz.cron.is_none(),
         Stage::Progressing | Stage::Canary | Stage::Paused => false,
     };
     let mut local_records =
@@ -317,7 +317,7 @@ fn stuck_reason(view: &ServiceView<'_>, blocked: Option<&Blocked>) -> Option<Arc
         Intent::RemoveContainers { .. } | Intent::DeleteService { .. } => false,
     };
     // A scheduled run that failed is followed by the next.
-    let is_cron = view.spec.extension.cron.is_some();
+    let is_cron = view.spec.x_fizz.cron.is_some();
     let is_current = |container: &ContainerView<'_>| {
         !is_cron
             && container.matches_template(&view.record.template)

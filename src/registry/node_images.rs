@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{
     model::{BlobDigest, ImageId, WallTime, registry as reference},
-    runtime::{Credentials, Progress, Runtime, RuntimeError, transfer},
+    runtime::{Credentials, Progress, Runtime, RuntimeError, loopback_registry},
 };
 
 /// The beginning of the engine's names for images of the cluster. No public registry can have this domain.
@@ -163,12 +163,12 @@ impl NodeImages {
         last_port.store(port, Ordering::Relaxed);
         let password = format!("{:016x}{:016x}", OsRng.next_u64(), OsRng.next_u64());
         let credentials = Credentials {
-            registry: transfer::registry(port),
+            registry: loopback_registry::registry(port),
             username: "fizz".to_owned(),
             password: password.clone(),
             identity_token: String::new(),
         };
-        let temporary_name = transfer::reference(port, tag);
+        let temporary_name = loopback_registry::reference(port, tag);
         let result = tokio::select! {
             result = operation(&temporary_name, credentials) => result,
             () = self.registry.serve_engine(listener, password) => {
@@ -216,7 +216,7 @@ impl NodeImages {
         for name in names {
             let digits = reference::split_tag(&name).1.split('-').next().unwrap_or_default();
             let is_unused = name.starts_with(ENGINE_PREFIX) && !kept.contains(digits);
-            if is_unused || (has_no_transfers && transfer::is_reference(&name)) {
+            if is_unused || (has_no_transfers && loopback_registry::is_reference(&name)) {
                 self.remove_from_engine(&name).await;
             }
         }

@@ -22,7 +22,7 @@ mod progress;
 mod weak_map;
 
 pub use crate::model::{ObservedContainer, ObservedPort, RuntimeId, RuntimeState};
-pub use containerd::{Containerd, helper};
+pub use containerd::{Containerd, run_container_subprogram};
 pub use contract::{
     AttachRequest, BuildRequest, ContainerStats, ContainerSummary, CreateContainer, Credentials,
     ExecRequest, ExecSession, ImageInfo, LogLine, LogsRequest, MountedFile, PauseContainer,

@@ -34,7 +34,7 @@ pub use request::{
     RANK_STOPPED_MAX, SlotHolder, UnplacedSlot,
 };
 pub use rules::{PlacementRules, ServiceRelations, placement_order};
-pub use taken_ports_and_names::ExternalReservation;
+pub use taken_ports_and_names::TakenPortOrName;
 pub(crate) use usage::addresses_overlap;
 pub use usage::{HostPort, PlacedContainer, ResourceClaim, Usage};
 

@@ -8,7 +8,7 @@ use std::{
 use super::{
     devices::NodeDevices,
     hash::{WEIGHT_MAX, node_seed},
-    taken_ports_and_names::ExternalReservation,
+    taken_ports_and_names::TakenPortOrName,
     usage::ResourceClaim,
 };
 use crate::model::NodeId;
@@ -36,7 +36,7 @@ pub struct NodeInfo {
     pub schedulability: Schedulability,
     /// What the node advertises about its machine, as strings: its volumes, host paths with data, and locally built
     /// images; also the host ports and container names that programs other than Fizz use there
-    /// ([`ExternalReservation`]), and its devices ([`NodeDevices`]).
+    /// ([`TakenPortOrName`]), and its devices ([`NodeDevices`]).
     pub local_resources: BTreeSet<String>,
 }
 
@@ -130,7 +130,7 @@ pub(super) struct NodeEntry {
     pub(super) weight: u64,
     /// The architecture as Docker names it: `amd64`.
     pub(super) architecture: String,
-    taken_ports_and_names: Vec<ExternalReservation>,
+    taken_ports_and_names: Vec<TakenPortOrName>,
     pub(super) devices: NodeDevices,
 }
 
@@ -219,7 +219,7 @@ impl NodeEntry {
             taken_ports_and_names: node_info
                 .local_resources
                 .iter()
-                .filter_map(|resource| ExternalReservation::parse(resource))
+                .filter_map(|resource| TakenPortOrName::parse(resource))
                 .collect(),
             devices: NodeDevices::from_resources(&node_info.local_resources),
             node_info,
@@ -230,7 +230,7 @@ impl NodeEntry {
     pub(super) fn external_conflicts<'a>(
         &'a self,
         resource_claim: &'a ResourceClaim,
-    ) -> impl Iterator<Item = &'a ExternalReservation> {
+    ) -> impl Iterator<Item = &'a TakenPortOrName> {
         self.taken_ports_and_names.iter().filter(|taken| taken.conflicts_with(resource_claim))
     }
 }

@@ -6,7 +6,7 @@ use super::{
     devices::Shortage,
     local_resources,
     node_info::{RuntimeAvailability, Schedulability},
-    taken_ports_and_names::ExternalReservation,
+    taken_ports_and_names::TakenPortOrName,
 };
 use crate::model::{ContainerName, ServiceKey, ServiceName, Slot, spec::Constraint};
 
@@ -94,7 +94,7 @@ pub enum Rejection {
         owner: ServiceKey,
     },
     /// A program or container that is not Fizz's uses the service's host port or `container_name`.
-    External(ExternalReservation),
+    External(TakenPortOrName),
     /// A service that this one has an affinity for does not run on the node.
     Affinity(ServiceName),
     /// A service that this one has an anti-affinity for runs on the node.

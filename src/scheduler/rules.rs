@@ -78,7 +78,7 @@ impl ServiceRelations {
             Self { written_paths: local_resources::written_paths(project), ..Self::default() };
         for service in project.services.values() {
             let anti_affinities =
-                service.extension.affinities.iter().filter(|affinity| !affinity.is_near);
+                service.x_fizz.affinities.iter().filter(|affinity| !affinity.is_near);
             for affinity in anti_affinities.filter(|affinity| affinity.service != service.name) {
                 relations
                     .avoided_by
@@ -111,7 +111,7 @@ impl PlacementRules {
         };
         let placement = &spec.deploy.placement;
         let anti_affinities = spec
-            .extension
+            .x_fizz
             .affinities
             .iter()
             .filter(|affinity| !affinity.is_near)
@@ -121,8 +121,8 @@ impl PlacementRules {
         anti_affinities.retain(|service| project.services.contains_key(*service));
         Self {
             constraints: placement.constraints.clone(),
-            labels: spec.extension.node_labels.clone(),
-            nodes: spec.extension.nodes.clone(),
+            labels: spec.x_fizz.node_labels.clone(),
+            nodes: spec.x_fizz.nodes.clone(),
             platform: Platform::parse(spec.container.platform.as_deref()),
             spread: placement.spread.iter().map(|label| label.0.clone()).collect(),
             per_node_max: placement.per_node_max.into_iter().chain(one_per_node).min(),
@@ -140,7 +140,7 @@ impl PlacementRules {
             external_volumes: volumes(spec, project, true),
             paths: local_resources::paths_among(&relations.written_paths, spec, project),
             image: None,
-            partition: spec.extension.partition.or(project.extension.partition),
+            partition: spec.x_fizz.partition.or(project.x_fizz.partition),
             writes_local_volumes: [false, true].iter().any(|external| {
                 local_volumes(spec, project, *external).any(|(_, read_only)| !read_only)
             }),
@@ -410,7 +410,7 @@ fn colocated_with(name: &ServiceName, project: &ProjectSpec) -> BTreeSet<Service
 
 fn affinities_of(name: &ServiceName, project: &ProjectSpec) -> BTreeSet<ServiceName> {
     let spec = project.services.get(name);
-    let affinities = spec.into_iter().flat_map(|service| &service.extension.affinities);
+    let affinities = spec.into_iter().flat_map(|service| &service.x_fizz.affinities);
     let exists = |service: &ServiceName| project.services.contains_key(service);
     affinities
         .filter(|affinity| affinity.is_near)

@@ -17,7 +17,7 @@ const ANY_ADDRESS: &str = "*";
 
 /// A container name or host port that a program other than Fizz uses.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ExternalReservation {
+pub enum TakenPortOrName {
     /// The name of a container that Fizz did not create.
     Name(ContainerName),
     /// A host port.
@@ -29,7 +29,7 @@ pub enum ExternalReservation {
     },
 }
 
-impl ExternalReservation {
+impl TakenPortOrName {
     /// The string that a node advertises for it.
     #[must_use]
     pub fn to_text(&self) -> String {
@@ -73,7 +73,7 @@ impl ExternalReservation {
     }
 }
 
-impl fmt::Display for ExternalReservation {
+impl fmt::Display for TakenPortOrName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Name(name) => write!(
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn published_strings_round_trip() {
-        let port = |address: Option<&str>, owner: &str| ExternalReservation::Port {
+        let port = |address: Option<&str>, owner: &str| TakenPortOrName::Port {
             port: HostPort {
                 address: address.map(|text| text.parse().unwrap()),
                 port: 53,
@@ -104,16 +104,16 @@ mod tests {
             },
             owner: owner.to_owned(),
         };
-        for (external_use, text) in [
-            (ExternalReservation::Name("web".parse().unwrap()), "taken/name/web"),
+        for (taken, text) in [
+            (TakenPortOrName::Name("web".parse().unwrap()), "taken/name/web"),
             (port(None, "container a"), "taken/port/udp/53/*/container a"),
             (port(Some("::1"), "a/b (process 7)"), "taken/port/udp/53/::1/a/b (process 7)"),
         ] {
-            assert_eq!(external_use.to_text(), text);
-            assert_eq!(ExternalReservation::parse(text), Some(external_use));
+            assert_eq!(taken.to_text(), text);
+            assert_eq!(TakenPortOrName::parse(text), Some(taken));
         }
         for other in ["data", "/srv", "image:0", "taken/", "taken/gpu/0", "taken/port/udp/x/*/a"] {
-            assert_eq!(ExternalReservation::parse(other), None, "{other}");
+            assert_eq!(TakenPortOrName::parse(other), None, "{other}");
         }
     }
 }

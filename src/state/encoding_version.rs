@@ -27,19 +27,19 @@ impl EncodingVersion {
     /// The version that a node advertises: its release and the newest encoding version that it reads, as
     /// `0.3.0+form.2`. The first encoding version is not advertised.
     #[must_use]
-    pub fn announced_version(self, release: &str) -> String {
+    pub fn advertised_version(self, release: &str) -> String {
         if self == Self::FIRST {
             return release.to_owned();
         }
         format!("{release}{SEPARATOR}{}", self.0)
     }
 
-    /// Parses the [advertised version](Self::announced_version) of a node into its release and its newest encoding
+    /// Parses the [advertised version](Self::advertised_version) of a node into its release and its newest encoding
     /// version.
     #[must_use]
-    pub fn parse_announced(announced_version: &str) -> (&str, Self) {
+    pub fn parse_advertised(advertised_version: &str) -> (&str, Self) {
         let parsed =
-            announced_version.rsplit_once(SEPARATOR).and_then(|(release, encoding_version)| {
+            advertised_version.rsplit_once(SEPARATOR).and_then(|(release, encoding_version)| {
                 let encoding_version = encoding_version
                     .parse()
                     .ok()
@@ -47,7 +47,7 @@ impl EncodingVersion {
                     .filter(|encoding_version| Self::FIRST <= *encoding_version)?;
                 Some((release, encoding_version))
             });
-        parsed.unwrap_or((announced_version, Self::FIRST))
+        parsed.unwrap_or((advertised_version, Self::FIRST))
     }
 }
 
@@ -105,13 +105,13 @@ impl NodeRecord {
     /// The newest encoding version that the node reads.
     #[must_use]
     pub fn encoding_version_max(&self) -> EncodingVersion {
-        EncodingVersion::parse_announced(&self.version).1
+        EncodingVersion::parse_advertised(&self.version).1
     }
 
     /// The release of Fizz that the node runs.
     #[must_use]
     pub fn release(&self) -> &str {
-        EncodingVersion::parse_announced(&self.version).0
+        EncodingVersion::parse_advertised(&self.version).0
     }
 
     /// Whether the others write only encoding versions that the node reads. A member that is unreachable for long is

@@ -1,6 +1,6 @@
 //! Whether this member (this node of the cluster) receives messages from others.
 
-use crate::model::Moment;
+use crate::model::MonotonicTime;
 
 /// Whether this member receives messages from others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -9,14 +9,14 @@ pub(super) enum Connectivity {
     Connected,
     /// A probe with all its indirect probes failed, and no other message arrived meanwhile. At this time the member
     /// becomes isolated.
-    IsolatedFrom(Moment),
+    IsolatedFrom(MonotonicTime),
     /// It receives no messages.
     Isolated,
 }
 
 impl Connectivity {
     /// When this member becomes isolated, if a deadline is set.
-    pub(super) fn due(self) -> Option<Moment> {
+    pub(super) fn due(self) -> Option<MonotonicTime> {
         match self {
             Self::IsolatedFrom(deadline) => Some(deadline),
             Self::Connected | Self::Isolated => None,

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::Moment;
+use crate::model::MonotonicTime;
 
 /// An item with a deadline.
 pub(super) trait HasDeadline {
     /// When it is due; `None` for never.
-    fn due(&self) -> Option<Moment>;
+    fn due(&self) -> Option<MonotonicTime>;
 }
 
 /// Items by key, and by their deadlines.
@@ -15,7 +15,7 @@ pub(super) trait HasDeadline {
 pub(super) struct DeadlineQueue<K, T> {
     items: BTreeMap<K, T>,
     /// The keys of the items with a deadline, the earliest deadline first.
-    deadlines: BTreeSet<(Moment, K)>,
+    deadlines: BTreeSet<(MonotonicTime, K)>,
 }
 
 impl<K, T> Default for DeadlineQueue<K, T> {
@@ -85,7 +85,7 @@ impl<K: Ord + Copy, T: HasDeadline> DeadlineQueue<K, T> {
     }
 
     /// The keys of all due items, ordered by key, not by deadline.
-    pub(super) fn due(&self, now: Moment) -> Vec<K> {
+    pub(super) fn due(&self, now: MonotonicTime) -> Vec<K> {
         let mut due: Vec<K> = self
             .deadlines
             .iter()
@@ -97,7 +97,7 @@ impl<K: Ord + Copy, T: HasDeadline> DeadlineQueue<K, T> {
     }
 
     /// When the next item is due.
-    pub(super) fn next(&self) -> Option<Moment> {
+    pub(super) fn next(&self) -> Option<MonotonicTime> {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }
 }
@@ -108,8 +108,8 @@ mod tests {
     use proptest::prelude::*;
 
     impl HasDeadline for Option<u64> {
-        fn due(&self) -> Option<Moment> {
-            self.map(Moment)
+        fn due(&self) -> Option<MonotonicTime> {
+            self.map(MonotonicTime)
         }
     }
 
@@ -130,9 +130,9 @@ mod tests {
                 }
                 let expected: Vec<u8> =
                     queue.iter().filter(|(_, value)| value.is_some_and(|millis| millis <= 5)).map(|item| item.0).collect();
-                prop_assert_eq!(queue.due(Moment(5)), expected);
+                prop_assert_eq!(queue.due(MonotonicTime(5)), expected);
                 let next = queue.iter().filter_map(|(_, value)| *value).min();
-                prop_assert_eq!(queue.next(), next.map(Moment));
+                prop_assert_eq!(queue.next(), next.map(MonotonicTime));
             }
         }
     }

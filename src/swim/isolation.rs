@@ -21,7 +21,7 @@ impl Swim {
 
     /// Restarts the isolation timeout after this process was suspended and could not receive messages.
     pub(super) fn reset_isolation(&mut self, now: Now) {
-        self.last_heard = now.moment;
+        self.last_heard = now.monotonic;
         if self.connectivity != Connectivity::Isolated {
             self.connectivity = Connectivity::Connected;
         }
@@ -30,7 +30,7 @@ impl Swim {
     /// Marks all living members as unreachable once the timeout is over. This is not gossiped: no member could receive
     /// it, and the fault may be this node's own.
     pub(super) fn check_isolation(&mut self, now: Now) {
-        if self.connectivity.due().is_none_or(|deadline| now.moment < deadline) {
+        if self.connectivity.due().is_none_or(|deadline| now.monotonic < deadline) {
             return;
         }
         self.connectivity = Connectivity::Isolated;
@@ -38,7 +38,7 @@ impl Swim {
         let alive: Vec<NodeId> = self.members.ring().iter().copied().filter(is_alive).collect();
         for node in alive {
             if !self.suspicions.contains(node) {
-                self.suspicions.insert(node, Suspicion::due_to_isolation(now.moment));
+                self.suspicions.insert(node, Suspicion::due_to_isolation(now.monotonic));
             }
             self.mark_unreachable(node, now);
         }
@@ -47,7 +47,7 @@ impl Swim {
     /// A message has arrived: members that were unreachable only because of this member's isolation are alive again.
     pub(super) fn note_message_received(&mut self, now: Now) {
         let previous = std::mem::replace(&mut self.connectivity, Connectivity::Connected);
-        self.last_heard = now.moment;
+        self.last_heard = now.monotonic;
         if previous != Connectivity::Isolated {
             return;
         }

@@ -9,7 +9,7 @@
 use indexmap::IndexMap;
 
 use super::message::Incarnation;
-use crate::model::{Moment, NodeId, NodeState, Random, WallTime, mix};
+use crate::model::{MonotonicTime, NodeId, NodeState, Random, WallTime, mix};
 
 /// What is known of another member.
 #[derive(Clone, Debug)]
@@ -22,11 +22,11 @@ pub(super) struct Member {
     /// Its state.
     pub(super) state: NodeState,
     /// When it entered its state.
-    pub(super) state_since: Moment,
+    pub(super) state_since: MonotonicTime,
     /// Its round-trip time.
     pub(super) rtt: RttEstimate,
     /// When the last ping was sent that it has acknowledged itself.
-    pub(super) last_ack: Option<Moment>,
+    pub(super) last_ack: Option<MonotonicTime>,
 }
 
 /// A member's round-trip time: smoothed, and its deviation (Jacobson 1988; RFC 6298), in eighths of a
@@ -224,7 +224,7 @@ mod tests {
                 start_incarnation: Incarnation(1),
                 incarnation: Incarnation(1),
                 state: NodeState::Alive,
-                state_since: Moment(0),
+                state_since: MonotonicTime(0),
                 rtt: RttEstimate::default(),
                 last_ack: None,
             };

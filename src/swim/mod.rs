@@ -31,7 +31,7 @@ mod isolation;
 pub use config::{Config, ConfigError};
 pub use message::{Incarnation, MemberClaim, MembershipUpdate, Message, MessageKind};
 
-use crate::model::{Millis, Moment, NodeEvent, NodeId, NodeState, Now, Random};
+use crate::model::{Millis, MonotonicTime, NodeEvent, NodeId, NodeState, Now, Random};
 use config::UPDATES_PER_MESSAGE_MAX;
 use connectivity::Connectivity;
 use deadline_queue::DeadlineQueue;
@@ -95,7 +95,7 @@ pub struct Swim {
     outputs: Vec<Output>,
     has_left: bool,
     /// When the last message of any other member arrived.
-    last_heard: Moment,
+    last_heard: MonotonicTime,
     connectivity: Connectivity,
 }
 
@@ -120,7 +120,7 @@ impl Swim {
             pending_broadcast: vec![],
             outputs: vec![],
             has_left: false,
-            last_heard: now.moment,
+            last_heard: now.monotonic,
             connectivity: Connectivity::Connected,
         }
     }
@@ -161,11 +161,11 @@ impl Swim {
 
     /// When the next [`Input::Tick`] is due, unless another input comes before.
     #[must_use]
-    pub fn next_wake(&self) -> Moment {
+    pub fn next_wake(&self) -> MonotonicTime {
         let due = [self.probes.next(), self.suspicions.next(), self.connectivity.due()]
             .into_iter()
             .flatten();
-        due.fold(self.schedule.due(), Moment::min)
+        due.fold(self.schedule.due(), MonotonicTime::min)
     }
 
     /// The alive and unreachable members, including this one, ordered by id.
@@ -182,18 +182,18 @@ impl Swim {
 
     /// When the last ping was sent that a member has acknowledged directly: at that time both could reach each other.
     #[must_use]
-    pub fn last_acked_ping(&self, node: NodeId) -> Option<Moment> {
+    pub fn last_acked_ping(&self, node: NodeId) -> Option<MonotonicTime> {
         self.members.get(node)?.last_ack
     }
 
     /// When another member entered its state.
     #[must_use]
-    pub fn state_since(&self, node: NodeId) -> Option<Moment> {
+    pub fn state_since(&self, node: NodeId) -> Option<MonotonicTime> {
         self.members.get(node).map(|member| member.state_since)
     }
 
     /// The state of every other member, and since when.
-    pub fn states(&self) -> impl Iterator<Item = (NodeId, NodeState, Moment)> {
+    pub fn states(&self) -> impl Iterator<Item = (NodeId, NodeState, MonotonicTime)> {
         self.members.iter().map(|(id, member)| (id, member.state, member.state_since))
     }
 
@@ -252,7 +252,7 @@ impl Swim {
             start_incarnation: incarnation,
             incarnation,
             state: NodeState::Alive,
-            state_since: now.moment,
+            state_since: now.monotonic,
             rtt: RttEstimate::default(),
             last_ack: None,
         };
@@ -325,7 +325,7 @@ impl Swim {
     fn set_state(&mut self, node: NodeId, state: NodeState, now: Now) {
         let Some(member) = self.members.get_mut(node) else { return };
         let Some(new_state) = next_state(member.state, state) else { return };
-        (member.state, member.state_since) = (new_state, now.moment);
+        (member.state, member.state_since) = (new_state, now.monotonic);
         self.members.update_ring(node);
         self.outputs.push(Output::StateChanged(node, new_state));
     }

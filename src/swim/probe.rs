@@ -1,17 +1,17 @@
 //! A SWIM probe (a ping to another member of the cluster) that was sent, and its purpose.
 
 use super::deadline_queue::HasDeadline;
-use crate::model::{Moment, NodeId};
+use crate::model::{MonotonicTime, NodeId};
 
 /// A probe that waits for an ack.
 #[derive(Clone, Debug)]
 pub(super) struct Probe {
     pub(super) target: NodeId,
     /// When the timeout for the ack ends.
-    pub(super) due: Moment,
+    pub(super) due: MonotonicTime,
     pub(super) purpose: Purpose,
     /// When the first ping was sent.
-    pub(super) sent: Moment,
+    pub(super) sent: MonotonicTime,
     /// The number of pings that were sent.
     pub(super) tries: u8,
     /// The number of members that did not reach the target either.
@@ -19,7 +19,7 @@ pub(super) struct Probe {
 }
 
 impl HasDeadline for Probe {
-    fn due(&self) -> Option<Moment> {
+    fn due(&self) -> Option<MonotonicTime> {
         Some(self.due)
     }
 }

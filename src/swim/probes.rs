@@ -6,7 +6,7 @@ use super::{
     message::{Incarnation, MemberClaim, MembershipUpdate, MessageKind},
     probe::{Probe, Purpose},
 };
-use crate::model::{Millis, Moment, NodeId, NodeState, Now};
+use crate::model::{Millis, MonotonicTime, NodeId, NodeState, Now};
 
 /// The maximum number of probes that wait for an ack; further ones are not sent.
 const PROBES_MAX: usize = 16_384;
@@ -27,23 +27,23 @@ const DEAD_PROBES_PER_INTERVAL: u64 = 20;
 impl Swim {
     /// Handles all probes that are due.
     pub(super) fn handle_due_probes(&mut self, now: Now) {
-        for probe_number in self.probes.due(now.moment) {
+        for probe_number in self.probes.due(now.monotonic) {
             self.probe_timed_out(probe_number, now);
         }
-        if self.schedule.next_probe <= now.moment {
+        if self.schedule.next_probe <= now.monotonic {
             let period = self.schedule.schedule_probe(&self.config, self.local_health_score, now);
             if let Some(target) = self.members.target(period) {
                 self.probe(target, Purpose::Regular { indirect_probes: 0 }, now);
             }
         }
-        if self.schedule.next_dead_probe <= now.moment {
-            self.schedule.next_dead_probe = now.moment + self.config.dead_interval;
+        if self.schedule.next_dead_probe <= now.monotonic {
+            self.schedule.next_dead_probe = now.monotonic + self.config.dead_interval;
             if self.probe_dead_member(now) {
                 self.probe_dead_members_soon(now);
             }
         }
-        if self.schedule.recovery_due <= now.moment && !self.schedule.recovery_queue.is_empty() {
-            self.schedule.recovery_due = now.moment + RECOVERY_INTERVAL;
+        if self.schedule.recovery_due <= now.monotonic && !self.schedule.recovery_queue.is_empty() {
+            self.schedule.recovery_due = now.monotonic + RECOVERY_INTERVAL;
             let remaining = self.schedule.recovery_queue.len().saturating_sub(RECOVERY_PROBES_MAX);
             for node in self.schedule.recovery_queue.split_off(remaining) {
                 if self.state(node) == Some(NodeState::Dead) {
@@ -55,7 +55,7 @@ impl Swim {
 
     /// Detects that this process was suspended. Timeouts from that time do not count against the others.
     pub(super) fn detect_suspension(&mut self, now: Now) {
-        let suspended_for = now.moment - self.schedule.expected_wake;
+        let suspended_for = now.monotonic - self.schedule.expected_wake;
         if suspended_for.0 <= self.config.period.0 / 2 {
             return;
         }
@@ -107,12 +107,12 @@ impl Swim {
         let living = self.members.ring().len() as u64;
         let interval = self.config.dead_interval.0 * living / DEAD_PROBES_PER_INTERVAL;
         self.schedule.next_dead_probe =
-            self.schedule.next_dead_probe.min(now.moment + Millis(interval));
+            self.schedule.next_dead_probe.min(now.monotonic + Millis(interval));
     }
 
     /// Probes a random dead member. Returns whether there is one.
     fn probe_dead_member(&mut self, now: Now) -> bool {
-        let is_recent = |since: Moment| now.moment - since <= self.config.dead_probed;
+        let is_recent = |since: MonotonicTime| now.monotonic - since <= self.config.dead_probed;
         let dead: Vec<NodeId> = self
             .members
             .iter()
@@ -135,8 +135,8 @@ impl Swim {
         }
         let probe_number = self.next_probe_number;
         self.next_probe_number = self.next_probe_number.wrapping_add(1);
-        let due = now.moment + self.probe_timeout(target);
-        let probe = Probe { target, due, purpose, sent: now.moment, tries: 1, nacks: 0 };
+        let due = now.monotonic + self.probe_timeout(target);
+        let probe = Probe { target, due, purpose, sent: now.monotonic, tries: 1, nacks: 0 };
         self.probes.insert(probe_number, probe);
         self.ping(target, probe_number);
     }
@@ -171,7 +171,7 @@ impl Swim {
         match (purpose, tries) {
             (Purpose::Retry | Purpose::Recovery, _) => drop(self.probes.remove(probe_number)),
             (Purpose::IndirectProbe { .. }, 1) => {
-                self.resend_ping(probe_number, purpose, now.moment + timeout)
+                self.resend_ping(probe_number, purpose, now.monotonic + timeout)
             }
             (Purpose::IndirectProbe { requester, probe_number: requested_number }, _) => {
                 self.probes.remove(probe_number);
@@ -183,7 +183,7 @@ impl Swim {
                 let purpose = Purpose::Regular { indirect_probes: intermediaries.len() };
                 // The intermediaries probe the target for this member. They ping twice, and their messages take time,
                 // too.
-                let due = now.moment + Millis(timeout.0 * 3);
+                let due = now.monotonic + Millis(timeout.0 * 3);
                 self.resend_ping(probe_number, purpose, due);
                 for intermediary in intermediaries {
                     self.send(intermediary, MessageKind::PingReq { probe_number, target });
@@ -195,7 +195,7 @@ impl Swim {
         }
     }
 
-    fn resend_ping(&mut self, probe_number: u16, purpose: Purpose, due: Moment) {
+    fn resend_ping(&mut self, probe_number: u16, purpose: Purpose, due: MonotonicTime) {
         let target = self.probes.change(probe_number, |probe| {
             (probe.purpose, probe.due) = (purpose, due);
             probe.tries += 1;
@@ -270,7 +270,7 @@ impl Swim {
                         probe.nacks = probe.nacks.saturating_add(1);
                         // No intermediary could reach the target, so the probe fails at once.
                         if usize::from(probe.nacks) == indirect_probes {
-                            probe.due = now.moment;
+                            probe.due = now.monotonic;
                         }
                     }
                 });
@@ -294,7 +294,7 @@ impl Swim {
         if probe.tries == 1
             && let Some(member) = self.members.get_mut(sender)
         {
-            let millis = (now.moment - probe.sent).0;
+            let millis = (now.monotonic - probe.sent).0;
             member.rtt.add_sample(millis);
             self.cluster_rtt.add_sample(millis);
         }

@@ -1,21 +1,21 @@
 //! The schedule of SWIM's probes: of one member (node) in each period, and of dead members at longer intervals.
 
 use super::{config::Config, members::period_of};
-use crate::model::{Millis, Moment, NodeId, Now, mix};
+use crate::model::{Millis, MonotonicTime, NodeId, Now, mix};
 
 /// The periodic tasks.
 #[derive(Clone, Debug)]
 pub(super) struct Schedule {
     /// The offset of this member's periods from those of the wall clock, in milliseconds.
     pub(super) phase: u64,
-    pub(super) next_probe: Moment,
-    pub(super) next_dead_probe: Moment,
+    pub(super) next_probe: MonotonicTime,
+    pub(super) next_dead_probe: MonotonicTime,
     /// Dead members to probe soon, because another one came back.
     pub(super) recovery_queue: Vec<NodeId>,
     /// When the next members of `recovery_queue` are probed.
-    pub(super) recovery_due: Moment,
+    pub(super) recovery_due: MonotonicTime,
     /// When this member expected its next tick, to detect that it was suspended.
-    pub(super) expected_wake: Moment,
+    pub(super) expected_wake: MonotonicTime,
 }
 
 impl Schedule {
@@ -23,23 +23,23 @@ impl Schedule {
         let phase = mix((me.0 >> 64) as u64) % config.period.0;
         let mut schedule = Self {
             phase,
-            next_probe: now.moment,
-            next_dead_probe: now.moment + Millis(mix(me.0 as u64) % config.dead_interval.0),
+            next_probe: now.monotonic,
+            next_dead_probe: now.monotonic + Millis(mix(me.0 as u64) % config.dead_interval.0),
             recovery_queue: vec![],
-            recovery_due: now.moment,
-            expected_wake: now.moment + config.period,
+            recovery_due: now.monotonic,
+            expected_wake: now.monotonic + config.period,
         };
         schedule.schedule_probe(config, 0, now);
         schedule
     }
 
     /// When the next task is due.
-    pub(super) fn due(&self) -> Moment {
+    pub(super) fn due(&self) -> MonotonicTime {
         let due = self.next_probe.min(self.next_dead_probe);
         if self.recovery_queue.is_empty() { due } else { due.min(self.recovery_due) }
     }
 
-    pub(super) fn expect_wake(&mut self, time: Moment) {
+    pub(super) fn expect_wake(&mut self, time: MonotonicTime) {
         self.expected_wake = time;
     }
 
@@ -56,7 +56,7 @@ impl Schedule {
         // A timer that fired slightly early would cause a second probe in this period.
         let remaining =
             if remaining < config.period.0 / 8 { remaining + config.period.0 } else { remaining };
-        self.next_probe = now.moment + Millis(remaining + local_health_score * config.period.0);
+        self.next_probe = now.monotonic + Millis(remaining + local_health_score * config.period.0);
         period
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::deadline_queue::HasDeadline;
-use crate::model::{Millis, Moment, NodeId};
+use crate::model::{Millis, MonotonicTime, NodeId};
 
 /// A member that is suspected to have failed.
 #[derive(Clone, Debug)]
@@ -13,24 +13,24 @@ pub(super) struct Suspicion {
     /// The highest number of other members that, by one accuser's report, did not reach it either.
     pub(super) confirmations: usize,
     /// When it becomes unreachable, if it is not yet.
-    pub(super) unreachable_at: Option<Moment>,
+    pub(super) unreachable_at: Option<MonotonicTime>,
     /// When it is declared dead, once it is unreachable.
-    pub(super) dead_at: Option<Moment>,
+    pub(super) dead_at: Option<MonotonicTime>,
     /// When this member probes it next, if this member is one of the few that keep probing it.
-    pub(super) next_probe: Option<Moment>,
+    pub(super) next_probe: Option<MonotonicTime>,
     /// Whether the suspicion is only due to this member's own isolation: it receives no messages at all.
     pub(super) is_due_to_isolation: bool,
 }
 
 impl HasDeadline for Suspicion {
-    fn due(&self) -> Option<Moment> {
+    fn due(&self) -> Option<MonotonicTime> {
         [self.unreachable_at, self.dead_at, self.next_probe].into_iter().flatten().min()
     }
 }
 
 impl Suspicion {
     /// The suspicion of a member that becomes unreachable at this time, unless it refutes the suspicion before.
-    pub(super) fn new(unreachable_at: Moment, next_probe: Option<Moment>) -> Self {
+    pub(super) fn new(unreachable_at: MonotonicTime, next_probe: Option<MonotonicTime>) -> Self {
         let (accusers, unreachable_at) = (BTreeSet::new(), Some(unreachable_at));
         Self {
             accusers,
@@ -50,7 +50,7 @@ impl Suspicion {
     }
 
     /// The suspicion of a member that is unreachable because this member is isolated.
-    pub(super) fn due_to_isolation(now: Moment) -> Self {
+    pub(super) fn due_to_isolation(now: MonotonicTime) -> Self {
         Self { is_due_to_isolation: true, ..Self::new(now, None) }
     }
 

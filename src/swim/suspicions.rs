@@ -10,7 +10,7 @@ use super::{
     message::{Incarnation, MemberClaim, MembershipUpdate},
     suspicion::Suspicion,
 };
-use crate::model::{Millis, Moment, NodeId, NodeState, Now};
+use crate::model::{Millis, MonotonicTime, NodeId, NodeState, Now};
 
 /// Members that are not watchers wait this many times `dead_after` before they probe the suspected member, too.
 const OTHERS_WAIT_FACTOR: u64 = 2;
@@ -94,18 +94,19 @@ impl Swim {
 
     /// Handles the suspicions that are due.
     pub(super) fn handle_due_suspicions(&mut self, now: Now) {
-        for node in self.suspicions.due(now.moment) {
+        for node in self.suspicions.due(now.monotonic) {
             self.handle_due_suspicion(node, now);
         }
     }
 
     fn handle_due_suspicion(&mut self, node: NodeId, now: Now) {
         let interval = self.config.watch_interval;
-        let is_due = |deadline: Option<Moment>| deadline.is_some_and(|time| time <= now.moment);
+        let is_due =
+            |deadline: Option<MonotonicTime>| deadline.is_some_and(|time| time <= now.monotonic);
         let due = self.suspicions.change(node, |suspicion| {
             let should_probe = is_due(suspicion.next_probe);
             if should_probe {
-                suspicion.next_probe = Some(now.moment + interval);
+                suspicion.next_probe = Some(now.monotonic + interval);
             }
             (is_due(suspicion.unreachable_at), is_due(suspicion.dead_at), should_probe)
         });
@@ -141,8 +142,8 @@ impl Swim {
         let timeout = self.scaled_by_health(self.config.suspicion_timeout);
         let was_suspected = self.suspicions.contains(node);
         if !was_suspected {
-            let next_probe = self.is_watcher(node, accuser).then_some(now.moment);
-            self.suspicions.insert(node, Suspicion::new(now.moment + timeout, next_probe));
+            let next_probe = self.is_watcher(node, accuser).then_some(now.monotonic);
+            self.suspicions.insert(node, Suspicion::new(now.monotonic + timeout, next_probe));
         }
         let counts = self.suspicions.change(node, |suspicion| {
             let previous_count = suspicion.accuser_count();
@@ -176,10 +177,10 @@ impl Swim {
         let updated = self.suspicions.change(node, |suspicion| {
             suspicion.unreachable_at = None;
             let start = match (rank, suspicion.next_probe) {
-                (Some(rank), _) => now.moment + Millis(WATCHER_STAGGER.0 * rank as u64),
-                (None, Some(_)) => now.moment,
+                (Some(rank), _) => now.monotonic + Millis(WATCHER_STAGGER.0 * rank as u64),
+                (None, Some(_)) => now.monotonic,
                 // This deadline matters only if the watchers' result or the member's refutation was lost.
-                (None, None) => now.moment + Millis(timeout.0 * OTHERS_WAIT_FACTOR),
+                (None, None) => now.monotonic + Millis(timeout.0 * OTHERS_WAIT_FACTOR),
             };
             suspicion.next_probe = suspicion.next_probe.or(Some(start));
             suspicion.dead_at = Some(start + timeout);
@@ -194,7 +195,7 @@ impl Swim {
     fn extend_dead_deadline(&mut self, node: NodeId, now: Now) {
         let timeout = self.scaled_by_health(self.config.dead_after);
         self.suspicions.change(node, |suspicion| {
-            suspicion.dead_at = suspicion.dead_at.map(|_| now.moment + timeout)
+            suspicion.dead_at = suspicion.dead_at.map(|_| now.monotonic + timeout)
         });
     }
 

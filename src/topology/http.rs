@@ -44,7 +44,7 @@ pub fn deployed_routes(
 ) -> Vec<DeployedRoute<'_>> {
     let mut by_host: BTreeMap<Option<&HostName>, Vec<DeployedRoute<'_>>> = BTreeMap::new();
     for (project, spec) in services(projects) {
-        for route in &spec.extension.http {
+        for route in &spec.x_fizz.http {
             let service = ServiceKey { project: project.clone(), service: spec.name.clone() };
             let deployed = DeployedRoute { service, spec, route, shadowed_by: None };
             by_host.entry(route.host.as_ref()).or_default().push(deployed);
@@ -143,7 +143,7 @@ impl<'a> HttpBackends<'a> {
             let Some(address) = self.address(container, spec) else { continue };
             // A replica of another version listens at the port that the route had in that version.
             let own_route = template.and_then(|spec| {
-                spec.extension.http.iter().find(|route| route.conflicts_with(deployed.route))
+                spec.x_fizz.http.iter().find(|route| route.conflicts_with(deployed.route))
             });
             let (node, port) = (container.node, own_route.unwrap_or(deployed.route).port);
             let is_reachable = self.mesh.is_none_or(|mesh| mesh.reaches(node));

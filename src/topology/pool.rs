@@ -176,7 +176,7 @@ struct CanarySplit<'a> {
 impl<'a> CanarySplit<'a> {
     /// The split of a service. `None`: all its replicas are equal.
     fn new(record: &'a ServiceRecord, spec: &ServiceSpec) -> Option<Self> {
-        let fizz_settings = &spec.extension;
+        let fizz_settings = &spec.x_fizz;
         let canaries = fizz_settings.canary.map_or(1, |count| count as usize);
         let (percent, canaries_max) = match record.rollout.stage {
             Stage::Done | Stage::Progressing => return None,
@@ -234,7 +234,7 @@ impl<'a> PoolBuilder<'a> {
             group.add(backend, split.is_canary(container));
         }
         pool.services.insert(container.service.clone());
-        if let Some(ingress) = spec.and_then(|spec| spec.extension.ingress.as_ref()) {
+        if let Some(ingress) = spec.and_then(|spec| spec.x_fizz.ingress.as_ref()) {
             pool.local_first |= ingress.local_first;
             pool.affinity |= ingress.affinity;
             pool.source_ranges.extend(&ingress.allow);

@@ -16,9 +16,9 @@ use bytes::Bytes;
 use fizz::{
     access::Authority,
     api::{Backend, EventLog, Limits, Metrics, PendingRequest, RemoteClient, serve, wire},
-    daemon::host_info::announced_version,
+    daemon::host_info::advertised_version,
     model::{
-        ContainerId, ImageId, Moment, NodeId, NodeState, ObservedContainer, RuntimeId,
+        ContainerId, ImageId, MonotonicTime, NodeId, NodeState, ObservedContainer, RuntimeId,
         RuntimeState, WallTime,
     },
     node::{
@@ -79,7 +79,7 @@ impl Harness {
     }
 
     pub(crate) fn with_limits(limits: Limits) -> Self {
-        Self::with_version(&announced_version(), limits)
+        Self::with_version(&advertised_version(), limits)
     }
 
     /// A harness whose node announces this version to others.
@@ -102,7 +102,7 @@ impl Harness {
             events: Arc::clone(&log),
             // There is no container runtime: `tests/e2e` tests what needs one.
             runtime: Arc::new(Docker::new(directory.join("no-docker"))),
-            external_uses: Arc::new(|_| Box::pin(async { Ok(BTreeSet::new()) })),
+            taken_ports_and_names: Arc::new(|_| Box::pin(async { Ok(BTreeSet::new()) })),
             seal: Arc::new(|_, bytes| {
                 let ciphertext = bytes.iter().map(|byte| byte ^ 0x55).collect();
                 let mut fingerprint = [0; 16];
@@ -113,7 +113,10 @@ impl Harness {
             }),
             cluster: Arc::new(NoCluster),
             authority: Arc::new(Authority::new(&[5; 32])),
-            clock: Arc::new(|| Now { moment: Moment(2_000_000), wall: WallTime(2_000_000) }),
+            clock: Arc::new(|| Now {
+                monotonic: MonotonicTime(2_000_000),
+                wall: WallTime(2_000_000),
+            }),
             metrics: Arc::clone(&metrics),
             doctor: Arc::new(NoCluster),
             ingress: Arc::new(NoCluster),
@@ -272,7 +275,7 @@ impl SimulatedNode {
                 },
             };
             self.time_ms += 1;
-            let now = Now { moment: Moment(self.time_ms), wall: WallTime(self.time_ms) };
+            let now = Now { monotonic: MonotonicTime(self.time_ms), wall: WallTime(self.time_ms) };
             for effect in self.node.handle(event, now) {
                 events.extend(self.execute(effect, replies));
             }

@@ -23,8 +23,8 @@ use std::{
 use fizz::{
     daemon::store::Store,
     model::{
-        ContainerId, ContainerState, ImageId, Moment, NodeId, NodeState, ProjectName, RuntimeId,
-        ServiceKey, Slot, WallTime, mix,
+        ContainerId, ContainerState, ImageId, MonotonicTime, NodeId, NodeState, ProjectName,
+        RuntimeId, ServiceKey, Slot, WallTime, mix,
     },
     node::{DeployRequest, Effect, Event, NO_RUNTIME, Node, Now, Request, RequestId},
     state::{Change, ClusterState, ContainerRecord, NodeRecord, StateUpdate},
@@ -143,8 +143,10 @@ impl StateWriter {
         self.request_count += 1;
         let request = DeployRequest { model, ..DeployRequest::default() };
         let request = Request::Deploy(Box::new(request));
-        let now =
-            Now { moment: Moment(self.request_count), wall: WallTime(WALL.0 + self.request_count) };
+        let now = Now {
+            monotonic: MonotonicTime(self.request_count),
+            wall: WallTime(WALL.0 + self.request_count),
+        };
         let mut all_updates: Vec<StateUpdate> = Vec::new();
         for effect in
             self.node.handle(Event::Requested(RequestId(self.request_count), request), now)

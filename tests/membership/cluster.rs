@@ -7,7 +7,7 @@ use fizz::{
         AckPayload, BroadcastPayload, Clock, Packet, REDUNDANCY, RingRange, SEAL_BYTES, fragment,
         relay_targets,
     },
-    model::{Moment, NodeId, NodeState, Now, Random, WallTime},
+    model::{MonotonicTime, NodeId, NodeState, Now, Random, WallTime},
     swim::{Config, Incarnation, Input, Message, MessageKind, Output, Swim},
 };
 
@@ -305,6 +305,6 @@ impl Cluster {
     fn now_at(&self, skew: i64) -> Now {
         let millis = self.network.now / 1000;
         let wall = WallTime((WALL_CLOCK_START + millis).saturating_add_signed(skew));
-        Now { moment: Moment(millis), wall }
+        Now { monotonic: MonotonicTime(millis), wall }
     }
 }

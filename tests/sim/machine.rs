@@ -10,7 +10,8 @@ use std::{
 use fizz::{
     gossip::Keyring,
     model::{
-        Moment, NodeId, NodeName, NodeState, Now, ObservedContainer, Random, RuntimeId, WallTime,
+        MonotonicTime, NodeId, NodeName, NodeState, Now, ObservedContainer, Random, RuntimeId,
+        WallTime,
     },
     node::{ClusterConfig, Effect, Node},
     state::{
@@ -251,7 +252,7 @@ impl Machine {
         let (millis, seconds) = (now / MILLI, i64::try_from(now / SECOND).unwrap());
         let offset = self.skew + self.drift * seconds / 1000;
         Now {
-            moment: Moment(millis),
+            monotonic: MonotonicTime(millis),
             wall: WallTime((WALL_CLOCK_START + millis).saturating_add_signed(offset)),
         }
     }
@@ -299,7 +300,7 @@ impl Machine {
 
     /// The release that the node announces to others.
     pub(crate) fn version(&self) -> String {
-        self.encoding_max.announced_version("0")
+        self.encoding_max.advertised_version("0")
     }
 
     /// Whether the node has run before.

@@ -266,7 +266,7 @@ impl Simulation {
     fn run_due_work(&mut self, index: usize) {
         for _ in 0..TICKS_MAX {
             self.handle_node_event(index, Event::Tick);
-            let now = self.machines[index].now(self.queue.now).moment;
+            let now = self.machines[index].now(self.queue.now).monotonic;
             let next = self.machines[index].run.as_ref().and_then(|run| run.node.next_wake());
             if next.is_none_or(|wake_at| now < wake_at) {
                 break;

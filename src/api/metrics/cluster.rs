@@ -148,7 +148,7 @@ impl ClusterMetrics {
         self.local_health_score.set(cluster.local_health_score);
         self.clock_error.set(cluster.clock_error_ms.unwrap_or(0) as f64 / 1000.0);
         self.key_epoch.set(u64::from(cluster.keys.newest().number()));
-        let age = now.moment.0.saturating_sub(cluster.last_in_sync.0);
+        let age = now.monotonic.0.saturating_sub(cluster.last_in_sync.0);
         self.last_in_sync_age.set(age as f64 / 1000.0);
         self.ready.set(i64::from(cluster.ready));
     }

@@ -165,7 +165,7 @@ fn wanted_replicas(
 ) -> Option<i64> {
     let spec = spec?;
     // Cron schedules are among the service's `x-fizz` settings.
-    if spec.deploy.mode.is_job() || spec.extension.cron.is_some() {
+    if spec.deploy.mode.is_job() || spec.x_fizz.cron.is_some() {
         return None;
     }
     // A user has stopped or removed the service.

@@ -117,7 +117,7 @@ pub(in crate::api) fn service(
         updated,
         failing: to_u32(current().filter(is_failing).count()),
         // From the service's `x-fizz` settings.
-        canaries: spec.and_then(|spec| spec.extension.canary),
+        canaries: spec.and_then(|spec| spec.x_fizz.canary),
         failed,
         nodes: count_by_node(view, containers.iter().map(|container| container.node)),
         definition,
@@ -165,7 +165,7 @@ fn cron_with_runs<'a>(
     runs: impl Iterator<Item = &'a Arc<ContainerRecord>>,
     now: WallTime,
 ) -> Option<wire::Cron> {
-    let cron = spec_of(view, key)?.extension.cron.as_ref()?;
+    let cron = spec_of(view, key)?.x_fizz.cron.as_ref()?;
     let record = view.state.services().get(key)?;
     let is_active = record.intent == Intent::Run && record.replicas != 0;
     let next = cron

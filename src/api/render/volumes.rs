@@ -8,7 +8,7 @@ use super::super::wire;
 use crate::{
     model::{Millis, NodeId, ServiceKey, spec::MountKind},
     node::{View, former_owner_copy_name},
-    scheduler::{ExternalReservation, NodeDevices, is_image},
+    scheduler::{NodeDevices, TakenPortOrName, is_image},
     state::{ContainerRecord, MovePhase, VolumeMove, VolumeRecord},
 };
 
@@ -29,7 +29,7 @@ pub(in crate::api) fn volume_locations(
             let is_data = || {
                 !is_image(name)
                     && !NodeDevices::is_resource(name)
-                    && ExternalReservation::parse(name).is_none()
+                    && TakenPortOrName::parse(name).is_none()
             };
             is_selected(name) && is_data() && view.state.volume(name).is_none()
         });
@@ -54,7 +54,7 @@ fn location(view: &View, name: &str, node: NodeId) -> wire::VolumeLocation {
 pub(super) fn standby(view: &View, name: &str, node: NodeId) -> Option<wire::Standby> {
     let mut specs = view.projects.values().flat_map(|project| project.volumes.values());
     // The volume's `x-fizz` settings ask for them.
-    let is_wanted = specs.any(|volume| volume.name == name && volume.extension.standby.is_some());
+    let is_wanted = specs.any(|volume| volume.name == name && volume.x_fizz.standby.is_some());
     let Some(record) = view.state.volume(name) else {
         return is_wanted.then(wire::Standby::default);
     };

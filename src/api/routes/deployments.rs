@@ -92,13 +92,14 @@ pub(super) async fn deploy(
     request.parsed_model = parsed_model.clone();
     if let Some(spec) = &spec {
         // The host ports and container names that programs other than Fizz use on this machine.
-        let external_uses =
-            timeout(RUNTIME_TIMEOUT, (app.backend.external_uses)(ProjectSpec::clone(spec))).await;
-        request.external_uses = external_uses.ok().and_then(Result::ok);
+        let taken_ports_and_names =
+            timeout(RUNTIME_TIMEOUT, (app.backend.taken_ports_and_names)(ProjectSpec::clone(spec)))
+                .await;
+        request.taken_ports_and_names = taken_ports_and_names.ok().and_then(Result::ok);
         let volumes = timeout(RUNTIME_TIMEOUT, external_volumes(&app, spec)).await;
         request.external_volumes = volumes.unwrap_or_default();
     }
-    let has_runtime = request.external_uses.is_some();
+    let has_runtime = request.taken_ports_and_names.is_some();
     let event = app.backend.events.last();
     let new_networks = if dry_run { vec![] } else { networks::create(&app, &request).await? };
     let response = app.send_request(Request::Deploy(Box::new(request))).await;
@@ -220,7 +221,7 @@ fn deploy_request(deploy: wire::Deploy, seal: &Sealer) -> ApiResult<(ProjectName
         if_version: deploy.if_version,
         only_secrets: false,
         dry_run: deploy.dry_run,
-        external_uses: None,
+        taken_ports_and_names: None,
         external_volumes: BTreeSet::new(),
     };
     Ok((project, request))

@@ -63,7 +63,7 @@ pub(super) async fn warnings(app: &App, project: &Arc<ProjectSpec>) -> Vec<Field
         .services
         .values()
         .map(AsRef::as_ref)
-        .filter(|service| !service.extension.http.is_empty())
+        .filter(|service| !service.x_fizz.http.is_empty())
         .collect();
     let (mut warnings, addresses) = (vec![], app.backend.http.addresses());
     let mut free_ports = addresses.len();
@@ -138,7 +138,7 @@ fn certificate_warnings(
 ) -> Vec<FieldError> {
     let (mut warnings, mut given_advice) = (vec![], BTreeSet::new());
     for service in routed {
-        for route in service.extension.http.iter().filter(|route| route.tls.forwards_https()) {
+        for route in service.x_fizz.http.iter().filter(|route| route.tls.forwards_https()) {
             let Some(host) = &route.host else { continue };
             let stored = view.state.certificates().get(&CertificateId::managed(host));
             // The job that publishes DNS records for ACME challenges.

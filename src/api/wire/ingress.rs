@@ -50,7 +50,7 @@ text_enum! {
         /// It is a reply that belongs to no known connection.
         Stray = "stray",
         /// It came through the mesh, but not from a node, or not to a replica.
-        Stranger = "stranger",
+        UnknownClient = "stranger",
         /// The kernel failed to rewrite it.
         Failed = "failed",
     }

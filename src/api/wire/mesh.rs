@@ -49,7 +49,7 @@ text_enum! {
         /// The name is outside the cluster's zone, so the lookup is forwarded to other resolvers.
         Forwarded = "forwarded",
         /// The client has no address yet.
-        Stranger = "stranger",
+        UnknownClient = "stranger",
     }
 }
 

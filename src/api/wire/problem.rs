@@ -19,7 +19,7 @@ text_enum! {
         /// The request is not possible in the current state.
         Conflict = "urn:fizz:conflict",
         /// Another change was made since the plan.
-        Overtaken = "urn:fizz:overtaken",
+        VersionConflict = "urn:fizz:overtaken",
         /// The API has no such path.
         NoRoute = "urn:fizz:no-route",
         /// The path does not support the method.

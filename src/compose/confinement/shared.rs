@@ -56,7 +56,7 @@ impl ResourceOwners {
             for ResourceName { kind, name, .. } in names {
                 owners.resources.entry((kind, name)).or_insert_with(|| project.name.clone());
             }
-            let routes = project.services.values().flat_map(|service| &service.extension.http);
+            let routes = project.services.values().flat_map(|service| &service.x_fizz.http);
             owners.hosts.extend(
                 routes.filter_map(|route| Some((route.host.clone()?, project.name.clone()))),
             );
@@ -156,7 +156,7 @@ fn check_hosts(project: &ProjectSpec, owners: &ResourceOwners, problems: &mut Pr
     for service in project.services.values() {
         let path =
             Path::default().key("services").key(service.name.as_str()).key("x-fizz").key("http");
-        for (index, route) in service.extension.http.iter().enumerate() {
+        for (index, route) in service.x_fizz.http.iter().enumerate() {
             let reason = match route.host.as_ref().map(owner_of) {
                 None => "a route without a host takes requests for all hosts; name one".to_owned(),
                 Some(Some((host, owner))) => {

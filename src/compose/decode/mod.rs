@@ -93,7 +93,7 @@ fn decode(root: &Cursor<'_>, mode: DecodeMode) -> Option<ProjectSpec> {
         secrets: resource::decode_each(root, "secrets", |cursor, key| {
             resource::secret(cursor, &name, key)
         }),
-        extension: x_fizz::project(&root.key("x-fizz")),
+        x_fizz: x_fizz::project(&root.key("x-fizz")),
         services,
         name,
     })
@@ -104,11 +104,11 @@ fn decode(root: &Cursor<'_>, mode: DecodeMode) -> Option<ProjectSpec> {
 fn check_pre_deploy(root: &Cursor<'_>, services: &BTreeMap<ServiceName, Arc<ServiceSpec>>) {
     for (name, spec) in services {
         let Some((job_name, job)) =
-            spec.extension.pre_deploy.as_ref().and_then(|service| services.get_key_value(service))
+            spec.x_fizz.pre_deploy.as_ref().and_then(|service| services.get_key_value(service))
         else {
             continue;
         };
-        let message = if !job.deploy.mode.is_job() || job.extension.cron.is_some() {
+        let message = if !job.deploy.mode.is_job() || job.x_fizz.cron.is_some() {
             format!("`{job_name}` is no job that completes; give it `x-fizz.job`")
         } else if let Some(cycle) = dependency_path(services, job_name, name) {
             format!("`{job_name}` waits for this service itself ({cycle}); take one of these out")

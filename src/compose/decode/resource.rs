@@ -78,7 +78,7 @@ fn ipam(cursor: &Cursor<'_>) -> IpamSpec {
 pub(super) fn volume(cursor: &Cursor<'_>, names: &DeclaredNames<'_>, key: &str) -> VolumeSpec {
     VolumeSpec {
         name: name(cursor, names.project, key),
-        extension: x_fizz::volume::decode(cursor, names),
+        x_fizz: x_fizz::volume::decode(cursor, names),
         external: is_external(cursor),
         driver: cursor.key("driver").string(),
         driver_options: cursor.key("driver_opts").pairs(),

@@ -14,7 +14,7 @@ use crate::{
         Millis, ServiceName,
         spec::{
             Dependency, DependencyCondition, DeployMode, INIT_SERVICE_LABEL, PullPolicy,
-            RestartCondition, RestartSpec, ServiceExtension, ServiceSpec,
+            RestartCondition, RestartSpec, ServiceFizzSettings, ServiceSpec,
         },
     },
 };
@@ -82,7 +82,7 @@ pub(super) fn decode(
         has_build,
         attach: cursor.key("attach").flag().unwrap_or(true),
         container,
-        extension: fizz_settings,
+        x_fizz: fizz_settings,
         init_containers: init_containers(cursor, names, &name),
         name,
     }
@@ -145,7 +145,7 @@ fn job_mode(mode: DeployMode) -> DeployMode {
 /// The restart policy of a job: its retries are restarts after failures.
 fn job_restart(
     cursor: &Cursor<'_>,
-    fizz_settings: &ServiceExtension,
+    fizz_settings: &ServiceFizzSettings,
     service_policy: RestartSpec,
 ) -> RestartSpec {
     let retries = fizz_settings.job.map_or(0, |job| job.retries);

@@ -18,15 +18,15 @@ use crate::model::{
     NodeName, Schedule, ServiceName, TimeZone,
     spec::{
         Affinity, ConcurrencyPolicy, CronSpec, HealthTest, HttpCheck, IngressSpec, JobSpec,
-        MissedRunPolicy, PartitionMode, ProjectExtension, ServiceExtension, TcpCheck,
+        MissedRunPolicy, PartitionMode, ProjectFizzSettings, ServiceFizzSettings, TcpCheck,
     },
 };
 use keys::mapping_with_keys;
 
 /// Decodes `x-fizz` of the top level.
-pub(super) fn project(cursor: &Cursor<'_>) -> ProjectExtension {
+pub(super) fn project(cursor: &Cursor<'_>) -> ProjectFizzSettings {
     let cursor = mapping_with_keys(cursor, &["partition"]);
-    ProjectExtension { partition: partition(&cursor) }
+    ProjectFizzSettings { partition: partition(&cursor) }
 }
 
 /// Decodes `x-fizz` of a service.
@@ -34,13 +34,13 @@ pub(super) fn service(
     service: &Cursor<'_>,
     names: &DeclaredNames<'_>,
     service_name: &ServiceName,
-) -> ServiceExtension {
+) -> ServiceFizzSettings {
     let cursor = mapping_with_keys(&service.key("x-fizz"), &KEYS);
     let placement = mapping_with_keys(&cursor.key("placement"), &PLACEMENT_KEYS);
     let update = mapping_with_keys(&cursor.key("update"), &["canary", "canary_weight"]);
     let health = mapping_with_keys(&cursor.key("health"), &HEALTH_KEYS);
     let nodes = placement.key("nodes");
-    ServiceExtension {
+    ServiceFizzSettings {
         node_labels: placement.key("labels").pairs(),
         nodes: nodes
             .items()

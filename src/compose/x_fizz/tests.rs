@@ -52,28 +52,28 @@ fn every_key_is_read() {
         },
     }}))
     .unwrap();
-    let extension = spec.extension;
-    assert_eq!(extension.node_labels, [("zone".to_owned(), "a".to_owned())].into());
-    assert_eq!(extension.nodes, ["n1", "n2"]);
+    let settings = spec.x_fizz;
+    assert_eq!(settings.node_labels, [("zone".to_owned(), "a".to_owned())].into());
+    assert_eq!(settings.nodes, ["n1", "n2"]);
     let affinity = |name: &str, is_near| Affinity { service: name.parse().unwrap(), is_near };
-    assert_eq!(extension.affinities, [affinity("db", true), affinity("web", false)]);
-    assert_eq!(extension.partition, Some(PartitionMode::Singleton));
+    assert_eq!(settings.affinities, [affinity("db", true), affinity("web", false)]);
+    assert_eq!(settings.partition, Some(PartitionMode::Singleton));
     let drain = Some(Millis::from_secs(20));
     let allow = ["192.0.2.0/24", "2001:db8::1/128"].map(|text| text.parse().unwrap()).into();
     let ingress = IngressSpec { local_first: true, affinity: true, allow, drain };
-    assert_eq!(extension.ingress, Some(ingress));
-    assert_eq!((extension.canary, extension.canary_weight), (Some(2), Some(10)));
-    assert_eq!(extension.failed_after, Some(9));
+    assert_eq!(settings.ingress, Some(ingress));
+    assert_eq!((settings.canary, settings.canary_weight), (Some(2), Some(10)));
+    assert_eq!(settings.failed_after, Some(9));
     let timeout = Some(Millis::from_secs(600));
-    assert_eq!(extension.job, Some(JobSpec { retries: 3, timeout }));
+    assert_eq!(settings.job, Some(JobSpec { retries: 3, timeout }));
     let cron = CronSpec {
         schedule: "0 4 * * *".parse().unwrap(),
         time_zone: "Europe/Berlin".parse().unwrap(),
         concurrency: ConcurrencyPolicy::Replace,
         missed: MissedRunPolicy::RunOnce,
     };
-    assert_eq!(extension.cron, Some(cron));
-    assert_eq!(extension.pre_deploy, Some("db".parse().unwrap()));
+    assert_eq!(settings.cron, Some(cron));
+    assert_eq!(settings.pre_deploy, Some("db".parse().unwrap()));
     assert_eq!(spec.deploy.mode, DeployMode::ReplicatedJob(1));
 }
 
@@ -115,7 +115,7 @@ fn a_tcp_health_check_only_needs_a_port() {
 fn the_top_level_sets_the_default_partition_mode() {
     let root = json!({"name": "p", "x-fizz": {"partition": "available"}});
     let project = decode::project(&to_tree(&root), &mut Problems::default()).unwrap();
-    assert_eq!(project.extension.partition, Some(PartitionMode::Available));
+    assert_eq!(project.x_fizz.partition, Some(PartitionMode::Available));
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn the_canary_weight_is_a_percentage_and_needs_canaries() {
 
 #[test]
 fn invalid_settings_are_errors() {
-    for (extension, message) in [
+    for (settings, message) in [
         (
             json!({"placment": {}}),
             "x-fizz.placment: there is no such key; did you mean `placement`",
@@ -196,8 +196,8 @@ fn invalid_settings_are_errors() {
         ),
         (json!({"cron": {"schedule": "@daily", "missed": "all"}}), "`all` is not known here; use"),
     ] {
-        let error = decode_web(json!({"x-fizz": extension})).unwrap_err();
-        assert!(error.contains(message), "{extension}: {error}");
+        let error = decode_web(json!({"x-fizz": settings})).unwrap_err();
+        assert!(error.contains(message), "{settings}: {error}");
     }
 }
 

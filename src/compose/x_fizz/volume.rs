@@ -6,7 +6,7 @@ use crate::{
     compose::decode::{cursor::Cursor, declared_names::DeclaredNames, text},
     model::{
         Millis,
-        spec::{StandbySpec, VolumeExtension},
+        spec::{StandbySpec, VolumeFizzSettings},
     },
 };
 
@@ -24,9 +24,9 @@ const INTERVAL_MIN: Millis = Millis::from_secs(5);
 pub(in crate::compose) fn decode(
     volume: &Cursor<'_>,
     names: &DeclaredNames<'_>,
-) -> VolumeExtension {
+) -> VolumeFizzSettings {
     let cursor = mapping_with_keys(&volume.key("x-fizz"), &KEYS);
-    VolumeExtension {
+    VolumeFizzSettings {
         backup: backup::decode(&cursor.key("backup"), names),
         standby: standby(&cursor.key("standby")),
     }

@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 use crate::{
     access::{Authority, ServerName, Validity, private_key_info},
     daemon::{clock::Clock, config::TlsFiles},
-    model::{Moment, NodeName, WallTime},
+    model::{MonotonicTime, NodeName, WallTime},
     network::host,
 };
 
@@ -49,19 +49,19 @@ pub(in crate::daemon) struct Certificates {
     /// The current configuration.
     current: Option<Arc<ServerConfig>>,
     /// When the certificate is read or issued again, on the monotonic clock.
-    next_update: Moment,
+    next_update: MonotonicTime,
 }
 
 impl Certificates {
     /// Uses the certificates of this source.
     pub(in crate::daemon) fn new(source: CertificateSource, clock: Clock) -> Self {
-        Self { source, clock, current: None, next_update: Moment(0) }
+        Self { source, clock, current: None, next_update: MonotonicTime(0) }
     }
 
     /// The configuration for new handshakes. `None` if there is no certificate, which is logged.
     pub(super) async fn server_config(&mut self) -> Option<Arc<ServerConfig>> {
         let now = self.clock.now();
-        if now.moment < self.next_update {
+        if now.monotonic < self.next_update {
             return self.current.clone();
         }
         let result = match &self.source {
@@ -80,7 +80,7 @@ impl Certificates {
                 RETRY_MS
             }
         };
-        self.next_update = Moment(now.moment.0.saturating_add(update_interval_ms));
+        self.next_update = MonotonicTime(now.monotonic.0.saturating_add(update_interval_ms));
         self.current.clone()
     }
 }

@@ -18,7 +18,7 @@ use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnord
 use tokio::{sync::watch::error::RecvError, time::sleep};
 
 use crate::{
-    model::{HostName, Millis, Moment, Now, WallTime},
+    model::{HostName, Millis, MonotonicTime, Now, WallTime},
     node::{CertificateNeed, CertificateSource, View},
     state::CertificateKind,
 };
@@ -43,10 +43,10 @@ pub(super) struct CertificateManager {
     jobs: FuturesUnordered<BoxFuture<'static, HostName>>,
     busy_hosts: BTreeSet<HostName>,
     /// For each due order: when this node first saw that it is due, on the monotonic clock.
-    due_since: BTreeMap<HostName, Moment>,
+    due_since: BTreeMap<HostName, MonotonicTime>,
     /// For each managed certificate (one that the cluster orders itself): the end of its validity, and when it was last
     /// maintained.
-    maintained: BTreeMap<HostName, (Option<WallTime>, Moment)>,
+    maintained: BTreeMap<HostName, (Option<WallTime>, MonotonicTime)>,
 }
 
 impl CertificateManager {
@@ -89,9 +89,9 @@ impl CertificateManager {
         for (host, need) in needs {
             let CertificateSource::Ordered(issuer) = &need.source else { continue };
             let Some(delay) = view.order_delay(host, now.wall) else { continue };
-            let since = due_before.get(host).copied().unwrap_or(now.moment);
+            let since = due_before.get(host).copied().unwrap_or(now.monotonic);
             self.due_since.insert(host.clone(), since);
-            ready_orders.extend((since + delay <= now.moment).then_some((since, host, issuer)));
+            ready_orders.extend((since + delay <= now.monotonic).then_some((since, host, issuer)));
         }
         // The longest wait comes first, so that many slow orders of one project do not hold back the others for ever.
         ready_orders.sort_by_key(|(since, ..)| *since);
@@ -116,13 +116,13 @@ impl CertificateManager {
         for (key, record) in records.filter(|(key, _)| key.kind == CertificateKind::Managed) {
             let (host, not_after) =
                 (&key.name, record.issued.as_ref().map(|issued| issued.not_after));
-            let is_recent = |(end, at): &(_, Moment)| {
-                *end == not_after && now.moment < *at + MAINTENANCE_INTERVAL
+            let is_recent = |(end, at): &(_, MonotonicTime)| {
+                *end == not_after && now.monotonic < *at + MAINTENANCE_INTERVAL
             };
             if let Some(last) = before.remove(host).filter(is_recent) {
                 self.maintained.insert(host.clone(), last);
             } else if self.has_capacity_for(host) {
-                self.maintained.insert(host.clone(), (not_after, now.moment));
+                self.maintained.insert(host.clone(), (not_after, now.monotonic));
                 if view.maintains_certificate(host) {
                     let source = needs.get(host).map(|need| need.source.clone());
                     let context = Arc::clone(&self.context);

@@ -11,7 +11,7 @@ use crate::{
     api::{self, wire},
     daemon::config::Config,
     doctor::{FactResult, MeshPath, Peer, PeerReport},
-    model::{Millis, Moment, NodeId, NodeState},
+    model::{Millis, MonotonicTime, NodeId, NodeState},
     network::echo,
     node::{ClusterView, Event, LastContact},
 };
@@ -88,7 +88,7 @@ impl DaemonContext {
         self.next_view().await;
         let view = self.admin.view();
         let contact = contact_of(view.cluster.as_ref(), id);
-        let now = self.clock.now().moment;
+        let now = self.clock.now().monotonic;
         let status = view.cluster.as_ref().and_then(|cluster| cluster.members.get(&id));
         let name = view.state.nodes().get(&id).map(|node| node.name.to_string());
         let run_id = result.as_ref().ok().map(|(run_id, _)| run_id.clone());
@@ -188,7 +188,7 @@ impl DaemonContext {
         id: NodeId,
         run_id: Option<String>,
         contact: &LastContact,
-        now: Moment,
+        now: MonotonicTime,
     ) -> Vec<SocketAddr> {
         let Some(run_id) = run_id else { return vec![] };
         let mut duplicates = vec![];
@@ -226,7 +226,7 @@ impl DaemonContext {
             machine: machine::machine_id_hash().ok().flatten(),
             overlay: config.network.overlay.to_string(),
             node_prefix: config.network.node_prefix,
-            heard_ms: last_heard.map(|time| (now.moment - time).0),
+            heard_ms: last_heard.map(|time| (now.monotonic - time).0),
             asked_ms,
             answers_ms: now.wall.0,
         })
@@ -237,7 +237,7 @@ fn contact_of(cluster: Option<&ClusterView>, id: NodeId) -> LastContact {
     cluster.and_then(|cluster| cluster.contacts.get(&id)).cloned().unwrap_or_default()
 }
 
-fn is_recent(time: Option<Moment>, now: Moment) -> bool {
+fn is_recent(time: Option<MonotonicTime>, now: MonotonicTime) -> bool {
     time.is_some_and(|time| now - time <= DATAGRAM_AGE_MAX)
 }
 

@@ -359,19 +359,19 @@ mod tests {
 
     use super::*;
     use crate::{
-        model::{Moment, NodeId, NodeState, WallTime},
+        model::{MonotonicTime, NodeId, NodeState, WallTime},
         node::{DeployRequest, DownRequest, Effect, Node, Now, Request, RequestId, ServiceVerb},
         state::{ClusterState, EncodingVersion, NodeRecord, WriterId},
     };
 
-    const NOW: Now = Now { moment: Moment(1_000), wall: WallTime(1_000_000) };
+    const NOW: Now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
 
     /// A node that has requested a launch, which the executor has not carried out yet.
     fn node_with_pending_launch() -> (Node, Launch) {
         let name = "here".parse().unwrap();
         let record = NodeRecord {
             writer: WriterId(1),
-            version: EncodingVersion::NEWEST.announced_version("0"),
+            version: EncodingVersion::NEWEST.advertised_version("0"),
             cpus: 1,
             memory_bytes: 1 << 30,
             ..NodeRecord::without_machine_facts(name, NodeState::Alive, WallTime(0))

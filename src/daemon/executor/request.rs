@@ -49,7 +49,7 @@ pub(super) fn container_request(
         network_namespace: None,
         volumes,
         files,
-        peers: launch.namespace_owners.iter().cloned().collect(),
+        service_containers: launch.namespace_owners.iter().cloned().collect(),
         links,
     })
 }
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
     use crate::model::{
         ContainerId, ServiceKey, Slot, TemplateHash,
-        spec::{ContainerSpec, NetworkAttachment, ProjectExtension, ProjectSpec, PullPolicy},
+        spec::{ContainerSpec, NetworkAttachment, ProjectFizzSettings, ProjectSpec, PullPolicy},
     };
     use std::sync::Arc;
 
@@ -158,7 +158,7 @@ mod tests {
                 volumes: BTreeMap::from([("data".to_owned(), volume)]),
                 configs: BTreeMap::new(),
                 secrets: BTreeMap::new(),
-                extension: ProjectExtension::default(),
+                x_fizz: ProjectFizzSettings::default(),
             }),
             pull: PullPolicy::Missing,
             image: None,

@@ -32,7 +32,7 @@ pub(super) fn desired(view: &View, settings: &HttpSettings) -> Routes {
 
 fn route(deployed: &DeployedRoute<'_>, pool: &Pool, me: NodeId) -> Route {
     let route = deployed.route;
-    let ingress = deployed.spec.extension.ingress.clone().unwrap_or_default();
+    let ingress = deployed.spec.x_fizz.ingress.clone().unwrap_or_default();
     let weights = pool.weights_on(me);
     let backends = pool.active.iter().map(|backend| Backend {
         address: SocketAddr::from((backend.address, backend.port)),

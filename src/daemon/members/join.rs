@@ -13,7 +13,7 @@ use super::{ClusterAdmin, context::MemberContext, sync};
 use crate::{
     daemon::{
         store::{Credentials, Store},
-        stream::{self, Credential, Peer, Prelude, Purpose, SecureStream},
+        stream::{self, Credential, Peer, Preamble, Purpose, SecureStream},
     },
     gossip::{ClusterSecret, Fetched, JoinRequest, JoinResponse, Key, SyncStep, Token, Welcome},
     model::{ClusterId, NodeName, WallTime},
@@ -33,13 +33,13 @@ pub(super) enum JoinCredential {
     Secret(ClusterSecret),
 }
 
-/// Admits a joining node, and sends it the keys and the state. `prelude` is the stream's unencrypted header, which
+/// Admits a joining node, and sends it the keys and the state. `preamble` is the stream's unencrypted header, which
 /// names the token or secret that the node has.
 pub(super) async fn introduce(
     context: &MemberContext,
     mut stream: SecureStream,
     peer: &Peer,
-    prelude: &Prelude,
+    preamble: &Preamble,
 ) -> Result<(), String> {
     let join_request: JoinRequest = sync::receive(&mut stream).await?;
     let peer_address = stream.peer_address().map_err(|error| error.to_string())?;
@@ -48,7 +48,7 @@ pub(super) async fn introduce(
     } else {
         join_request.address
     };
-    match admit(context, peer, prelude, &join_request, address).await {
+    match admit(context, peer, preamble, &join_request, address).await {
         Ok(()) => {}
         Err(why) => return sync::send(&mut stream, &JoinResponse::Refused(why)).await,
     }
@@ -68,13 +68,13 @@ pub(super) async fn introduce(
 async fn admit(
     context: &MemberContext,
     peer: &Peer,
-    prelude: &Prelude,
+    preamble: &Preamble,
     join_request: &JoinRequest,
     address: SocketAddr,
 ) -> Result<(), String> {
     let admin = &context.admin;
     let now = admin.clock().now().wall;
-    let token = match prelude.credential {
+    let token = match preamble.credential {
         Credential::Token(fields) => {
             let clock_difference = now.0.abs_diff(join_request.clock);
             if fields.is_expired(now) {
@@ -139,9 +139,9 @@ pub(super) async fn join(
             (Credential::Secret { cluster, epoch }, secret.psk())
         }
     };
-    let prelude = Prelude { purpose: Purpose::Join, credential };
+    let preamble = Preamble { purpose: Purpose::Join, credential };
     let identity = admin.identity();
-    let connected = stream::connect(address, prelude, &psk, identity, None).await;
+    let connected = stream::connect(address, preamble, &psk, identity, None).await;
     let (mut stream, _) = connected.map_err(|error| error.to_string())?;
     let writer = WriterId(OsRng.next_u64());
     let join_request = JoinRequest {

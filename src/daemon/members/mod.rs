@@ -278,14 +278,14 @@ async fn serve(
     handshake_permit: tokio::sync::OwnedSemaphorePermit,
 ) {
     let admin = &context.admin;
-    let accepted = stream::accept(tcp, admin.identity(), |prelude| admin.psk(prelude)).await;
+    let accepted = stream::accept(tcp, admin.identity(), |preamble| admin.psk(preamble)).await;
     drop(handshake_permit);
-    let (secure_stream, peer, prelude) = match accepted {
+    let (secure_stream, peer, preamble) = match accepted {
         Ok(accepted) => accepted,
         Err(error) => return debug!(%error, "a stream was not taken"),
     };
-    let result = match prelude.purpose {
-        Purpose::Join => join::introduce(&context, secure_stream, &peer, &prelude).await,
+    let result = match preamble.purpose {
+        Purpose::Join => join::introduce(&context, secure_stream, &peer, &preamble).await,
         Purpose::Sync if admin.is_admitted(peer.id) => {
             sync::serve(&context, secure_stream, &peer).await
         }

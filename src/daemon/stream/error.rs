@@ -3,7 +3,7 @@
 
 use std::io;
 
-use super::prelude::{PreludeError, Refusal, WIRE_VERSION};
+use super::preamble::{PreambleError, Refusal, WIRE_VERSION};
 use crate::{gossip::Epoch, model::NodeId};
 
 /// The first byte of the responder's answer if it accepts the stream. Any other byte is a refusal, or of another
@@ -112,9 +112,9 @@ pub enum DialProblem {
 /// Why a stream that another node opened was not accepted.
 #[derive(Debug, thiserror::Error)]
 pub enum AcceptError {
-    /// The prelude (the stream's unencrypted header) is not valid, or is of an unknown version.
+    /// The preamble (the stream's unencrypted header) is not valid, or is of an unknown version.
     #[error(transparent)]
-    Prelude(#[from] PreludeError),
+    Preamble(#[from] PreambleError),
     /// The initiator was refused, and was told the reason.
     #[error("a stream was refused: {0}")]
     Refused(Refusal),

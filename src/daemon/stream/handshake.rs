@@ -1,14 +1,14 @@
-//! The handshake of an encrypted TCP stream between nodes: an unencrypted header (the *prelude*), three messages of the
+//! The handshake of an encrypted TCP stream between nodes: an unencrypted header (the *preamble*), three messages of the
 //! Noise protocol, and a *proof* of identity from each side: a signature by the node's key.
 //!
-//! `Noise_XXpsk0_25519_ChaChaPoly_SHA256` (Noise revision 34; the prelude is its prologue). With `psk0`, the pre-shared
+//! `Noise_XXpsk0_25519_ChaChaPoly_SHA256` (Noise revision 34; the preamble is its prologue). With `psk0`, the pre-shared
 //! key already authenticates the first message, so the responder knows before it answers whether the initiator has the
 //! secret. Noise's static keys are new for each handshake. Nodes are identified by the proofs instead, which are
 //! sent encrypted.
 //!
 //! ```text
 //! initiator                                  responder
-//! prelude | psk, e           48 bytes  ->
+//! preamble | psk, e           48 bytes  ->
 //!                                      <-    accepted (1) | e, ee, s, es    96 bytes
 //! s, se (64 bytes) | proof             ->
 //!                                      <-    proof
@@ -35,7 +35,7 @@ use zeroize::Zeroizing;
 use super::{
     error::{ACCEPTED, AcceptError, DialProblem},
     peer::Peer,
-    prelude::{HEADER_BYTES, Prelude, PreludeError, Refusal},
+    preamble::{HEADER_BYTES, Preamble, PreambleError, Refusal},
     proof::{self, PROOF_BYTES_MAX, Side},
     secure::{LENGTH_BYTES, SecureStream, TAG_BYTES, seal},
 };
@@ -58,13 +58,13 @@ const LINGER_BYTES_MAX: usize = 1_024;
 /// Performs the initiator's side of the handshake.
 pub(super) async fn initiate(
     mut tcp: TcpStream,
-    prelude: Prelude,
+    preamble: Preamble,
     psk: &Key,
     identity: &Identity,
     expected: Option<NodeId>,
 ) -> Result<(SecureStream, Peer), DialProblem> {
     tcp.set_nodelay(true).map_err(DialProblem::System)?;
-    let prologue = prelude.encode();
+    let prologue = preamble.encode();
     let mut noise = start_handshake(Side::Initiator, &prologue, psk).map_err(DialProblem::Noise)?;
     let first_message: [u8; FIRST_MESSAGE_BYTES] =
         write_handshake_message(&mut noise).map_err(DialProblem::Noise)?;
@@ -74,7 +74,7 @@ pub(super) async fn initiate(
     }
     match tcp.read_u8().await {
         Ok(ACCEPTED) => {}
-        Ok(code) => return Err(DialProblem::from_refusal(code, prelude.credential.epoch())),
+        Ok(code) => return Err(DialProblem::from_refusal(code, preamble.credential.epoch())),
         Err(error) => {
             debug!(%error, "a stream was closed at its first message");
             return Err(DialProblem::WrongSecret);
@@ -101,32 +101,32 @@ pub(super) async fn initiate(
     }
 }
 
-/// Performs the responder's side of the handshake. `lookup` returns the key for a prelude's credential.
+/// Performs the responder's side of the handshake. `lookup` returns the key for a preamble's credential.
 pub(super) async fn respond(
     mut tcp: TcpStream,
     identity: &Identity,
-    lookup: impl Fn(&Prelude) -> Result<Key, Refusal> + Send,
-) -> Result<(SecureStream, Peer, Prelude), AcceptError> {
+    lookup: impl Fn(&Preamble) -> Result<Key, Refusal> + Send,
+) -> Result<(SecureStream, Peer, Preamble), AcceptError> {
     tcp.set_nodelay(true)?;
-    let prelude = match read_prelude(&mut tcp).await? {
-        Ok(prelude) => prelude,
+    let preamble = match read_preamble(&mut tcp).await? {
+        Ok(preamble) => preamble,
         Err(error) => {
-            if error != PreludeError::NotFizz {
+            if error != PreambleError::NotFizz {
                 refuse(&mut tcp, Refusal::OtherVersion).await?;
             }
-            return Err(AcceptError::Prelude(error));
+            return Err(AcceptError::Preamble(error));
         }
     };
     let mut first_message = [0; FIRST_MESSAGE_BYTES];
     tcp.read_exact(&mut first_message).await?;
-    let psk = match lookup(&prelude) {
+    let psk = match lookup(&preamble) {
         Ok(psk) => psk,
         Err(refusal) => {
             refuse(&mut tcp, refusal).await?;
             return Err(AcceptError::Refused(refusal));
         }
     };
-    let noise = start_handshake(Side::Responder, &prelude.encode(), &psk);
+    let noise = start_handshake(Side::Responder, &preamble.encode(), &psk);
     let mut noise = noise.map_err(AcceptError::Noise)?;
     read_handshake_message(&mut noise, &first_message).map_err(|_| AcceptError::Forged)?;
     let second_message: [u8; SECOND_MESSAGE_BYTES] =
@@ -142,20 +142,20 @@ pub(super) async fn respond(
     let mut last_message = vec![];
     seal(&mut noise, &proof::prove(Side::Responder, identity, &hash), &mut last_message)?;
     tcp.write_all(&last_message).await?;
-    Ok((SecureStream::new(tcp, noise), peer, prelude))
+    Ok((SecureStream::new(tcp, noise), peer, preamble))
 }
 
-/// Reads a prelude. Its first bytes tell its length, and nothing after it is read.
-async fn read_prelude(tcp: &mut TcpStream) -> io::Result<Result<Prelude, PreludeError>> {
+/// Reads a preamble. Its first bytes tell its length, and nothing after it is read.
+async fn read_preamble(tcp: &mut TcpStream) -> io::Result<Result<Preamble, PreambleError>> {
     let mut header = [0; HEADER_BYTES];
     tcp.read_exact(&mut header).await?;
     let mut bytes = header.to_vec();
-    match Prelude::body_bytes(&header) {
+    match Preamble::body_bytes(&header) {
         Ok(length) => bytes.resize(HEADER_BYTES + length, 0),
         Err(error) => return Ok(Err(error)),
     }
     tcp.read_exact(bytes.get_mut(HEADER_BYTES..).unwrap_or_default()).await?;
-    Ok(Prelude::decode(&bytes))
+    Ok(Preamble::decode(&bytes))
 }
 
 /// Sends the reason of a refusal, and waits until the initiator has closed the connection, or has sent

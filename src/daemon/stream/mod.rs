@@ -11,7 +11,7 @@ mod error;
 mod handshake;
 mod message;
 mod peer;
-mod prelude;
+mod preamble;
 mod proof;
 mod secure;
 #[cfg(test)]
@@ -24,7 +24,7 @@ use tokio::net::TcpStream;
 pub use error::{AcceptError, DialError, DialProblem};
 pub use message::{MessageError, read_message, write_message};
 pub use peer::Peer;
-pub use prelude::{Credential, Prelude, PreludeError, Purpose, Refusal, WIRE_VERSION};
+pub use preamble::{Credential, Preamble, PreambleError, Purpose, Refusal, WIRE_VERSION};
 pub use secure::{FRAME_BYTES_MAX, SecureStream};
 
 use super::identity::Identity;
@@ -43,16 +43,16 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 /// How many addresses of a host name are tried.
 const ADDRESSES_MAX: usize = 8;
 
-/// Opens a stream to an address (`HOST:PORT`). `prelude` is the stream's unencrypted header, and `psk` the pre-shared
+/// Opens a stream to an address (`HOST:PORT`). `preamble` is the stream's unencrypted header, and `psk` the pre-shared
 /// key for the credential that it names. `expected` is the node that must answer there, if that is known.
 pub async fn connect(
     address: &str,
-    prelude: Prelude,
+    preamble: Preamble,
     psk: &Key,
     identity: &Identity,
     expected: Option<NodeId>,
 ) -> Result<(SecureStream, Peer), DialError> {
-    connect_within(HANDSHAKE_TIMEOUT, address, prelude, psk, identity, expected).await
+    connect_within(HANDSHAKE_TIMEOUT, address, preamble, psk, identity, expected).await
 }
 
 /// Accepts a stream that another node opens, if `lookup` gives the key for its credential. `lookup` should not refuse a
@@ -61,8 +61,8 @@ pub async fn connect(
 pub async fn accept(
     tcp: TcpStream,
     identity: &Identity,
-    lookup: impl Fn(&Prelude) -> Result<Key, Refusal> + Send,
-) -> Result<(SecureStream, Peer, Prelude), AcceptError> {
+    lookup: impl Fn(&Preamble) -> Result<Key, Refusal> + Send,
+) -> Result<(SecureStream, Peer, Preamble), AcceptError> {
     accept_within(HANDSHAKE_TIMEOUT, tcp, identity, lookup).await
 }
 
@@ -78,14 +78,14 @@ pub fn reject_as_busy(tcp: TcpStream) {
 async fn connect_within(
     limit: Duration,
     address: &str,
-    prelude: Prelude,
+    preamble: Preamble,
     psk: &Key,
     identity: &Identity,
     expected: Option<NodeId>,
 ) -> Result<(SecureStream, Peer), DialError> {
     let stream = async {
         let tcp = dial(address).await?;
-        let initiate = handshake::initiate(tcp, prelude, psk, identity, expected);
+        let initiate = handshake::initiate(tcp, preamble, psk, identity, expected);
         tokio::time::timeout(limit, initiate).await.map_err(|_| DialProblem::HandshakeTimeout)?
     };
     stream.await.map_err(|why| DialError { address: address.to_owned(), why })
@@ -95,8 +95,8 @@ async fn accept_within(
     limit: Duration,
     tcp: TcpStream,
     identity: &Identity,
-    lookup: impl Fn(&Prelude) -> Result<Key, Refusal> + Send,
-) -> Result<(SecureStream, Peer, Prelude), AcceptError> {
+    lookup: impl Fn(&Preamble) -> Result<Key, Refusal> + Send,
+) -> Result<(SecureStream, Peer, Preamble), AcceptError> {
     let respond = handshake::respond(tcp, identity, lookup);
     tokio::time::timeout(limit, respond).await.map_err(|_| AcceptError::HandshakeTimeout)?
 }

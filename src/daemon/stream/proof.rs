@@ -46,7 +46,7 @@ impl Side {
 /// Makes the proof of one side.
 pub(super) fn prove(side: Side, identity: &Identity, handshake: &[u8]) -> Vec<u8> {
     let signature = identity.sign(&signed_message(side, handshake));
-    [&identity.public()[..], &signature, host_info::announced_version().as_bytes()].concat()
+    [&identity.public()[..], &signature, host_info::advertised_version().as_bytes()].concat()
 }
 
 /// Verifies the proof of a side, and returns its node. `None` if the proof is not valid.
@@ -81,7 +81,7 @@ mod tests {
     fn a_proof_is_valid_for_one_side_of_one_handshake() {
         let proof = prove(Side::Initiator, &identity(), &[1; 32]);
         let peer = verify(Side::Initiator, &proof, &[1; 32]).unwrap();
-        assert_eq!(peer, Peer { id: identity().id(), version: host_info::announced_version() });
+        assert_eq!(peer, Peer { id: identity().id(), version: host_info::advertised_version() });
         assert_eq!(verify(Side::Responder, &proof, &[1; 32]), None, "sent back");
         assert_eq!(verify(Side::Initiator, &proof, &[2; 32]), None, "of another stream");
     }

@@ -52,7 +52,7 @@ impl VolumeManager {
             let pass =
                 OutgoingPass { to, began: start.wall, is_last: false, sent_bytes: &sent_bytes };
             let outcome = self.send_with_progress(task, &sources, &pass, progress).await?;
-            let duration = self.clock.now().moment - start.moment;
+            let duration = self.clock.now().monotonic - start.monotonic;
             let has_converged = duration <= SHORT_PASS || previous.0 / 3 * 2 < duration.0;
             let is_last = progress.pass == PRECOPY_PASSES_MAX;
             match outcome {

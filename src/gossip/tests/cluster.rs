@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::{
     gossip::{Fetched, Gossip, Input, Output, Packet},
-    model::{Millis, Moment, NodeId, NodeState, Now, WallTime},
+    model::{Millis, MonotonicTime, NodeId, NodeState, Now, WallTime},
     state::{
         Change, ChangedRecord, ClusterState, EncodingVersion, NodeRecord, SealedSecret, SecretPath,
         StateUpdate, VersionVector, Write, WriterId, decode_write, decode_writes, encode_write_in,
@@ -85,7 +85,7 @@ fn writer_id(index: usize) -> WriterId {
 impl TestCluster {
     /// A cluster of members that know each other, and are ready.
     pub(super) fn new(count: usize) -> Self {
-        let now = Now { moment: Moment(1_000), wall: WallTime(1_000_000) };
+        let now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
         let mut updates: Vec<StateUpdate> = vec![];
         for index in 0..count {
             let mut state = ClusterState::new(writer_id(index));
@@ -186,12 +186,12 @@ impl TestCluster {
     }
 
     pub(super) fn run_for(&mut self, millis: u64) {
-        let end = self.now.moment + Millis(millis);
-        while self.now.moment < end {
-            self.now.moment = self.now.moment + Millis(1);
+        let end = self.now.monotonic + Millis(millis);
+        while self.now.monotonic < end {
+            self.now.monotonic = self.now.monotonic + Millis(1);
             self.now.wall.0 += 1;
             for index in 0..self.members.len() {
-                if self.members[index].gossip.next_wake() <= self.now.moment {
+                if self.members[index].gossip.next_wake() <= self.now.monotonic {
                     self.handle(index, Input::Tick);
                 }
             }

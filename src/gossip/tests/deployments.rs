@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use crate::{
     gossip::hold_back::HoldBack,
     model::{
-        ContentHash, Millis, Moment, NodeId, NodeState, ProjectName, Random, ServiceKey,
+        ContentHash, Millis, MonotonicTime, NodeId, NodeState, ProjectName, Random, ServiceKey,
         TemplateHash, WallTime,
     },
     state::{
@@ -115,9 +115,9 @@ impl Member {
 
     /// Receives a write by broadcast.
     fn receive(&mut self, write: Write, now: u64) {
-        self.hold_back.hold(write, Moment(now));
+        self.hold_back.hold(write, MonotonicTime(now));
         loop {
-            let writes = self.hold_back.take_ready(&self.state, Moment(now));
+            let writes = self.hold_back.take_ready(&self.state, MonotonicTime(now));
             if writes.is_empty() {
                 return;
             }
@@ -137,7 +137,7 @@ impl Member {
         let writes = peer.state.delta_since(self.state.version_vector()).collect();
         let peer_vector = peer.state.version_vector().clone();
         let (complete, partial) =
-            self.hold_back.split(writes, &peer_vector, &self.state, Moment(now));
+            self.hold_back.split(writes, &peer_vector, &self.state, MonotonicTime(now));
         for write in complete {
             drop(self.state.apply(write, WALL));
         }

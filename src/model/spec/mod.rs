@@ -5,7 +5,7 @@
 
 mod container;
 mod deploy;
-mod extension;
+mod x_fizz;
 mod file_server;
 mod health;
 mod http;
@@ -25,10 +25,6 @@ pub use deploy::{
     Dependency, DependencyCondition, DeployMode, DeploySpec, FailureAction, REPLICAS_MAX,
     RestartCondition, RestartSpec, UpdateOrder, UpdateSpec,
 };
-pub use extension::{
-    Affinity, ConcurrencyPolicy, CronSpec, HttpCheck, IngressSpec, JobSpec, MissedRunPolicy,
-    PartitionMode, ProjectExtension, ServiceExtension, StandbySpec, TcpCheck, VolumeExtension,
-};
 pub use file_server::{FileProtocol, FileServer};
 pub use health::{HealthSpec, HealthTest};
 pub use http::{BackendProtocol, HeaderEdits, HttpRoute, LabelSource, PathMatch, RouteTls};
@@ -46,6 +42,11 @@ pub use resource::{
 pub use security::{NamespaceMode, Security};
 pub use volume_backup::{
     BackupCredential, BackupHook, BackupRepository, BackupRepositoryKind, BackupSpec,
+};
+pub use x_fizz::{
+    Affinity, ConcurrencyPolicy, CronSpec, HttpCheck, IngressSpec, JobSpec, MissedRunPolicy,
+    PartitionMode, ProjectFizzSettings, ServiceFizzSettings, StandbySpec, TcpCheck,
+    VolumeFizzSettings,
 };
 
 use super::{ContainerName, ProjectName, ServiceName};
@@ -66,7 +67,7 @@ pub struct ProjectSpec {
     /// Its secrets, by their key in the file.
     pub secrets: BTreeMap<String, SecretSpec>,
     /// Fizz's own settings: the `x-fizz` extension field at the top level of the Compose file.
-    pub extension: ProjectExtension,
+    pub x_fizz: ProjectFizzSettings,
 }
 
 /// The label of an init container that names its service.
@@ -92,7 +93,7 @@ pub struct ServiceSpec {
     /// The spec of each container.
     pub container: ContainerSpec,
     /// Fizz's own settings: the service's `x-fizz` extension field.
-    pub extension: ServiceExtension,
+    pub x_fizz: ServiceFizzSettings,
     /// The services of its init containers, which are jobs, in the order in which they run.
     pub init_containers: Vec<ServiceName>,
 }
@@ -114,7 +115,7 @@ impl ServiceSpec {
 
     /// The jobs that must complete for each version of it before that version is rolled out.
     pub fn pre_rollout_jobs(&self) -> impl Iterator<Item = &ServiceName> {
-        self.extension.pre_deploy.iter().chain(&self.init_containers)
+        self.x_fizz.pre_deploy.iter().chain(&self.init_containers)
     }
 }
 

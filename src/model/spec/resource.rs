@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::VolumeExtension;
+use super::VolumeFizzSettings;
 use crate::model::SecretVersion;
 
 /// A network of a project.
@@ -86,7 +86,7 @@ pub struct VolumeSpec {
     /// The labels, by name.
     pub labels: BTreeMap<String, String>,
     /// Fizz's own settings: the volume's `x-fizz` extension field.
-    pub extension: VolumeExtension,
+    pub x_fizz: VolumeFizzSettings,
 }
 
 impl VolumeSpec {

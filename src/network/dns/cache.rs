@@ -10,7 +10,7 @@ use hickory_resolver::proto::rr::Record;
 
 use super::message::{Request, Response};
 use crate::{
-    model::{Millis, Moment},
+    model::{Millis, MonotonicTime},
     topology::zone::{DnsName, Resolvers},
 };
 
@@ -30,14 +30,14 @@ type Key = (Arc<DnsName>, u16, Option<Arc<[IpAddr]>>);
 pub(super) struct Cache {
     entries: BTreeMap<Key, Entry>,
     /// The keys of all entries, by expiry.
-    expiries: BTreeSet<(Moment, Key)>,
+    expiries: BTreeSet<(MonotonicTime, Key)>,
 }
 
 #[derive(Debug)]
 struct Entry {
     response: Response,
-    inserted_at: Moment,
-    expires_at: Moment,
+    inserted_at: MonotonicTime,
+    expires_at: MonotonicTime,
 }
 
 impl Cache {
@@ -46,7 +46,7 @@ impl Cache {
         &self,
         request: &Request,
         resolvers: &Resolvers,
-        now: Moment,
+        now: MonotonicTime,
     ) -> Option<Response> {
         let entry =
             self.entries.get(&key(request, resolvers)).filter(|entry| now < entry.expires_at)?;
@@ -65,7 +65,7 @@ impl Cache {
         request: &Request,
         resolvers: &Resolvers,
         mut response: Response,
-        now: Moment,
+        now: MonotonicTime,
     ) {
         let seconds_max =
             if response.answers.is_empty() { NEGATIVE_TTL_SECONDS_MAX } else { TTL_SECONDS_MAX };
@@ -132,12 +132,13 @@ mod tests {
     }
 
     fn cached_ttls(cache: &Cache, number: u32, seconds: u64) -> Option<Vec<u32>> {
-        let response = cache.get(&request(number), &Resolvers::Host, Moment(seconds * 1000))?;
+        let response =
+            cache.get(&request(number), &Resolvers::Host, MonotonicTime(seconds * 1000))?;
         Some(response.answers.iter().map(|record| record.ttl).collect())
     }
 
     impl Cache {
-        fn insert_host_answer(&mut self, request: Request, response: Response, now: Moment) {
+        fn insert_host_answer(&mut self, request: Request, response: Response, now: MonotonicTime) {
             self.insert(&request, &Resolvers::Host, response, now);
         }
     }
@@ -146,28 +147,28 @@ mod tests {
     fn answers_are_cached_per_upstream() {
         let mut cache = Cache::default();
         let service_resolvers = Resolvers::Service(["192.0.2.53".parse().unwrap()].into());
-        cache.insert(&request(1), &service_resolvers, response(&[60]), Moment(0));
-        assert!(cache.get(&request(1), &service_resolvers, Moment(0)).is_some());
+        cache.insert(&request(1), &service_resolvers, response(&[60]), MonotonicTime(0));
+        assert!(cache.get(&request(1), &service_resolvers, MonotonicTime(0)).is_some());
         assert_eq!(cached_ttls(&cache, 1, 0), None);
     }
 
     #[test]
     fn an_answer_is_cached_for_its_lowest_ttl_and_returned_with_the_remaining_ttl() {
         let mut cache = Cache::default();
-        cache.insert_host_answer(request(1), response(&[30, 60]), Moment(0));
+        cache.insert_host_answer(request(1), response(&[30, 60]), MonotonicTime(0));
         assert_eq!(cached_ttls(&cache, 1, 0), Some(vec![30, 60]));
         assert_eq!(cached_ttls(&cache, 1, 29), Some(vec![1, 31]));
         assert_eq!((cached_ttls(&cache, 1, 30), cached_ttls(&cache, 2, 0)), (None, None));
-        cache.insert_host_answer(request(1), response(&[10]), Moment(40_000));
+        cache.insert_host_answer(request(1), response(&[10]), MonotonicTime(40_000));
         assert_eq!(cached_ttls(&cache, 1, 45), Some(vec![5]));
-        cache.insert_host_answer(request(2), response(&[0, 60]), Moment(0));
-        cache.insert_host_answer(request(3), response(&[]), Moment(0));
+        cache.insert_host_answer(request(2), response(&[0, 60]), MonotonicTime(0));
+        cache.insert_host_answer(request(3), response(&[]), MonotonicTime(0));
         assert_eq!(
             (cached_ttls(&cache, 2, 0), cached_ttls(&cache, 3, 0)),
             (None, None),
             "a TTL of zero, and no record"
         );
-        cache.insert_host_answer(request(4), response(&[1 << 30]), Moment(0));
+        cache.insert_host_answer(request(4), response(&[1 << 30]), MonotonicTime(0));
         assert_eq!(cached_ttls(&cache, 4, 3600), None);
         cache.clear();
         assert_eq!(cached_ttls(&cache, 1, 45), None);
@@ -178,7 +179,11 @@ mod tests {
         let mut cache = Cache::default();
         let answers_max = u32::try_from(ANSWERS_MAX).unwrap();
         for number in 0..answers_max + 50 {
-            cache.insert_host_answer(request(number), response(&[1000 + number % 7]), Moment(0));
+            cache.insert_host_answer(
+                request(number),
+                response(&[1000 + number % 7]),
+                MonotonicTime(0),
+            );
         }
         assert_eq!((cache.entries.len(), cache.expiries.len()), (ANSWERS_MAX, ANSWERS_MAX));
         assert_eq!(cached_ttls(&cache, 0, 0), None);

@@ -13,7 +13,7 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
-use crate::{model::Moment, topology::zone::DnsName};
+use crate::{model::MonotonicTime, topology::zone::DnsName};
 
 /// The size of the hash table. A new entry overwrites an older one in the same slot.
 const NAMES_MAX: usize = 4096;
@@ -38,7 +38,7 @@ impl Default for EmptyAnswers {
 
 impl EmptyAnswers {
     /// Records that a client got an empty answer for a name.
-    pub(super) fn record_empty_answer(&self, client: IpAddr, name: &DnsName, now: Moment) {
+    pub(super) fn record_empty_answer(&self, client: IpAddr, name: &DnsName, now: MonotonicTime) {
         let hash = self.hasher.hash_one((client, name.as_str(), now.0 / PERIOD_MILLIS));
         self.slot(hash).store(hash, Ordering::Relaxed);
     }
@@ -49,7 +49,7 @@ impl EmptyAnswers {
         client: IpAddr,
         name: &DnsName,
         domains: impl IntoIterator<Item = &'a DnsName>,
-        now: Moment,
+        now: MonotonicTime,
     ) -> bool {
         let period = now.0 / PERIOD_MILLIS;
         let had_empty_answer = |name_without_domain: &str| {
@@ -83,12 +83,16 @@ mod tests {
                 client,
                 &DnsName::from_text(name),
                 &domains,
-                Moment(now),
+                MonotonicTime(now),
             )
         };
         assert!(!follows(CLIENT, "db.example.com", 0));
-        empty_answers.record_empty_answer(CLIENT, &DnsName::from_text("db"), Moment(1999));
-        empty_answers.record_empty_answer(CLIENT, &DnsName::from_text("db.shop"), Moment(1999));
+        empty_answers.record_empty_answer(CLIENT, &DnsName::from_text("db"), MonotonicTime(1999));
+        empty_answers.record_empty_answer(
+            CLIENT,
+            &DnsName::from_text("db.shop"),
+            MonotonicTime(1999),
+        );
         for name in ["db.example.com", "DB.corp.example", "db.shop.example.com"] {
             assert!(follows(CLIENT, name, 2000) && follows(CLIENT, name, 3999), "{name}");
         }

@@ -26,7 +26,7 @@ use super::{
     upstreams::{LoopingResolvers, Upstreams},
 };
 use crate::{
-    model::Moment,
+    model::MonotonicTime,
     topology::zone::{DnsName, Resolvers},
 };
 
@@ -141,7 +141,7 @@ impl Forwarder {
         self.upstreams.search_domains()
     }
 
-    pub(super) fn now(&self) -> Moment {
-        Moment(u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX))
+    pub(super) fn now(&self) -> MonotonicTime {
+        MonotonicTime(u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX))
     }
 }

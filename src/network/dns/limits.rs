@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use crate::model::{Millis, Moment};
+use crate::model::{Millis, MonotonicTime};
 
 /// The rate at which queries of one client are forwarded, and the size of its burst.
 pub(super) const FORWARDED_PER_SECOND_MAX: u64 = 100;
@@ -39,12 +39,12 @@ pub(super) struct Limits {
 #[derive(Debug)]
 struct Bucket {
     tokens: u64,
-    updated_at: Moment,
+    updated_at: MonotonicTime,
     pending: usize,
 }
 
 impl Bucket {
-    fn refill(&mut self, now: Moment) {
+    fn refill(&mut self, now: MonotonicTime) {
         let Millis(elapsed) = now - self.updated_at;
         self.tokens = BUCKET_SIZE
             .min(self.tokens.saturating_add(elapsed.saturating_mul(FORWARDED_PER_SECOND_MAX)));
@@ -54,7 +54,7 @@ impl Bucket {
 
 impl Limits {
     /// Counts one more pending query, until [`Limits::release`].
-    pub(super) fn acquire(&mut self, client: IpAddr, now: Moment) -> Result<(), Refusal> {
+    pub(super) fn acquire(&mut self, client: IpAddr, now: MonotonicTime) -> Result<(), Refusal> {
         if PENDING_MAX <= self.pending {
             return Err(Refusal::TotalLimit);
         }
@@ -85,7 +85,7 @@ impl Limits {
     }
 
     /// Removes idle clients, whose buckets are full.
-    fn remove_idle_clients(&mut self, now: Moment) {
+    fn remove_idle_clients(&mut self, now: MonotonicTime) {
         self.clients.retain(|_, bucket| {
             bucket.refill(now);
             bucket.tokens < BUCKET_SIZE || 0 < bucket.pending
@@ -101,7 +101,7 @@ mod tests {
     const OTHER_CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 100, 0, 2));
 
     fn is_admitted(limits: &mut Limits, client: IpAddr, now: u64) -> bool {
-        let is_admitted = limits.acquire(client, Moment(now)).is_ok();
+        let is_admitted = limits.acquire(client, MonotonicTime(now)).is_ok();
         if is_admitted {
             limits.release(client);
         }
@@ -128,14 +128,15 @@ mod tests {
         let mut pending = 0;
         for client in 0..100_u8 {
             let client = IpAddr::from([10, 100, 1, client]);
-            let admitted = (0..100).filter(|_| limits.acquire(client, Moment(0)).is_ok()).count();
+            let admitted =
+                (0..100).filter(|_| limits.acquire(client, MonotonicTime(0)).is_ok()).count();
             assert!(admitted <= PENDING_PER_CLIENT_MAX);
             pending += admitted;
         }
         assert_eq!(pending, PENDING_MAX);
-        assert_eq!(limits.acquire(CLIENT, Moment(0)), Err(Refusal::TotalLimit));
+        assert_eq!(limits.acquire(CLIENT, MonotonicTime(0)), Err(Refusal::TotalLimit));
         limits.release(IpAddr::from([10, 100, 1, 0]));
-        assert_eq!(limits.acquire(CLIENT, Moment(0)), Ok(()));
+        assert_eq!(limits.acquire(CLIENT, MonotonicTime(0)), Ok(()));
     }
 
     #[test]

@@ -36,7 +36,7 @@ impl Agent {
             return;
         }
         let Some(allocator) = &mut store.host.address_allocator else { return };
-        if allocator.lacks_block(&store.state, now.moment) {
+        if allocator.lacks_block(&store.state, now.monotonic) {
             self.claim_block(store, now);
         }
         if store.host.address_allocator.as_ref().is_some_and(AddressAllocator::needs_reassignment) {
@@ -161,7 +161,7 @@ impl Agent {
         }
         let local_container = self.containers.entry(id);
         local_container.activity = Some(Activity::Waiting(NO_ADDRESS.into()));
-        local_container.operation_backoff_until = Some(now.moment + CLAIM_DELAY);
+        local_container.operation_backoff_until = Some(now.monotonic + CLAIM_DELAY);
         false
     }
 
@@ -169,7 +169,7 @@ impl Agent {
     /// was a free address; otherwise this node claims another block.
     fn assign_address(&mut self, store: &mut Store, id: ContainerId, now: Now) -> bool {
         let Some(allocator) = &store.host.address_allocator else { return false };
-        let address = allocator.allocate(id, &store.state, &mut store.random, now.moment);
+        let address = allocator.allocate(id, &store.state, &mut store.random, now.monotonic);
         let Some(address) = address else {
             if !allocator.has_pending_claims() {
                 self.claim_block(store, now);

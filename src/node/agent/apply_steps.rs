@@ -93,7 +93,7 @@ impl Agent {
             mark_starts_applied(store, id, true, now);
         }
         let Some(launch) = self.build_launch(store, id, !start) else { return };
-        store.claim_data_paths(id);
+        store.advertise_data_paths(id);
         self.start_operation(store, id, Operation::Launch, Effect::Launch(Box::new(launch)));
     }
 

@@ -140,15 +140,15 @@ impl Agent {
         record: &'a ContainerRecord,
         now: Now,
     ) -> ContainerView<'a> {
-        let time_in_state = store.containers.time_in_state(record.id, now.moment);
+        let time_in_state = store.containers.time_in_state(record.id, now.monotonic);
         let is_own = record.node == store.me;
         let local_container = self.containers.get(&record.id).filter(|_| is_own);
         ContainerView {
             record,
             time_in_state,
-            busy: local_container.is_some_and(|container| container.is_busy(now.moment)),
+            busy: local_container.is_some_and(|container| container.is_busy(now.monotonic)),
             backing_off: local_container
-                .is_some_and(|container| container.is_backing_off(now.moment)),
+                .is_some_and(|container| container.is_backing_off(now.monotonic)),
             alive: if is_own {
                 local_container.is_some_and(|container| container.alive)
             } else {

@@ -55,7 +55,7 @@ impl Agent {
         let due = store.containers.of_services(project, services).filter_map(|record| {
             let local_container = self.containers.get(&record.id)?;
             let request = local_container.removal_request?;
-            (!local_container.is_busy(now.moment)).then_some((record.id, request))
+            (!local_container.is_busy(now.monotonic)).then_some((record.id, request))
         });
         for (id, request) in due.collect::<Vec<_>>() {
             self.remove_container(store, id, request.volumes);

@@ -7,7 +7,8 @@ use super::{Agent, local_container::REPLACEMENT_BACKOFF_MIN};
 use crate::{
     health::{HealthCheck, Monitor, Verdict},
     model::{
-        ContainerEvent, ContainerId, ContainerState, Millis, Moment, ProjectName, ServiceName,
+        ContainerEvent, ContainerId, ContainerState, Millis, MonotonicTime, ProjectName,
+        ServiceName,
     },
     node::{Now, ProbeResult, store::Store},
 };
@@ -18,14 +19,14 @@ impl Agent {
         let record = store.state.container(id)?;
         let image = self.containers.get(&id).and_then(|container| container.image_health.as_ref());
         let spec = store.projects.spec_of_template(&record.service, record.template_hash)?;
-        HealthCheck::new(spec.container.health.as_ref(), image, spec.extension.failed_after)
+        HealthCheck::new(spec.container.health.as_ref(), image, spec.x_fizz.failed_after)
     }
 
     /// Starts the health monitor of a container whose process has just started.
     pub(super) fn start_monitoring(&mut self, store: &Store, id: ContainerId, now: Now) {
         let check = self.health_check_of(store, id);
         let Some(local_container) = self.containers.get_mut(&id) else { return };
-        local_container.monitor = check.map(|check| Monitor::new(check, now.moment));
+        local_container.monitor = check.map(|check| Monitor::new(check, now.monotonic));
     }
 
     /// Replaces the health monitor of a running container if its service's or image's health check has changed. The
@@ -55,7 +56,7 @@ impl Agent {
             return;
         };
         if local_container.monitor.as_ref().map(Monitor::check) != check.as_ref() {
-            let resumed = |check| Monitor::resumed(check, is_starting, run_time, now.moment);
+            let resumed = |check| Monitor::resumed(check, is_starting, run_time, now.monotonic);
             local_container.monitor = check.map(resumed);
         }
         if local_container.monitor.is_none() && had_health_check {
@@ -81,9 +82,9 @@ impl Agent {
             .filter(|container| container.node == store.me);
         let alive_since = containers
             .filter_map(|container| Some((container.id, running(&container.id)?.alive_since)));
-        let alive_since: Vec<(ContainerId, Moment)> = alive_since.collect();
+        let alive_since: Vec<(ContainerId, MonotonicTime)> = alive_since.collect();
         for (id, since) in alive_since {
-            self.update_health_monitor(store, id, now.moment - since, now);
+            self.update_health_monitor(store, id, now.monotonic - since, now);
         }
     }
 
@@ -107,10 +108,10 @@ impl Agent {
         // A failure does not count if the container was paused or asked to stop in the meantime.
         let result = result.filter(|result| result.passed || is_checkable);
         let Some(ProbeResult { passed, output }) = result else {
-            monitor.skip_check(now.moment);
+            monitor.skip_check(now.monotonic);
             return;
         };
-        let verdict = monitor.record_result(passed, now.moment);
+        let verdict = monitor.record_result(passed, now.monotonic);
         local_container.record_check(passed, output.clone(), now);
         let reason: Arc<str> = format!("health check failed: {}", output.trim()).into();
         // A container of `fizz run` is never replaced, and only becomes unhealthy.
@@ -143,7 +144,7 @@ impl Agent {
         let attempts = store.state.container(id).map_or(0, |record| record.restart_attempts);
         if let Some(local_container) = self.containers.get_mut(&id) {
             local_container.monitor = None;
-            local_container.back_off(Some(REPLACEMENT_BACKOFF_MIN), attempts, now.moment);
+            local_container.back_off(Some(REPLACEMENT_BACKOFF_MIN), attempts, now.monotonic);
         }
     }
 }

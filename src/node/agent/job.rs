@@ -23,9 +23,9 @@ impl Agent {
             return;
         };
         let spec = store.projects.spec_of_template(&record.service, record.template_hash);
-        let timeout = spec.and_then(|service| service.extension.job?.timeout);
+        let timeout = spec.and_then(|service| service.x_fizz.job?.timeout);
         if let Some(local_container) = self.containers.get_mut(&id) {
-            let deadline = timeout.map(|timeout| (now.moment + (timeout - run_time), timeout));
+            let deadline = timeout.map(|timeout| (now.monotonic + (timeout - run_time), timeout));
             (local_container.run_deadline, local_container.exceeded_timeout) = (deadline, None);
         }
     }
@@ -45,7 +45,7 @@ impl Agent {
         let must_stop = |local_container: &LocalContainer| {
             local_container.alive
                 && local_container.exceeded_timeout.is_some()
-                && !local_container.is_busy(now.moment)
+                && !local_container.is_busy(now.monotonic)
         };
         let timed_out = containers
             .map(|container| container.id)

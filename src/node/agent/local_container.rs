@@ -5,7 +5,7 @@ use std::{collections::VecDeque, net::Ipv4Addr, sync::Arc};
 
 use crate::{
     health::Monitor,
-    model::{Millis, Moment, Now, RuntimeId, WallTime, spec::HealthSpec},
+    model::{Millis, MonotonicTime, Now, RuntimeId, WallTime, spec::HealthSpec},
     node::{Activity, CheckResult},
 };
 
@@ -69,7 +69,7 @@ pub(super) struct LocalContainer {
     /// Whether its process is paused, as by `docker pause`.
     pub(super) paused: bool,
     /// When this node first saw the process alive, on the monotonic clock.
-    pub(super) alive_since: Moment,
+    pub(super) alive_since: MonotonicTime,
     /// When the process was started, as the runtime reports it. This distinguishes a new run from a late report.
     pub(super) started_at: WallTime,
     /// The containers whose namespaces it shares.
@@ -90,13 +90,13 @@ pub(super) struct LocalContainer {
     /// The results of its last health checks.
     pub(super) checks: VecDeque<CheckResult>,
     /// For a job with a timeout: the deadline of the run, and the timeout.
-    pub(super) run_deadline: Option<(Moment, Millis)>,
+    pub(super) run_deadline: Option<(MonotonicTime, Millis)>,
     /// For a job whose run has exceeded its timeout and must stop: the timeout.
     pub(super) exceeded_timeout: Option<Millis>,
     /// The container is not restarted before this time.
-    pub(super) backoff_until: Option<Moment>,
+    pub(super) backoff_until: Option<MonotonicTime>,
     /// No operation is started before this time, because the last one failed or no overlay address was free.
-    pub(super) operation_backoff_until: Option<Moment>,
+    pub(super) operation_backoff_until: Option<MonotonicTime>,
     /// The number of consecutive failed operations.
     pub(super) operation_failures: u32,
     /// Whether the container was asked to stop, so that its end is not a crash.
@@ -111,17 +111,17 @@ pub(super) struct LocalContainer {
     /// majority of the nodes) without a gap since the container last ran.
     pub(super) lease_held: bool,
     /// For a singleton: when this node lost the quorum, so that the container must stop.
-    pub(super) lease_lost_at: Option<Moment>,
+    pub(super) lease_lost_at: Option<MonotonicTime>,
 }
 
 impl LocalContainer {
     /// Whether no operation may be started now.
-    pub(super) fn is_busy(&self, now: Moment) -> bool {
+    pub(super) fn is_busy(&self, now: MonotonicTime) -> bool {
         self.operation.is_some() || self.operation_backoff_until.is_some_and(|until| now < until)
     }
 
     /// Whether the container waits for its restart backoff.
-    pub(super) fn is_backing_off(&self, now: Moment) -> bool {
+    pub(super) fn is_backing_off(&self, now: MonotonicTime) -> bool {
         self.backoff_until.is_some_and(|until| now < until)
     }
 
@@ -131,14 +131,19 @@ impl LocalContainer {
     }
 
     /// Delays the next restart. The delay doubles with each attempt, from `first_delay` or [`BACKOFF_MIN`].
-    pub(super) fn back_off(&mut self, first_delay: Option<Millis>, attempts: u32, now: Moment) {
+    pub(super) fn back_off(
+        &mut self,
+        first_delay: Option<Millis>,
+        attempts: u32,
+        now: MonotonicTime,
+    ) {
         let delay = backoff(first_delay.unwrap_or(BACKOFF_MIN), attempts);
         self.backoff_until = Some(now + delay);
         self.activity = Some(Activity::BackingOff(delay));
     }
 
     /// Delays the retry of a failed operation. The delay doubles with each consecutive failure.
-    pub(super) fn delay_retry(&mut self, now: Moment) {
+    pub(super) fn delay_retry(&mut self, now: MonotonicTime) {
         self.operation_backoff_until = Some(now + backoff(Millis(500), self.operation_failures));
         self.operation_failures = self.operation_failures.saturating_add(1);
     }
@@ -152,7 +157,7 @@ impl LocalContainer {
     }
 
     /// When the next check, retry or deadline is due.
-    pub(super) fn due(&self) -> Option<Moment> {
+    pub(super) fn due(&self) -> Option<MonotonicTime> {
         let monitor = self.monitor.as_ref().filter(|_| self.is_checkable() && !self.is_probing);
         let check = monitor.and_then(Monitor::due);
         let run_deadline = self.run_deadline.map(|(deadline, _)| deadline);
@@ -163,7 +168,7 @@ impl LocalContainer {
     }
 
     /// Clears expired backoffs, and marks a job's run as timed out if its deadline has passed.
-    pub(super) fn apply_timeouts(&mut self, now: Moment) {
+    pub(super) fn apply_timeouts(&mut self, now: MonotonicTime) {
         if self.backoff_until.is_some_and(|until| until <= now) {
             self.backoff_until = None;
             if matches!(self.activity, Some(Activity::BackingOff(_))) {

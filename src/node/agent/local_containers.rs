@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::local_container::LocalContainer;
 use crate::{
-    model::{ContainerId, Moment},
+    model::{ContainerId, MonotonicTime},
     node::{Activity, CheckResult, Effect},
     state::ClusterState,
 };
@@ -79,12 +79,12 @@ impl LocalContainers {
     }
 
     /// When the next check, retry or deadline of a container is due.
-    pub(super) fn due(&self) -> Option<Moment> {
+    pub(super) fn due(&self) -> Option<MonotonicTime> {
         self.containers.values().filter_map(LocalContainer::due).min()
     }
 
     /// Applies the backoffs and job deadlines that have expired. Returns the containers for which something is due.
-    pub(super) fn take_due(&mut self, now: Moment) -> Vec<ContainerId> {
+    pub(super) fn take_due(&mut self, now: MonotonicTime) -> Vec<ContainerId> {
         let due = self
             .containers
             .iter_mut()
@@ -97,7 +97,7 @@ impl LocalContainers {
     }
 
     /// Starts the health checks that are due, and returns the effects that make the daemon run them.
-    pub(super) fn start_checks(&mut self, state: &ClusterState, now: Moment) -> Vec<Effect> {
+    pub(super) fn start_checks(&mut self, state: &ClusterState, now: MonotonicTime) -> Vec<Effect> {
         let mut checks = vec![];
         for (&container, local_container) in &mut self.containers {
             let may_check = local_container.is_checkable() && !local_container.is_probing;

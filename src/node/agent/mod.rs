@@ -28,7 +28,7 @@ mod volume_gate;
 use std::collections::BTreeMap;
 
 use super::{Activity, CheckResult, Event, Now, Request, cluster::quorum::Quorum, store::Store};
-use crate::model::{ContainerId, Moment, ProjectName};
+use crate::model::{ContainerId, MonotonicTime, ProjectName};
 use local_containers::LocalContainers;
 use teardown::Teardowns;
 
@@ -51,7 +51,7 @@ impl Agent {
     }
 
     /// When the next timer is due.
-    pub(super) fn next_wake(&self, store: &Store) -> Option<Moment> {
+    pub(super) fn next_wake(&self, store: &Store) -> Option<MonotonicTime> {
         let timers = [
             self.quorum.due(),
             self.containers.due(),
@@ -66,7 +66,7 @@ impl Agent {
     pub(super) fn handle_timers(&mut self, store: &mut Store, now: Now) {
         self.check_quorum(store, now);
         self.fail_over_on_runtime_outage(store, now);
-        for id in self.containers.take_due(now.moment) {
+        for id in self.containers.take_due(now.monotonic) {
             if let Some(record) = store.state.container(id) {
                 store.work_queue.enqueue(&record.service.project);
             }
@@ -75,14 +75,14 @@ impl Agent {
         let is_removed = |name: &ProjectName| {
             deployments.get(name).is_some_and(|deployment| deployment.removal.is_some())
         };
-        for project in self.teardowns.take_due(now.moment, is_removed) {
+        for project in self.teardowns.take_due(now.monotonic, is_removed) {
             store.work_queue.enqueue(&project);
         }
     }
 
     /// Starts the health checks that are due.
     pub(super) fn start_checks(&mut self, store: &mut Store, now: Now) {
-        store.outbox.extend(self.containers.start_checks(&store.state, now.moment));
+        store.outbox.extend(self.containers.start_checks(&store.state, now.monotonic));
     }
 
     /// Ends the back-off of failed operations, as their cause may be gone.

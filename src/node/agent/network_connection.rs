@@ -47,7 +47,7 @@ impl Agent {
         let may_reconnect = |local_container: &LocalContainer| {
             local_container.network_connection == NetworkConnection::Detached
                 && local_container.alive
-                && !local_container.is_busy(now.moment)
+                && !local_container.is_busy(now.monotonic)
         };
         let detached = store.containers.of_services(project, services).filter(|container| {
             let service = store.state.services().get(&container.service);

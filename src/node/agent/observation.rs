@@ -116,8 +116,8 @@ impl Agent {
             (Some(Operation::Remove), Ok(())) => return self.container_removed(store, id, now),
             (None, _) => {}
             (Some(_), Ok(())) => local_container.operation_failures = 0,
-            (Some(Operation::Stop), Err(_)) => local_container.delay_retry(now.moment),
-            (Some(Operation::Remove), Err(_)) => return local_container.delay_retry(now.moment),
+            (Some(Operation::Stop), Err(_)) => local_container.delay_retry(now.monotonic),
+            (Some(Operation::Remove), Err(_)) => return local_container.delay_retry(now.monotonic),
             (Some(Operation::Launch | Operation::Start), Err(failure)) => {
                 self.apply_observation(store, id, observation, now);
                 return self.start_failed(store, id, &failure, now);
@@ -177,13 +177,13 @@ impl Agent {
         let Some(local_container) = self.containers.get_mut(&id) else { return };
         local_container.monitor = None;
         if failure.is_transient {
-            local_container.delay_retry(now.moment);
+            local_container.delay_retry(now.monotonic);
             store.update_container_record(id, now, |record| {
                 record.reason = Some(failure.reason.clone())
             });
         } else {
             if restarts_by_policy(restart_condition, ContainerEvent::Failed) {
-                local_container.back_off(first_delay, attempts, now.moment);
+                local_container.back_off(first_delay, attempts, now.monotonic);
             }
             store.transition(id, ContainerEvent::Failed, Some(failure.reason.clone()), now);
         }
@@ -288,17 +288,17 @@ impl Agent {
         if let Some(monitor) = container.monitor.as_mut().filter(|_| paused && container.is_probing)
         {
             // The check in progress may time out because of the pause, even after its end.
-            monitor.skip_check(now.moment);
+            monitor.skip_check(now.monotonic);
         }
         if container.alive && container.started_at == started_at {
-            let running_for = now.moment - container.alive_since;
+            let running_for = now.monotonic - container.alive_since;
             return self.update_health_monitor(store, id, running_for, now);
         }
         // Whether the container was running already before the daemon was restarted.
         let was_running = !container.alive && record.state.is_up();
         let running_for = if was_running { now.wall.0.saturating_sub(started_at.0) } else { 0 };
         let running_for = Millis(running_for);
-        (container.alive, container.alive_since) = (true, now.moment);
+        (container.alive, container.alive_since) = (true, now.monotonic);
         container.started_at = started_at;
         self.set_run_deadline(store, id, running_for, now);
         if !was_running {
@@ -353,7 +353,7 @@ impl Agent {
             return store.outbox.extend(record.runtime_id.clone().map(inspect));
         }
         // All attempts of a job count, however long each of them ran.
-        let ran_for = now.moment - container.alive_since;
+        let ran_for = now.monotonic - container.alive_since;
         let was_stable = container.alive && BACKOFF_RESET_TIME <= ran_for && !is_job;
         (container.alive, container.monitor, container.run_deadline) = (false, None, None);
         container.ended_at = exit.at;
@@ -381,7 +381,7 @@ impl Agent {
             (None, code) => (ContainerEvent::Failed, format!("ended with status {code}")),
         };
         if !is_expected && restarts_by_policy(restart_condition, event) {
-            container.back_off(first_delay, attempts, now.moment);
+            container.back_off(first_delay, attempts, now.monotonic);
         }
         // This node stopped the container to replace or restart it. The container is withdrawn, so that it starts again
         // if it is still needed, and does not count as completed.
@@ -463,7 +463,7 @@ impl Agent {
                 });
             }
             Ok(()) if was_observed => local_container.network_connection = NetworkConnection::Lost,
-            Ok(()) | Err(_) => local_container.delay_retry(now.moment),
+            Ok(()) | Err(_) => local_container.delay_retry(now.monotonic),
         }
     }
 }

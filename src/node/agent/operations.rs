@@ -187,7 +187,7 @@ fn drain_time(store: &Store, container: ContainerId) -> Option<Millis> {
     let intent = store.state.services().get(&record.service).map(|service| service.intent);
     let spec = store.projects.spec_of_template(&record.service, record.template_hash)?;
     let drain =
-        spec.extension.ingress.as_ref().and_then(|ingress| ingress.drain).unwrap_or(DRAIN_DEFAULT);
+        spec.x_fizz.ingress.as_ref().and_then(|ingress| ingress.drain).unwrap_or(DRAIN_DEFAULT);
     // The container is already marked as stopping, so `is_serving` would be false. Its health decides instead.
     (intent == Some(Intent::Run) && record.is_healthy()).then_some(drain)
 }

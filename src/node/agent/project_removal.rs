@@ -23,7 +23,7 @@ impl Agent {
     ) {
         match result {
             Err(failure) if failure.is_transient => {
-                return self.teardowns.retry_later(project, now.moment);
+                return self.teardowns.retry_later(project, now.monotonic);
             }
             Err(failure) => {
                 let subject = EventSubject::Project(project.clone());
@@ -67,7 +67,7 @@ impl Agent {
             return;
         }
         let is_empty = local_records().next().is_none();
-        match self.teardowns.next_step(name, is_empty, now.moment) {
+        match self.teardowns.next_step(name, is_empty, now.monotonic) {
             NextStep::Wait => {}
             NextStep::DeleteDeployment => self.delete_deployment_if_torn_down(store, name, now),
             NextStep::TearDown => {

@@ -52,7 +52,8 @@ impl Agent {
         store.enqueue_projects_waiting_for_resources();
         let (state, containers) = (&store.state, &store.containers);
         let mut budget = BATCH_MAX;
-        for project in store.work_queue.take_due(now.moment, || all_projects(state, containers)) {
+        for project in store.work_queue.take_due(now.monotonic, || all_projects(state, containers))
+        {
             // A project whose newest records are not parsed yet waits, as a partial deployment must not be reconciled.
             if budget == 0 || store.projects.is_dirty(&project) {
                 store.work_queue.requeue_in_front(project);
@@ -95,7 +96,7 @@ impl Agent {
         }
         let pause = pass_interval(store, project);
         if pause != Millis(0) {
-            store.work_queue.rate_limit_until(project, now.moment + pause);
+            store.work_queue.rate_limit_until(project, now.monotonic + pause);
         }
         batch.size
     }
@@ -118,8 +119,8 @@ impl Agent {
         self.reconnect_networks(store, project, &batch.services, now);
         let (plan, held_back, all_applied) = self.apply_steps(store, project, batch, pass, now);
         report_services(store, project, batch, &plan);
-        let wake = plan.wake.map(|millis| now.moment + millis.max(Millis(1)));
-        let settled_at = store.cluster.settling_until(now.moment).filter(|_| held_back);
+        let wake = plan.wake.map(|millis| now.monotonic + millis.max(Millis(1)));
+        let settled_at = store.cluster.settling_until(now.monotonic).filter(|_| held_back);
         pass.wake = pass.wake.into_iter().chain(wake).chain(settled_at).min();
         let mut deleted_services = vec![];
         if batch.is_last {
@@ -161,7 +162,7 @@ impl Agent {
         now: Now,
     ) -> (Plan, bool, bool) {
         let mut plan = self.plan_batch(store, project, batch, (&mut *pass, true), now);
-        let is_settling = store.cluster.settling_until(now.moment).is_some();
+        let is_settling = store.cluster.settling_until(now.monotonic).is_some();
         let (mut held_back, mut budget) = (false, STEPS_MAX);
         for _ in 0..ROUNDS_MAX {
             let steps = std::mem::take(&mut plan.steps);
@@ -275,7 +276,7 @@ impl Agent {
         let undeclared: Vec<ContainerId> = undeclared.map(|container| container.id).collect();
         for id in undeclared {
             let local_container = self.containers.entry(id);
-            match (local_container.is_busy(now.moment), local_container.alive) {
+            match (local_container.is_busy(now.monotonic), local_container.alive) {
                 (true, _) => {}
                 (false, true) => self.stop_container(store, id),
                 (false, false) => self.remove_container(store, id, false),

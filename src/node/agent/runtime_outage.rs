@@ -15,7 +15,7 @@ impl Agent {
     /// node may run are not affected, and neither are singletons, services that must never run twice.
     pub(in crate::node) fn fail_over_on_runtime_outage(&mut self, store: &mut Store, now: Now) {
         let RuntimeStatus::Down(reason) = store.host.runtime.status() else { return };
-        if store.runtime_failover_at().is_none_or(|deadline| deadline > now.moment) {
+        if store.runtime_failover_at().is_none_or(|deadline| deadline > now.monotonic) {
             return;
         }
         let reason: Arc<str> = format!("the container runtime is away: {reason}").into();
@@ -39,7 +39,7 @@ impl Agent {
 
 /// Handles the start of an outage. The containers keep running, so their records do not change.
 pub(in crate::node) fn runtime_lost(store: &mut Store, reason: Arc<str>, now: Now) {
-    if store.host.runtime.lost(&reason, now.moment) {
+    if store.host.runtime.lost(&reason, now.monotonic) {
         let state = Some("down".to_owned());
         store.outbox.notify("runtime.state", EventSubject::Node, state, Some(reason));
     }

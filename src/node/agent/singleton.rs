@@ -44,16 +44,16 @@ impl Agent {
         let others: Vec<NodeId> = other_members(store).collect();
         let acked_ping = |id: &NodeId| store.cluster.membership()?.last_acked_ping(*id);
         let acked_pings: Vec<_> = others.iter().filter_map(acked_ping).collect();
-        let change = self.quorum.update(others.len(), &acked_pings, now.moment);
+        let change = self.quorum.update(others.len(), &acked_pings, now.monotonic);
         let has_quorum = self.quorum.held_since().is_some();
         for id in &singleton_containers {
             let Some(local_container) = self.containers.get_mut(id) else { continue };
-            if change == QuorumChange::Lost || self.quorum.is_lost(now.moment) {
+            if change == QuorumChange::Lost || self.quorum.is_lost(now.monotonic) {
                 local_container.lease_held = false;
                 // A container that is being started counts, too.
                 let is_running = local_container.alive || local_container.operation.is_some();
                 local_container.lease_lost_at =
-                    local_container.lease_lost_at.or(is_running.then_some(now.moment));
+                    local_container.lease_lost_at.or(is_running.then_some(now.monotonic));
             } else if has_quorum && local_container.alive && local_container.lease_lost_at.is_none()
             {
                 local_container.lease_held = true;
@@ -77,13 +77,13 @@ impl Agent {
 
     /// Sends pings to enough nodes for a quorum, if a round of pings is due.
     fn ping_for_quorum(&mut self, store: &mut Store, others: &[NodeId], now: Now) {
-        if !self.quorum.take_due_probe(now.moment) {
+        if !self.quorum.take_due_probe(now.monotonic) {
             return;
         }
         let Some(membership) = store.cluster.membership() else { return };
         let living = others.iter().filter(|node| store.cluster.is_alive(**node));
         let living = living.map(|node| (*node, membership.last_acked_ping(*node))).collect();
-        let targets = quorum::probe_targets(others.len(), living, now.moment);
+        let targets = quorum::probe_targets(others.len(), living, now.monotonic);
         if !targets.is_empty() {
             store.handle_gossip(Input::ProbeMembers(targets), now);
         }
@@ -109,15 +109,15 @@ impl Agent {
         }
         let mut gate =
             SingletonGate { record_age_min: PROPAGATION_TIME, ..SingletonGate::default() };
-        gate.is_quorum_lost = self.quorum.is_lost(now.moment);
-        let start_delay = self.quorum.start_delay(now.moment);
+        gate.is_quorum_lost = self.quorum.is_lost(now.monotonic);
+        let start_delay = self.quorum.start_delay(now.monotonic);
         if start_delay != Some(Millis(0)) {
             gate.blocks_all = Some(WAITS_FOR_QUORUM.into());
             // An ack may open the gate without any change of the replicated state.
             gate.wake = self.quorum.is_tracking().then(|| start_delay.unwrap_or(PROBE_INTERVAL));
             return Some(gate);
         }
-        let startup_delay = (started_at + LEASE) - now.moment;
+        let startup_delay = (started_at + LEASE) - now.monotonic;
         if startup_delay != Millis(0) {
             let reason = "this node to learn which members are alive";
             (gate.first_start_waits_for, gate.wake) = (Some(reason.into()), Some(startup_delay));
@@ -133,8 +133,8 @@ impl Agent {
 
     /// Whether this node is part of a quorum, and every node outside it has had the time to stop its singletons.
     pub(in crate::node) fn has_exclusive_quorum(&self, store: &Store, now: Now) -> bool {
-        store.cluster.started_at().is_some_and(|started_at| started_at + LEASE <= now.moment)
-            && self.quorum.start_delay(now.moment) == Some(Millis(0))
+        store.cluster.started_at().is_some_and(|started_at| started_at + LEASE <= now.monotonic)
+            && self.quorum.start_delay(now.monotonic) == Some(Millis(0))
             && other_members(store).all(|node| self.replacement_blocker(store, node, now).is_none())
     }
 
@@ -151,7 +151,7 @@ impl Agent {
             Some(NodeState::Alive) => None,
             Some(NodeState::Dead) => {
                 let since = membership.state_since(node)?.max(self.quorum.held_since()?);
-                let remaining = (since + FAILOVER_DELAY) - now.moment;
+                let remaining = (since + FAILOVER_DELAY) - now.monotonic;
                 let reason = format!("the failover delay of the dead node {name} to pass");
                 (remaining != Millis(0)).then(|| (reason.into(), Some(remaining)))
             }
@@ -174,16 +174,16 @@ impl Agent {
         }
         for id in singleton_containers {
             let Some(local_container) = self.containers.get_mut(&id) else { continue };
-            let is_lost = self.quorum.is_lost(now.moment);
+            let is_lost = self.quorum.is_lost(now.monotonic);
             if is_lost && local_container.alive {
-                local_container.lease_lost_at.get_or_insert(now.moment);
+                local_container.lease_lost_at.get_or_insert(now.monotonic);
             }
             let Some(lost_at) = local_container.lease_lost_at else { continue };
             if !local_container.alive && local_container.operation.is_none() {
                 local_container.lease_lost_at = None;
             } else if !local_container.alive {
                 // It is being started. It is stopped once its process runs.
-            } else if lost_at + STOP_GRACE <= now.moment {
+            } else if lost_at + STOP_GRACE <= now.monotonic {
                 // If it survives the kill, it is killed again with the next round of pings.
                 local_container.lease_lost_at = Some(lost_at + PROBE_INTERVAL);
                 kill_singleton(store, id);

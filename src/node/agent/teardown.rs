@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::local_container::REPLACEMENT_BACKOFF_MIN;
-use crate::model::{Moment, ProjectName};
+use crate::model::{MonotonicTime, ProjectName};
 
 /// The progress of each deleted project's teardown.
 #[derive(Debug, Default)]
@@ -15,7 +15,7 @@ enum Teardown {
     /// The removal is in progress.
     InProgress,
     /// The removal failed. It is retried at this time.
-    Failed(Moment),
+    Failed(MonotonicTime),
     /// This node has removed everything. One node, the project's coordinator, then deletes the deployment from the
     /// replicated state.
     Done,
@@ -40,7 +40,7 @@ impl Teardowns {
         &mut self,
         project: &ProjectName,
         is_empty: bool,
-        now: Moment,
+        now: MonotonicTime,
     ) -> NextStep {
         match self.0.get(project) {
             Some(Teardown::InProgress) => return NextStep::Wait,
@@ -58,7 +58,7 @@ impl Teardowns {
     }
 
     /// Schedules another attempt, as a project's networks and volumes could not be removed.
-    pub(super) fn retry_later(&mut self, project: &ProjectName, now: Moment) {
+    pub(super) fn retry_later(&mut self, project: &ProjectName, now: MonotonicTime) {
         self.0.insert(project.clone(), Teardown::Failed(now + REPLACEMENT_BACKOFF_MIN));
     }
 
@@ -71,7 +71,7 @@ impl Teardowns {
     /// for them.
     pub(super) fn take_due(
         &mut self,
-        now: Moment,
+        now: MonotonicTime,
         is_removed: impl Fn(&ProjectName) -> bool,
     ) -> Vec<ProjectName> {
         let mut due = vec![];
@@ -88,7 +88,7 @@ impl Teardowns {
     }
 
     /// When the next attempt is due.
-    pub(super) fn due(&self) -> Option<Moment> {
+    pub(super) fn due(&self) -> Option<MonotonicTime> {
         let attempts = self.0.values().filter_map(|teardown| match teardown {
             Teardown::InProgress | Teardown::Done => None,
             Teardown::Failed(until) => Some(*until),
@@ -105,18 +105,21 @@ mod tests {
     fn a_failed_removal_is_retried_after_a_pause() {
         let shop: ProjectName = "shop".parse().unwrap();
         let mut teardowns = Teardowns::default();
-        assert_eq!(teardowns.next_step(&shop, true, Moment(0)), NextStep::TearDown);
-        assert_eq!(teardowns.next_step(&shop, true, Moment(0)), NextStep::Wait);
-        teardowns.retry_later(&shop, Moment(0));
-        assert_eq!(teardowns.next_step(&shop, true, Moment(999)), NextStep::Wait);
+        assert_eq!(teardowns.next_step(&shop, true, MonotonicTime(0)), NextStep::TearDown);
+        assert_eq!(teardowns.next_step(&shop, true, MonotonicTime(0)), NextStep::Wait);
+        teardowns.retry_later(&shop, MonotonicTime(0));
+        assert_eq!(teardowns.next_step(&shop, true, MonotonicTime(999)), NextStep::Wait);
         assert_eq!(
-            (teardowns.due(), teardowns.take_due(Moment(999), |_| true)),
-            (Some(Moment(1_000)), vec![])
+            (teardowns.due(), teardowns.take_due(MonotonicTime(999), |_| true)),
+            (Some(MonotonicTime(1_000)), vec![])
         );
-        assert_eq!(teardowns.take_due(Moment(1_000), |_| true), std::slice::from_ref(&shop));
-        assert_eq!(teardowns.next_step(&shop, true, Moment(1_000)), NextStep::TearDown);
+        assert_eq!(teardowns.take_due(MonotonicTime(1_000), |_| true), std::slice::from_ref(&shop));
+        assert_eq!(teardowns.next_step(&shop, true, MonotonicTime(1_000)), NextStep::TearDown);
         teardowns.finish(&shop);
-        assert_eq!(teardowns.next_step(&shop, true, Moment(1_000)), NextStep::DeleteDeployment);
-        assert_eq!(teardowns.next_step(&shop, false, Moment(1_000)), NextStep::TearDown);
+        assert_eq!(
+            teardowns.next_step(&shop, true, MonotonicTime(1_000)),
+            NextStep::DeleteDeployment
+        );
+        assert_eq!(teardowns.next_step(&shop, false, MonotonicTime(1_000)), NextStep::TearDown);
     }
 }

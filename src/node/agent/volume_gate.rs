@@ -58,7 +58,7 @@ impl Agent {
                 let (id, local) = (container.id, self.containers.get(&container.id));
                 let step = match local {
                     _ if removals.contains(&id) => continue,
-                    Some(local) if local.is_busy(now.moment) || local.is_removed => continue,
+                    Some(local) if local.is_busy(now.monotonic) || local.is_removed => continue,
                     Some(local) if local.alive => Step::Stop(id),
                     Some(_) | None if has_moved => Step::Remove { container: id, volumes: false },
                     Some(_) | None => continue,

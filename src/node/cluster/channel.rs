@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, net::SocketAddr};
 
 use crate::{
     gossip::{Epoch, Keyring, KnownSender, Packet, PacketOpener, PacketSealer, RejectReason},
-    model::{Moment, NodeId},
+    model::{MonotonicTime, NodeId},
     node::{LastContact, Traffic},
     state::NodeRecord,
 };
@@ -109,7 +109,7 @@ impl Channel {
         &mut self,
         from: SocketAddr,
         datagram: &[u8],
-        now: Moment,
+        now: MonotonicTime,
     ) -> Option<(NodeId, Packet)> {
         self.traffic.received += 1;
         self.traffic.received_bytes += datagram.len() as u64;
@@ -131,7 +131,7 @@ impl Channel {
             let is_old = self.opener.epoch_of(node) < Some(self.keys.newest());
             return Some((
                 node,
-                if is_old { packet.without_unproven_claims(node) } else { packet },
+                if is_old { packet.trusted_part_under_old_key(node) } else { packet },
             ));
         }
         self.traffic.count_rejected(RejectReason::UnsupportedFormat);
@@ -139,7 +139,7 @@ impl Channel {
     }
 
     /// Records an address that replays a member's datagrams.
-    fn note_replay_source(&mut self, from: SocketAddr, datagram: &[u8], now: Moment) {
+    fn note_replay_source(&mut self, from: SocketAddr, datagram: &[u8], now: MonotonicTime) {
         let Some(node) = PacketOpener::claimed_sender(datagram, &self.peers) else { return };
         if self.endpoints.get(&node) == Some(&from) {
             return;

@@ -17,7 +17,7 @@ use std::{
 use super::{ClusterView, Effect, Event, Fetch, LastContact, MemberStatus, Refusal};
 use crate::{
     gossip::{Epoch, Gossip, Input, Keyring, KnownSender, Output, Packet},
-    model::{CLOCK_ERROR_MAX, Millis, Moment, NodeId, NodeState, Now, PublicKey, WallTime},
+    model::{CLOCK_ERROR_MAX, Millis, MonotonicTime, NodeId, NodeState, Now, PublicKey, WallTime},
     state::{ClusterState, Digest, VersionVector, WriterId},
     swim::{self, Incarnation, Swim},
     topology::AddressPlan,
@@ -78,12 +78,12 @@ struct Member {
     /// The epochs (generations) of the cluster's key that the daemon is decrypting.
     keys_being_unwrapped: BTreeSet<Epoch>,
     /// When this node was started.
-    started_at: Moment,
+    started_at: MonotonicTime,
     /// When another member was last seen to have the same state as this node.
-    last_in_sync: Moment,
+    last_in_sync: MonotonicTime,
     /// The members that were dead and are alive again, and until when this node waits for what they have written in the
     /// meantime.
-    revived_members: BTreeMap<NodeId, Moment>,
+    revived_members: BTreeMap<NodeId, MonotonicTime>,
 }
 
 impl Cluster {
@@ -106,8 +106,8 @@ impl Cluster {
             pending_batches: VecDeque::new(),
             deferred_events: vec![],
             keys_being_unwrapped: BTreeSet::new(),
-            started_at: now.moment,
-            last_in_sync: now.moment,
+            started_at: now.monotonic,
+            last_in_sync: now.monotonic,
             revived_members: BTreeMap::new(),
         })))
     }
@@ -128,12 +128,12 @@ impl Cluster {
     }
 
     /// When this node was started as a member.
-    pub(super) fn started_at(&self) -> Option<Moment> {
+    pub(super) fn started_at(&self) -> Option<MonotonicTime> {
         Some(self.0.as_ref()?.started_at)
     }
 
     /// When the next tick of the gossip protocol is due, unless another input comes before.
-    pub(super) fn next_wake(&self) -> Option<Moment> {
+    pub(super) fn next_wake(&self) -> Option<MonotonicTime> {
         Some(self.0.as_ref()?.gossip.next_wake())
     }
 
@@ -171,7 +171,7 @@ impl Cluster {
         &mut self,
         from: SocketAddr,
         datagram: &[u8],
-        now: Moment,
+        now: MonotonicTime,
     ) -> Option<(NodeId, Packet)> {
         self.0.as_mut()?.channel.open(from, datagram, now)
     }
@@ -338,15 +338,15 @@ impl Cluster {
                 member.channel.traffic.refutations += 1;
             }
             (Some(NodeState::Dead), NodeState::Alive) => {
-                member.revived_members.retain(|_, until| now.moment < *until);
-                member.revived_members.insert(id, now.moment + CATCH_UP_MAX);
+                member.revived_members.retain(|_, until| now.monotonic < *until);
+                member.revived_members.insert(id, now.monotonic + CATCH_UP_MAX);
             }
             (Some(_) | None, _) => {}
         }
     }
 
     /// Notes that another member was seen to have the same state as this node.
-    pub(super) fn note_in_sync(&mut self, now: Moment) {
+    pub(super) fn note_in_sync(&mut self, now: MonotonicTime) {
         if let Some(member) = &mut self.0 {
             member.last_in_sync = now;
         }
@@ -355,7 +355,7 @@ impl Cluster {
     /// Notes that this node has received a member's whole state. The other members of its side of a partition hardly
     /// have more, but this node may learn a little later that they are alive. So it waits for all of them only
     /// [`PROPAGATION_TIME`] longer. Returns whether this shortens the wait.
-    pub(super) fn note_caught_up_with(&mut self, id: NodeId, now: Moment) -> bool {
+    pub(super) fn note_caught_up_with(&mut self, id: NodeId, now: MonotonicTime) -> bool {
         let Some(member) = &mut self.0 else { return false };
         let settled_at = now + PROPAGATION_TIME;
         if member.revived_members.get(&id).is_none_or(|until| *until <= settled_at) {
@@ -368,13 +368,13 @@ impl Cluster {
     /// Until when this node creates no containers, because dead members are alive again. After a partition, the
     /// services, containers and members of the other side become known in any order, and this node must not create
     /// containers that already run there.
-    pub(super) fn settling_until(&self, now: Moment) -> Option<Moment> {
+    pub(super) fn settling_until(&self, now: MonotonicTime) -> Option<MonotonicTime> {
         let waits = self.0.as_ref()?.revived_members.values().copied();
         waits.filter(|until| now < *until).max()
     }
 
     /// Whether a member was dead and is alive again, and its state may not have arrived yet.
-    pub(super) fn is_catching_up_with(&self, id: NodeId, now: Moment) -> bool {
+    pub(super) fn is_catching_up_with(&self, id: NodeId, now: MonotonicTime) -> bool {
         let until = self.0.as_ref().and_then(|member| member.revived_members.get(&id));
         until.is_some_and(|until| now < *until)
     }

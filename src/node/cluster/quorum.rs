@@ -9,7 +9,7 @@
 //!
 //! All durations are the same on every node and cannot be configured, as each node relies on how long the others wait.
 
-use crate::model::{Millis, Moment, NodeId};
+use crate::model::{Millis, MonotonicTime, NodeId};
 
 /// How long an ack counts, from when its ping was sent.
 pub(in crate::node) const LEASE: Millis = Millis::from_secs(12);
@@ -54,12 +54,12 @@ pub(in crate::node) struct Quorum(Option<Lease>);
 #[derive(Clone, Debug)]
 struct Lease {
     /// Until when the node is certainly part of a quorum.
-    expires_at: Moment,
+    expires_at: MonotonicTime,
     /// Since when this has been certain without a gap, if it is.
-    held_since: Option<Moment>,
+    held_since: Option<MonotonicTime>,
     /// Whether the loss of the quorum was noticed.
     is_lost: bool,
-    last_probe: Option<Moment>,
+    last_probe: Option<MonotonicTime>,
 }
 
 /// The change that an update has found.
@@ -77,8 +77,8 @@ impl Quorum {
     pub(in crate::node) fn update(
         &mut self,
         other_count: usize,
-        acked_pings: &[Moment],
-        now: Moment,
+        acked_pings: &[MonotonicTime],
+        now: MonotonicTime,
     ) -> QuorumChange {
         // A node that has just started to track the quorum has not lost it.
         let new = || Lease {
@@ -122,24 +122,24 @@ impl Quorum {
     }
 
     /// Whether the quorum is lost, so that no singleton may run on this node.
-    pub(in crate::node) fn is_lost(&self, now: Moment) -> bool {
+    pub(in crate::node) fn is_lost(&self, now: MonotonicTime) -> bool {
         self.0.as_ref().is_some_and(|lease| lease.expires_at <= now)
     }
 
     /// Since when the node has certainly been part of a quorum, without a gap.
-    pub(in crate::node) fn held_since(&self) -> Option<Moment> {
+    pub(in crate::node) fn held_since(&self) -> Option<MonotonicTime> {
         self.0.as_ref()?.held_since
     }
 
     /// The time until a singleton may start on this node. `None`: the lease must be renewed first.
-    pub(in crate::node) fn start_delay(&self, now: Moment) -> Option<Millis> {
+    pub(in crate::node) fn start_delay(&self, now: MonotonicTime) -> Option<Millis> {
         let lease = self.0.as_ref()?;
         let delay = (lease.held_since? + PROPAGATION_TIME) - now;
         (now + REMAINING_MIN <= lease.expires_at).then_some(delay)
     }
 
     /// Whether a round of pings is due. If so, the caller sends it, and the next one is due after [`PROBE_INTERVAL`].
-    pub(in crate::node) fn take_due_probe(&mut self, now: Moment) -> bool {
+    pub(in crate::node) fn take_due_probe(&mut self, now: MonotonicTime) -> bool {
         let Some(lease) = &mut self.0 else { return false };
         let is_due = lease.last_probe.is_none_or(|sent_at| sent_at + PROBE_INTERVAL <= now);
         if is_due {
@@ -149,7 +149,7 @@ impl Quorum {
     }
 
     /// When the next [`Self::update`] is due.
-    pub(in crate::node) fn due(&self) -> Option<Moment> {
+    pub(in crate::node) fn due(&self) -> Option<MonotonicTime> {
         let lease = self.0.as_ref()?;
         let next_probe = lease.last_probe? + PROBE_INTERVAL;
         // A lost quorum is checked again only with the next round of pings.
@@ -159,10 +159,10 @@ impl Quorum {
 
 /// Until when the acks of `acked_pings`, with this node, count as more than half of all members. `None`: there are too
 /// few.
-fn lease_end(other_count: usize, acked_pings: &[Moment]) -> Option<Moment> {
+fn lease_end(other_count: usize, acked_pings: &[MonotonicTime]) -> Option<MonotonicTime> {
     let needed = other_count.div_ceil(2);
     if needed == 0 {
-        return Some(Moment(u64::MAX));
+        return Some(MonotonicTime(u64::MAX));
     }
     let mut acked_pings = acked_pings.to_vec();
     acked_pings.sort_unstable_by(|a, b| b.cmp(a));
@@ -173,14 +173,14 @@ fn lease_end(other_count: usize, acked_pings: &[Moment]) -> Option<Moment> {
 /// living members, each with the time of its last acknowledged ping.
 pub(in crate::node) fn probe_targets(
     other_count: usize,
-    mut living: Vec<(NodeId, Option<Moment>)>,
-    now: Moment,
+    mut living: Vec<(NodeId, Option<MonotonicTime>)>,
+    now: MonotonicTime,
 ) -> Vec<NodeId> {
     let needed = other_count.div_ceil(2);
     let target_count = needed + needed / 4 + 3;
     living.sort_unstable_by(|a, b| b.1.cmp(&a.1).then(a.0.cmp(&b.0)));
     let is_stale =
-        |acked_ping: &Option<Moment>| acked_ping.is_none_or(|at| at + PROBE_INTERVAL <= now);
+        |acked_ping: &Option<MonotonicTime>| acked_ping.is_none_or(|at| at + PROBE_INTERVAL <= now);
     living
         .into_iter()
         .take(target_count)
@@ -194,13 +194,13 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn at(seconds: u64) -> Moment {
-        Moment(seconds * 1_000)
+    fn at(seconds: u64) -> MonotonicTime {
+        MonotonicTime(seconds * 1_000)
     }
 
     #[test]
     fn a_quorum_lasts_from_the_oldest_ack_of_the_majority() {
-        assert_eq!(lease_end(0, &[]), Some(Moment(u64::MAX)), "alone");
+        assert_eq!(lease_end(0, &[]), Some(MonotonicTime(u64::MAX)), "alone");
         assert_eq!(lease_end(1, &[]), None, "one of two");
         assert_eq!(lease_end(1, &[at(5)]), Some(at(17)), "both of two");
         assert_eq!(lease_end(2, &[at(5), at(9)]), Some(at(21)), "two of three are enough");

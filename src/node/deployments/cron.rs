@@ -1,7 +1,9 @@
 //! Scheduled services, which run on a cron schedule (`x-fizz.cron`): the times of their next runs.
 
 use crate::{
-    model::{Millis, Moment, ProjectName, ScheduledTime, ServiceKey, WallTime, spec::ServiceSpec},
+    model::{
+        Millis, MonotonicTime, ProjectName, ScheduledTime, ServiceKey, WallTime, spec::ServiceSpec,
+    },
     node::{Now, store::Store},
     state::{Intent, ServiceRecord},
 };
@@ -14,11 +16,11 @@ pub(in crate::node) fn next_cron_check(
     store: &Store,
     project: &ProjectName,
     now: Now,
-) -> Option<Moment> {
+) -> Option<MonotonicTime> {
     let parsed = store.projects.get(project)?;
     let time = store.cluster.cluster_time(now);
     let delays = store.state.services_of(project).filter_map(|(key, record)| {
-        let cron = parsed.spec.services.get(&key.service)?.extension.cron.as_ref()?;
+        let cron = parsed.spec.services.get(&key.service)?.x_fizz.cron.as_ref()?;
         let is_enabled = record.intent == Intent::Run && record.replicas != 0;
         let next_run = cron
             .schedule
@@ -26,7 +28,7 @@ pub(in crate::node) fn next_cron_check(
             .filter(|_| is_enabled)?;
         Some(Millis(next_run.time().0.saturating_sub(time.0)))
     });
-    Some(now.moment + delays.min()?.clamp(Millis(1), CHECK_INTERVAL))
+    Some(now.monotonic + delays.min()?.clamp(Millis(1), CHECK_INTERVAL))
 }
 
 /// The time after which a service that is deployed now runs on its schedule; `None` without a schedule. An enabled
@@ -37,12 +39,11 @@ pub(in crate::node) fn scheduled_after(
     spec: &ServiceSpec,
     now: Now,
 ) -> Option<ScheduledTime> {
-    let cron = spec.extension.cron.as_ref()?;
+    let cron = spec.x_fizz.cron.as_ref()?;
     let current = store.state.services().get(key);
     let enabled = current.filter(|service| service.intent == Intent::Run && service.replicas != 0);
     let is_same_schedule =
-        store.projects.spec_of(key).and_then(|service| service.extension.cron.as_ref())
-            == Some(cron);
+        store.projects.spec_of(key).and_then(|service| service.x_fizz.cron.as_ref()) == Some(cron);
     let unchanged =
         enabled.and_then(|service| service.scheduled_after).filter(|_| is_same_schedule);
     Some(unchanged.unwrap_or_else(|| ScheduledTime::from_time(store.cluster.cluster_time(now))))

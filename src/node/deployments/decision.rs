@@ -76,7 +76,7 @@ pub(super) fn next_rollout(
         reconcile::begin_rollout(current, template, has_canary && !is_job, is_ready);
     // A job has no previous template to roll back to. The runs of a service with a cron schedule keep the template that
     // they were created from.
-    let is_scheduled = spec.extension.cron.is_some();
+    let is_scheduled = spec.x_fizz.cron.is_some();
     let rollout = if is_scheduled { Rollout::default() } else { rollout };
     (previous.filter(|_| !is_job), rollout)
 }

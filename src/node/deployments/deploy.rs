@@ -63,8 +63,11 @@ pub(in crate::node) fn deploy(
         None => Arc::new(ParsedModel::parse(&request.model)?),
     };
     let ParsedModel { project, definitions, .. } = &*parsed_model;
-    if let Some(external_uses) = &request.external_uses {
-        store.host.advertised_resources.update_external_uses(external_uses, &store.projects);
+    if let Some(taken_ports_and_names) = &request.taken_ports_and_names {
+        store
+            .host
+            .advertised_resources
+            .update_taken_ports_and_names(taken_ports_and_names, &store.projects);
     }
     let name = project.name.clone();
     let current = store.state.deployments().get(&name).cloned();
@@ -234,7 +237,7 @@ fn decide(
     let is_deleted =
         |service: &&Arc<ServiceRecord>| matches!(service.intent, Intent::DeleteService { .. });
     let previous_record = current.filter(|service| !is_deleted(service)).map(AsRef::as_ref);
-    let has_canary = spec.extension.canary.is_some();
+    let has_canary = spec.x_fizz.canary.is_some();
     let (previous, rollout) =
         next_rollout(store, &key, spec, previous_record, &template, has_canary);
     let completed_slots = previous_record

@@ -25,7 +25,7 @@ pub(super) fn route_errors(
 ) -> Vec<FieldError> {
     let services = selected.iter().filter_map(|service| project.services.get(service));
     let mut errors = vec![];
-    for service in services.filter(|service| !service.extension.http.is_empty()) {
+    for service in services.filter(|service| !service.x_fizz.http.is_empty()) {
         if let Err(error) = store.state.supports(HTTP_ROUTES) {
             errors.push(route_error(service, error.to_string()));
         }
@@ -45,13 +45,13 @@ pub fn route_conflicts<'a>(
     deployed: impl Iterator<Item = &'a Arc<ProjectSpec>>,
 ) -> Vec<(&'a HttpRoute, &'a HttpRoute, FieldError)> {
     let mut conflicts = vec![];
-    if service.extension.http.is_empty() {
+    if service.x_fizz.http.is_empty() {
         return conflicts;
     }
     for other in deployed.filter(|other| other.name != project.name) {
         for other_service in other.services.values() {
-            for other_route in &other_service.extension.http {
-                let routes = service.extension.http.iter();
+            for other_route in &other_service.x_fizz.http {
+                let routes = service.x_fizz.http.iter();
                 conflicts.extend(routes.filter(|route| route.conflicts_with(other_route)).map(|route| {
                     let message = format!(
                         "{}/{} has a route for {} already, and only one of the two can get its requests; remove one, \

@@ -18,7 +18,7 @@ use crate::{
         projects::{definition, parsed_project::ParsedProject},
         store::Store,
     },
-    scheduler::{ExternalReservation, Placement, Rejection, UnplacedSlot},
+    scheduler::{Placement, Rejection, TakenPortOrName, UnplacedSlot},
 };
 
 /// Adds the services that no node can run to a plan. It is an error if another container or program uses a port or
@@ -37,7 +37,7 @@ pub(super) fn check_placement(
         // The node's record may be older than the last listing of its resources.
         let taken =
             store.host.advertised_resources.conflicting_ports_and_names(next.rules.values());
-        node.local_resources.retain(|resource| ExternalReservation::parse(resource).is_none());
+        node.local_resources.retain(|resource| TakenPortOrName::parse(resource).is_none());
         node.local_resources.extend(taken);
         node_table.set(store.me, Some(node));
     }
@@ -104,7 +104,7 @@ fn replica_name_conflicts(
         let key = ServiceKey { project: project.clone(), service: service.clone() };
         let slots = (1..=decision.record.replicas).map(Slot);
         let mut names = slots.filter_map(|slot| definition::container_name(&key, slot, spec).ok());
-        let name = names.find(|name| store.host.advertised_resources.is_taken(&ExternalReservation::Name(name.clone())))?;
+        let name = names.find(|name| store.host.advertised_resources.is_taken(&TakenPortOrName::Name(name.clone())))?;
         let message = format!(
             "the name `{name}` is taken by a container that is not Fizz's; remove that, with `docker compose down` \
              if it is of this project, or choose another project name with `-p`"
@@ -165,10 +165,8 @@ fn is_of_project(rejection: &Rejection, project: &ProjectName) -> bool {
 /// The key of a service's definition whose port or name another container or program uses.
 fn conflicting_key(rejection: &Rejection) -> Option<&'static str> {
     match rejection {
-        Rejection::Port { .. } | Rejection::External(ExternalReservation::Port { .. }) => {
-            Some("ports")
-        }
-        Rejection::ContainerName { .. } | Rejection::External(ExternalReservation::Name(_)) => {
+        Rejection::Port { .. } | Rejection::External(TakenPortOrName::Port { .. }) => Some("ports"),
+        Rejection::ContainerName { .. } | Rejection::External(TakenPortOrName::Name(_)) => {
             Some("container_name")
         }
         Rejection::Unschedulable(_)

@@ -80,7 +80,7 @@ pub(in crate::node) fn control_rollout(
 
 /// Whether a service's rollout has updated only its canaries.
 fn has_only_canaries(store: &Store, key: &ServiceKey) -> bool {
-    let canaries = store.projects.spec_of(key).and_then(|service| service.extension.canary);
+    let canaries = store.projects.spec_of(key).and_then(|service| service.x_fizz.canary);
     let (Some(canaries), Some(record)) = (canaries, store.state.services().get(key)) else {
         return false;
     };

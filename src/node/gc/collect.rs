@@ -23,7 +23,7 @@ const ABSENCE_MAX: Millis = Millis::from_secs(30 * 24 * 3_600);
 impl GarbageCollector {
     /// Runs the garbage collection if it is due.
     pub(in crate::node) fn run_gc(&mut self, store: &mut Store, agent: &mut Agent, now: Now) {
-        if !store.cluster.has_synced() || !self.timers.is_due(now.moment) {
+        if !store.cluster.has_synced() || !self.timers.is_due(now.monotonic) {
             return;
         }
         store.cluster.forget_old_keys(&store.state);
@@ -44,7 +44,11 @@ impl GarbageCollector {
     fn rewrite_orphaned_writes(&mut self, store: &mut Store, now: Now) {
         let orphans = store.state.orphaned_changes();
         let ring_position = store.cluster.ring_position().unwrap_or_default();
-        if self.timers.orphaned_writes.has_expired(!orphans.is_empty(), ring_position, now.moment) {
+        if self.timers.orphaned_writes.has_expired(
+            !orphans.is_empty(),
+            ring_position,
+            now.monotonic,
+        ) {
             orphans.into_iter().for_each(|change| store.write(change, now));
         }
     }
@@ -65,7 +69,7 @@ impl GarbageCollector {
         let ownerless =
             store.state.containers().filter(|container| nodes.get(&container.node).is_none());
         let ownerless = ownerless.map(|container| container.id);
-        let expired = self.timers.ownerless_containers.expired(ownerless, now.moment);
+        let expired = self.timers.ownerless_containers.expired(ownerless, now.monotonic);
         if !expired.is_empty() {
             agent.delete_container_records(store, &expired, now);
         }
@@ -80,7 +84,7 @@ impl GarbageCollector {
         let deployments = store.state.deployments();
         let services = store.state.services().iter().map(|(key, _)| key);
         let undeployed = services.filter(|service| deployments.get(&service.project).is_none());
-        let expired = self.timers.undeployed_services.expired(undeployed.cloned(), now.moment);
+        let expired = self.timers.undeployed_services.expired(undeployed.cloned(), now.monotonic);
         if !expired.is_empty() {
             store.delete_service_records(expired, now);
         }
@@ -92,7 +96,8 @@ impl GarbageCollector {
         let is_absent = |id: &NodeId| *id != store.me && !store.cluster.is_alive(*id);
         let absent: Vec<NodeId> = store.state.outdated_members().filter(is_absent).collect();
         let ring_position = store.cluster.ring_position().unwrap_or_default();
-        if !self.timers.absent_members.has_expired(!absent.is_empty(), ring_position, now.moment) {
+        if !self.timers.absent_members.has_expired(!absent.is_empty(), ring_position, now.monotonic)
+        {
             return;
         }
         let cluster_time = store.cluster.cluster_time(now);

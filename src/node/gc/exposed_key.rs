@@ -18,7 +18,7 @@ impl GarbageCollector {
         let (state, epoch) = (&store.state, store.cluster.key_epoch());
         let is_exposed = state.nodes().iter().any(|(id, _)| is_key_exposed_to(state, epoch, *id));
         let ring_position = store.cluster.ring_position().unwrap_or_default();
-        if self.timers.exposed_key.has_expired(is_exposed, ring_position, now.moment) {
+        if self.timers.exposed_key.has_expired(is_exposed, ring_position, now.monotonic) {
             store.outbox.push(Effect::RotateKey);
         }
     }

@@ -5,7 +5,7 @@ mod exposed_key;
 mod rewrap;
 mod timers;
 
-use crate::model::Moment;
+use crate::model::MonotonicTime;
 use timers::GcTimers;
 
 /// The controller that removes what no node needs any more.
@@ -16,7 +16,7 @@ pub(super) struct GarbageCollector {
 
 impl GarbageCollector {
     /// The collector of a node that has just started.
-    pub(super) fn new(now: Moment) -> Self {
+    pub(super) fn new(now: MonotonicTime) -> Self {
         Self { timers: GcTimers::new(now) }
     }
 }

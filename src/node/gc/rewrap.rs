@@ -27,7 +27,7 @@ impl GarbageCollector {
         let has_stale = stale_secrets(store).next().is_some();
         let ring_position = store.cluster.ring_position().unwrap_or_default();
         let is_overdue =
-            self.timers.stale_secrets.has_expired(has_stale, ring_position, now.moment);
+            self.timers.stale_secrets.has_expired(has_stale, ring_position, now.monotonic);
         if !is_overdue && !store.cluster.is_first_in_ring() {
             return;
         }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::{ContainerId, Millis, Moment, ServiceKey};
+use crate::model::{ContainerId, Millis, MonotonicTime, ServiceKey};
 
 /// The time between two runs.
 const INTERVAL: Millis = Millis(1_000);
@@ -18,7 +18,7 @@ const GRACE_PERIOD_STEP: Millis = Millis(2_000);
 /// The timers of a member's garbage collection.
 #[derive(Debug, Default)]
 pub(super) struct GcTimers {
-    last_run: Moment,
+    last_run: MonotonicTime,
     /// For out-of-order writes of nodes that are gone.
     pub(super) orphaned_writes: GracePeriod,
     /// For containers of unknown nodes.
@@ -35,20 +35,20 @@ pub(super) struct GcTimers {
 
 /// The grace period of a condition that may still end by itself. It has the time when the condition was first seen.
 #[derive(Debug, Default)]
-pub(super) struct GracePeriod(Option<Moment>);
+pub(super) struct GracePeriod(Option<MonotonicTime>);
 
 /// A grace period for each record without an owner. It has the times when they were first seen so.
 #[derive(Debug)]
-pub(super) struct GracePeriods<K>(BTreeMap<K, Moment>);
+pub(super) struct GracePeriods<K>(BTreeMap<K, MonotonicTime>);
 
 impl GcTimers {
     /// The timers of a member that has just started.
-    pub(super) fn new(now: Moment) -> Self {
+    pub(super) fn new(now: MonotonicTime) -> Self {
         Self { last_run: now, ..Self::default() }
     }
 
     /// Whether a run is due. If so, it counts as done.
-    pub(super) fn is_due(&mut self, now: Moment) -> bool {
+    pub(super) fn is_due(&mut self, now: MonotonicTime) -> bool {
         let is_due = self.last_run + INTERVAL <= now;
         if is_due {
             self.last_run = now;
@@ -64,7 +64,7 @@ impl GracePeriod {
         &mut self,
         is_condition_met: bool,
         ring_position: usize,
-        now: Moment,
+        now: MonotonicTime,
     ) -> bool {
         let period = Millis(GRACE_PERIOD.0 + GRACE_PERIOD_STEP.0 * ring_position as u64);
         let has_expired = is_condition_met && *self.0.get_or_insert(now) + period <= now;
@@ -83,7 +83,11 @@ impl<K> Default for GracePeriods<K> {
 
 impl<K: Clone + Ord> GracePeriods<K> {
     /// Updates which records have no owner, and returns those whose grace period has expired.
-    pub(super) fn expired(&mut self, ownerless: impl Iterator<Item = K>, now: Moment) -> Vec<K> {
+    pub(super) fn expired(
+        &mut self,
+        ownerless: impl Iterator<Item = K>,
+        now: MonotonicTime,
+    ) -> Vec<K> {
         let with_time = |key: K| {
             let since = self.0.get(&key).copied().unwrap_or(now);
             (key, since)
@@ -101,15 +105,18 @@ mod tests {
     #[test]
     fn a_condition_that_lasts_is_handled_by_one_member_after_the_other() {
         let (mut first, mut second) = (GracePeriod::default(), GracePeriod::default());
-        assert!(!first.has_expired(true, 0, Moment(0)) && !second.has_expired(true, 1, Moment(0)));
         assert!(
-            first.has_expired(true, 0, Moment(10_000))
-                && !second.has_expired(true, 1, Moment(10_000))
+            !first.has_expired(true, 0, MonotonicTime(0))
+                && !second.has_expired(true, 1, MonotonicTime(0))
         );
-        assert!(!second.has_expired(false, 1, Moment(11_000)));
         assert!(
-            !second.has_expired(true, 1, Moment(12_000))
-                && second.has_expired(true, 1, Moment(24_000))
+            first.has_expired(true, 0, MonotonicTime(10_000))
+                && !second.has_expired(true, 1, MonotonicTime(10_000))
+        );
+        assert!(!second.has_expired(false, 1, MonotonicTime(11_000)));
+        assert!(
+            !second.has_expired(true, 1, MonotonicTime(12_000))
+                && second.has_expired(true, 1, MonotonicTime(24_000))
         );
     }
 
@@ -117,7 +124,7 @@ mod tests {
     fn each_record_gets_its_whole_grace_period() {
         let mut periods = GracePeriods::default();
         let mut expired =
-            |keys: &[u8], millis| periods.expired(keys.iter().copied(), Moment(millis));
+            |keys: &[u8], millis| periods.expired(keys.iter().copied(), MonotonicTime(millis));
         assert!(expired(&[1, 3], 0).is_empty() && expired(&[1, 2], 9_000).is_empty());
         assert_eq!(expired(&[1, 2, 3], 10_000), [1]);
         assert_eq!(expired(&[2, 3], 19_000), [2]);

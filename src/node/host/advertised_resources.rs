@@ -10,9 +10,7 @@ use crate::{
     compose::lexical,
     model::NodeId,
     node::projects::Projects,
-    scheduler::{
-        ExternalReservation, NodeDevices, PlacementRules, ResourceClaim, is_image, is_path,
-    },
+    scheduler::{NodeDevices, PlacementRules, ResourceClaim, TakenPortOrName, is_image, is_path},
     state::{ClusterState, NodeRecord},
 };
 
@@ -30,7 +28,7 @@ pub struct NodeInventory {
     /// The mount points of network file systems. Other nodes may have the same files there.
     pub network_mounts: BTreeSet<String>,
     /// The container names and host ports that other programs use. Only those that a service needs are advertised.
-    pub external_uses: BTreeSet<ExternalReservation>,
+    pub taken_ports_and_names: BTreeSet<TakenPortOrName>,
     /// The devices such as GPUs, and Compose's `generic_resources`.
     pub devices: NodeDevices,
 }
@@ -109,15 +107,17 @@ impl AdvertisedResources {
     }
 
     /// Updates the names and ports that other programs use on this machine.
-    pub(in crate::node) fn update_external_uses(
+    pub(in crate::node) fn update_taken_ports_and_names(
         &mut self,
-        external_uses: &BTreeSet<ExternalReservation>,
+        taken_ports_and_names: &BTreeSet<TakenPortOrName>,
         projects: &Projects,
     ) {
-        if let Some(resources) =
-            self.resources.as_mut().filter(|resources| resources.external_uses != *external_uses)
+        if let Some(resources) = self
+            .resources
+            .as_mut()
+            .filter(|resources| resources.taken_ports_and_names != *taken_ports_and_names)
         {
-            resources.external_uses.clone_from(external_uses);
+            resources.taken_ports_and_names.clone_from(taken_ports_and_names);
             self.recompute(projects);
         }
     }
@@ -174,8 +174,11 @@ impl AdvertisedResources {
     }
 
     /// Whether the taken ports and names in the node's record differ from those to advertise.
-    pub(in crate::node) fn has_unadvertised_uses(&self, current: Option<&NodeRecord>) -> bool {
-        let is_taken_entry = |resource: &&String| ExternalReservation::parse(resource).is_some();
+    pub(in crate::node) fn has_unadvertised_ports_or_names(
+        &self,
+        current: Option<&NodeRecord>,
+    ) -> bool {
+        let is_taken_entry = |resource: &&String| TakenPortOrName::parse(resource).is_some();
         let recorded = current.into_iter().flat_map(|node| &node.local_resources);
         self.resources.is_some()
             && !recorded.filter(is_taken_entry).eq(self.advertised.iter().filter(is_taken_entry))
@@ -187,23 +190,25 @@ impl AdvertisedResources {
         rules: impl Iterator<Item = &'a PlacementRules>,
     ) -> BTreeSet<String> {
         let Some(resources) =
-            self.resources.as_ref().filter(|resources| !resources.external_uses.is_empty())
+            self.resources.as_ref().filter(|resources| !resources.taken_ports_and_names.is_empty())
         else {
             return BTreeSet::new();
         };
         let is_exclusive = |claim: &&ResourceClaim| claim.name.is_some() || !claim.ports.is_empty();
         let resource_claims: Vec<&ResourceClaim> =
             rules.map(|rules| &**rules.resource_claim()).filter(is_exclusive).collect();
-        let external_uses = resources.external_uses.iter();
-        external_uses
+        let taken_ports_and_names = resources.taken_ports_and_names.iter();
+        taken_ports_and_names
             .filter(|taken| resource_claims.iter().any(|claim| taken.conflicts_with(claim)))
-            .map(ExternalReservation::to_text)
+            .map(TakenPortOrName::to_text)
             .collect()
     }
 
     /// Whether another program uses this name or port on this machine.
-    pub(in crate::node) fn is_taken(&self, taken: &ExternalReservation) -> bool {
-        self.resources.as_ref().is_some_and(|resources| resources.external_uses.contains(taken))
+    pub(in crate::node) fn is_taken(&self, taken: &TakenPortOrName) -> bool {
+        self.resources
+            .as_ref()
+            .is_some_and(|resources| resources.taken_ports_and_names.contains(taken))
     }
 
     /// Whether a path is on a network file system.

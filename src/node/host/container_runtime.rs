@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use crate::{
-    model::{Millis, Moment},
+    model::{Millis, MonotonicTime},
     scheduler::RuntimeAvailability,
     state::NodeRecord,
 };
@@ -38,7 +38,7 @@ pub(in crate::node) struct ContainerRuntime {
     /// The runtime in this node's record.
     advertised: Option<String>,
     /// Since when the runtime does not answer.
-    down_since: Option<Moment>,
+    down_since: Option<MonotonicTime>,
 }
 
 impl ContainerRuntime {
@@ -70,7 +70,7 @@ impl ContainerRuntime {
 
     /// Notes that the runtime does not answer. Its containers keep running, so their records stay as they are. Returns
     /// whether the status has changed.
-    pub(in crate::node) fn lost(&mut self, reason: &Arc<str>, now: Moment) -> bool {
+    pub(in crate::node) fn lost(&mut self, reason: &Arc<str>, now: MonotonicTime) -> bool {
         if self.down_since.is_none() {
             self.down_since = Some(now);
             self.advertised = None;
@@ -80,7 +80,7 @@ impl ContainerRuntime {
     }
 
     /// When to advertise the runtime as unavailable. `None` if it answers, or is advertised as unavailable already.
-    pub(in crate::node) fn unavailable_at(&self) -> Option<Moment> {
+    pub(in crate::node) fn unavailable_at(&self) -> Option<MonotonicTime> {
         self.down_since.filter(|_| self.advertised.is_none()).map(|since| since + OUTAGE_MAX)
     }
 
@@ -125,9 +125,12 @@ mod tests {
         assert_eq!((runtime.advertised(), runtime.unavailable_at()), (None, None));
         assert!(runtime.containers_listed() && !runtime.containers_listed());
         assert_eq!(runtime.advertised().as_deref(), Some("docker 29"));
-        assert!(runtime.lost(&"gone".into(), Moment(5)));
-        assert!(!runtime.lost(&"gone".into(), Moment(9)));
-        assert_eq!((runtime.advertised(), runtime.unavailable_at()), (None, Some(Moment(60_005))));
+        assert!(runtime.lost(&"gone".into(), MonotonicTime(5)));
+        assert!(!runtime.lost(&"gone".into(), MonotonicTime(9)));
+        assert_eq!(
+            (runtime.advertised(), runtime.unavailable_at()),
+            (None, Some(MonotonicTime(60_005)))
+        );
         runtime.mark_unavailable();
         assert_eq!(
             (runtime.advertised().as_deref(), runtime.unavailable_at()),

@@ -13,7 +13,7 @@ use std::{
 use ipnet::Ipv4Net;
 
 use crate::{
-    model::{ContainerId, Millis, Moment, NodeId, Now, Random},
+    model::{ContainerId, Millis, MonotonicTime, NodeId, Now, Random},
     node::{MeshConfig, Underlay},
     state::{ClusterState, IpAllocation, MeshRecord},
     topology::{self, AddressPlan, Blocks, assign_blocks, mesh_nodes},
@@ -31,7 +31,7 @@ pub(in crate::node) struct AddressAllocator {
     mesh: MeshRecord,
     blocks: Blocks,
     /// The blocks that this node has claimed recently, and when it may use them.
-    pending_claims: BTreeMap<Ipv4Net, Moment>,
+    pending_claims: BTreeMap<Ipv4Net, MonotonicTime>,
     /// Whether a node's record has changed, so that the owners of the blocks must be computed again.
     blocks_stale: bool,
     /// Whether a container may need a new address: it has none, or its address is outside this node's blocks.
@@ -114,7 +114,11 @@ impl AddressAllocator {
 
     /// Whether this node owns no block. If a node's record has changed, the owners of the blocks are computed again
     /// first.
-    pub(in crate::node) fn lacks_block(&mut self, state: &ClusterState, now: Moment) -> bool {
+    pub(in crate::node) fn lacks_block(
+        &mut self,
+        state: &ClusterState,
+        now: MonotonicTime,
+    ) -> bool {
         if std::mem::take(&mut self.blocks_stale) {
             self.blocks = assign_blocks(&self.plan, &mesh_nodes(state));
             self.needs_reassignment = true;
@@ -133,7 +137,7 @@ impl AddressAllocator {
         let Some(block) = self.blocks.choose(&self.plan, self.me, random) else { return false };
         self.mesh.claims.insert(block, now.wall);
         if state.nodes().iter().any(|(id, _)| *id != self.me) {
-            self.pending_claims.insert(block, now.moment + CLAIM_DELAY);
+            self.pending_claims.insert(block, now.monotonic + CLAIM_DELAY);
         }
         true
     }
@@ -172,7 +176,7 @@ impl AddressAllocator {
         container: ContainerId,
         state: &ClusterState,
         random: &mut Random,
-        now: Moment,
+        now: MonotonicTime,
     ) -> Option<Ipv4Addr> {
         let is_usable = |network: &Ipv4Net| {
             self.pending_claims.get(network).is_none_or(|usable_at| *usable_at <= now)
@@ -208,7 +212,7 @@ impl AddressAllocator {
     }
 
     /// When a recently claimed block may be used for containers that need a new address.
-    pub(in crate::node) fn due(&self) -> Option<Moment> {
+    pub(in crate::node) fn due(&self) -> Option<MonotonicTime> {
         self.pending_claims.values().min().copied().filter(|_| self.needs_reassignment)
     }
 }

@@ -2,7 +2,7 @@
 //! containers in the replicated state may still say that they run.
 
 use crate::{
-    model::{Millis, Moment, NodeId, ProjectName},
+    model::{Millis, MonotonicTime, NodeId, ProjectName},
     node::{Now, store::Store},
 };
 
@@ -11,7 +11,7 @@ const CHECK_INTERVAL: Millis = Millis(1_000);
 
 /// Whether a node has reported its containers since its last start or failure, and this node has received the
 /// report.
-pub(super) fn has_synced(store: &Store, id: NodeId, now: Moment) -> bool {
+pub(super) fn has_synced(store: &Store, id: NodeId, now: MonotonicTime) -> bool {
     if id == store.me || !store.cluster.is_joined() {
         return true;
     }
@@ -27,9 +27,9 @@ pub(in crate::node) fn next_container_sync_check(
     store: &Store,
     project: &ProjectName,
     now: Now,
-) -> Option<Moment> {
+) -> Option<MonotonicTime> {
     let mut nodes = store.containers.of_project(project).map(|container| container.node);
     let is_incomplete =
-        nodes.any(|node| store.cluster.is_alive(node) && !has_synced(store, node, now.moment));
-    is_incomplete.then(|| now.moment + CHECK_INTERVAL)
+        nodes.any(|node| store.cluster.is_alive(node) && !has_synced(store, node, now.monotonic));
+    is_incomplete.then(|| now.monotonic + CHECK_INTERVAL)
 }

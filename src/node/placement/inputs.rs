@@ -162,7 +162,7 @@ pub(super) fn placement_inputs(
 /// excluded.
 fn job_slots(store: &Store, key: &ServiceKey, runs: &JobRuns) -> Vec<Slot> {
     let is_scheduled =
-        store.projects.spec_of(key).is_some_and(|service| service.extension.cron.is_some());
+        store.projects.spec_of(key).is_some_and(|service| service.x_fizz.cron.is_some());
     let finished = runs.finished.iter().map(|assignment| assignment.slot);
     let finished = finished.filter(|_| !is_scheduled);
     let slots: BTreeSet<Slot> = runs.pending.iter().copied().chain(finished).collect();
@@ -180,7 +180,7 @@ pub(super) fn slot_holders(
     let containers =
         containers.filter(|container| container.one_off.is_none() && !container.liveness_failed);
     let slot_holder = |container: &Arc<ContainerRecord>| {
-        slot_holder(container, service, has_synced(store, container.node, now.moment))
+        slot_holder(container, service, has_synced(store, container.node, now.monotonic))
     };
     match store.projects.is_singleton(key) {
         true => singleton_holders(&containers.collect::<Vec<_>>(), slot_holder),
@@ -215,7 +215,7 @@ pub(super) fn frozen_replicas<'a>(
         {
             0
         }
-        Stage::Canary => spec.extension.canary?,
+        Stage::Canary => spec.x_fizz.canary?,
         Stage::Progressing | Stage::RollingBack => return None,
     };
     Some(FrozenReplicas { template, unfrozen_count })

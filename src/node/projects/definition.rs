@@ -201,7 +201,7 @@ pub(in crate::node) fn check_scale(spec: &ServiceSpec, replicas: u32) -> Result<
              `replicated`, then `fizz up`"
         ),
         DeployMode::Replicated(_) | DeployMode::ReplicatedJob(_)
-            if 1 < replicas && spec.extension.cron.is_some() =>
+            if 1 < replicas && spec.x_fizz.cron.is_some() =>
         {
             format!(
                 "`{service}` runs once at each tick: scale it to 0 to suspend it, and to 1 to have \

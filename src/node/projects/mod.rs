@@ -22,7 +22,7 @@ use crate::{
         spec::{ContainerSpec, PartitionMode, ProjectSpec, ServiceSpec},
     },
     reconcile,
-    scheduler::{self, ExternalReservation, NodeDevices, PlacementRules, ResourceClaim},
+    scheduler::{self, NodeDevices, PlacementRules, ResourceClaim, TakenPortOrName},
     state::{ClusterState, ContainerRecord},
 };
 use definition_cache::DefinitionCache;
@@ -212,8 +212,8 @@ impl Projects {
         &self,
         resources: &BTreeSet<String>,
     ) -> impl Iterator<Item = &ProjectName> {
-        let external_uses: Vec<ExternalReservation> =
-            resources.iter().filter_map(|resource| ExternalReservation::parse(resource)).collect();
+        let taken_ports_and_names: Vec<TakenPortOrName> =
+            resources.iter().filter_map(|resource| TakenPortOrName::parse(resource)).collect();
         let has_devices = resources.iter().any(|resource| NodeDevices::is_resource(resource));
         let is_affected = move |rules: &PlacementRules| {
             rules
@@ -221,9 +221,9 @@ impl Projects {
                 .chain(rules.image())
                 .any(|affinity| resources.contains(affinity))
                 || (has_devices && !rules.resource_claim().devices.is_empty())
-                || external_uses
+                || taken_ports_and_names
                     .iter()
-                    .any(|external_use| external_use.conflicts_with(rules.resource_claim()))
+                    .any(|taken| taken.conflicts_with(rules.resource_claim()))
         };
         let affected =
             self.parsed.iter().filter(move |(_, parsed)| parsed.rules.values().any(&is_affected));
@@ -246,7 +246,7 @@ impl Projects {
         key: &ServiceKey,
         template_hash: TemplateHash,
     ) -> Option<&ServiceSpec> {
-        Some(self.parsed.get(&key.project)?.specs_of_revision(&key.service, template_hash)?.1)
+        Some(self.parsed.get(&key.project)?.specs_of_template(&key.service, template_hash)?.1)
     }
 
     /// The specs from which a container is made: of its project, of its service, and of the container itself.
@@ -257,7 +257,7 @@ impl Projects {
     ) -> Option<(&Arc<ProjectSpec>, &ServiceSpec, Arc<ContainerSpec>)> {
         let parsed = self.parsed.get(&record.service.project)?;
         let (project, service) =
-            parsed.specs_of_revision(&record.service.service, record.template_hash)?;
+            parsed.specs_of_template(&record.service.service, record.template_hash)?;
         let spec = match &record.one_off {
             Some(one_off) => one_off_spec(state, &record.service, &one_off.definition)?,
             None => Arc::new(service.container.clone()),
@@ -279,7 +279,7 @@ impl Projects {
         {
             return Some(rules.paths().to_vec());
         }
-        let (project, service) = parsed.specs_of_revision(&key.service, template_hash)?;
+        let (project, service) = parsed.specs_of_template(&key.service, template_hash)?;
         Some(scheduler::data_paths(service, project))
     }
 

@@ -171,8 +171,7 @@ impl ParsedProject {
     }
 
     fn find_standby_services(&self) -> BTreeSet<ServiceName> {
-        let volumes =
-            self.spec.volumes.values().filter(|volume| volume.extension.standby.is_some());
+        let volumes = self.spec.volumes.values().filter(|volume| volume.x_fizz.standby.is_some());
         let volumes: BTreeSet<&String> = volumes.map(|volume| &volume.name).collect();
         if volumes.is_empty() {
             return BTreeSet::new();
@@ -235,7 +234,7 @@ impl ParsedProject {
 
     /// The specs from which the containers of a service with this template hash are made: that of the project, and that
     /// of the service. If the hash is neither the current nor the previous one, these are the current specs.
-    pub(super) fn specs_of_revision(
+    pub(super) fn specs_of_template(
         &self,
         service: &ServiceName,
         template_hash: TemplateHash,
@@ -254,7 +253,7 @@ impl ParsedProject {
                 .project
                 .services
                 .get(service)
-                .filter(|spec| !spec.extension.http.is_empty())?;
+                .filter(|spec| !spec.x_fizz.http.is_empty())?;
             let key = ServiceKey { project: self.spec.name.clone(), service: service.clone() };
             Some(((key, *hash), Arc::clone(spec)))
         })

@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::{
     model::{ContainerName, ImageId, Millis, ProjectName, ServiceName, spec::ServiceSpec},
     node::ParsedModel,
-    scheduler::ExternalReservation,
+    scheduler::TakenPortOrName,
     state::{SealedSecret, SecretPath, Stage},
 };
 
@@ -62,7 +62,7 @@ pub struct DeployRequest {
     /// Only plan the change.
     pub dry_run: bool,
     /// The ports and names that other programs of this machine use.
-    pub external_uses: Option<BTreeSet<ExternalReservation>>,
+    pub taken_ports_and_names: Option<BTreeSet<TakenPortOrName>>,
     /// The external volumes of the project whose data is only on this machine.
     pub external_volumes: BTreeSet<String>,
 }

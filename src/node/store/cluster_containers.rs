@@ -8,8 +8,8 @@ use std::{
 
 use crate::{
     model::{
-        ContainerId, ContainerName, Millis, Moment, NodeId, ProjectName, ServiceKey, ServiceName,
-        Slot,
+        ContainerId, ContainerName, Millis, MonotonicTime, NodeId, ProjectName, ServiceKey,
+        ServiceName, Slot,
     },
     node::Placements,
     scheduler::{PlacedContainer, ResourceClaim, Usage},
@@ -35,7 +35,7 @@ pub(in crate::node) struct ClusterContainers {
 struct TrackedContainer {
     record: Arc<ContainerRecord>,
     /// When this node first saw it in its current state.
-    state_since: Moment,
+    state_since: MonotonicTime,
     resource_claim: Arc<ResourceClaim>,
 }
 
@@ -57,7 +57,7 @@ impl ClusterContainers {
         &mut self,
         id: ContainerId,
         record: Option<(&Arc<ContainerRecord>, Arc<ResourceClaim>)>,
-        now: Moment,
+        now: MonotonicTime,
     ) -> Option<Arc<ContainerRecord>> {
         let before = self.tracked.remove(&id);
         let claim_before =
@@ -240,7 +240,7 @@ impl ClusterContainers {
     }
 
     /// The time since this node first saw a container in its current state.
-    pub(in crate::node) fn time_in_state(&self, id: ContainerId, now: Moment) -> Millis {
+    pub(in crate::node) fn time_in_state(&self, id: ContainerId, now: MonotonicTime) -> Millis {
         self.tracked.get(&id).map_or(Millis(0), |tracked| now - tracked.state_since)
     }
 }

@@ -17,7 +17,7 @@ impl Store {
     /// left out.
     pub(in crate::node) fn decode_due_projects(&mut self, now: Now) {
         let is_rate_limited =
-            |name: &ProjectName| self.work_queue.rate_limited_until(name, now.moment).is_some();
+            |name: &ProjectName| self.work_queue.rate_limited_until(name, now.monotonic).is_some();
         let due: Vec<ProjectName> =
             self.projects.dirty().filter(|project| !is_rate_limited(project)).cloned().collect();
         let mut budget = DEFINITIONS_MAX;

@@ -22,7 +22,7 @@ impl Store {
         datagram: &[u8],
         now: Now,
     ) -> bool {
-        let opened = self.cluster.open(from, datagram, now.moment);
+        let opened = self.cluster.open(from, datagram, now.monotonic);
         opened.is_some_and(|(node, packet)| self.handle_gossip(Input::Packet(node, packet), now))
     }
 
@@ -64,9 +64,9 @@ impl Store {
                     needs_reconcile = true;
                     self.continue_as_new_writer();
                 }
-                Output::InSync => self.cluster.note_in_sync(now.moment),
+                Output::InSync => self.cluster.note_in_sync(now.monotonic),
                 Output::CaughtUp(id) => {
-                    if self.cluster.note_caught_up_with(id, now.moment) {
+                    if self.cluster.note_caught_up_with(id, now.monotonic) {
                         needs_reconcile = true;
                         // No project could get new containers until now.
                         self.work_queue.enqueue_all();
@@ -134,7 +134,7 @@ impl Store {
 
     /// Reports a change of another node's container.
     fn remote_container_changed(&mut self, id: ContainerId, now: Now) {
-        let before = self.update_cluster_container(id, now.moment);
+        let before = self.update_cluster_container(id, now.monotonic);
         let before = before.filter(|container| container.node != self.me);
         let record =
             self.state.container(id).filter(|container| container.node != self.me).cloned();

@@ -17,7 +17,7 @@ impl Store {
     }
 
     /// Advertises the data paths of a container that is about to start on this node.
-    pub(in crate::node) fn claim_data_paths(&mut self, container: ContainerId) {
+    pub(in crate::node) fn advertise_data_paths(&mut self, container: ContainerId) {
         let Some(record) = self.state.container(container) else { return };
         let paths = self.projects.data_paths(&record.service, record.template_hash, &self.state);
         paths
@@ -42,7 +42,7 @@ impl Store {
     /// anything is placed.
     pub(in crate::node) fn advertise_taken_ports_and_names(&mut self, now: Now) {
         let record = self.state.nodes().get(&self.me).map(AsRef::as_ref);
-        if self.host.advertised_resources.has_unadvertised_uses(record) {
+        if self.host.advertised_resources.has_unadvertised_ports_or_names(record) {
             self.write_own_record(now);
         }
     }

@@ -32,7 +32,7 @@ use super::{
 };
 use crate::{
     gossip::Input,
-    model::{ContainerId, Moment, NodeId, ProjectName, Random},
+    model::{ContainerId, MonotonicTime, NodeId, ProjectName, Random},
     state::{ClusterState, NodeRecord},
 };
 use change_events::ReportedState;
@@ -85,7 +85,7 @@ impl Store {
         let containers: Vec<ContainerId> =
             store.state.containers().map(|container| container.id).collect();
         for id in containers {
-            store.update_cluster_container(id, Moment::default());
+            store.update_cluster_container(id, MonotonicTime::default());
         }
         store.mark_all_nodes_dirty();
         store
@@ -105,19 +105,19 @@ impl Store {
     }
 
     /// When the next reconcile pass is due. A node reconciles nothing until it has synced its state after a start.
-    pub(super) fn next_reconcile(&self) -> Option<Moment> {
+    pub(super) fn next_reconcile(&self) -> Option<MonotonicTime> {
         // A stale node cache is refreshed at once: if this node's own record was the last write, no other event may
         // come to refresh it.
-        let cache_refresh = self.node_cache.is_due().then_some(Moment(0));
+        let cache_refresh = self.node_cache.is_due().then_some(MonotonicTime(0));
         let due = self.work_queue.next_due().into_iter().chain(cache_refresh).min();
         due.filter(|_| self.cluster.may_write())
     }
 
     /// Passes the writes of this step to the gossip protocol.
-    pub(super) fn announce_writes(&mut self, now: Now) {
+    pub(super) fn gossip_writes(&mut self, now: Now) {
         self.enqueue_projects_waiting_for_resources();
         self.update_members(now);
-        let writes = self.outbox.take_announced();
+        let writes = self.outbox.take_writes_to_gossip();
         if !writes.is_empty() {
             self.handle_gossip(Input::Wrote(writes), now);
         }

@@ -61,12 +61,12 @@ impl Outbox {
     }
 
     /// Queues this node's writes for the other nodes.
-    pub(super) fn announce(&mut self, writes: &[Write]) {
+    pub(super) fn queue_for_gossip(&mut self, writes: &[Write]) {
         self.writes.extend_from_slice(writes);
     }
 
     /// Takes the writes to send to the other nodes.
-    pub(in crate::node) fn take_announced(&mut self) -> Vec<Write> {
+    pub(in crate::node) fn take_writes_to_gossip(&mut self) -> Vec<Write> {
         std::mem::take(&mut self.writes)
     }
 

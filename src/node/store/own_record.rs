@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::Store;
 use crate::{
-    model::Moment,
+    model::MonotonicTime,
     node::{EventSubject, Now},
     scheduler::NodeDevices,
     state::{Change, EncodingVersion, Feature, NodeRecord},
@@ -80,14 +80,14 @@ impl Store {
 
     /// When a subnet of the overlay network that this node has recently reserved may be used for containers that wait
     /// for an address.
-    pub(in crate::node) fn addresses_due(&self) -> Option<Moment> {
+    pub(in crate::node) fn addresses_due(&self) -> Option<MonotonicTime> {
         let may_write = self.cluster.may_write() && !self.state.has_left(self.me);
         self.host.address_allocator.as_ref().filter(|_| may_write)?.due()
     }
 
     /// When the containers fail over to other nodes, if the runtime does not answer before. `None` if there is no
     /// outage, or the timeout has passed already.
-    pub(in crate::node) fn runtime_failover_at(&self) -> Option<Moment> {
+    pub(in crate::node) fn runtime_failover_at(&self) -> Option<MonotonicTime> {
         self.host
             .runtime
             .unavailable_at()

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::Store;
 use crate::{
-    model::{ContainerId, Moment, ProjectName},
+    model::{ContainerId, MonotonicTime, ProjectName},
     scheduler::ResourceClaim,
     state::ContainerRecord,
 };
@@ -17,7 +17,7 @@ impl Store {
     pub(in crate::node) fn update_cluster_container(
         &mut self,
         id: ContainerId,
-        now: Moment,
+        now: MonotonicTime,
     ) -> Option<Arc<ContainerRecord>> {
         let record = self.state.container(id);
         let with_claim =

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::{Moment, ProjectName, ServiceName};
+use crate::model::{MonotonicTime, ProjectName, ServiceName};
 
 /// The projects to reconcile, and the times when they are due.
 #[derive(Debug, Default)]
@@ -14,9 +14,9 @@ pub(in crate::node) struct WorkQueue {
     /// The projects that are due now.
     ready: BTreeSet<ProjectName>,
     /// The projects that are due at a later time, if nothing enqueues them before.
-    scheduled: BTreeMap<ProjectName, Moment>,
+    scheduled: BTreeMap<ProjectName, MonotonicTime>,
     /// The projects whose rate is limited, and when they may be reconciled again.
-    rate_limited: BTreeMap<ProjectName, Moment>,
+    rate_limited: BTreeMap<ProjectName, MonotonicTime>,
     /// The projects of which only some batches were reconciled.
     unfinished: BTreeMap<ProjectName, Pass>,
     /// The first project for which the last step had no time.
@@ -29,7 +29,7 @@ pub(in crate::node) struct Pass {
     /// The last reconciled service.
     pub(in crate::node) last_service: Option<ServiceName>,
     /// When the next pass is due, according to the services reconciled so far.
-    pub(in crate::node) wake: Option<Moment>,
+    pub(in crate::node) wake: Option<MonotonicTime>,
     /// Whether another pass must follow, as the project has changed since this one began.
     pub(in crate::node) is_stale: bool,
 }
@@ -49,7 +49,11 @@ impl WorkQueue {
     }
 
     /// Sets when a project is due if nothing enqueues it before. `None` removes that time.
-    pub(in crate::node) fn schedule_at(&mut self, project: &ProjectName, when: Option<Moment>) {
+    pub(in crate::node) fn schedule_at(
+        &mut self,
+        project: &ProjectName,
+        when: Option<MonotonicTime>,
+    ) {
         match when {
             Some(when) => drop(self.scheduled.insert(project.clone(), when)),
             None => drop(self.scheduled.remove(project)),
@@ -62,12 +66,20 @@ impl WorkQueue {
     }
 
     /// Limits the rate of a project: it is not reconciled before this time, even if it is enqueued.
-    pub(in crate::node) fn rate_limit_until(&mut self, project: &ProjectName, until: Moment) {
+    pub(in crate::node) fn rate_limit_until(
+        &mut self,
+        project: &ProjectName,
+        until: MonotonicTime,
+    ) {
         self.rate_limited.insert(project.clone(), until);
     }
 
     /// The end of a project's rate limit, if it has one now.
-    pub(super) fn rate_limited_until(&self, project: &ProjectName, now: Moment) -> Option<Moment> {
+    pub(super) fn rate_limited_until(
+        &self,
+        project: &ProjectName,
+        now: MonotonicTime,
+    ) -> Option<MonotonicTime> {
         self.rate_limited.get(project).copied().filter(|until| now < *until)
     }
 
@@ -90,9 +102,9 @@ impl WorkQueue {
     }
 
     /// When the next project is due.
-    pub(in crate::node) fn next_due(&self) -> Option<Moment> {
+    pub(in crate::node) fn next_due(&self) -> Option<MonotonicTime> {
         let is_ready = self.all_ready || !self.ready.is_empty() || !self.unfinished.is_empty();
-        let immediately = is_ready.then_some(Moment(0));
+        let immediately = is_ready.then_some(MonotonicTime(0));
         immediately.or_else(|| self.scheduled.values().min().copied())
     }
 
@@ -100,7 +112,7 @@ impl WorkQueue {
     /// all projects. The projects for which the last step had no time come first.
     pub(in crate::node) fn take_due(
         &mut self,
-        now: Moment,
+        now: MonotonicTime,
         all: impl FnOnce() -> BTreeSet<ProjectName>,
     ) -> Vec<ProjectName> {
         let due = self.scheduled.iter().filter(|(_, when)| **when <= now);
@@ -146,30 +158,30 @@ mod tests {
     fn due_and_enqueued_items_are_taken_once() {
         let mut queue = WorkQueue::default();
         queue.enqueue(&name("a"));
-        queue.schedule_at(&name("b"), Some(Moment(5)));
-        queue.schedule_at(&name("c"), Some(Moment(9)));
-        assert_eq!(queue.next_due(), Some(Moment(0)));
+        queue.schedule_at(&name("b"), Some(MonotonicTime(5)));
+        queue.schedule_at(&name("c"), Some(MonotonicTime(9)));
+        assert_eq!(queue.next_due(), Some(MonotonicTime(0)));
         queue.mark_reconciled(&name("a"));
-        assert_eq!(queue.next_due(), Some(Moment(5)));
+        assert_eq!(queue.next_due(), Some(MonotonicTime(5)));
         queue.enqueue(&name("a"));
-        assert_eq!(queue.take_due(Moment(5), all), [name("a"), name("b")]);
-        assert_eq!(queue.take_due(Moment(5), all), []);
+        assert_eq!(queue.take_due(MonotonicTime(5), all), [name("a"), name("b")]);
+        assert_eq!(queue.take_due(MonotonicTime(5), all), []);
         queue.enqueue_all();
-        assert_eq!(queue.take_due(Moment(6), all), [name("a"), name("b"), name("c")]);
-        assert_eq!(queue.next_due(), Some(Moment(9)));
+        assert_eq!(queue.take_due(MonotonicTime(6), all), [name("a"), name("b"), name("c")]);
+        assert_eq!(queue.next_due(), Some(MonotonicTime(9)));
     }
 
     #[test]
     fn an_item_in_backoff_is_taken_only_after_it_however_often_it_is_enqueued() {
         let mut queue = WorkQueue::default();
-        queue.rate_limit_until(&name("a"), Moment(5));
+        queue.rate_limit_until(&name("a"), MonotonicTime(5));
         queue.enqueue(&name("a"));
-        assert_eq!(queue.take_due(Moment(1), all), []);
-        assert_eq!(queue.next_due(), Some(Moment(5)));
+        assert_eq!(queue.take_due(MonotonicTime(1), all), []);
+        assert_eq!(queue.next_due(), Some(MonotonicTime(5)));
         queue.enqueue_all();
-        assert_eq!(queue.take_due(Moment(4), all), [name("b"), name("c")]);
-        assert_eq!(queue.next_due(), Some(Moment(5)));
-        assert_eq!(queue.take_due(Moment(5), all), [name("a")]);
+        assert_eq!(queue.take_due(MonotonicTime(4), all), [name("b"), name("c")]);
+        assert_eq!(queue.next_due(), Some(MonotonicTime(5)));
+        assert_eq!(queue.take_due(MonotonicTime(5), all), [name("a")]);
         assert_eq!(queue.next_due(), None);
     }
 
@@ -177,17 +189,17 @@ mod tests {
     fn a_pass_of_several_steps_continues_at_once_with_the_changes_since() {
         let mut queue = WorkQueue::default();
         queue.enqueue(&name("a"));
-        queue.take_due(Moment(1), all);
+        queue.take_due(MonotonicTime(1), all);
         let pass = queue.start_pass(&name("a"));
         assert_eq!(pass, Pass::default());
         queue.suspend_pass(&name("a"), pass);
-        assert_eq!(queue.next_due(), Some(Moment(0)));
-        assert_eq!(queue.take_due(Moment(1), all), [name("a")]);
+        assert_eq!(queue.next_due(), Some(MonotonicTime(0)));
+        assert_eq!(queue.take_due(MonotonicTime(1), all), [name("a")]);
         let pass = queue.start_pass(&name("a"));
         assert!(!pass.is_stale);
         queue.suspend_pass(&name("a"), pass);
         queue.enqueue(&name("a"));
-        queue.take_due(Moment(1), all);
+        queue.take_due(MonotonicTime(1), all);
         assert!(queue.start_pass(&name("a")).is_stale);
         assert_eq!(queue.next_due(), None);
     }
@@ -196,10 +208,10 @@ mod tests {
     fn skipped_items_come_first_in_the_next_pass() {
         let mut queue = WorkQueue::default();
         queue.enqueue_all();
-        queue.take_due(Moment(1), all);
+        queue.take_due(MonotonicTime(1), all);
         queue.requeue_in_front(name("b"));
         queue.requeue_in_front(name("c"));
         queue.enqueue(&name("a"));
-        assert_eq!(queue.take_due(Moment(1), all), [name("b"), name("c"), name("a")]);
+        assert_eq!(queue.take_due(MonotonicTime(1), all), [name("b"), name("c"), name("a")]);
     }
 }

@@ -78,13 +78,13 @@ impl Store {
     fn finish_write(&mut self, update: StateUpdate, api_events: Vec<ApiEvent>, now: Now) {
         for write in update.writes() {
             if let Change::Container(id, _) = write.change {
-                self.update_cluster_container(id, now.moment);
+                self.update_cluster_container(id, now.monotonic);
             }
         }
         self.outbox.report(self.last_reported.state_updated(&update, &self.state, self.me));
         self.outbox.report(api_events);
         if self.cluster.is_joined() {
-            self.outbox.announce(update.writes());
+            self.outbox.queue_for_gossip(update.writes());
         }
         self.outbox.persist(update);
     }

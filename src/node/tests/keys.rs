@@ -8,7 +8,7 @@ use crate::{
         BroadcastPayload, Epoch, Key, Keyring, KnownSender, Packet, PacketOpener, PacketSealer,
         RingRange,
     },
-    model::{Moment, NodeId, NodeState, WallTime},
+    model::{MonotonicTime, NodeId, NodeState, WallTime},
     node::{ClusterConfig, Effect, Event, Node, NodeInventory, Now},
     secrets::{self, LockKeys, WrappingKeys},
     state::{
@@ -26,7 +26,7 @@ fn record(name: &str, writer: u64, key_epoch: u32) -> NodeRecord {
         address: Some("10.0.0.2:7946".parse().unwrap()),
         writer: WriterId(writer),
         key_epoch,
-        version: EncodingVersion::NEWEST.announced_version("1.0.0"),
+        version: EncodingVersion::NEWEST.advertised_version("1.0.0"),
         ..NodeRecord::without_machine_facts(name.parse().unwrap(), NodeState::Alive, WallTime(0))
     }
 }
@@ -42,7 +42,7 @@ fn keyring(epochs: std::ops::RangeInclusive<u32>) -> Keyring {
 /// The node's replicated state is older than two rotations of the key, and its own keyring is newer than a third one.
 #[test]
 fn a_node_restored_from_a_backup_gets_the_current_key() {
-    let mut now = Now { moment: Moment(1_000), wall: WallTime(1_000_000) };
+    let mut now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
     let mut state = ClusterState::new(WriterId(1));
     for (id, record) in [(ME, record("here", 1, 2)), (OTHER, record("there", 2, 2))] {
         let update = state.write(Change::Node(id, Some(Arc::new(record))), now.wall);
@@ -54,14 +54,14 @@ fn a_node_restored_from_a_backup_gets_the_current_key() {
     let mut opener = PacketOpener::new(OTHER);
     let known_senders = [KnownSender { id: ME, epoch: Epoch(4) }];
     let mut opened = 0;
-    while now.moment < Moment(4_000) {
+    while now.monotonic < MonotonicTime(4_000) {
         for effect in node.handle(Event::Tick, now) {
             if let Effect::Send { datagram, .. } = effect {
                 opened +=
                     usize::from(opener.open(&datagram, &known_senders, &keyring(4..=4)).is_ok());
             }
         }
-        now.moment.0 += 10;
+        now.monotonic.0 += 10;
     }
     assert!(0 < opened, "the other member has only the key with epoch 4");
 }
@@ -69,7 +69,7 @@ fn a_node_restored_from_a_backup_gets_the_current_key() {
 /// A node that was removed from the cluster while a member was off still has the old key, which this member uses, too.
 #[test]
 fn a_member_with_an_old_key_is_notified_of_changes_without_their_content() {
-    let now = Now { moment: Moment(1_000), wall: WallTime(1_000_000) };
+    let now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
     let (new_node, address) = (NodeId(3 << 96), "10.0.0.2:7946".parse().unwrap());
     let mut sender_state = ClusterState::new(WriterId(2));
     let change = Change::Node(new_node, Some(Arc::new(record("stranger", 3, 1))));
@@ -102,7 +102,7 @@ fn a_member_with_an_old_key_is_notified_of_changes_without_their_content() {
 
 #[test]
 fn secrets_get_the_newest_key_and_damaged_ones_stay_as_they_are() {
-    let mut now = Now { moment: Moment(1_000), wall: WallTime(1_000_000) };
+    let mut now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
     let mut state = ClusterState::new(WriterId(1));
     let keys = WrappingKeys { cluster: &keyring(1..=1), locks: &LockKeys::default() };
     let intact = secrets::rewrap(keys, None, sealed("one"));
@@ -121,9 +121,9 @@ fn secrets_get_the_newest_key_and_damaged_ones_stay_as_they_are() {
         ClusterConfig { keys: keyring(1..=2), incarnation: 2, config: Config::lan(), mesh: None };
     let mut node = Node::new(ME, record("here", 1, 2), state, 1).with_cluster(config, now);
     let mut state_after = |seconds: u64| {
-        let end = now.moment.0 + seconds * 1_000;
-        while now.moment.0 < end {
-            now.moment.0 += 10;
+        let end = now.monotonic.0 + seconds * 1_000;
+        while now.monotonic.0 < end {
+            now.monotonic.0 += 10;
             drop(node.handle(Event::Tick, now));
         }
         let secret = |host| SealedSecret::clone(node.state().secrets().get(&path(host)).unwrap());
@@ -137,7 +137,7 @@ fn secrets_get_the_newest_key_and_damaged_ones_stay_as_they_are() {
 #[test]
 fn secrets_keep_their_key_until_another_member_has_the_new_one() {
     let epoch_of_secret = |other_epoch| {
-        let mut now = Now { moment: Moment(1_000), wall: WallTime(1_000_000) };
+        let mut now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
         let mut state = ClusterState::new(WriterId(1));
         let keys = WrappingKeys { cluster: &keyring(1..=1), locks: &LockKeys::default() };
         let path = SecretPath::Registry("a".to_owned());
@@ -158,7 +158,7 @@ fn secrets_keep_their_key_until_another_member_has_the_new_one() {
         };
         let mut node = Node::new(ME, record("here", 1, 2), state, 1).with_cluster(config, now);
         for _ in 0..600 {
-            now.moment.0 += 100;
+            now.monotonic.0 += 100;
             drop(node.handle(Event::Tick, now));
         }
         secrets::epoch_of(node.state().secrets().get(&path).unwrap())
@@ -175,7 +175,7 @@ fn epochs(node: &Node) -> Vec<u32> {
 /// A member that readmits a node, or rewrites an orphaned write, may write exactly the record that the node would write.
 #[test]
 fn old_keys_are_forgotten_after_another_member_wrote_this_nodes_record() {
-    let mut now = Now { moment: Moment(1_000), wall: WallTime(1_000_000) };
+    let mut now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
     let start = |state, now| {
         let keys = keyring(1..=2);
         let config = ClusterConfig { keys, incarnation: 2, config: Config::lan(), mesh: None };
@@ -184,7 +184,7 @@ fn old_keys_are_forgotten_after_another_member_wrote_this_nodes_record() {
     let run = |node: &mut Node, now: &mut Now| {
         drop(node.handle(Event::NodeInventory(NodeInventory::default()), *now));
         for _ in 0..1_000 {
-            now.moment.0 += 10;
+            now.monotonic.0 += 10;
             drop(node.handle(Event::Tick, *now));
         }
     };

@@ -9,8 +9,8 @@ use std::{
 use crate::{
     gossip::{Epoch, Key, Keyring},
     model::{
-        ClusterId, ContainerId, ContainerState, Moment, NodeId, NodeState, PublicKey, RuntimeId,
-        ServiceKey, TemplateHash, WallTime,
+        ClusterId, ContainerId, ContainerState, MonotonicTime, NodeId, NodeState, PublicKey,
+        RuntimeId, ServiceKey, TemplateHash, WallTime,
     },
     node::{ClusterConfig, Event, MeshConfig, Node, Now, Observation},
     state::{
@@ -72,7 +72,7 @@ fn node(now: &mut Now) -> Node {
     };
     let mut node = Node::new(ME, initial_record, state, 1).with_cluster(config, *now);
     for _ in 0..500 {
-        now.moment.0 += 10;
+        now.monotonic.0 += 10;
         node.handle(Event::Tick, *now);
     }
     node
@@ -84,7 +84,7 @@ fn allocated(node: &Node) -> Vec<IpAddr> {
 
 #[test]
 fn a_containers_ipv6_address_is_allocated_only_while_its_programs_answer_there() {
-    let mut now = Now { moment: Moment(1_000), wall: WallTime(1_000_000) };
+    let mut now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
     let mut node = node(&mut now);
     let (v4, v6) = (IpAddr::V4(ADDRESS), IpAddr::V6(plan().v6(ADDRESS)));
     assert_eq!(allocated(&node), [v4]);

@@ -8,16 +8,16 @@ use super::harness::Harness;
 use crate::{
     model::spec::Protocol,
     node::{DeploymentPlan, Event, NodeInventory, Refusal, Request, ServiceVerb},
-    scheduler::{ExternalReservation, HostPort},
+    scheduler::{HostPort, TakenPortOrName},
 };
 
-fn used_name(name: &str) -> ExternalReservation {
-    ExternalReservation::Name(name.parse().unwrap())
+fn used_name(name: &str) -> TakenPortOrName {
+    TakenPortOrName::Name(name.parse().unwrap())
 }
 
-fn used_port(port: u16) -> ExternalReservation {
+fn used_port(port: u16) -> TakenPortOrName {
     let port = HostPort { address: None, port, protocol: Protocol::Tcp };
-    ExternalReservation::Port { port, owner: "container proxy".to_owned() }
+    TakenPortOrName::Port { port, owner: "container proxy".to_owned() }
 }
 
 fn web(options: &Value) -> Value {
@@ -26,16 +26,19 @@ fn web(options: &Value) -> Value {
     json!({"web": web})
 }
 
-fn set_external_uses(harness: &mut Harness, external_uses: &[ExternalReservation]) {
-    let external_uses = external_uses.iter().cloned().collect();
-    harness
-        .deliver(Event::NodeInventory(NodeInventory { external_uses, ..NodeInventory::default() }));
+fn set_external_uses(harness: &mut Harness, taken_ports_and_names: &[TakenPortOrName]) {
+    let taken_ports_and_names = taken_ports_and_names.iter().cloned().collect();
+    harness.deliver(Event::NodeInventory(NodeInventory {
+        taken_ports_and_names,
+        ..NodeInventory::default()
+    }));
 }
 
-fn dry_run(harness: &mut Harness, services: Value, uses: &[ExternalReservation]) -> DeploymentPlan {
+fn dry_run(harness: &mut Harness, services: Value, uses: &[TakenPortOrName]) -> DeploymentPlan {
     let uses = uses.iter().cloned().collect();
-    let plan = harness
-        .deploy(services, |request| (request.dry_run, request.external_uses) = (true, Some(uses)));
+    let plan = harness.deploy(services, |request| {
+        (request.dry_run, request.taken_ports_and_names) = (true, Some(uses))
+    });
     plan.unwrap()
 }
 
@@ -47,7 +50,7 @@ fn published(port: &str) -> Value {
 fn a_plan_reports_conflicts_with_other_programs() {
     let mut harness = Harness::new();
     set_external_uses(&mut harness, &[]);
-    for (options, external_use, error) in [
+    for (options, taken, error) in [
         (
             json!({"container_name": "one"}),
             used_name("one"),
@@ -59,7 +62,7 @@ fn a_plan_reports_conflicts_with_other_programs() {
             "services.web.ports: web-1 has no place: here: host port 80/tcp is taken by container proxy",
         ),
     ] {
-        let plan = dry_run(&mut harness, web(&options), &[external_use]);
+        let plan = dry_run(&mut harness, web(&options), &[taken]);
         let errors: Vec<String> = plan.errors.iter().map(ToString::to_string).collect();
         assert!(errors.len() == 1 && errors[0].starts_with(error), "{errors:?}");
         let plan = dry_run(&mut harness, web(&options), &[used_name("two"), used_port(81)]);

@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 use super::harness::sealed;
 use crate::{
     gossip::{Epoch, Key, Keyring},
-    model::{LockId, Moment, NodeId, NodeState, WallTime},
+    model::{LockId, MonotonicTime, NodeId, NodeState, WallTime},
     node::{
         ClusterConfig, Effect, Event, LockRequest, Node, Now, OpenVault, Refusal, Request,
         RequestId, Response,
@@ -32,7 +32,7 @@ fn record() -> NodeRecord {
         address: Some("10.0.0.2:7946".parse().unwrap()),
         writer: WriterId(1),
         key_epoch: 1,
-        version: EncodingVersion::NEWEST.announced_version("1.0.0"),
+        version: EncodingVersion::NEWEST.advertised_version("1.0.0"),
         ..NodeRecord::without_machine_facts("a".parse().unwrap(), NodeState::Alive, WallTime(0))
     }
 }
@@ -53,7 +53,7 @@ fn lock_request(key: u8, is_locked: bool) -> Request {
 impl Daemon {
     /// A daemon that starts with the state from its disk, and its effects in the first 20 s.
     fn start(state: ClusterState) -> (Self, Vec<Effect>) {
-        let now = Now { moment: Moment(1_000), wall: WallTime(1_000_000) };
+        let now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
         let keys = Keyring::new(Epoch(1), Key::new([1; 32]));
         let config = ClusterConfig { keys, incarnation: 2, config: Config::lan(), mesh: None };
         let node = Node::new(ME, record(), state, 1).with_cluster(config, now);
@@ -74,10 +74,10 @@ impl Daemon {
     }
 
     fn run(&mut self, seconds: u64) -> Vec<Effect> {
-        let end = self.now.moment.0 + seconds * 1_000;
+        let end = self.now.monotonic.0 + seconds * 1_000;
         let mut effects = vec![];
-        while self.now.moment.0 < end {
-            self.now.moment.0 += 100;
+        while self.now.monotonic.0 < end {
+            self.now.monotonic.0 += 100;
             effects.extend(self.node.handle(Event::Tick, self.now));
         }
         effects

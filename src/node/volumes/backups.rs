@@ -141,10 +141,10 @@ impl<'a> ConfiguredBackup<'a> {
     fn of_project(project: &'a ProjectSpec) -> impl Iterator<Item = Self> {
         let volumes = project.volumes.iter().filter_map(move |(key, volume)| {
             let (source, place) = (BackupSource::Volume(volume.name.clone()), vec!["volumes", key]);
-            Some(Self { source, project, spec: volume.extension.backup.as_ref()?, place })
+            Some(Self { source, project, spec: volume.x_fizz.backup.as_ref()?, place })
         });
         let paths = project.services.values().flat_map(move |service| {
-            service.extension.bind_backups.iter().map(move |(path, spec)| Self {
+            service.x_fizz.bind_backups.iter().map(move |(path, spec)| Self {
                 source: BackupSource::Path(lexical::clean(path)),
                 project,
                 spec,

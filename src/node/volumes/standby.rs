@@ -42,7 +42,7 @@ impl VolumeController {
         let is_ready = store.cluster.is_joined()
             && store.host.runtime.is_up()
             && store.projects.dirty().next().is_none();
-        if !is_needed || !is_ready || !self.tasks.take_due_standby_check(now.moment) {
+        if !is_needed || !is_ready || !self.tasks.take_due_standby_check(now.monotonic) {
             return;
         }
         store.refresh_node_cache();
@@ -190,7 +190,8 @@ fn take_over(store: &mut Store, agent: &Agent, volume: &str, record: &VolumeReco
         .iter()
         .map(|name| store.state.volume(name).filter(|other| other.owner == record.owner));
     let Some(records) = records.collect::<Option<Vec<_>>>() else { return };
-    if !agent.has_exclusive_quorum(store, now) || store.cluster.settling_until(now.moment).is_some()
+    if !agent.has_exclusive_quorum(store, now)
+        || store.cluster.settling_until(now.monotonic).is_some()
     {
         return;
     }

@@ -15,7 +15,7 @@ pub(super) const STANDBY: Feature =
 
 /// Errors for the standby copies of a project that could never be made.
 pub(in crate::node) fn standby_errors(store: &Store, project: &ProjectSpec) -> Vec<FieldError> {
-    let volumes = project.volumes.iter().filter(|(_, volume)| volume.extension.standby.is_some());
+    let volumes = project.volumes.iter().filter(|(_, volume)| volume.x_fizz.standby.is_some());
     let errors = volumes.filter_map(|(key, volume)| {
         let is_volume = |kind: &MountKind| matches!(kind, MountKind::Volume { name: Some(name), .. } if name == key);
         let mut users = project.services.values().filter(|service| service.container.mounts.iter().any(|mount| is_volume(&mount.kind)));
@@ -35,7 +35,7 @@ pub(in crate::node) fn standby_errors(store: &Store, project: &ProjectSpec) -> V
 /// A warning for the standby copies of a project in a cluster that is too small for a failover.
 #[must_use]
 pub fn standby_warning(state: &ClusterState, project: &ProjectSpec) -> Option<FieldError> {
-    let (key, _) = project.volumes.iter().find(|(_, volume)| volume.extension.standby.is_some())?;
+    let (key, _) = project.volumes.iter().find(|(_, volume)| volume.x_fizz.standby.is_some())?;
     let consequence = match state.members().count() {
         0 | 1 => "no other node can keep a copy",
         2 => {
@@ -55,7 +55,7 @@ pub(in crate::node) fn standby_specs(
     let projects =
         store.projects.with_singletons().iter().filter_map(|name| store.projects.get(name));
     let volumes = projects.flat_map(|parsed| parsed.spec.volumes.values());
-    volumes.filter_map(|volume| Some((&volume.name, volume.extension.standby?)))
+    volumes.filter_map(|volume| Some((&volume.name, volume.x_fizz.standby?)))
 }
 
 /// The settings for volumes that must be on one node: the most copies and the shortest interval that any of its volumes

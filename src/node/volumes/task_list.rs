@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    model::{Millis, Moment},
+    model::{Millis, MonotonicTime},
     node::VolumeTask,
 };
 
@@ -17,7 +17,7 @@ pub(super) struct VolumeTasks {
     current: Vec<VolumeTask>,
     /// The volumes whose move was requested since the daemon started. Other moves were interrupted.
     moves_started: BTreeSet<String>,
-    next_standby_check: Moment,
+    next_standby_check: MonotonicTime,
 }
 
 impl VolumeTasks {
@@ -32,7 +32,7 @@ impl VolumeTasks {
     }
 
     /// Whether a check of the nodes with standby copies is due. If so, the caller makes it.
-    pub(super) fn take_due_standby_check(&mut self, now: Moment) -> bool {
+    pub(super) fn take_due_standby_check(&mut self, now: MonotonicTime) -> bool {
         let is_due = self.next_standby_check <= now;
         if is_due {
             self.next_standby_check = now + STANDBY_CHECK_INTERVAL;

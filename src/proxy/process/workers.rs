@@ -23,7 +23,7 @@ use tokio::{
 
 use crate::proxy::{
     config::Scheme,
-    server::{Server, Slot, serve_connection},
+    server::{ConnectionPermit, Server, serve_connection},
 };
 
 /// The pause after `accept` has failed, as it does while descriptors or memory are short.
@@ -92,8 +92,8 @@ impl Workers {
             let indices = 0..self.workers.len();
             let index = indices.min_by_key(|index| self.workers[*index].connections()).unwrap_or(0);
             let worker = &self.workers[index];
-            let slot = Slot::new(index, permit, Arc::clone(&worker.load));
-            worker.runtime.spawn(serve_connection(self.server, slot, scheme, stream, peer));
+            let permit = ConnectionPermit::new(index, permit, Arc::clone(&worker.load));
+            worker.runtime.spawn(serve_connection(self.server, permit, scheme, stream, peer));
         }
     }
 }

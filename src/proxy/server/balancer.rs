@@ -18,12 +18,12 @@ const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 
 #[derive(Debug)]
 pub(super) struct Balancer {
-    members: Vec<Member>,
-    turn: AtomicU64,
+    backends: Vec<WeightedBackend>,
+    round_robin_counter: AtomicU64,
 }
 
 #[derive(Debug)]
-pub(super) struct Member {
+pub(super) struct WeightedBackend {
     pub(super) upstream: Arc<Upstream>,
     pub(super) weight: u32,
 }
@@ -39,7 +39,7 @@ enum Tier {
     Tried,
 }
 
-impl Member {
+impl WeightedBackend {
     fn tier(&self, tried: Option<SocketAddr>, now: Instant) -> Tier {
         if tried == Some(self.upstream.endpoint.address) {
             Tier::Tried
@@ -57,7 +57,7 @@ impl Member {
     }
 
     /// The rendezvous score for a client; the lowest wins. Scores are exponentially distributed with the share as their
-    /// rate, so a member wins in proportion to its share. They are integers, so that all nodes agree.
+    /// rate, so a backend wins in proportion to its share. They are integers, so that all nodes agree.
     fn score(&self, client: IpAddr) -> u64 {
         let backend = self.upstream.endpoint.address;
         let hash = hash_address(hash_address(backend.port().into(), backend.ip()), client);
@@ -66,10 +66,10 @@ impl Member {
 }
 
 impl Balancer {
-    /// The round-robin counter `turn` starts at the number of requests that the route has had, so that frequent changes
+    /// The round-robin counter `round_robin_counter` starts at the number of requests that the route has had, so that frequent changes
     /// do not favour the first backend.
-    pub(super) fn new(members: Vec<Member>, turn: u64) -> Self {
-        Self { members, turn: AtomicU64::new(turn) }
+    pub(super) fn new(backends: Vec<WeightedBackend>, round_robin_counter: u64) -> Self {
+        Self { backends, round_robin_counter: AtomicU64::new(round_robin_counter) }
     }
 
     /// Returns `None` only if there is no backend at all.
@@ -79,26 +79,26 @@ impl Balancer {
         tried: Option<SocketAddr>,
         now: Instant,
     ) -> Option<&Arc<Upstream>> {
-        let tier = self.members.iter().map(|member| member.tier(tried, now)).min()?;
-        let candidates = self.members.iter().filter(|member| member.tier(tried, now) <= tier);
+        let tier = self.backends.iter().map(|backend| backend.tier(tried, now)).min()?;
+        let candidates = self.backends.iter().filter(|backend| backend.tier(tried, now) <= tier);
         let selected = match affinity {
-            Some(client) => candidates.min_by_key(|member| member.score(client)),
-            None => self.next_in_turn(candidates),
+            Some(client) => candidates.min_by_key(|backend| backend.score(client)),
+            None => self.next_round_robin(candidates),
         };
         // Another worker may have ejected the candidates meanwhile.
-        selected.or(self.members.first()).map(|member| &member.upstream)
+        selected.or(self.backends.first()).map(|backend| &backend.upstream)
     }
 
-    fn next_in_turn<'a>(
+    fn next_round_robin<'a>(
         &self,
-        mut candidates: impl Iterator<Item = &'a Member> + Clone,
-    ) -> Option<&'a Member> {
-        let total: u64 = candidates.clone().map(Member::share).sum();
-        let fraction = self.turn.fetch_add(1, Relaxed).wrapping_mul(GOLDEN_RATIO);
+        mut candidates: impl Iterator<Item = &'a WeightedBackend> + Clone,
+    ) -> Option<&'a WeightedBackend> {
+        let total: u64 = candidates.clone().map(WeightedBackend::share).sum();
+        let fraction = self.round_robin_counter.fetch_add(1, Relaxed).wrapping_mul(GOLDEN_RATIO);
         let point = (u128::from(fraction) * u128::from(total)) >> 64;
         let mut end = 0;
-        candidates.find(|member| {
-            end += u128::from(member.share());
+        candidates.find(|backend| {
+            end += u128::from(backend.share());
             point < end
         })
     }
@@ -146,13 +146,13 @@ mod tests {
 
     /// The port of each backend is its index.
     fn balancer(weights: &[u32]) -> Balancer {
-        let member = |(port, &weight)| {
+        let backend = |(port, &weight)| {
             let address = (Ipv4Addr::LOCALHOST, port).into();
             let endpoint =
                 Endpoint { address, protocol: BackendProtocol::Http, proxy_protocol: false };
-            Member { upstream: Arc::new(Upstream::new(endpoint, 1)), weight }
+            WeightedBackend { upstream: Arc::new(Upstream::new(endpoint, 1)), weight }
         };
-        Balancer::new((0..).zip(weights).map(member).collect(), 0)
+        Balancer::new((0..).zip(weights).map(backend).collect(), 0)
     }
 
     fn select(balancer: &Balancer, client: Option<u32>) -> usize {
@@ -185,9 +185,9 @@ mod tests {
     fn a_standby_comes_before_an_ejected_backend_and_that_before_the_one_that_was_tried() {
         let (balancer, now) = (balancer(&[1, 0]), Instant::now());
         let [active, standby] =
-            [0, 1].map(|index| balancer.members[index].upstream.endpoint.address);
+            [0, 1].map(|index| balancer.backends[index].upstream.endpoint.address);
         let select = |tried, now| balancer.select(None, tried, now).unwrap().endpoint.address;
-        balancer.members[0].upstream.eject(now);
+        balancer.backends[0].upstream.eject(now);
         assert_eq!(select(None, now), standby);
         assert_eq!(select(Some(standby), now), active);
         assert_eq!(select(None, now + EJECTION_TIME), active);

@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::{
-    downstream::{Activity, Downstream, Slot},
+    downstream::{Activity, ConnectionPermit, Downstream},
     handler::Handler,
     state::Server,
     tls::{ALPN_ACME, ALPN_HTTP2},
@@ -41,7 +41,7 @@ enum Protocol {
 /// Serves a connection on the current worker. Its errors are the client's, and are not reported.
 pub(in crate::proxy) async fn serve_connection(
     server: &'static Server,
-    slot: Slot,
+    permit: ConnectionPermit,
     scheme: Scheme,
     stream: std::net::TcpStream,
     peer: SocketAddr,
@@ -49,7 +49,7 @@ pub(in crate::proxy) async fn serve_connection(
     let Ok(local) = stream.local_addr() else { return };
     let handshake = timeout(HANDSHAKE_TIMEOUT, handshake(server, scheme, stream));
     let Ok(Ok(Some((io, protocol)))) = handshake.await else { return };
-    let downstream = Arc::new(Downstream::new(slot, scheme, peer, local));
+    let downstream = Arc::new(Downstream::new(permit, scheme, peer, local));
     match protocol {
         Protocol::Http1 => serve_http1(server, &downstream, io).await,
         Protocol::Http2 => Box::pin(serve_http2(server, &downstream, io)).await,
@@ -198,8 +198,9 @@ mod tests {
     fn connect(protocol: Protocol) -> (&'static Server, DuplexStream) {
         let server = &*Box::leak(Box::new(Server::new(1).unwrap()));
         let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
-        let (slot, address) = (Slot::new(0, permit, Arc::default()), ([127, 0, 0, 1], 80).into());
-        let downstream = Arc::new(Downstream::new(slot, Scheme::Http, address, address));
+        let (permit, address) =
+            (ConnectionPermit::new(0, permit, Arc::default()), ([127, 0, 0, 1], 80).into());
+        let downstream = Arc::new(Downstream::new(permit, Scheme::Http, address, address));
         let (client, stream) = tokio::io::duplex(4_096);
         spawn(async move {
             match protocol {

@@ -13,13 +13,13 @@ use crate::proxy::{config::Scheme, sync::lock};
 
 /// A guard that counts a connection towards the limit on connections, and towards the load of a worker.
 #[derive(Debug)]
-pub(in crate::proxy) struct Slot {
+pub(in crate::proxy) struct ConnectionPermit {
     worker: usize,
     _load: Arc<()>,
     _permit: OwnedSemaphorePermit,
 }
 
-impl Slot {
+impl ConnectionPermit {
     pub(in crate::proxy) fn new(
         worker: usize,
         permit: OwnedSemaphorePermit,
@@ -37,7 +37,7 @@ pub(super) struct Downstream {
     /// The peer's IP address, formatted once for all requests.
     pub(super) peer_header: HeaderValue,
     activity: Mutex<Activity>,
-    slot: Slot,
+    permit: ConnectionPermit,
 }
 
 /// What the timeouts of a connection depend on.
@@ -51,19 +51,24 @@ pub(super) struct Activity {
 }
 
 impl Downstream {
-    pub(super) fn new(slot: Slot, scheme: Scheme, peer: SocketAddr, local: SocketAddr) -> Self {
+    pub(super) fn new(
+        permit: ConnectionPermit,
+        scheme: Scheme,
+        peer: SocketAddr,
+        local: SocketAddr,
+    ) -> Self {
         // A socket of both families reports IPv4 addresses as IPv6 addresses.
         let [peer, local] = [peer, local]
             .map(|address| SocketAddr::new(address.ip().to_canonical(), address.port()));
         let peer_header =
             HeaderValue::try_from(peer.ip().to_string()).expect("an IP address is printable");
         let activity = Activity { open_requests: 0, last: Instant::now(), had_body: None };
-        Self { scheme, peer, local, peer_header, activity: Mutex::new(activity), slot }
+        Self { scheme, peer, local, peer_header, activity: Mutex::new(activity), permit }
     }
 
     /// The index of the worker that serves the connection.
     pub(super) fn worker(&self) -> usize {
-        self.slot.worker
+        self.permit.worker
     }
 
     pub(super) fn activity(&self) -> Activity {

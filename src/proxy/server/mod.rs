@@ -28,6 +28,6 @@ mod handler;
 mod connection;
 
 pub(super) use connection::serve_connection;
-pub(super) use downstream::Slot;
+pub(super) use downstream::ConnectionPermit;
 pub(super) use state::Server;
 pub use tls::check_certificate;

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use super::{
     auth::Ranges,
-    balancer::{Balancer, Member},
+    balancer::{Balancer, WeightedBackend},
     connect::Endpoint,
     error::Error,
     host::HostMap,
@@ -53,17 +53,17 @@ impl Router {
         let counters = inherit(&mut self.counters, &previous.counters, key, |(name, service)| {
             Counters::new(name.clone(), service.clone())
         });
-        let member = |backend: &config::Backend| {
+        let weighted = |backend: &config::Backend| {
             let (protocol, proxy_protocol) = (route.protocol, route.proxy_protocol);
             let endpoint = Endpoint { address: backend.address, protocol, proxy_protocol };
             let upstream =
                 inherit(&mut self.upstreams, &previous.upstreams, endpoint, |endpoint| {
                     Upstream::new(*endpoint, workers)
                 });
-            Member { upstream, weight: backend.weight }
+            WeightedBackend { upstream, weight: backend.weight }
         };
         let balancer =
-            Balancer::new(route.backends.iter().map(member).collect(), counters.requests());
+            Balancer::new(route.backends.iter().map(weighted).collect(), counters.requests());
         Route::new(route, balancer, counters)
     }
 

@@ -324,7 +324,7 @@ async fn joined_namespaces(
     request: &CreateContainer,
 ) -> Result<JoinedNamespaces, RuntimeError> {
     let service_container = |name: &crate::model::ServiceName| {
-        let service_container_id = request.peers.get(name).map(|id| id.0.to_string());
+        let service_container_id = request.service_containers.get(name).map(|id| id.0.to_string());
         service_container_id.ok_or_else(|| RuntimeError::NotFound {
             kind: "container of service",
             name: name.to_string(),
@@ -506,7 +506,7 @@ async fn volumes_from(
             container_id(connection, name).await?
         } else {
             let service_container_id =
-                request.peers.iter().find(|(service, _)| service.as_str() == name);
+                request.service_containers.iter().find(|(service, _)| service.as_str() == name);
             let missing =
                 || RuntimeError::NotFound { kind: "container of service", name: name.to_owned() };
             service_container_id.map(|(_, id)| id.0.to_string()).ok_or_else(missing)?

@@ -91,7 +91,7 @@ impl Containerd {
 /// Runs one of the programs that Fizz starts for a container (the log writer, or the one that copies files), if the
 /// arguments begin with its hidden argument. `None` if they do not.
 #[must_use]
-pub fn helper(arguments: &[String]) -> Option<ExitCode> {
+pub fn run_container_subprogram(arguments: &[String]) -> Option<ExitCode> {
     let (program, rest) = arguments.split_first()?;
     match program.as_str() {
         log::WRITE_LOG_ARGUMENT => Some(log::write_log(rest)),

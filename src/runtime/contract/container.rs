@@ -66,7 +66,7 @@ pub struct CreateContainer {
     /// Files of the node to mount read-only: configs and secrets.
     pub files: Vec<MountedFile>,
     /// The containers that `service:NAME` refers to in `network_mode`, `ipc`, `pid` and `volumes_from`.
-    pub peers: BTreeMap<ServiceName, RuntimeId>,
+    pub service_containers: BTreeMap<ServiceName, RuntimeId>,
     /// The names of the running containers of each service in `links`.
     pub links: BTreeMap<ServiceName, Vec<String>>,
 }

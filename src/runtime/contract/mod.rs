@@ -9,7 +9,7 @@ mod image;
 pub mod labels;
 mod sandbox;
 mod session;
-pub mod transfer;
+pub mod loopback_registry;
 
 pub(super) use container::container_from_labels;
 pub use container::{

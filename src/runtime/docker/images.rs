@@ -26,7 +26,9 @@ use crate::{
         ImageId, Millis,
         spec::{HealthSpec, HealthTest},
     },
-    runtime::{Credentials, ImageInfo, Progress, RuntimeError, progress::Reporter, transfer},
+    runtime::{
+        Credentials, ImageInfo, Progress, RuntimeError, loopback_registry, progress::Reporter,
+    },
 };
 
 /// The timeout for the removal of an image, which may delete gigabytes.
@@ -117,7 +119,7 @@ pub(super) async fn push(
 /// Whether a pull or push needs libpod, Podman's own API: one with the daemon's own registry on loopback does, as that
 /// has no TLS.
 fn needs_libpod(engine: &Engine, image: &str) -> bool {
-    engine.flavour == Flavour::Podman && transfer::is_reference(image)
+    engine.flavour == Flavour::Podman && loopback_registry::is_reference(image)
 }
 
 /// The id of an image after a pull or a push, or why that failed.

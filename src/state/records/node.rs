@@ -35,7 +35,7 @@ pub struct NodeRecord {
     /// departure.
     pub key_epoch: u32,
     /// The version of Fizz that it runs, with the newest version of the state's encoding that it reads: see
-    /// [`EncodingVersion::announced_version`](crate::state::EncodingVersion::announced_version).
+    /// [`EncodingVersion::advertised_version`](crate::state::EncodingVersion::advertised_version).
     pub version: String,
     /// The labels from its configuration.
     pub labels: BTreeMap<String, String>,

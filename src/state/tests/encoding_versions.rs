@@ -33,8 +33,8 @@ fn write(state: &mut ClusterState, change: Change) {
 
 #[test]
 fn a_node_announces_its_newest_encoding_version_unless_that_is_the_first() {
-    assert_eq!(EncodingVersion::FIRST.announced_version("0.1.0"), "0.1.0");
-    assert_eq!(SECOND.announced_version("0.2.0"), "0.2.0+form.2");
+    assert_eq!(EncodingVersion::FIRST.advertised_version("0.1.0"), "0.1.0");
+    assert_eq!(SECOND.advertised_version("0.2.0"), "0.2.0+form.2");
     for (announced, release, encoding_version) in [
         ("0.1.0", "0.1.0", EncodingVersion::FIRST),
         ("0.2.0+form.2", "0.2.0", SECOND),
@@ -44,7 +44,7 @@ fn a_node_announces_its_newest_encoding_version_unless_that_is_the_first() {
         ("", "", EncodingVersion::FIRST),
     ] {
         assert_eq!(
-            EncodingVersion::parse_announced(announced),
+            EncodingVersion::parse_advertised(announced),
             (release, encoding_version),
             "{announced}"
         );

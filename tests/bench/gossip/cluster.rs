@@ -13,7 +13,9 @@ use std::{
 
 use fizz::{
     gossip::{Epoch, Key, Keyring},
-    model::{Moment, NodeId, NodeState, ObservedContainer, PublicKey, Random, RuntimeId, WallTime},
+    model::{
+        MonotonicTime, NodeId, NodeState, ObservedContainer, PublicKey, Random, RuntimeId, WallTime,
+    },
     node::{
         AdmitRequest, ClusterConfig, Effect, Event, EventSubject, MeshConfig, Node, Now, Request,
         RequestId,
@@ -356,7 +358,7 @@ impl Cluster {
 
     pub(crate) fn now(&self) -> Now {
         let millis = self.network.now / 1_000;
-        Now { moment: Moment(millis), wall: WallTime(WALL_CLOCK_START + millis) }
+        Now { monotonic: MonotonicTime(millis), wall: WallTime(WALL_CLOCK_START + millis) }
     }
 
     pub(crate) fn index_of(&self, id: NodeId) -> usize {

@@ -84,7 +84,7 @@ impl Fixture {
             network_namespace: None,
             volumes: BTreeMap::new(),
             files: Vec::new(),
-            peers: BTreeMap::new(),
+            service_containers: BTreeMap::new(),
             links: BTreeMap::new(),
         }
     }

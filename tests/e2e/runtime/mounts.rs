@@ -310,7 +310,7 @@ async fn volumes_are_taken_from_other_containers() {
     ] {
         let id = fixture
             .run_with(|request| {
-                request.peers = [("db".parse().unwrap(), db_id.clone())].into();
+                request.service_containers = [("db".parse().unwrap(), db_id.clone())].into();
                 request.spec.volumes_from = vec![from.clone()];
             })
             .await;

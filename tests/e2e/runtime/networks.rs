@@ -252,7 +252,7 @@ async fn network_modes_are_applied() {
     for mode in [NetworkMode::Service("db".parse().unwrap()), NetworkMode::Container(name)] {
         let id = fixture
             .run_with(|request| {
-                request.peers = [("db".parse().unwrap(), db.clone())].into();
+                request.service_containers = [("db".parse().unwrap(), db.clone())].into();
                 request.spec.network = mode;
             })
             .await;

@@ -117,7 +117,7 @@ async fn namespaces_are_shared_as_configured() {
     let first_id = fixture.run(&first).await;
     let id = fixture
         .run_with(|request| {
-            request.peers = [("db".parse().unwrap(), first_id.clone())].into();
+            request.service_containers = [("db".parse().unwrap(), first_id.clone())].into();
             request.spec.security.ipc = Some(NamespaceMode::Service("db".parse().unwrap()));
             request.spec.security.pid = Some(NamespaceMode::Container(first.name.to_string()));
         })

@@ -248,7 +248,7 @@ pub(in crate::compose) fn check_project(
     services: &BTreeMap<ServiceName, Arc<ServiceSpec>>,
 ) {
     let section = root.key("services");
-    let count: usize = services.values().map(|spec| spec.extension.http.len()).sum();
+    let count: usize = services.values().map(|spec| spec.x_fizz.http.len()).sum();
     if ROUTES_MAX < count {
         section.error(format!(
             "has {count} HTTP routes, and a project may have {ROUTES_MAX}; use wildcards, or split the project"
@@ -260,7 +260,7 @@ pub(in crate::compose) fn check_project(
         let service = section.key(name.as_str());
         let fizz_settings = service.key("x-fizz");
         let list = fizz_settings.key("http");
-        let (routes, items) = (&spec.extension.http, one_or_many(&list));
+        let (routes, items) = (&spec.x_fizz.http, one_or_many(&list));
         for (index, route) in routes.iter().enumerate() {
             let earlier = by_requests.entry((&route.host, &route.path)).or_default();
             let Some((owner, other)) =

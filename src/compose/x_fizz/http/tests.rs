@@ -27,7 +27,7 @@ fn file(keys: &str, http: &str) -> String {
 }
 
 fn web_routes(project: Option<ProjectSpec>) -> Vec<HttpRoute> {
-    project.unwrap().services[&"web".parse::<ServiceName>().unwrap()].extension.http.clone()
+    project.unwrap().services[&"web".parse::<ServiceName>().unwrap()].x_fizz.http.clone()
 }
 
 fn decoded(http: &str) -> Vec<HttpRoute> {

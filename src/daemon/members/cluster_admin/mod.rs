@@ -27,7 +27,7 @@ use crate::{
         identity::Identity,
         shared_vault::SharedVault,
         store::{Credentials, Store, StoreError},
-        stream::{self, Credential, Prelude, Purpose, Refusal as StreamRefusal, SecureStream},
+        stream::{self, Credential, Preamble, Purpose, Refusal as StreamRefusal, SecureStream},
         tasks::{self, Tasks},
     },
     gossip::{ClusterHash, Epoch, Key, Keyring},
@@ -150,16 +150,16 @@ impl ClusterAdmin {
         self.state().is_admitted(node)
     }
 
-    /// The pre-shared key for a stream that another node opens, chosen by the stream's unencrypted header (`prelude`).
+    /// The pre-shared key for a stream that another node opens, chosen by the stream's unencrypted header (`preamble`).
     /// A node that is no member yet must know a secret of the newest epoch.
-    pub(super) fn psk(&self, prelude: &Prelude) -> Result<Key, StreamRefusal> {
+    pub(super) fn psk(&self, preamble: &Preamble) -> Result<Key, StreamRefusal> {
         let keys = self.keys();
-        let is_stale = match prelude.credential {
+        let is_stale = match preamble.credential {
             Credential::Token(fields) => fields.epoch != keys.newest(),
             Credential::Secret { epoch, .. } => epoch != keys.newest(),
             Credential::Member { .. } => false,
         };
-        let key = prelude.credential.psk(self.cluster_hash(), &keys)?;
+        let key = preamble.credential.psk(self.cluster_hash(), &keys)?;
         if is_stale { Err(StreamRefusal::UnknownEpoch) } else { Ok(key) }
     }
 
@@ -279,8 +279,8 @@ impl ClusterAdmin {
         let address = address.ok_or("nobody knows where it is")?.to_string();
         let (epoch, psk) = self.stream_key(node).ok_or("this node has no keys")?;
         let credential = Credential::Member { cluster: self.cluster_hash(), epoch };
-        let prelude = Prelude { purpose, credential };
-        let result = stream::connect(&address, prelude, &psk, &self.identity, Some(node)).await;
+        let preamble = Preamble { purpose, credential };
+        let result = stream::connect(&address, preamble, &psk, &self.identity, Some(node)).await;
         result.map(|(stream, _)| stream).map_err(|error| error.to_string())
     }
 

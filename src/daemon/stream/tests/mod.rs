@@ -20,34 +20,34 @@ use super::{
 };
 use crate::{gossip::TokenFields, model::Random};
 use peers::{
-    Direction, Proxy, Server, TEST_TIMEOUT, alice, announced_version, bob, cluster_secret,
-    connect_manually, connected_pair, dial_problem, exchange_through, member_key, member_prelude,
+    Direction, Proxy, Server, TEST_TIMEOUT, advertised_version, alice, bob, cluster_secret,
+    connect_manually, connected_pair, dial_problem, exchange_through, member_key, member_preamble,
     random_bytes, read_all, read_to_close, receive_in_chunks, send_in_chunks, send_raw, token,
 };
 
 #[tokio::test]
 async fn every_credential_authenticates_both_sides() {
     let (token, cluster_secret) = (token(), cluster_secret());
-    let joining = |credential| Prelude { purpose: Purpose::Join, credential };
+    let joining = |credential| Preamble { purpose: Purpose::Join, credential };
     let (cluster, epoch) = (cluster_secret.cluster_hash(), cluster_secret.epoch);
     let all = [
         (joining(Credential::Token(*token.fields())), token.psk()),
         (joining(Credential::Secret { cluster, epoch }), cluster_secret.psk()),
-        (member_prelude(), member_key()),
+        (member_preamble(), member_key()),
     ];
-    for (prelude, psk) in all {
+    for (preamble, psk) in all {
         let server = Server::start().await;
-        let opened = server.connect_with(prelude, psk, Some(bob().id()));
+        let opened = server.connect_with(preamble, psk, Some(bob().id()));
         let (dialled, accepted) = tokio::join!(opened, server.accept());
-        let ((_, responder), (_, initiator, accepted_prelude)) =
+        let ((_, responder), (_, initiator, accepted_preamble)) =
             (dialled.unwrap(), accepted.unwrap());
         assert_eq!(
-            (responder.id, initiator.id, accepted_prelude),
-            (bob().id(), alice().id(), prelude)
+            (responder.id, initiator.id, accepted_preamble),
+            (bob().id(), alice().id(), preamble)
         );
         assert_eq!(
             (responder.version, initiator.version),
-            (announced_version(), announced_version())
+            (advertised_version(), advertised_version())
         );
     }
 }
@@ -58,7 +58,7 @@ async fn a_handshake_moves_between_threads_and_holds_little() {
         size_of_val(future)
     }
     let (server, identity, key) = (Server::start().await, alice(), member_key());
-    let connecting = connect(&server.address, member_prelude(), &key, &identity, None);
+    let connecting = connect(&server.address, member_preamble(), &key, &identity, None);
     let tcp = TcpStream::connect(&server.address).await.unwrap();
     let replies = accept(tcp, &identity, |_| Err(Refusal::Busy));
     for bytes in [bytes_of(&connecting), bytes_of(&replies)] {
@@ -189,7 +189,7 @@ async fn a_broken_stream_stays_broken() {
 #[tokio::test]
 async fn a_client_without_the_secret_gets_no_byte() {
     let server = Server::start().await;
-    let prologue = member_prelude().encode();
+    let prologue = member_preamble().encode();
     let mut noise = start_handshake(Side::Initiator, &prologue, &Key::new([9; 32])).unwrap();
     let first: [u8; FIRST_MESSAGE_BYTES] = write_handshake_message(&mut noise).unwrap();
     let first_bytes = [&prologue[..], &first].concat();
@@ -198,7 +198,7 @@ async fn a_client_without_the_secret_gets_no_byte() {
     assert_eq!(answer, b"", "the client has another key");
 
     let (dialled, _) = tokio::join!(
-        server.connect_with(member_prelude(), Key::new([9; 32]), None),
+        server.connect_with(member_preamble(), Key::new([9; 32]), None),
         server.accept(),
     );
     let message = dial_problem(dialled);
@@ -209,9 +209,9 @@ async fn a_client_without_the_secret_gets_no_byte() {
 #[tokio::test]
 async fn a_token_with_a_changed_field_opens_nothing() {
     let fields = TokenFields { expires: u64::MAX, ..*token().fields() };
-    let prelude = Prelude { purpose: Purpose::Join, credential: Credential::Token(fields) };
+    let preamble = Preamble { purpose: Purpose::Join, credential: Credential::Token(fields) };
     let server = Server::start().await;
-    let opened = server.connect_with(prelude, token().psk(), None);
+    let opened = server.connect_with(preamble, token().psk(), None);
     let (dialled, accepted) = tokio::join!(opened, server.accept());
     assert!(matches!(accepted, Err(AcceptError::Forged)));
     assert!(matches!(dial_problem(dialled), DialProblem::WrongSecret));
@@ -242,7 +242,7 @@ async fn a_replayed_handshake_fails() {
 #[tokio::test]
 async fn a_peer_that_proves_to_be_another_node_is_refused() {
     let server = Server::start().await;
-    let opened = server.connect_with(member_prelude(), member_key(), Some(alice().id()));
+    let opened = server.connect_with(member_preamble(), member_key(), Some(alice().id()));
     let (dialled, _) = tokio::join!(opened, server.accept());
     let message = dial_problem(dialled).to_string();
     let expected = format!("the node there is {} and not {}", bob().id(), alice().id());
@@ -311,13 +311,13 @@ async fn every_refusal_reaches_the_client_with_a_hint() {
 
 #[tokio::test]
 async fn a_client_of_another_version_is_refused_as_such() {
-    let prelude = member_prelude().encode();
+    let preamble = member_preamble().encode();
     for (at, byte) in [(4, 2), (5, 99), (6, 99)] {
-        let mut other = [&prelude[..], &[7; 500]].concat();
+        let mut other = [&preamble[..], &[7; 500]].concat();
         other[at] = byte;
         let server = Server::start().await;
         let (answer, accepted) = tokio::join!(send_raw(&server.address, &other), server.accept());
-        assert!(matches!(accepted, Err(AcceptError::Prelude(_))));
+        assert!(matches!(accepted, Err(AcceptError::Preamble(_))));
         assert_eq!(answer, [Refusal::OtherVersion.code()]);
     }
 }
@@ -329,14 +329,14 @@ async fn arbitrary_data_gets_no_answer() {
     for case in 0..100 {
         let length = random.below(200);
         let mut garbage = random_bytes(case, length);
-        // Some of the data begin like a valid prelude.
-        let valid_prelude = member_prelude().encode();
+        // Some of the data begin like a valid preamble.
+        let valid_preamble = member_preamble().encode();
         let valid_bytes =
-            random.below(2 * valid_prelude.len()).min(valid_prelude.len()).min(length);
-        garbage[..valid_bytes].copy_from_slice(&valid_prelude[..valid_bytes]);
+            random.below(2 * valid_preamble.len()).min(valid_preamble.len()).min(length);
+        garbage[..valid_bytes].copy_from_slice(&valid_preamble[..valid_bytes]);
         let (answer, accepted) = tokio::join!(send_raw(&server.address, &garbage), server.accept());
         let error = accepted.unwrap_err();
-        let gets_answer = matches!(&error, AcceptError::Prelude(error) if *error != PreludeError::NotFizz)
+        let gets_answer = matches!(&error, AcceptError::Preamble(error) if *error != PreambleError::NotFizz)
             || matches!(error, AcceptError::Refused(_));
         assert_eq!(answer.len(), usize::from(gets_answer), "case {case}: {error}");
     }
@@ -348,7 +348,7 @@ async fn a_slow_handshake_is_dropped_at_the_deadline() {
     let time_limit = Duration::from_millis(100);
     let slow = async {
         let mut tcp = TcpStream::connect(&server.address).await.unwrap();
-        for byte in member_prelude().encode().into_iter().cycle() {
+        for byte in member_preamble().encode().into_iter().cycle() {
             tokio::time::sleep(Duration::from_millis(20)).await;
             if tcp.write_all(&[byte]).await.is_err() {
                 break;
@@ -367,7 +367,7 @@ async fn a_silent_server_fails_at_the_deadline() {
     let time_limit = Duration::from_millis(100);
     let key = member_key();
     let dialled =
-        connect_within(time_limit, &server.address, member_prelude(), &key, &alice(), None).await;
+        connect_within(time_limit, &server.address, member_preamble(), &key, &alice(), None).await;
     assert!(matches!(dial_problem(dialled), DialProblem::HandshakeTimeout));
 }
 
@@ -403,7 +403,7 @@ async fn a_refused_connection_is_reported_as_such() {
     drop(server.listener);
     let message = |address: String| async move {
         let key = member_key();
-        connect(&address, member_prelude(), &key, &alice(), None).await.unwrap_err().to_string()
+        connect(&address, member_preamble(), &key, &alice(), None).await.unwrap_err().to_string()
     };
     let closed = message(server.address).await;
     assert!(closed.contains("nothing listens there: check address and port"), "{closed}");

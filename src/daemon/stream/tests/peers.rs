@@ -22,7 +22,7 @@ use crate::{
     model::{ClusterId, Random, TokenId},
 };
 
-pub(super) type Accepted = Result<(SecureStream, Peer, Prelude), AcceptError>;
+pub(super) type Accepted = Result<(SecureStream, Peer, Preamble), AcceptError>;
 
 pub(super) type Dialled = Result<(SecureStream, Peer), DialError>;
 
@@ -55,22 +55,23 @@ impl Server {
     }
 
     pub(super) async fn accept_within(&self, time_limit: Duration) -> Accepted {
-        let lookup =
-            |prelude: &Prelude| prelude.credential.psk(cluster_secret().cluster_hash(), &keyring());
+        let lookup = |preamble: &Preamble| {
+            preamble.credential.psk(cluster_secret().cluster_hash(), &keyring())
+        };
         accept_within(time_limit, self.tcp().await, &bob(), lookup).await
     }
 
     pub(super) async fn connect(&self) -> Dialled {
-        self.connect_with(member_prelude(), member_key(), None).await
+        self.connect_with(member_preamble(), member_key(), None).await
     }
 
     pub(super) async fn connect_with(
         &self,
-        prelude: Prelude,
+        preamble: Preamble,
         psk: Key,
         expected: Option<NodeId>,
     ) -> Dialled {
-        connect_within(TEST_TIMEOUT, &self.address, prelude, &psk, &alice(), expected).await
+        connect_within(TEST_TIMEOUT, &self.address, preamble, &psk, &alice(), expected).await
     }
 }
 
@@ -183,7 +184,7 @@ pub(super) async fn connect_manually(
     proof: impl FnOnce(&[u8]) -> Vec<u8>,
 ) -> (TcpStream, snow::TransportState) {
     let mut tcp = TcpStream::connect(address).await.unwrap();
-    let prologue = member_prelude().encode();
+    let prologue = member_preamble().encode();
     let mut noise = start_handshake(Side::Initiator, &prologue, &member_key()).unwrap();
     let first: [u8; FIRST_MESSAGE_BYTES] = write_handshake_message(&mut noise).unwrap();
     tcp.write_all(&[&prologue[..], &first].concat()).await.unwrap();
@@ -263,8 +264,8 @@ pub(super) fn dial_problem(dialled: Dialled) -> DialProblem {
     dialled.unwrap_err().why
 }
 
-pub(super) fn announced_version() -> String {
-    host_info::announced_version()
+pub(super) fn advertised_version() -> String {
+    host_info::advertised_version()
 }
 
 pub(super) fn alice() -> Identity {
@@ -289,9 +290,9 @@ pub(super) fn token() -> Token {
     Token::mint(&keyring(), TokenFields { cluster, id, epoch, expires, uses, role }).unwrap()
 }
 
-pub(super) fn member_prelude() -> Prelude {
+pub(super) fn member_preamble() -> Preamble {
     let (cluster, epoch) = (cluster_secret().cluster_hash(), cluster_secret().epoch);
-    Prelude { purpose: Purpose::Sync, credential: Credential::Member { cluster, epoch } }
+    Preamble { purpose: Purpose::Sync, credential: Credential::Member { cluster, epoch } }
 }
 
 pub(super) fn member_key() -> Key {

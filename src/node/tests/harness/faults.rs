@@ -17,19 +17,19 @@ use crate::{
 impl Harness {
     /// Advances the time, and lets the node handle everything that becomes due.
     pub(crate) fn advance(&mut self, millis: u64) {
-        let end = self.now.moment + Millis(millis);
+        let end = self.now.monotonic + Millis(millis);
         let mut ticks = 0;
         while let Some(due) = self.node.next_wake().filter(|due| *due <= end) {
             ticks += 1;
             assert!(ticks <= millis + 1_000, "the node is never idle");
-            let due = due.max(self.now.moment);
-            self.now.wall.0 += (due - self.now.moment).0;
-            self.now.moment = due;
+            let due = due.max(self.now.monotonic);
+            self.now.wall.0 += (due - self.now.monotonic).0;
+            self.now.monotonic = due;
             self.events.push_back(Event::Tick);
             self.handle_events();
         }
-        self.now.wall.0 += (end - self.now.moment).0;
-        self.now.moment = end;
+        self.now.wall.0 += (end - self.now.monotonic).0;
+        self.now.monotonic = end;
     }
 
     /// Sets whether the health checks of a service pass.

@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 
 use crate::{
     model::{
-        ContainerId, ImageId, Moment, NodeId, NodeState, ObservedContainer, ProjectName, RuntimeId,
-        RuntimeState, WallTime, spec::FileMount,
+        ContainerId, ImageId, MonotonicTime, NodeId, NodeState, ObservedContainer, ProjectName,
+        RuntimeId, RuntimeState, WallTime, spec::FileMount,
     },
     node::{
         Effect, Event, Failure, Launch, Node, Now, Observation, ProbeResult, Refusal, Response,
@@ -76,7 +76,7 @@ pub(super) struct Harness {
 fn initial_record() -> NodeRecord {
     NodeRecord {
         writer: WriterId(1),
-        version: EncodingVersion::NEWEST.announced_version("0"),
+        version: EncodingVersion::NEWEST.advertised_version("0"),
         cpus: 1,
         memory_bytes: 1,
         architecture: "x86_64".into(),
@@ -107,7 +107,7 @@ fn model(services: Value) -> Value {
 impl Harness {
     pub(super) fn new() -> Self {
         let node = Node::new(ME, initial_record(), ClusterState::new(WriterId(1)), 1);
-        let now = Now { moment: Moment(1_000), wall: WallTime(1_000_000) };
+        let now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
         let mut harness = Self {
             node,
             now,

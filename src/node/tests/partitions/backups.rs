@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::cluster::Cluster;
 use crate::{
-    model::{Moment, NodeId, NodeState, WallTime},
+    model::{MonotonicTime, NodeId, NodeState, WallTime},
     node::{AdmitRequest, DownRequest, Event, Node, Now, Request, RequestId},
     state::{Admission, Availability, Change, ClusterState, NodeRecord, NodeSettings, WriterId},
 };
@@ -44,7 +44,7 @@ fn an_expected_node_is_forgotten_after_a_month_and_does_not_block_the_others_bef
 
 #[test]
 fn a_node_that_joins_with_the_name_of_a_saved_one_gets_its_settings() {
-    let now = Now { moment: Moment(1_000), wall: WallTime(1_000_000) };
+    let now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
     let without_machine_facts = |name: &str, state| {
         NodeRecord::without_machine_facts(name.parse().unwrap(), state, now.wall)
     };

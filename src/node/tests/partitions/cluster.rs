@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use crate::{
     gossip::{Epoch, Fetched, Key, Keyring},
     model::{
-        ContainerId, ContainerState, ImageId, Moment, NodeId, NodeState, ObservedContainer, Random,
-        RuntimeId, RuntimeState, WallTime, spec::HealthTest,
+        ContainerId, ContainerState, ImageId, MonotonicTime, NodeId, NodeState, ObservedContainer,
+        Random, RuntimeId, RuntimeState, WallTime, spec::HealthTest,
     },
     node::{
         ClusterConfig, DeployRequest, Effect, Event, Fetch, Launch, Node, NodeInventory, Now,
@@ -87,7 +87,7 @@ fn record(index: usize) -> NodeRecord {
 impl Cluster {
     /// A cluster of this many nodes.
     pub(super) fn new(nodes: usize) -> Self {
-        let now = Now { moment: Moment(1_000), wall: WallTime(1_000_000) };
+        let now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
         let id = |index: usize| NodeId((index as u128 + 1) << 96 | 7 << (index * 3));
         let mut states = vec![];
         let mut writes = vec![];
@@ -411,11 +411,11 @@ impl Cluster {
 
     /// Advances the time, and handles all events until then. Checks that not too many containers run at any time.
     pub(super) fn advance(&mut self, millis: u64) {
-        let end = self.now.moment.0 + millis;
+        let end = self.now.monotonic.0 + millis;
         loop {
             let wakes = self.machines.iter().enumerate().filter_map(|(index, machine)| {
                 let due = machine.node.as_ref()?.next_wake()?;
-                Some((due.0.max(self.now.moment.0 + 1), index))
+                Some((due.0.max(self.now.monotonic.0 + 1), index))
             });
             let wake = wakes.min();
             let next_event = self.pending_events.keys().next().copied();
@@ -441,8 +441,8 @@ impl Cluster {
     }
 
     fn set_moment(&mut self, millis: u64) {
-        self.now.wall.0 += millis - self.now.moment.0;
-        self.now.moment.0 = millis;
+        self.now.wall.0 += millis - self.now.monotonic.0;
+        self.now.monotonic.0 = millis;
     }
 
     fn boot_daemon(&mut self, index: usize, runtime_delay: u64) {
@@ -452,7 +452,7 @@ impl Cluster {
             ClusterConfig { keys, incarnation: machine.run_id, config: Config::lan(), mesh: None };
         let seed = index as u64 + 100 * u64::from(machine.run_id);
         let (labels, version) =
-            (machine.labels.clone(), machine.encoding_version_max.announced_version("0"));
+            (machine.labels.clone(), machine.encoding_version_max.advertised_version("0"));
         let initial_record = NodeRecord { labels, version, ..record(index) };
         let state = machine.state.clone().with_encoding_version_max(machine.encoding_version_max);
         let node = Node::new(machine.id, initial_record, state, seed);
@@ -479,7 +479,7 @@ impl Cluster {
 
     fn schedule(&mut self, delay: u64, index: usize, event: Event) {
         self.event_count += 1;
-        let key = (self.now.moment.0 + delay, self.event_count);
+        let key = (self.now.monotonic.0 + delay, self.event_count);
         self.pending_events.insert(key, (index, self.machines[index].run_id, event));
     }
 

@@ -6,7 +6,7 @@ use super::cluster::Cluster;
 use crate::{
     model::ImageId,
     node::{DeployRequest, DownRequest, NodeInventory, Request},
-    scheduler::ExternalReservation,
+    scheduler::TakenPortOrName,
 };
 
 fn db(options: Value) -> Value {
@@ -33,7 +33,7 @@ fn down(cluster: &mut Cluster, node: usize) {
 fn a_service_is_placed_on_a_node_where_its_container_name_is_free() {
     let web = || json!({"web": {"image": "web", "restart": "always", "container_name": "one"}});
     let resources = || NodeInventory {
-        external_uses: [ExternalReservation::Name("one".parse().unwrap())].into(),
+        taken_ports_and_names: [TakenPortOrName::Name("one".parse().unwrap())].into(),
         ..NodeInventory::default()
     };
     for node in 0..3 {

@@ -3,7 +3,7 @@
 
 use super::cluster::Cluster;
 use crate::{
-    model::{Moment, NodeId, NodeState, WallTime},
+    model::{MonotonicTime, NodeId, NodeState, WallTime},
     node::{AdmitRequest, Effect, Event, Node, Now, Refusal, Request, RequestId, Response},
     state::{Admission, ClusterState, EncodingVersion, NodeRecord, WriterId},
 };
@@ -63,9 +63,9 @@ fn a_member_that_returns_after_a_month_restores_the_old_encoding_version_and_get
 
 /// The response of a node that uses the second encoding version to the admission of a node with this version of Fizz.
 fn admit(version: &str) -> Result<Response, Refusal> {
-    let now = Now { moment: Moment(1_000), wall: WallTime(1_000_000) };
+    let now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
     let initial_record = NodeRecord {
-        version: SECOND.announced_version("0.3.0"),
+        version: SECOND.advertised_version("0.3.0"),
         ..NodeRecord::without_machine_facts("cellar".parse().unwrap(), NodeState::Alive, now.wall)
     };
     let state = ClusterState::new(WriterId(1)).with_encoding_version_max(SECOND);

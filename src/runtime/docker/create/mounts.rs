@@ -266,7 +266,8 @@ fn volumes_from(request: &CreateContainer) -> Result<Vec<String>, RuntimeError> 
         }
         let service = text.strip_prefix("service:").unwrap_or(text);
         let (service, mode) = service.split_once(':').unwrap_or((service, ""));
-        let service_container = request.peers.iter().find(|(name, _)| name.as_str() == service);
+        let service_container =
+            request.service_containers.iter().find(|(name, _)| name.as_str() == service);
         let (_, id) = service_container.ok_or_else(|| RuntimeError::NotFound {
             kind: "container of service",
             name: service.to_owned(),

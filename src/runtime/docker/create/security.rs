@@ -68,7 +68,7 @@ pub(super) fn service_container<'a>(
     request: &'a CreateContainer,
     service: &ServiceName,
 ) -> Result<&'a RuntimeId, RuntimeError> {
-    request.peers.get(service).ok_or_else(|| RuntimeError::NotFound {
+    request.service_containers.get(service).ok_or_else(|| RuntimeError::NotFound {
         kind: "container of service",
         name: service.to_string(),
     })

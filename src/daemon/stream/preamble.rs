@@ -1,4 +1,4 @@
-//! The prelude: the unencrypted bytes that the initiator of a stream sends first. They name the protocol, the stream's
+//! The preamble: the unencrypted bytes that the initiator of a stream sends first. They name the protocol, the stream's
 //! purpose, and the secret that the initiator knows. The handshake that follows authenticates them.
 //!
 //! ```text
@@ -13,7 +13,7 @@ use std::fmt;
 
 use crate::gossip::{ClusterHash, Epoch, Key, Keyring, TOKEN_FIELDS_BYTES, TokenFields, psk_for};
 
-/// The version of the stream protocol: prelude, handshake and frames.
+/// The version of the stream protocol: preamble, handshake and frames.
 pub const WIRE_VERSION: u8 = 1;
 
 const MAGIC: &[u8; 4] = b"fizz";
@@ -70,7 +70,7 @@ pub enum Credential {
 
 /// The unencrypted first bytes of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Prelude {
+pub struct Preamble {
     /// What the stream is for.
     pub purpose: Purpose,
     /// Which secret it is opened with.
@@ -95,14 +95,14 @@ pub enum Refusal {
     Busy,
 }
 
-/// Why a prelude cannot be read.
+/// Why a preamble cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PreludeError {
-    /// The bytes are no prelude: the peer speaks another protocol.
+pub enum PreambleError {
+    /// The bytes are no preamble: the peer speaks another protocol.
     #[error("what came is not a stream of a fizz")]
     NotFizz,
     /// It has the wrong length.
-    #[error("a stream whose prelude has the wrong length")]
+    #[error("a stream whose preamble has the wrong length")]
     Length,
     /// It has another version of the protocol.
     #[error("a stream of another version of the protocol ({0})")]
@@ -232,8 +232,8 @@ impl fmt::Display for Purpose {
     }
 }
 
-impl Prelude {
-    /// Encodes the prelude.
+impl Preamble {
+    /// Encodes the preamble.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = MAGIC.to_vec();
@@ -248,19 +248,19 @@ impl Prelude {
         bytes
     }
 
-    /// Decodes a prelude. Surplus bytes are an error.
-    pub fn decode(bytes: &[u8]) -> Result<Self, PreludeError> {
-        let (header, body) = bytes.split_first_chunk().ok_or(PreludeError::Length)?;
+    /// Decodes a preamble. Surplus bytes are an error.
+    pub fn decode(bytes: &[u8]) -> Result<Self, PreambleError> {
+        let (header, body) = bytes.split_first_chunk().ok_or(PreambleError::Length)?;
         if Self::body_bytes(header)? != body.len() {
-            return Err(PreludeError::Length);
+            return Err(PreambleError::Length);
         }
         let &[_, _, _, _, _, purpose, kind] = header;
-        let purpose = Purpose::from_number(purpose).ok_or(PreludeError::Purpose(purpose))?;
+        let purpose = Purpose::from_number(purpose).ok_or(PreambleError::Purpose(purpose))?;
         let credential = if let Some(fields) = body.first_chunk::<TOKEN_FIELDS_BYTES>() {
-            Credential::Token(TokenFields::decode(fields).map_err(PreludeError::Role)?)
+            Credential::Token(TokenFields::decode(fields).map_err(PreambleError::Role)?)
         } else {
-            let (cluster, epoch) = body.split_first_chunk().ok_or(PreludeError::Length)?;
-            let epoch = epoch.first_chunk().ok_or(PreludeError::Length)?;
+            let (cluster, epoch) = body.split_first_chunk().ok_or(PreambleError::Length)?;
+            let epoch = epoch.first_chunk().ok_or(PreambleError::Length)?;
             let (cluster, epoch) = (ClusterHash(*cluster), Epoch(u32::from_be_bytes(*epoch)));
             match kind {
                 1 => Credential::Secret { cluster, epoch },
@@ -270,21 +270,21 @@ impl Prelude {
         Ok(Self { purpose, credential })
     }
 
-    /// How many bytes follow the header of a prelude. Its fields are checked from the first to the last, so a later
+    /// How many bytes follow the header of a preamble. Its fields are checked from the first to the last, so a later
     /// version may change all fields but magic and version.
-    pub(super) fn body_bytes(header: &[u8; HEADER_BYTES]) -> Result<usize, PreludeError> {
+    pub(super) fn body_bytes(header: &[u8; HEADER_BYTES]) -> Result<usize, PreambleError> {
         let [magic @ .., version, purpose, kind] = header;
         if magic != MAGIC {
-            return Err(PreludeError::NotFizz);
+            return Err(PreambleError::NotFizz);
         } else if *version != WIRE_VERSION {
-            return Err(PreludeError::Version(*version));
+            return Err(PreambleError::Version(*version));
         } else if Purpose::from_number(*purpose).is_none() {
-            return Err(PreludeError::Purpose(*purpose));
+            return Err(PreambleError::Purpose(*purpose));
         }
         match kind {
             0 => Ok(TOKEN_FIELDS_BYTES),
             1 | 2 => Ok(CLUSTER_AND_EPOCH_BYTES),
-            _ => Err(PreludeError::Credential(*kind)),
+            _ => Err(PreambleError::Credential(*kind)),
         }
     }
 }
@@ -306,19 +306,19 @@ mod tests {
         TokenFields { cluster: CLUSTER, id, epoch: EPOCH, expires: 9, uses: 10, role }
     }
 
-    fn samples() -> [Prelude; 3] {
+    fn samples() -> [Preamble; 3] {
         let (cluster, epoch) = (CLUSTER, EPOCH);
         [
-            Prelude { purpose: Purpose::Join, credential: Credential::Token(token()) },
-            Prelude { purpose: Purpose::Join, credential: Credential::Secret { cluster, epoch } },
-            Prelude { purpose: Purpose::Api, credential: Credential::Member { cluster, epoch } },
+            Preamble { purpose: Purpose::Join, credential: Credential::Token(token()) },
+            Preamble { purpose: Purpose::Join, credential: Credential::Secret { cluster, epoch } },
+            Preamble { purpose: Purpose::Api, credential: Credential::Member { cluster, epoch } },
         ]
     }
 
     #[test]
     fn the_format_is_unchanged() {
-        let hex = |prelude: &Prelude| {
-            prelude.encode().iter().map(|number| format!("{number:02x}")).collect()
+        let hex = |preamble: &Preamble| {
+            preamble.encode().iter().map(|number| format!("{number:02x}")).collect()
         };
         let expected = [
             "66697a7a 01 00 00 010203040506 0000000000000008 00000007 0000000000000009 000a 00",
@@ -332,14 +332,14 @@ mod tests {
     }
 
     #[test]
-    fn a_prelude_round_trips_at_its_exact_length_only() {
-        for prelude in samples() {
-            let mut bytes = prelude.encode();
-            assert_eq!(Prelude::decode(&bytes), Ok(prelude));
+    fn a_preamble_round_trips_at_its_exact_length_only() {
+        for preamble in samples() {
+            let mut bytes = preamble.encode();
+            assert_eq!(Preamble::decode(&bytes), Ok(preamble));
             bytes.push(0);
-            assert_eq!(Prelude::decode(&bytes), Err(PreludeError::Length));
+            assert_eq!(Preamble::decode(&bytes), Err(PreambleError::Length));
             for length in 0..bytes.len() - 1 {
-                assert_eq!(Prelude::decode(&bytes[..length]), Err(PreludeError::Length));
+                assert_eq!(Preamble::decode(&bytes[..length]), Err(PreambleError::Length));
             }
         }
     }
@@ -350,30 +350,31 @@ mod tests {
         let with = |at: usize, byte| {
             let mut changed = original.clone();
             changed[at] = byte;
-            Prelude::decode(&changed).unwrap_err()
+            Preamble::decode(&changed).unwrap_err()
         };
-        assert_eq!(with(3, b'y'), PreludeError::NotFizz);
-        assert_eq!(with(4, 2), PreludeError::Version(2));
-        assert_eq!(with(5, 200), PreludeError::Purpose(200));
-        assert_eq!(with(6, 3), PreludeError::Credential(3));
-        assert_eq!(with(original.len() - 1, 4), PreludeError::Role(4));
+        assert_eq!(with(3, b'y'), PreambleError::NotFizz);
+        assert_eq!(with(4, 2), PreambleError::Version(2));
+        assert_eq!(with(5, 200), PreambleError::Purpose(200));
+        assert_eq!(with(6, 3), PreambleError::Credential(3));
+        assert_eq!(with(original.len() - 1, 4), PreambleError::Role(4));
     }
 
     #[test]
     fn each_credential_has_a_key_of_its_own() {
         let keys = Keyring::new(EPOCH, Key::new([3; 32]));
-        let keys_found = samples().map(|prelude| *prelude.credential.psk(CLUSTER, &keys).unwrap());
+        let keys_found =
+            samples().map(|preamble| *preamble.credential.psk(CLUSTER, &keys).unwrap());
         assert!(
             keys_found[0] != keys_found[1]
                 && keys_found[1] != keys_found[2]
                 && keys_found[0] != keys_found[2]
         );
         assert_eq!(keys_found[0], *Token::mint(&keys, token()).unwrap().psk());
-        for prelude in samples() {
+        for preamble in samples() {
             let other = Keyring::new(Epoch(8), Key::new([3; 32]));
-            assert_eq!(prelude.credential.psk(CLUSTER, &other), Err(Refusal::UnknownEpoch));
+            assert_eq!(preamble.credential.psk(CLUSTER, &other), Err(Refusal::UnknownEpoch));
             let other_cluster = ClusterHash([0; 6]);
-            assert_eq!(prelude.credential.psk(other_cluster, &keys), Err(Refusal::OtherCluster));
+            assert_eq!(preamble.credential.psk(other_cluster, &keys), Err(Refusal::OtherCluster));
         }
     }
 
@@ -391,10 +392,10 @@ mod tests {
             header in (0..=1_u8, 0..4_u8, 0..4_u8), body in prop::collection::vec(any::<u8>(), 0..40),
         ) {
             let bytes = [&MAGIC[..], &[header.0, header.1, header.2], &body].concat();
-            if let Ok(prelude) = Prelude::decode(&bytes) {
-                prop_assert_eq!(prelude.encode(), bytes);
+            if let Ok(preamble) = Preamble::decode(&bytes) {
+                prop_assert_eq!(preamble.encode(), bytes);
             }
-            prop_assert!(Prelude::decode(&body).is_err());
+            prop_assert!(Preamble::decode(&body).is_err());
         }
     }
 }

@@ -9,14 +9,14 @@ use crate::model::{Millis, Schedule, ServiceName, TimeZone};
 
 /// `x-fizz` at the top level of a Compose file.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct ProjectExtension {
+pub struct ProjectFizzSettings {
     /// The default behaviour of its services during a network partition.
     pub partition: Option<PartitionMode>,
 }
 
 /// `x-fizz` of a service.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct ServiceExtension {
+pub struct ServiceFizzSettings {
     /// Labels that its nodes must have: `placement.labels`.
     pub node_labels: BTreeMap<String, String>,
     /// The names of the nodes that it may run on: `placement.nodes`. If empty, it may run on any node.
@@ -50,7 +50,7 @@ pub struct ServiceExtension {
 
 /// `x-fizz` of a top-level volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct VolumeExtension {
+pub struct VolumeFizzSettings {
     /// Its backups.
     pub backup: Option<BackupSpec>,
     /// Its standby copies.

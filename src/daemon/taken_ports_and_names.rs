@@ -1,5 +1,5 @@
 //! External uses: the container names and host ports that services need and that programs other than Fizz use on this
-//! machine. Each is an [`ExternalReservation`], which keeps the scheduler from placing such a service here.
+//! machine. Each is an [`TakenPortOrName`], which keeps the scheduler from placing such a service here.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -11,7 +11,7 @@ use crate::{
     },
     node::View,
     runtime::{ContainerSummary, Runtime, RuntimeError},
-    scheduler::{ExternalReservation, HostPort},
+    scheduler::{HostPort, TakenPortOrName},
     state::ContainerRecord,
 };
 
@@ -21,33 +21,33 @@ pub(super) async fn inspect(
     runtime: &dyn Runtime,
     view: &View,
     planned: Option<&ProjectSpec>,
-) -> Result<BTreeSet<ExternalReservation>, RuntimeError> {
+) -> Result<BTreeSet<TakenPortOrName>, RuntimeError> {
     let containers = runtime.container_summaries().await?;
     let others = containers.iter().filter(|container| container.node != Some(view.me));
-    let mut external_uses: BTreeSet<ExternalReservation> =
+    let mut taken_ports_and_names: BTreeSet<TakenPortOrName> =
         others.flat_map(container_uses).collect();
     let required_ports = required_ports(view, planned);
     if !required_ports.is_empty() {
-        let find_programs = move || -> Vec<ExternalReservation> {
+        let find_programs = move || -> Vec<TakenPortOrName> {
             let listeners = port_holders::Listeners::read();
             let port_use = |port| {
-                Some(ExternalReservation::Port { port, owner: listeners.external_program(&port)? })
+                Some(TakenPortOrName::Port { port, owner: listeners.external_program(&port)? })
             };
             required_ports.into_iter().filter_map(port_use).collect()
         };
-        external_uses.extend(tasks::blocking(find_programs).await.unwrap_or_default());
+        taken_ports_and_names.extend(tasks::blocking(find_programs).await.unwrap_or_default());
     }
-    Ok(external_uses)
+    Ok(taken_ports_and_names)
 }
 
-fn container_uses(container: &ContainerSummary) -> impl Iterator<Item = ExternalReservation> {
-    let name = container.name.parse().ok().map(ExternalReservation::Name);
+fn container_uses(container: &ContainerSummary) -> impl Iterator<Item = TakenPortOrName> {
+    let name = container.name.parse().ok().map(TakenPortOrName::Name);
     let ports = container.ports.iter().filter_map(|observed| {
         let protocol = Protocol::ALL.into_iter().find(|known| known.name() == observed.protocol)?;
         let address: Option<IpAddr> = observed.host_ip.parse().ok();
         let address = address.filter(|address| !address.is_unspecified());
         let port = HostPort { address, port: observed.published, protocol };
-        Some(ExternalReservation::Port { port, owner: format!("container {}", container.name) })
+        Some(TakenPortOrName::Port { port, owner: format!("container {}", container.name) })
     });
     name.into_iter().chain(ports)
 }

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 
 /// A time of this node's monotonic clock, in milliseconds since an arbitrary start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Moment(pub u64);
+pub struct MonotonicTime(pub u64);
 
 /// The maximum difference between a node's clock and the median of the other nodes' clocks. Beyond it the node refuses
 /// requests of users to change the state, as its timestamps would win or lose against all others.
@@ -19,7 +19,7 @@ pub const CLOCK_ERROR_MAX: Millis = Millis(500);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Millis(pub u64);
 
-/// A time of the wall clock, in milliseconds since the Unix epoch. Durations are measured with [`Moment`], as the wall
+/// A time of the wall clock, in milliseconds since the Unix epoch. Durations are measured with [`MonotonicTime`], as the wall
 /// clock can be set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WallTime(pub u64);
@@ -37,12 +37,12 @@ impl WallTime {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
     /// The monotonic time, for durations and deadlines.
-    pub moment: Moment,
+    pub monotonic: MonotonicTime,
     /// The wall-clock time, for timestamps and output.
     pub wall: WallTime,
 }
 
-impl Add<Millis> for Moment {
+impl Add<Millis> for MonotonicTime {
     type Output = Self;
 
     fn add(self, span: Millis) -> Self {
@@ -50,7 +50,7 @@ impl Add<Millis> for Moment {
     }
 }
 
-impl Sub for Moment {
+impl Sub for MonotonicTime {
     type Output = Millis;
 
     /// The time since `earlier`, or zero if `earlier` is later.
@@ -119,6 +119,6 @@ mod tests {
 
     #[test]
     fn the_time_since_a_later_moment_is_zero() {
-        assert_eq!(Moment(5) - Moment(9), Millis(0));
+        assert_eq!(MonotonicTime(5) - MonotonicTime(9), Millis(0));
     }
 }

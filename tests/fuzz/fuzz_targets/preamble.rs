@@ -1,0 +1,12 @@
+//! Any bytes as the start of a stream from an unknown peer: they decode to a preamble that encodes to the same bytes, or
+//! are refused.
+#![no_main]
+
+use fizz::daemon::stream::Preamble;
+use libfuzzer_sys::fuzz_target;
+
+fuzz_target!(|bytes: &[u8]| {
+    if let Ok(preamble) = Preamble::decode(bytes) {
+        assert_eq!(preamble.encode(), bytes);
+    }
+});
