@@ -50,15 +50,17 @@ impl Reference {
         }
         let (registry, repository) = match name.split_once('/') {
             Some((first, rest)) if first.contains(['.', ':']) || first == "localhost" => {
-                (first, rest.to_owned())
+                (first, rest)
             }
-            Some(_) => (DOCKER_HUB, name.to_owned()),
-            None => (DOCKER_HUB, format!("library/{name}")),
+            Some(_) | None => (DOCKER_HUB, name),
         };
         if !is_host(registry) {
             return Err(invalid("its registry is no host"));
         }
         let registry = if registry == "index.docker.io" { DOCKER_HUB } else { registry };
+        let is_official = registry == DOCKER_HUB && !repository.contains('/');
+        let repository =
+            if is_official { format!("library/{repository}") } else { repository.to_owned() };
         let is_name_character =
             |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_.-/".contains(c);
         let components = || repository.split('/');
@@ -145,6 +147,8 @@ mod tests {
         for (text, full, familiar) in [
             ("redis", "docker.io/library/redis:latest", "redis:latest"),
             ("redis:7", "docker.io/library/redis:7", "redis:7"),
+            ("docker.io/redis:7", "docker.io/library/redis:7", "redis:7"),
+            ("index.docker.io/redis:7", "docker.io/library/redis:7", "redis:7"),
             ("acme/app", "docker.io/acme/app:latest", "acme/app:latest"),
             ("localhost/app:1", "localhost/app:1", "localhost/app:1"),
             ("127.0.0.1:5000/a/b:1", "127.0.0.1:5000/a/b:1", "127.0.0.1:5000/a/b:1"),
