@@ -61,7 +61,9 @@ pub(super) fn spec(request: &CreateContainer, fields: SpecFields) -> Result<Valu
         "rootfsPropagation": propagation(&fields.mounts),
     });
     security::mask_paths(&mut linux, container);
-    if let Some(profile) = seccomp::profile(&container.security)? {
+    let capabilities = fields.process["capabilities"]["bounding"].as_array().into_iter().flatten();
+    let capabilities: Vec<&str> = capabilities.filter_map(Value::as_str).collect();
+    if let Some(profile) = seccomp::profile(&container.security, &capabilities)? {
         linux["seccomp"] = profile;
     }
     let mut spec = json!({

@@ -59,8 +59,11 @@ struct Condition {
     arches: Option<Vec<String>>,
 }
 
-/// The field `linux.seccomp`, if the container has a profile.
-pub(super) fn profile(security: &Security) -> Result<Option<Value>, RuntimeError> {
+/// The field `linux.seccomp`, if the container has a profile. `capabilities` are those of its process: `CAP_CHOWN`.
+pub(super) fn profile(
+    security: &Security,
+    capabilities: &[&str],
+) -> Result<Option<Value>, RuntimeError> {
     let option_value = security.options.iter().rev().find_map(|option| {
         let (name, value) = option.split_once(['=', ':'])?;
         (name == "seccomp").then_some(value)
@@ -83,11 +86,11 @@ pub(super) fn profile(security: &Security) -> Result<Option<Value>, RuntimeError
     };
     let profile: Profile =
         serde_json::from_str(&text).map_err(|error| failed(error.to_string()))?;
-    Ok(Some(convert(profile, security)))
+    Ok(Some(convert(profile, capabilities)))
 }
 
 /// Converts a profile for a container. Rules whose conditions are not met are left out.
-fn convert(profile: Profile, security: &Security) -> Value {
+fn convert(profile: Profile, capabilities: &[&str]) -> Value {
     let current =
         if cfg!(target_arch = "aarch64") { "SCMP_ARCH_AARCH64" } else { "SCMP_ARCH_X86_64" };
     let mut architectures = profile.architectures;
@@ -98,7 +101,7 @@ fn convert(profile: Profile, security: &Security) -> Value {
         architectures.extend(architecture.sub_architectures.into_iter().flatten());
     }
     let rules =
-        profile.syscalls.into_iter().filter(|rule| applies(rule, security)).map(|syscall| {
+        profile.syscalls.into_iter().filter(|rule| applies(rule, capabilities)).map(|syscall| {
             let mut rule = json!({
                 "names": syscall.names.into_iter().chain(syscall.name).collect::<Vec<_>>(),
                 "action": syscall.action,
@@ -123,14 +126,8 @@ fn convert(profile: Profile, security: &Security) -> Value {
 }
 
 /// Whether the conditions of a rule are met.
-fn applies(rule: &Rule, security: &Security) -> bool {
-    let has_capability = |capability: &String| {
-        let short = capability.trim_start_matches("CAP_");
-        security.cap_add.iter().any(|text| {
-            let name = text.to_uppercase();
-            name == "ALL" || name.trim_start_matches("CAP_") == short
-        })
-    };
+fn applies(rule: &Rule, capabilities: &[&str]) -> bool {
+    let has_capability = |capability: &String| capabilities.contains(&capability.as_str());
     let is_current = |text: &String| match text.as_str() {
         "amd64" | "x86_64" => cfg!(target_arch = "x86_64"),
         "arm64" | "aarch64" => cfg!(target_arch = "aarch64"),
@@ -155,14 +152,10 @@ mod tests {
         let text = r#"{ "defaultAction": "SCMP_ACT_ERRNO", "syscalls": [
             { "names": ["read"], "action": "SCMP_ACT_ALLOW" },
             { "names": ["bpf"], "action": "SCMP_ACT_ALLOW", "includes": { "caps": ["CAP_BPF"] } } ] }"#;
-        for (cap, count) in [("BPF", 2), ("CHOWN", 1)] {
-            let security = Security {
-                options: vec![format!("seccomp={text}")],
-                cap_add: vec![cap.to_owned()],
-                ..Security::default()
-            };
-            let seccomp = profile(&security).unwrap().unwrap();
-            assert_eq!(seccomp["syscalls"].as_array().unwrap().len(), count, "{cap}");
+        let security = Security { options: vec![format!("seccomp={text}")], ..Security::default() };
+        for (capability, count) in [("CAP_BPF", 2), ("CAP_CHOWN", 1)] {
+            let seccomp = profile(&security, &[capability]).unwrap().unwrap();
+            assert_eq!(seccomp["syscalls"].as_array().unwrap().len(), count, "{capability}");
         }
     }
 }
