@@ -330,7 +330,7 @@ fn parse_legacy_rule(words: &[&str]) -> Rule {
                     (_, chain) => Verdict::Jump(chain.to_owned()),
                 });
             }
-            _ => rule.has_other_matches = true,
+            _ => (rule.has_other_matches, is_negated) = (true, false),
         }
     }
     rule
@@ -453,6 +453,12 @@ mod tests {
         let iptables_nft = json!({"nftables": [{"chain": {"family": "ip", "table": "filter",
             "name": "FORWARD", "type": "filter", "hook": "forward", "policy": "drop"}}]});
         assert!(blocking_chains(&iptables_nft.to_string(), &LINKS).unwrap()[0].is_iptables);
+    }
+
+    #[test]
+    fn a_negation_applies_only_to_the_next_match() {
+        let rule = parse_legacy_rule(&["!", "-s", "10.0.0.0/8", "-i", "fz+", "-j", "ACCEPT"]);
+        assert!(!rule.links[0].is_negated);
     }
 
     #[test]
