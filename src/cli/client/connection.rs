@@ -107,12 +107,7 @@ impl HttpResponse {
         loop {
             let frame = poll_fn(|cx| {
                 drive(&mut self.driver, cx);
-                let body = Pin::new(self.response.body_mut());
-                match body.poll_frame(cx) {
-                    // Polling the connection may have made the next frame ready.
-                    Poll::Pending => Poll::Pending,
-                    ready => ready,
-                }
+                Pin::new(self.response.body_mut()).poll_frame(cx)
             })
             .await;
             match frame {
