@@ -28,7 +28,7 @@ pub use contract::{
     ExecRequest, ExecSession, ImageInfo, LogLine, LogsRequest, MountedFile, PauseContainer,
     ProcessList, Progress, Reply, ResolvedNetwork, Runtime, RuntimeError, RuntimeEvent,
     RuntimeEventKind, RuntimeInfo, Sandbox, SandboxRequest, Session, SessionInput, SessionOutput,
-    StreamKind, VolumeInfo, labels, transfer,
+    StreamKind, VolumeInfo, labels, loopback_registry,
 };
 pub use docker::{Docker, Flavour};
 pub use find::find;

@@ -3,12 +3,7 @@
 //! Each request has its own connection. The future that awaits a response or its body also polls the connection. So an
 //! exchange needs no task, and ends when it is dropped.
 
-use std::{
-    future::poll_fn,
-    io,
-    pin::Pin,
-    task::{Context, Poll},
-};
+use std::{future::poll_fn, io, pin::Pin, task::Context};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
