@@ -246,8 +246,8 @@ impl ApiError {
             Self::WrongMethod { .. } => {
                 (S::METHOD_NOT_ALLOWED, K::Method, "no such method", SEE_DOCUMENT.into())
             }
-            Self::Query(_) => (S::BAD_REQUEST, K::Query, "bad query", SEE_DOCUMENT.into()),
-            Self::Body(_) => (S::BAD_REQUEST, K::Body, "bad body", SEE_DOCUMENT.into()),
+            Self::Query(_) => bad_request(K::Query, "bad query", SEE_DOCUMENT),
+            Self::Body(_) => bad_request(K::Body, "bad body", SEE_DOCUMENT),
             Self::Invalid(_) => {
                 (S::UNPROCESSABLE_ENTITY, K::Invalid, "invalid request", FIX_PROBLEMS.into())
             }
@@ -259,9 +259,7 @@ impl ApiError {
             ),
             Self::TooLarge(_) => (S::PAYLOAD_TOO_LARGE, K::TooLarge, "too large", SEND_LESS.into()),
             Self::TooSlow(_) => (S::REQUEST_TIMEOUT, K::TooSlow, "too slow", RETRY.into()),
-            Self::IncompleteBody(_) => {
-                (S::BAD_REQUEST, K::IncompleteBody, "incomplete", RETRY.into())
-            }
+            Self::IncompleteBody(_) => bad_request(K::IncompleteBody, "incomplete", RETRY),
             Self::Origin(_) => (S::FORBIDDEN, K::Origin, "from a web page", NO_BROWSER.into()),
             Self::Unauthenticated(_) => {
                 (S::UNAUTHORIZED, K::Unauthenticated, "not authenticated", GET_TOKEN.into())
@@ -274,7 +272,7 @@ impl ApiError {
                 "needs an upgrade",
                 format!("send `Connection: Upgrade` and `Upgrade: {}`", wire::frame::PROTOCOL),
             ),
-            Self::Frame(_) => (S::BAD_REQUEST, K::Frame, "bad frame", SEE_DOCUMENT.into()),
+            Self::Frame(_) => bad_request(K::Frame, "bad frame", SEE_DOCUMENT),
             Self::TooManyStreams(_) => {
                 (S::SERVICE_UNAVAILABLE, K::TooManyStreams, "busy", CLOSE_STREAMS.into())
             }
@@ -341,6 +339,10 @@ fn denied_problem(hint: &str) -> ProblemType {
 fn remote_problem(problem: &wire::Problem) -> ProblemType {
     let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::BAD_GATEWAY);
     (status, problem.kind.clone(), "another node refused", problem.hint.clone())
+}
+
+fn bad_request(kind: K, title: &'static str, hint: &str) -> ProblemType {
+    (StatusCode::BAD_REQUEST, kind, title, hint.into())
 }
 
 /// A secret was not encrypted. If users have locked the cluster's secrets (`fizz secret lock`), that is no fault of the

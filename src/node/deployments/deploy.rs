@@ -63,11 +63,8 @@ pub(in crate::node) fn deploy(
         None => Arc::new(ParsedModel::parse(&request.model)?),
     };
     let ParsedModel { project, definitions, .. } = &*parsed_model;
-    if let Some(taken_ports_and_names) = &request.taken_ports_and_names {
-        store
-            .host
-            .advertised_resources
-            .update_taken_ports_and_names(taken_ports_and_names, &store.projects);
+    if let Some(taken) = &request.taken_ports_and_names {
+        store.host.advertised_resources.update_taken_ports_and_names(taken, &store.projects);
     }
     let name = project.name.clone();
     let current = store.state.deployments().get(&name).cloned();
