@@ -26,11 +26,14 @@ pub fn run() -> ExitCode {
     {
         return code;
     }
+    // The proxy runs for long, and would keep the memory that parsing the command line takes.
+    if let Some(control) = proxy::control_socket(std::env::args_os().skip(1)) {
+        return proxy::serve(&control);
+    }
     match cli::invoke::<DaemonArgs>(std::env::args_os(), daemon::doctor::examine_without_daemon) {
         MainAction::Done(code) => code,
         MainAction::Daemon(args) => daemon::run(&args),
         MainAction::Reset(args) => daemon::reset(&args),
         MainAction::WireguardDevice { name, control } => wireguard::serve(&name, &control),
-        MainAction::HttpProxy(control) => proxy::serve(&control),
     }
 }

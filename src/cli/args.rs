@@ -176,13 +176,6 @@ pub(super) enum Command<D: Args> {
     /// Be a WireGuard device, where the kernel has none; the daemon starts it
     #[command(hide = true)]
     WireguardDevice(WireguardDeviceArgs),
-    /// Be the HTTP proxy; the daemon starts it
-    #[command(hide = true)]
-    HttpProxy {
-        /// The socket on which it is configured
-        #[arg(long, value_name = "PATH")]
-        control: PathBuf,
-    },
 }
 
 /// `fizz wireguard-device`.

@@ -129,8 +129,6 @@ pub enum MainAction<D> {
         /// The path of the socket for its configuration.
         control: PathBuf,
     },
-    /// Run the HTTP proxy, with the socket for its configuration at this path.
-    HttpProxy(PathBuf),
 }
 
 /// Parses the command line, and runs the command if it is one of a client. The caller runs the daemon and its child
@@ -166,9 +164,6 @@ pub fn invoke<D: clap::Args>(
     }
     if let Command::WireguardDevice(args::WireguardDeviceArgs { name, control }) = cli.command {
         return MainAction::WireguardDevice { name, control };
-    }
-    if let Command::HttpProxy { control } = cli.command {
-        return MainAction::HttpProxy(control);
     }
     let globals = cli.globals;
     let output =
@@ -278,10 +273,7 @@ async fn dispatch<D: clap::Args>(
         Command::Man(args) => return manual::man(invocation, &args),
         Command::CompleteNames(args) => Box::pin(completion::names(invocation, args)),
         // `invoke` has returned these to its caller.
-        Command::Daemon(_)
-        | Command::Reset(_)
-        | Command::WireguardDevice(_)
-        | Command::HttpProxy { .. } => return Ok(()),
+        Command::Daemon(_) | Command::Reset(_) | Command::WireguardDevice(_) => return Ok(()),
     };
     work.await
 }

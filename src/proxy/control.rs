@@ -35,6 +35,9 @@ use super::{
     report::LogEntry,
 };
 
+/// The arguments that start the proxy. The path of its control socket follows them.
+pub(super) const PROXY_ARGUMENTS: [&str; 2] = ["http-proxy", "--control"];
+
 /// The maximum length of a message: enough for 10,000 certificates.
 const MESSAGE_BYTES_MAX: u32 = 64 * 1024 * 1024;
 

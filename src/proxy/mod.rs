@@ -25,7 +25,7 @@ mod process;
 
 pub use client::Client;
 pub use config::{Backend, Certificate, Certificates, Listen, Route, Routes, Scheme};
-pub use process::serve;
+pub use process::{control_socket, serve};
 pub use report::{DURATION_BOUNDS_MS, LogEntry, RouteStats, Stats};
 pub use server::check_certificate;
 pub use supervisor::{Applied, Supervisor};

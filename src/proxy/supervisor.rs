@@ -29,7 +29,7 @@ use tokio::{
 use super::{
     client::Client,
     config::{Certificates, Listen, Routes},
-    control::{Build, Channel, Request},
+    control::{Build, Channel, PROXY_ARGUMENTS, Request},
     listener::Listeners,
 };
 
@@ -194,7 +194,7 @@ impl Supervisor {
         options.create(true).write(true).truncate(true).mode(0o600);
         let log = options.open(self.directory.join(ERROR_LOG))?;
         let mut command = Command::new(&self.program);
-        command.arg0("fizz").args(["http-proxy", "--control"]).arg(std::path::absolute(control)?);
+        command.arg0("fizz").args(PROXY_ARGUMENTS).arg(std::path::absolute(control)?);
         command.env_clear().current_dir("/").stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         command.spawn()
     }

@@ -5,6 +5,7 @@ mod sandbox;
 mod workers;
 
 use std::{
+    ffi::OsString,
     fs::{File, OpenOptions},
     io::{self, Write},
     num::NonZero,
@@ -15,7 +16,7 @@ use std::{
             fs::{MetadataExt, OpenOptionsExt},
         },
     },
-    path::Path,
+    path::{Path, PathBuf},
     process::ExitCode,
     thread,
     time::Duration,
@@ -41,7 +42,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::workers::{Acceptors, Workers};
 use super::{
-    control::{Build, Channel, Request},
+    control::{Build, Channel, PROXY_ARGUMENTS, Request},
     limits::{CONNECTIONS_MAX, DRAIN_TIMEOUT, WORKERS_MAX},
     server::Server,
 };
@@ -51,6 +52,13 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The descriptors that are kept for listeners, event loops and control connections.
 const RESERVED_DESCRIPTORS: u64 = 256;
+
+/// The path of the control socket, if these arguments of the program ask for the proxy.
+pub fn control_socket(arguments: impl Iterator<Item = OsString>) -> Option<PathBuf> {
+    let arguments: Vec<OsString> = arguments.collect();
+    let (path, command) = arguments.split_last()?;
+    (command == PROXY_ARGUMENTS).then(|| path.into())
+}
 
 /// Runs the proxy until it has drained. It drains when the daemon says so, on `SIGTERM`, and when the file of its
 /// control socket is deleted or replaced.
