@@ -2,6 +2,8 @@
 
 use std::{fmt, str::FromStr, sync::Arc};
 
+use smol_str::SmolStr;
+
 /// The maximum length of a name: project and service names are both part of a container's name.
 const NAME_BYTES_MAX: usize = 128;
 
@@ -17,12 +19,13 @@ pub struct InvalidName {
     pub rule: &'static str,
 }
 
-/// Declares the type of a validated name. The text is shared, so that clones are cheap.
+/// Declares the type of a validated name. Names are keys of most maps, so short ones are stored inline: a lookup then
+/// follows no pointer to compare them. Longer ones are shared, so that clones are cheap.
 macro_rules! name {
     ($(#[$doc:meta])* $type:ident, $expected:literal, $first:expr, $rest:expr, $rule:literal) => {
         $(#[$doc])*
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub struct $type(Arc<str>);
+        pub struct $type(SmolStr);
 
         impl $type {
             /// The name as text.
