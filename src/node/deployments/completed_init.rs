@@ -45,6 +45,9 @@ pub(super) fn skip_completed_init_containers(
     });
     let up_to_date_services: BTreeSet<ServiceName> =
         services.filter(is_up_to_date).map(|decision| decision.plan.service.clone()).collect();
+    if up_to_date_services.is_empty() {
+        return;
+    }
     for Decision { plan, record } in decisions {
         let spec = project.services.get(&plan.service);
         let parent_service = spec.and_then(|spec| spec.parent_service());

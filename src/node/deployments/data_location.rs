@@ -234,7 +234,8 @@ pub(super) fn choose_nodes_for_new_volumes(
     external_volumes: &BTreeSet<String>,
     now: Now,
 ) {
-    if !store.cluster.is_joined() {
+    let has_no_volumes = parsed.rules.values().all(|rules| rules.volumes().next().is_none());
+    if !store.cluster.is_joined() || has_no_volumes {
         return;
     }
     let project = &parsed.spec.name;

@@ -90,10 +90,10 @@ pub(in crate::node) fn orphans(
 ) -> (Vec<ServiceName>, Vec<ServiceKey>) {
     let services = store.state.services_of(&project.name);
     let orphans = services.filter(|(key, record)| {
-        let is_no_orphan = matches!(record.intent, Intent::DeleteService { .. })
+        !(project.services.contains_key(&key.service)
+            || matches!(record.intent, Intent::DeleteService { .. })
             || inactive.contains(&key.service)
-            || is_init_container_of(store, key, inactive);
-        !project.services.contains_key(&key.service) && !is_no_orphan
+            || is_init_container_of(store, key, inactive))
     });
     let orphans: Vec<ServiceKey> = orphans.map(|(key, _)| key.clone()).collect();
     if remove {

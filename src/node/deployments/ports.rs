@@ -87,11 +87,13 @@ fn scaled_to_zero(
     scale: &BTreeMap<ServiceName, u32>,
 ) -> BTreeSet<ServiceName> {
     let replicas = |service: &ServiceSpec| {
-        let key = ServiceKey { project: project.name.clone(), service: service.name.clone() };
-        let current = store.state.services().get(&key).map(|record| record.replicas);
+        let current = || {
+            let key = ServiceKey { project: project.name.clone(), service: service.name.clone() };
+            store.state.services().get(&key).map(|record| record.replicas)
+        };
         let requested = scale.get(&service.name).copied();
-        let kept = current.filter(|_| !selected.contains(&service.name));
-        requested.or(kept).unwrap_or_else(|| definition::replica_count(service.deploy.mode))
+        let kept = || if selected.contains(&service.name) { None } else { current() };
+        requested.or_else(kept).unwrap_or_else(|| definition::replica_count(service.deploy.mode))
     };
     let services = project.services.values().filter(|service| replicas(service) == 0);
     services.map(|service| service.name.clone()).collect()
