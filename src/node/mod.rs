@@ -233,14 +233,16 @@ impl Node {
     /// Reconciles the desired with the observed state, and starts the health checks that are due.
     fn reconcile_due(&mut self, now: Now) {
         let Self { store, agent, volumes, .. } = self;
-        store.decode_due_projects(now);
+        let has_time_left = store.decode_due_projects(now);
         store.advertise_taken_ports_and_names(now);
         agent.handle_timers(store, now);
         store.update_members(now);
         agent.update_addresses(store, now);
         volumes.reconcile_standby_copies(store, agent, now);
         volumes.reconcile_volumes(store, now);
-        agent.reconcile_projects(store, now);
+        if has_time_left {
+            agent.reconcile_projects(store, now);
+        }
         store.write_own_record(now);
         volumes.update_volume_tasks(store, agent);
         agent.start_checks(store, now);

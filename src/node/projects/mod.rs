@@ -19,7 +19,7 @@ use super::{Placements, Refusal};
 use crate::{
     model::{
         ProjectName, ServiceKey, ServiceName, TemplateHash,
-        spec::{ContainerSpec, PartitionMode, ProjectSpec, ServiceSpec},
+        spec::{ContainerSpec, ProjectSpec, ServiceSpec},
     },
     reconcile,
     scheduler::{self, NodeDevices, PlacementRules, ResourceClaim, TakenPortOrName},
@@ -161,10 +161,7 @@ impl Projects {
     /// Updates what depends on a project's parsed specs, after these have changed.
     fn parsed_changed(&mut self, name: &ProjectName) {
         self.placements.remove(name);
-        let services = self.parsed.get(name).into_iter().flat_map(|parsed| parsed.rules.keys());
-        let mut keys =
-            services.map(|service| ServiceKey { project: name.clone(), service: service.clone() });
-        if keys.any(|key| self.is_singleton(&key)) {
+        if self.parsed.get(name).is_some_and(ParsedProject::has_singletons) {
             self.singletons.insert(name.clone());
         } else {
             self.singletons.remove(name);
@@ -354,11 +351,7 @@ impl Projects {
     /// Whether a service is a singleton: two containers of it must never run at once. A service is one, too, if other
     /// nodes keep standby copies of its data for a failover. A global service is never one.
     pub(super) fn is_singleton(&self, key: &ServiceKey) -> bool {
-        let partition = self.rules_of(key).and_then(|rules| rules.partition());
-        let is_global = self.spec_of(key).is_some_and(|service| service.deploy.mode.is_global());
-        let has_standby =
-            self.parsed.get(&key.project).is_some_and(|parsed| parsed.has_standby(&key.service));
-        (partition == Some(PartitionMode::Singleton) || has_standby) && !is_global
+        self.parsed.get(&key.project).is_some_and(|parsed| parsed.is_singleton(&key.service))
     }
 
     /// The projects with singletons.

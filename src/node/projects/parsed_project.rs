@@ -13,7 +13,7 @@ use super::{definition, definition_cache::DefinitionCache};
 use crate::{
     model::{
         ClusterImage, ImageId, ProjectName, ServiceKey, ServiceName, TemplateHash,
-        spec::{NetworkMode, ProjectSpec, ServiceSpec},
+        spec::{NetworkMode, PartitionMode, ProjectSpec, ServiceSpec},
     },
     reconcile,
     scheduler::{self, PlacementRules, ServiceRelations},
@@ -189,6 +189,23 @@ impl ParsedProject {
     /// Whether a service uses a volume with standby copies, or shares a node with one that does.
     pub(in crate::node) fn has_standby(&self, service: &ServiceName) -> bool {
         self.standby_services.contains(service)
+    }
+
+    /// Whether two containers of a service must never run at once. Standby copies of its data make it such a singleton.
+    /// A global service is never one.
+    pub(super) fn is_singleton(&self, service: &ServiceName) -> bool {
+        self.rules.get(service).is_some_and(|rules| self.is_singleton_with(service, rules))
+    }
+
+    /// Whether any service is a singleton.
+    pub(super) fn has_singletons(&self) -> bool {
+        self.rules.iter().any(|(service, rules)| self.is_singleton_with(service, rules))
+    }
+
+    fn is_singleton_with(&self, service: &ServiceName, rules: &PlacementRules) -> bool {
+        let is_global = |spec: &Arc<ServiceSpec>| spec.deploy.mode.is_global();
+        (rules.partition() == Some(PartitionMode::Singleton) || self.has_standby(service))
+            && !self.spec.services.get(service).is_some_and(is_global)
     }
 
     /// Turns a planned project into the deployed one. `None` unless the deployment has exactly the planned services,

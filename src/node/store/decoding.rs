@@ -12,20 +12,33 @@ use crate::{
 /// The maximum number of definitions from other nodes that one step decodes.
 const DEFINITIONS_MAX: usize = 64;
 
+/// The number of services from which parsing a project takes a whole step.
+const LARGE_PROJECT_SERVICES: usize = 256;
+
 impl Store {
     /// Decodes projects that other nodes have changed, up to [`DEFINITIONS_MAX`] definitions. Rate-limited projects are
-    /// left out.
-    pub(in crate::node) fn decode_due_projects(&mut self, now: Now) {
+    /// left out. Returns whether this step has time left to reconcile, which it has not after a large project was parsed.
+    pub(in crate::node) fn decode_due_projects(&mut self, now: Now) -> bool {
         let is_rate_limited =
             |name: &ProjectName| self.work_queue.rate_limited_until(name, now.monotonic).is_some();
         let due: Vec<ProjectName> =
             self.projects.dirty().filter(|project| !is_rate_limited(project)).cloned().collect();
         let mut budget = DEFINITIONS_MAX;
         for name in due {
-            if budget != 0 && self.decode_within_budget(&name, &mut budget) {
+            if budget == 0 {
+                break;
+            }
+            let decoding = self.decode_within_budget(&name, &mut budget);
+            if !matches!(decoding, Decoding::Partial) {
                 self.projects.mark_clean(&name);
             }
+            let services = self.projects.get(&name).map_or(0, |parsed| parsed.spec.services.len());
+            if matches!(decoding, Decoding::Changed) && LARGE_PROJECT_SERVICES <= services {
+                self.work_queue.enqueue(&name);
+                return false;
+            }
         }
+        true
     }
 
     /// Decodes all projects that have changed.
@@ -41,11 +54,11 @@ impl Store {
         self.decode_within_budget(name, &mut unlimited);
     }
 
-    /// Decodes at most `budget` definitions of a deployment, and subtracts their number from it. Returns whether all
-    /// are decoded.
-    fn decode_within_budget(&mut self, name: &ProjectName, budget: &mut usize) -> bool {
-        match self.projects.decode(&self.state, name, budget) {
-            Decoding::Partial => return false,
+    /// Decodes at most `budget` definitions of a deployment, and subtracts their number from it.
+    fn decode_within_budget(&mut self, name: &ProjectName, budget: &mut usize) -> Decoding {
+        let decoding = self.projects.decode(&self.state, name, budget);
+        match &decoding {
+            Decoding::Partial => return decoding,
             Decoding::Unchanged => {}
             Decoding::Changed => self.host.advertised_resources.recompute(&self.projects),
             Decoding::Unreadable(refusal) => {
@@ -57,6 +70,6 @@ impl Store {
             }
         }
         self.update_resource_claims(name);
-        true
+        decoding
     }
 }
