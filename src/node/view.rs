@@ -1,12 +1,9 @@
 //! An immutable snapshot of a node for readers such as the API. The daemon takes a new one after each change. A
 //! *member* is a node of the cluster.
 
-use std::{
-    borrow::Cow,
-    collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
-    sync::Arc,
-};
+use std::{borrow::Cow, collections::BTreeMap, net::SocketAddr, sync::Arc};
+
+use rpds::RedBlackTreeSetSync;
 
 use super::{Activity, RuntimeStatus, VolumeTask, host::container_runtime::RUNTIME_UNAVAILABLE};
 use crate::{
@@ -34,11 +31,11 @@ pub struct View {
     /// What is being done with each container, if anything: pulling, starting, waiting.
     pub activities: BTreeMap<ContainerId, Activity>,
     /// The last health checks of each container, the newest last.
-    pub checks: BTreeMap<ContainerId, Vec<CheckResult>>,
+    pub checks: BTreeMap<ContainerId, Arc<[CheckResult]>>,
     /// The services that will not become ready without a user's help, with the reasons.
     pub stuck: BTreeMap<ServiceKey, Arc<str>>,
     /// The services that are ready.
-    pub ready: BTreeSet<ServiceKey>,
+    pub ready: RedBlackTreeSetSync<ServiceKey>,
     /// The status of the container runtime.
     pub runtime: RuntimeStatus,
     /// The address ranges of the containers' overlay network, if this node is in the WireGuard mesh.

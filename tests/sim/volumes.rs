@@ -192,7 +192,7 @@ impl Simulation {
             let problem =
                 if record.is_some_and(|record| record.owner != owner.id || !record.is_settled()) {
                     "has another record"
-                } else if view.ready.len() != 2 {
+                } else if view.ready.size() != 2 {
                     "does not see both services ready"
                 } else if !is_owner
                     && (disk.live.contains_key(VOLUME) || !machine.containers.is_empty())

@@ -68,7 +68,13 @@ pub(in crate::api) fn container(view: &View, record: &ContainerRecord) -> wire::
         checked: record.has_health_check,
         labels: labels(&definition),
         mounts: mounts(view, record, &definition),
-        health: view.checks.get(&record.id).into_iter().flatten().map(health).collect(),
+        health: view
+            .checks
+            .get(&record.id)
+            .into_iter()
+            .flat_map(|checks| checks.iter())
+            .map(health)
+            .collect(),
     }
 }
 

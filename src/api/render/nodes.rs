@@ -175,7 +175,7 @@ pub(in crate::api) fn token(view: &View, token: &TokenStatus) -> wire::Token {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use std::{collections::BTreeSet, sync::Arc};
+    use std::sync::Arc;
 
     use super::*;
     use crate::state::{Change, ClusterState, WriterId};
@@ -201,7 +201,7 @@ pub(super) mod tests {
             activities: BTreeMap::new(),
             checks: BTreeMap::new(),
             stuck: BTreeMap::new(),
-            ready: BTreeSet::new(),
+            ready: Default::default(),
             runtime: RuntimeStatus::Up,
             address_plan: None,
             cluster: None,

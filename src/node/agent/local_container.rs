@@ -1,7 +1,7 @@
 //! The in-memory state of a container of this node. It is not stored on disk, as the runtime reports it again after a
 //! restart.
 
-use std::{collections::VecDeque, net::Ipv4Addr, sync::Arc};
+use std::{net::Ipv4Addr, sync::Arc};
 
 use crate::{
     health::Monitor,
@@ -87,8 +87,8 @@ pub(super) struct LocalContainer {
     pub(super) is_probing: bool,
     /// The health check that its image defines.
     pub(super) image_health: Option<HealthSpec>,
-    /// The results of its last health checks.
-    pub(super) checks: VecDeque<CheckResult>,
+    /// The results of its last health checks, the newest last. Snapshots of the node share them.
+    pub(super) checks: Arc<[CheckResult]>,
     /// For a job with a timeout: the deadline of the run, and the timeout.
     pub(super) run_deadline: Option<(MonotonicTime, Millis)>,
     /// For a job whose run has exceeded its timeout and must stop: the timeout.
@@ -150,10 +150,9 @@ impl LocalContainer {
 
     /// Adds the result of a health check.
     pub(super) fn record_check(&mut self, passed: bool, output: Arc<str>, now: Now) {
-        if CHECK_RESULTS_MAX <= self.checks.len() {
-            self.checks.pop_front();
-        }
-        self.checks.push_back(CheckResult { at: now.wall, passed, output });
+        let kept =
+            self.checks.iter().skip((self.checks.len() + 1).saturating_sub(CHECK_RESULTS_MAX));
+        self.checks = kept.cloned().chain([CheckResult { at: now.wall, passed, output }]).collect();
     }
 
     /// When the next check, retry or deadline is due.

@@ -1,6 +1,9 @@
 //! The in-memory state of all containers of this node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::local_container::LocalContainer;
 use crate::{
@@ -127,11 +130,9 @@ impl LocalContainers {
     }
 
     /// The last health check results of each container, the newest last.
-    pub(super) fn checks(&self) -> BTreeMap<ContainerId, Vec<CheckResult>> {
+    pub(super) fn checks(&self) -> BTreeMap<ContainerId, Arc<[CheckResult]>> {
         let checked = self.containers.iter().filter(|(_, container)| !container.checks.is_empty());
-        checked
-            .map(|(id, local_container)| (*id, local_container.checks.iter().cloned().collect()))
-            .collect()
+        checked.map(|(id, local_container)| (*id, Arc::clone(&local_container.checks))).collect()
     }
 }
 

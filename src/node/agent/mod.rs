@@ -25,7 +25,7 @@ mod singleton;
 mod teardown;
 mod volume_gate;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use super::{Activity, CheckResult, Event, Now, Request, cluster::quorum::Quorum, store::Store};
 use crate::model::{ContainerId, MonotonicTime, ProjectName};
@@ -102,7 +102,7 @@ impl Agent {
     }
 
     /// The last results of each container's health check.
-    pub(super) fn checks(&self) -> BTreeMap<ContainerId, Vec<CheckResult>> {
+    pub(super) fn checks(&self) -> BTreeMap<ContainerId, Arc<[CheckResult]>> {
         self.containers.checks()
     }
 }

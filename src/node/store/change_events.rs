@@ -5,6 +5,8 @@ use std::{
     sync::Arc,
 };
 
+use rpds::RedBlackTreeSetSync;
+
 use super::volume_events::ReportedVolumes;
 use crate::{
     model::{NodeId, ProjectName, ServiceKey, ServiceName},
@@ -23,8 +25,8 @@ pub(in crate::node) struct ReportedState {
     nodes: BTreeMap<NodeId, ReportedSettings>,
     certificates: BTreeMap<CertificateId, Arc<CertificateRecord>>,
     volumes: ReportedVolumes,
-    /// The services that were last reported as ready.
-    ready: BTreeSet<ServiceKey>,
+    /// The services that were last reported as ready. Snapshots of the node share the set.
+    ready: RedBlackTreeSetSync<ServiceKey>,
     /// The services that were last reported as stuck, with the reasons. They will not become ready without a user's
     /// help.
     stuck: BTreeMap<ServiceKey, Arc<str>>,
@@ -56,7 +58,7 @@ impl ReportedState {
             nodes: nodes.collect(),
             certificates: certificates.map(|(key, record)| (key.clone(), record.clone())).collect(),
             volumes: ReportedVolumes::from_state(state),
-            ready: BTreeSet::new(),
+            ready: RedBlackTreeSetSync::new_sync(),
             stuck: BTreeMap::new(),
         }
     }
@@ -222,7 +224,7 @@ impl ReportedState {
             }
             self.forget_service(&key);
             if ready {
-                self.ready.insert(key.clone());
+                self.ready.insert_mut(key.clone());
             }
             if let Some(reason) = &stuck {
                 self.stuck.insert(key.clone(), reason.clone());
@@ -244,13 +246,13 @@ impl ReportedState {
 
     /// Forgets a service's last status. Returns whether it was ready or stuck.
     pub(super) fn forget_service(&mut self, key: &ServiceKey) -> bool {
-        self.ready.remove(key) | self.stuck.remove(key).is_some()
+        self.ready.remove_mut(key) | self.stuck.remove(key).is_some()
     }
 
     /// Forgets the last status of a project's services.
     pub(in crate::node) fn forget_services_of(&mut self, project: &ProjectName) {
         self.stuck.retain(|key, _| key.project != *project);
-        self.ready.retain(|key| key.project != *project);
+        self.ready = self.ready.iter().filter(|key| key.project != *project).cloned().collect();
     }
 
     /// Whether a service was ready when it was last reconciled.
@@ -259,7 +261,7 @@ impl ReportedState {
     }
 
     /// The services that are ready.
-    pub(in crate::node) fn ready(&self) -> &BTreeSet<ServiceKey> {
+    pub(in crate::node) fn ready(&self) -> &RedBlackTreeSetSync<ServiceKey> {
         &self.ready
     }
 
