@@ -14,7 +14,7 @@ use jiff::Timestamp;
 use zeroize::Zeroizing;
 
 use super::der::{self, SEQUENCE, context_tag, encode, encode_all, encode_bits};
-use crate::model::{AuthorityId, WallTime};
+use crate::model::{CaFingerprint, WallTime};
 
 /// Object identifiers, as DER encodes them.
 const ED25519: &[u8] = &[0x2b, 0x65, 0x70];
@@ -65,7 +65,7 @@ pub struct Validity {
 /// A cluster's certificate authority.
 pub struct Authority {
     key: SigningKey,
-    id: AuthorityId,
+    id: CaFingerprint,
     certificate: Vec<u8>,
 }
 
@@ -81,7 +81,7 @@ impl Authority {
     pub fn new(key: &[u8; 32]) -> Self {
         let key = SigningKey::from_bytes(key);
         let public_key = public_key_info(&key);
-        let id = AuthorityId::of_key(&public_key);
+        let id = CaFingerprint::of_key(&public_key);
         let is_authority = encode(der::BOOLEAN, &[0xff]);
         let path_length = encode(der::INTEGER, &[0]);
         let extensions = [
@@ -104,7 +104,7 @@ impl Authority {
 
     /// The authority's id, a hash of its public key.
     #[must_use]
-    pub fn id(&self) -> AuthorityId {
+    pub fn id(&self) -> CaFingerprint {
         self.id
     }
 
@@ -171,7 +171,7 @@ pub fn private_key_info(key: &[u8; 32]) -> Zeroizing<Vec<u8>> {
 fn sign_certificate(
     key: &SigningKey,
     mut serial: [u8; 16],
-    issuer: AuthorityId,
+    issuer: CaFingerprint,
     validity: Vec<u8>,
     subject: &[u8],
     public_key: Vec<u8>,
@@ -208,7 +208,7 @@ fn public_key_info(key: &SigningKey) -> Vec<u8> {
 
 /// The authority's distinguished name. It contains the id, so that clients that trust several clusters find the right
 /// authority.
-fn authority_name(id: AuthorityId) -> Vec<u8> {
+fn authority_name(id: CaFingerprint) -> Vec<u8> {
     let text = encode(der::UTF8_STRING, format!("Fizz cluster {id}").as_bytes());
     let common_name = encode_all(SEQUENCE, [encode(der::OBJECT_ID, COMMON_NAME), text]);
     encode_all(SEQUENCE, [encode(der::SET, &common_name)])

@@ -1,12 +1,14 @@
 //! Authenticates access tokens and authorizes their requests.
 //!
-//! A *grant* is the cluster's record of an access token: its hash, role, projects and expiry.
+//! A *grant* is the cluster's record of an access token: its hash, role, projects and expiry. The role says which
+//! requests it may make. A `trusted` grant may also deploy what gives access to the nodes, such as privileged
+//! containers.
 
 use std::sync::Arc;
 
 use crate::{
     model::{
-        AccessRole, AccessToken, AuthorityId, GrantName, ProjectName, ProjectSelector, WallTime,
+        AccessRole, AccessToken, CaFingerprint, GrantName, ProjectName, ProjectSelector, WallTime,
     },
     state::{ClusterState, GrantRecord},
 };
@@ -30,10 +32,11 @@ pub enum InvalidToken {
     },
 }
 
-/// Authenticates a token and finds its grant. The cost is one comparison for each grant, and one hash.
+/// Authenticates a token and finds its grant. `authority` identifies this cluster by its certificate authority. The
+/// cost is one comparison for each grant, and one hash.
 pub fn find_grant<'a>(
     state: &'a ClusterState,
-    authority: AuthorityId,
+    authority: CaFingerprint,
     token: &AccessToken,
     now: WallTime,
 ) -> Result<(&'a GrantName, &'a Arc<GrantRecord>), InvalidToken> {
@@ -113,7 +116,7 @@ mod tests {
         state::{Change, WriterId},
     };
 
-    const AUTHORITY: AuthorityId = AuthorityId([1; 16]);
+    const AUTHORITY: CaFingerprint = CaFingerprint([1; 16]);
 
     fn token(id: u64, secret: u8) -> AccessToken {
         AccessToken::new(TokenId(id), AUTHORITY, Zeroizing::new([secret; 32]))
@@ -147,7 +150,7 @@ mod tests {
         assert_eq!(find(&state, &token(1, 2), 99), Err(InvalidToken::Revoked), "wrong secret");
         assert_eq!(find(&state, &token(2, 1), 99), Err(InvalidToken::Revoked), "wrong id");
         let mut other_clusters = token(1, 1);
-        other_clusters.authority = AuthorityId([2; 16]);
+        other_clusters.authority = CaFingerprint([2; 16]);
         assert_eq!(find(&state, &other_clusters, 99), Err(InvalidToken::OtherCluster));
         drop(state.write(Change::Grant(ci, None), WallTime(2)));
         assert_eq!(find(&state, &token(1, 1), 99), Err(InvalidToken::Revoked));

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use super::{
-    backend::{Backend, PendingRequest},
+    backend::{DaemonHandle, PendingRequest},
     metrics::OpenStream,
     problem::{ApiError, ApiResult},
     responder::Responders,
@@ -91,7 +91,7 @@ pub(super) struct StreamPermit {
 /// The state that handlers share. Each request has its own copy with the projects that its client may see.
 #[derive(Clone)]
 pub(super) struct App {
-    pub(super) backend: Backend,
+    pub(super) backend: DaemonHandle,
     pub(super) limits: Arc<Limits>,
     /// Cancelled when the server stops.
     pub(super) shutdown: CancellationToken,
@@ -108,7 +108,7 @@ pub(super) struct App {
 
 impl App {
     pub(super) fn new(
-        backend: Backend,
+        backend: DaemonHandle,
         limits: Limits,
         document: Arc<str>,
         rights: Rights,

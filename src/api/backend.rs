@@ -1,6 +1,5 @@
-//! The API's backend: everything that handlers use of the daemon. They read from a [`View`], a snapshot of the node's
-//! state, send changes to the event queue of the node's state machine, and get logs and sessions from the container
-//! runtime.
+//! The API's backend: everything that handlers use of the daemon. They read from a [`NodeSnapshot`], send changes to
+//! the event queue of the node's state machine, and get logs and sessions from the container runtime.
 //!
 //! A *member* is a node of the cluster. To *seal* a secret is to encrypt it. The cluster's secrets can be *locked*:
 //! decrypting them then needs a key that is on no disk, and of which users keep Shamir *shares*.
@@ -25,7 +24,7 @@ use crate::{
     certificates::acme::Registration,
     gossip::Epoch,
     model::{BlobDigest, ClusterId, Millis, NodeId, TokenId, WallTime, spec::ProjectSpec},
-    node::{Now, Refusal, Request, Response, View},
+    node::{NodeSnapshot, Now, Refusal, Request, Response},
     registry::NodeImages,
     runtime::{Runtime, RuntimeError},
     scheduler::TakenPortOrName,
@@ -208,7 +207,7 @@ pub trait Http: Send + Sync {
     fn addresses(&self) -> Vec<SocketAddr>;
 
     /// The addresses at which another program listens. [`Self::status`] has them only while there are routes.
-    fn taken_listeners(&self) -> BoxFuture<'_, Vec<wire::HttpListener>>;
+    fn addresses_used_by_others(&self) -> BoxFuture<'_, Vec<wire::HttpListener>>;
 
     /// Returns its listeners and its traffic.
     fn status(&self) -> BoxFuture<'_, wire::HttpProxy>;
@@ -241,13 +240,13 @@ pub trait Host: Send + Sync {
 
 /// Everything that the routes use. Cheap to clone.
 #[derive(Clone)]
-pub struct Backend {
+pub struct DaemonHandle {
     /// Sends requests to the node.
     pub requests: mpsc::Sender<PendingRequest>,
     /// Sends requests about backups of volumes to the daemon.
     pub backup_jobs: mpsc::Sender<BackupJob>,
     /// The latest snapshot of the node's state.
-    pub view: watch::Receiver<Arc<View>>,
+    pub view: watch::Receiver<Arc<NodeSnapshot>>,
     /// The event log.
     pub events: Arc<EventLog>,
     /// The container runtime.
@@ -282,9 +281,9 @@ pub struct Backend {
     pub address_order: AddressOrder,
 }
 
-impl Backend {
+impl DaemonHandle {
     /// The current snapshot of the node's state.
-    pub(super) fn view(&self) -> Arc<View> {
+    pub(super) fn view(&self) -> Arc<NodeSnapshot> {
         self.view.borrow().clone()
     }
 }

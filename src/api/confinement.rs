@@ -24,7 +24,7 @@ use crate::{
         tree::{Path, PathSegment, Position},
     },
     model::{ProjectName, spec::ProjectSpec},
-    node::{DeployRequest, FieldError, ParsedModel, RollbackRequest, RunRequest},
+    node::{DeployRequest, FieldError, ParsedCompose, RollbackRequest, RunRequest},
     state::{ClusterState, GrantRecord, RevisionRecord},
 };
 
@@ -157,7 +157,7 @@ fn container_models(state: &ClusterState, project: &ProjectName) -> ApiResult<Ve
         }
         for template in [Some(&service.template), service.previous.as_deref()] {
             let referenced =
-                template.and_then(|template| template.referenced_definitions.as_deref());
+                template.and_then(|template| template.saved_top_level_entries.as_deref());
             models.extend(referenced.map(parse_definition).transpose()?);
         }
     }
@@ -215,7 +215,7 @@ pub(super) fn check_rollback(
             continue;
         }
         restored.insert(name.to_string(), definition);
-        if let Some(referenced) = &template.referenced_definitions {
+        if let Some(referenced) = &template.saved_top_level_entries {
             problems.add_unless_reported(check_confinement(
                 &json::to_tree(&parse_definition(referenced)?),
                 project,
@@ -223,7 +223,7 @@ pub(super) fn check_rollback(
         }
     }
     model["services"] = all.into();
-    let parsed = ParsedModel::parse(&model)?;
+    let parsed = ParsedCompose::parse(&model)?;
     problems.add_unless_reported(existing.check(&parsed.project));
     model["services"] = restored.into();
     problems.add_unless_reported(check_confinement(&json::to_tree(&model), project));
@@ -238,7 +238,7 @@ mod tests {
     fn an_existing_volume_is_checked_with_the_options_it_was_created_with() {
         let model = json!({"name": "shop", "services": {"web": {"image": "web"}},
             "volumes": {"data": {"name": "shop_data"}}});
-        let project = ParsedModel::parse(&model).unwrap().project;
+        let project = ParsedCompose::parse(&model).unwrap().project;
         let problems = |name: &str, driver_options: Value| {
             let volume = json!({"driver": "local", "driver_opts": driver_options});
             let custom_volumes = [(name.to_owned(), volume)].into();

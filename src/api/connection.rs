@@ -15,7 +15,7 @@ use tokio::{
     time::sleep,
 };
 
-use super::backend::{Backend, Stream};
+use super::backend::{DaemonHandle, Stream};
 use crate::{
     model::{GrantName, NodeId, TokenId},
     state::GrantRecord,
@@ -83,7 +83,7 @@ impl TokenInUse {
     }
 
     /// Waits until the token expires or is revoked.
-    pub(super) async fn wait_until_invalid(&self, backend: &Backend) {
+    pub(super) async fn wait_until_invalid(&self, backend: &DaemonHandle) {
         let (mut token_updates, mut views) = (self.0.subscribe(), backend.view.clone());
         loop {
             let token = token_updates.borrow_and_update().clone();

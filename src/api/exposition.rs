@@ -24,7 +24,7 @@ use tracing::{debug, warn};
 
 use super::{
     app::App,
-    backend::Backend,
+    backend::DaemonHandle,
     connection::ACCEPT_PAUSE,
     metrics::{Format, filter_by_project},
     problem::{ApiError, ApiResult},
@@ -55,7 +55,7 @@ pub(super) async fn metrics_response(app: &App, headers: &HeaderMap) -> ApiResul
 }
 
 /// Serves the metrics, and nothing else, until it is dropped.
-pub async fn serve_metrics(listener: TcpListener, backend: Backend) {
+pub async fn serve_metrics(listener: TcpListener, backend: DaemonHandle) {
     let cache = Arc::new(MetricsCache { backend, last: Mutex::default() });
     let router = Router::new().route("/metrics", get(scrape)).fallback(not_found).with_state(cache);
     let mut connections = JoinSet::new();
@@ -77,7 +77,7 @@ pub async fn serve_metrics(listener: TcpListener, backend: Backend) {
 
 /// Caches the metrics for all connections.
 struct MetricsCache {
-    backend: Backend,
+    backend: DaemonHandle,
     /// The last encoded metrics, and when it was created.
     last: Mutex<Option<(Instant, String)>>,
 }
@@ -101,7 +101,7 @@ async fn not_found() -> (StatusCode, &'static str) {
 }
 
 /// The current metrics in the OpenMetrics format.
-async fn collect(backend: &Backend) -> ApiResult<String> {
+async fn collect(backend: &DaemonHandle) -> ApiResult<String> {
     let (ingress, http, host) =
         tokio::join!(backend.ingress.status(), backend.http.status(), backend.host.measure());
     let (view, now) = (backend.view(), (backend.clock)());

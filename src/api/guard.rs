@@ -28,7 +28,7 @@ use super::{
 use crate::{
     access::{Target, authorize, find_grant},
     model::{AccessToken, GrantName, ProjectName, ProjectSelector},
-    node::View,
+    node::NodeSnapshot,
     state::GrantRecord,
 };
 
@@ -110,7 +110,7 @@ fn bearer_token(headers: &HeaderMap) -> ApiResult<AccessToken> {
 /// the replicated state.
 async fn check_right(
     app: &App,
-    view: &View,
+    view: &NodeSnapshot,
     (token, grant): (&GrantName, &GrantRecord),
     right: Right,
     request: Request,
@@ -165,7 +165,7 @@ async fn check_right(
 
 /// The project of the container that the path names, if the grant covers it.
 async fn container_project(
-    view: &View,
+    view: &NodeSnapshot,
     grant: &GrantRecord,
     parts: &mut Parts,
 ) -> ApiResult<ProjectName> {

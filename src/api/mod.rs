@@ -40,9 +40,9 @@ pub mod wire;
 
 pub use app::Limits;
 pub use backend::{
-    Acme, Backend, BinaryInfo, Clock, Cluster, DiskSpace, Doctor, Host, HostStatus, Http, Ingress,
-    LockStatus, MemberStream, MeshPeer, NewToken, PendingRequest, PullTimes, Sealer, Stream,
-    TakenPortsAndNames, TokenStatus,
+    Acme, BinaryInfo, Clock, Cluster, DaemonHandle, DiskSpace, Doctor, Host, HostStatus, Http,
+    Ingress, LockStatus, MemberStream, MeshPeer, NewToken, PendingRequest, PullTimes, Sealer,
+    Stream, TakenPortsAndNames, TokenStatus,
 };
 pub use connection::RemoteClient;
 pub use events::EventLog;

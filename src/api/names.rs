@@ -1,5 +1,5 @@
 //! DNS lookups as the node's DNS server answers them, and each node's key, endpoints and addresses in the mesh, the
-//! WireGuard network between the nodes. Both are derived from a [`View`], a snapshot of this node's state.
+//! WireGuard network between the nodes. Both are derived from a [`NodeSnapshot`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,11 +11,11 @@ use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use super::wire::{MeshDriver, NameAnswer, NameOutcome, NameRecord, NodeMesh, RecordType};
 use crate::{
     model::NodeId,
-    node::View,
+    node::NodeSnapshot,
     state::{ContainerRecord, MeshRecord, NodeRecord},
     topology::{
-        AddressPlan, Blocks, MeshNode, TopologyView, assign_blocks, mesh_nodes, observed_endpoints,
-        relays,
+        AddressLayout, Blocks, MeshNode, TopologyView, assign_blocks, mesh_nodes,
+        observed_endpoints, relays,
         zone::{
             AddressOrder, Answer, Data, DnsName, Question, RecordKind, Resolvers, TTL_SECONDS, Zone,
         },
@@ -59,8 +59,8 @@ impl NameQuestion {
 /// Answers a DNS question of a container or, without one, of the node itself. `plan` has the address ranges of the
 /// mesh.
 pub(super) fn answer(
-    view: &View,
-    plan: AddressPlan,
+    view: &NodeSnapshot,
+    plan: AddressLayout,
     client: Option<&ContainerRecord>,
     question: &NameQuestion,
     order: AddressOrder,
@@ -123,8 +123,8 @@ fn record(name: &str, data: &Data) -> NameRecord {
 
 /// The state of the mesh, from which each node's data in it is derived.
 pub(super) struct MeshSnapshot<'a> {
-    view: &'a View,
-    plan: AddressPlan,
+    view: &'a NodeSnapshot,
+    plan: AddressLayout,
     nodes: Vec<MeshNode>,
     /// The source addresses from which other nodes receive each node's packets.
     observed_endpoints: BTreeMap<NodeId, BTreeSet<SocketAddr>>,
@@ -134,7 +134,7 @@ pub(super) struct MeshSnapshot<'a> {
 }
 
 impl<'a> MeshSnapshot<'a> {
-    pub(super) fn new(view: &'a View) -> Option<Self> {
+    pub(super) fn new(view: &'a NodeSnapshot) -> Option<Self> {
         let (plan, nodes) = (view.address_plan?, mesh_nodes(&view.state));
         let (blocks, observed_endpoints) =
             (assign_blocks(&plan, &nodes), observed_endpoints(&nodes));

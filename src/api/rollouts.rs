@@ -1,8 +1,7 @@
 //! Converts the versions (revisions) of deployments, explanations of placements, and moves of replicas to the API's
 //! types. Pure functions, like [`super::render`].
 //!
-//! A [`View`] is a snapshot of a node's state. A [`Template`] is what a service's containers are created from, and a
-//! *slot* is a replica's number.
+//! A [`Template`] is what a service's containers are created from, and a *slot* is a replica's number.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,13 +11,13 @@ use std::{
 use super::{render, wire};
 use crate::{
     model::{ContainerState, NodeId, ProjectName, ServiceKey, ServiceName, Slot, WallTime},
-    node::{PlacementExplanation, View},
+    node::{NodeSnapshot, PlacementExplanation},
     scheduler::Move,
     state::{RevisionKey, RevisionRecord, Template},
 };
 
 /// The stored versions of a deployment, newest first.
-pub(super) fn history(view: &View, project: &ProjectName) -> Vec<wire::Revision> {
+pub(super) fn history(view: &NodeSnapshot, project: &ProjectName) -> Vec<wire::Revision> {
     let revisions: Vec<(&RevisionKey, &RevisionRecord)> =
         view.state.revisions_of(project).map(|(key, revision)| (key, revision.as_ref())).collect();
     let mut current: BTreeMap<&ServiceName, &Template> = view
@@ -45,7 +44,7 @@ pub(super) fn history(view: &View, project: &ProjectName) -> Vec<wire::Revision>
 }
 
 fn revision(
-    view: &View,
+    view: &NodeSnapshot,
     revisions: &[(&RevisionKey, &RevisionRecord)],
     (key, record): (&RevisionKey, &RevisionRecord),
     current_services: &[&ServiceName],
@@ -90,7 +89,7 @@ fn changes(old: &RevisionRecord, new: &RevisionRecord) -> Vec<wire::RevisionChan
 
 /// Explains the placement of a service's replicas.
 pub(super) fn explanation(
-    view: &View,
+    view: &NodeSnapshot,
     key: &ServiceKey,
     explanation: PlacementExplanation,
     now: WallTime,
@@ -148,7 +147,7 @@ pub(super) fn explanation(
 }
 
 /// The reason why a replica's container failed on the node that the replica is assigned to.
-fn failure(view: &View, key: &ServiceKey, slot: Slot, node: NodeId) -> Option<Arc<str>> {
+fn failure(view: &NodeSnapshot, key: &ServiceKey, slot: Slot, node: NodeId) -> Option<Arc<str>> {
     let containers = view.state.containers().filter(|container| {
         container.service == *key
             && (container.slot, container.node) == (slot, node)
@@ -160,7 +159,7 @@ fn failure(view: &View, key: &ServiceKey, slot: Slot, node: NodeId) -> Option<Ar
 }
 
 /// The move of a replica from one node to another.
-pub(super) fn replica_move(view: &View, replica: Move) -> wire::Move {
+pub(super) fn replica_move(view: &NodeSnapshot, replica: Move) -> wire::Move {
     wire::Move {
         project: replica.service.project.to_string(),
         service: replica.service.service.to_string(),

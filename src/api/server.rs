@@ -5,6 +5,8 @@
 //! A connection that is upgraded to an exec or attach session keeps its task and counts as a connection until the
 //! session ends: the handler stores the session in [`AfterResponse`], and the task runs it. Work that must wait until a
 //! response has been sent is stored there, too.
+//!
+//! A *grant* is the stored permissions of an access token.
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -33,7 +35,7 @@ use tracing::{debug, info, warn};
 
 use super::{
     app::{App, Limits},
-    backend::{Backend, MemberStream},
+    backend::{DaemonHandle, MemberStream},
     connection::{ACCEPT_PAUSE, AfterResponse, Peer, RemoteClient, TokenInUse},
     guard::guard,
     problem::ApiError,
@@ -58,10 +60,11 @@ pub async fn serve(
     listener: Arc<UnixListener>,
     mut members: mpsc::Receiver<(MemberStream, NodeId)>,
     mut clients: mpsc::Receiver<RemoteClient>,
-    backend: Backend,
+    backend: DaemonHandle,
     limits: Limits,
     shutdown: impl Future<Output = ()>,
 ) {
+    // The OpenAPI document, and for each route the permissions that it needs and the node that answers it.
     let table::RouteTable { router, document, rights, responders } = table::build(routes::table());
     let document = document.to_json().unwrap_or_default().into();
     let app = App::new(backend, limits, document, rights, responders);
@@ -123,7 +126,9 @@ fn add_middleware(router: Router<App>, app: &App) -> Router {
     router
         .fallback(no_route)
         .method_not_allowed_fallback(wrong_method)
+        // Forwards requests that another node must answer.
         .layer(from_fn_with_state(app.clone(), proxy))
+        // Checks the client's permissions.
         .layer(from_fn_with_state(app.clone(), guard))
         .layer(from_fn_with_state(app.clone(), observe_request))
         .with_state(app.clone())

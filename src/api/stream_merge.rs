@@ -19,7 +19,7 @@ use tracing::debug;
 use super::{app::App, lookup::Filter};
 use crate::{
     model::{ContainerId, RuntimeId, WallTime},
-    node::View,
+    node::NodeSnapshot,
     runtime::RuntimeError,
     state::ContainerRecord,
 };
@@ -62,8 +62,8 @@ type ContainerItem<T> = (ContainerId, Option<Result<T, RuntimeError>>);
 pub(super) struct MergedStreams<S: ContainerStreamSource> {
     source: S,
     filter: Filter,
-    views: watch::Receiver<Arc<View>>,
-    view: Arc<View>,
+    views: watch::Receiver<Arc<NodeSnapshot>>,
+    view: Arc<NodeSnapshot>,
     containers: BTreeMap<ContainerId, StreamedContainer>,
     streams: SelectAll<BoxStream<'static, ContainerItem<S::Item>>>,
     reopen_interval: Interval,

@@ -301,7 +301,7 @@ async fn wait_for_restart(
                      status`, and the daemon's log (`{}`)",
                     RESTART_TIMEOUT.as_secs(),
                     cluster.problems.join("; "),
-                    client.host_command("journalctl -u fizz"),
+                    client.command_on_daemon_host("journalctl -u fizz"),
                 )));
             }
         }

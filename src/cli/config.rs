@@ -171,9 +171,9 @@ fn load_project(args: &ConfigArgs, invocation: &Invocation) -> Result<LoadedProj
 /// refuse the files on any cluster. Otherwise they are warnings, as other tools may run the printed model.
 fn add_unsupported(project: &LoadedProject, as_errors: bool, problems: &mut Problems) {
     let mut model = project.model.clone();
-    let mut unsupported = problems.empty_with_same_sources();
+    let mut unsupported = problems.empty_for_same_files();
     // The files of configs may be missing here, but exist where the project runs.
-    decode::attach_contents(
+    decode::inline_config_contents(
         &mut model,
         &LocalFiles::default(),
         &project.content_variables,
@@ -181,7 +181,7 @@ fn add_unsupported(project: &LoadedProject, as_errors: bool, problems: &mut Prob
     );
     match as_errors {
         true => {
-            decode::attach_seccomp_profiles(&mut model, &LocalFiles::default(), problems);
+            decode::inline_seccomp_profiles(&mut model, &LocalFiles::default(), problems);
             check(&model, problems)
         }
         false => decode::project(&model, &mut unsupported),

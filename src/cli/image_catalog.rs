@@ -203,7 +203,7 @@ impl ImageCatalog {
 
 /// Whether the result of a build is an image of the cluster already.
 pub(super) fn is_shared(id: &str) -> bool {
-    ClusterImage::is_claimed_by(&ImageId(id.into()))
+    ClusterImage::has_id_prefix(&ImageId(id.into()))
 }
 
 /// Whether an engine knows an image of the cluster by this id.

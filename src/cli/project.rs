@@ -108,13 +108,13 @@ impl Project {
             ..
         } = loaded;
         let local_files = LocalFiles::default();
-        let mut ignored_with_overlay = problems.empty_with_same_sources();
-        let mut ignored_without_overlay = problems.empty_with_same_sources();
+        let mut ignored_with_overlay = problems.empty_for_same_files();
+        let mut ignored_without_overlay = problems.empty_for_same_files();
         support::check_engine_socket(&model, &mut ignored_with_overlay);
         support::check_with_overlay(&model, &mut ignored_with_overlay);
         support::check_without_overlay(&model, &mut ignored_without_overlay);
-        decode::attach_contents(&mut model, &local_files, &content_variables, &mut problems);
-        decode::attach_seccomp_profiles(&mut model, &local_files, &mut problems);
+        decode::inline_config_contents(&mut model, &local_files, &content_variables, &mut problems);
+        decode::inline_seccomp_profiles(&mut model, &local_files, &mut problems);
         let secrets =
             decode::secret_values(&model, &local_files, &content_variables, &mut problems);
         let spec = check_scaled(&model, scale, &mut problems);
@@ -163,7 +163,7 @@ impl Project {
 
     /// The daemon's errors about the project, with their positions in the files.
     pub(super) fn locate_errors(&self, errors: &[PlanError]) -> Problems {
-        let mut problems = self.ignored_without_overlay.empty_with_same_sources();
+        let mut problems = self.ignored_without_overlay.empty_for_same_files();
         for PlanError { path, message } in errors {
             problems.error(position(&self.tree, path), to_path(path), message);
         }
@@ -172,7 +172,7 @@ impl Project {
 
     /// The daemon's warnings, with their positions in the files.
     pub(super) fn locate_warnings(&self, warnings: &[PlanError]) -> Problems {
-        let mut problems = self.ignored_without_overlay.empty_with_same_sources();
+        let mut problems = self.ignored_without_overlay.empty_for_same_files();
         problems.add_as_warnings(&self.locate_errors(warnings));
         problems
     }

@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 use super::{error::CliError, local_files::LocalFiles};
 use crate::{
     compose::{
-        decode::{CONTENT_BYTES_MAX, attach_contents},
+        decode::{CONTENT_BYTES_MAX, inline_config_contents},
         json,
         problem::Problems,
     },
@@ -279,7 +279,7 @@ fn config_name(
 fn read_contents(configs: Map<String, Value>) -> Result<Value, CliError> {
     let mut problems = Problems::default();
     let mut root = json::to_tree(&json!({"configs": configs}));
-    attach_contents(&mut root, &LocalFiles::default(), &BTreeMap::new(), &mut problems);
+    inline_config_contents(&mut root, &LocalFiles::default(), &BTreeMap::new(), &mut problems);
     if problems.has_errors() {
         return Err(CliError::Compose(Box::new(problems)));
     }

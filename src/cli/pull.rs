@@ -333,7 +333,7 @@ pub(super) async fn pull(invocation: &Invocation, args: PullArgs) -> Result<(), 
         services.iter().filter(|service| needs_pull(service)).copied().collect();
     if !args.ignore_buildable {
         let only_built = services.iter().filter(|service| {
-            service.parent_service().is_none()
+            service.init_container_of().is_none()
                 && ImageOrigin::of_service(&project, service) == ImageOrigin::Build
         });
         for service in only_built {
@@ -359,7 +359,7 @@ pub(super) async fn pull(invocation: &Invocation, args: PullArgs) -> Result<(), 
     let has_failed = |image: &str| {
         results.iter().any(|(reference, result)| reference == image && result.is_err())
     };
-    let not_pulled = buildable.iter().filter(|service| service.parent_service().is_none());
+    let not_pulled = buildable.iter().filter(|service| service.init_container_of().is_none());
     let not_pulled = not_pulled.filter(|service| has_failed(&service.container.image));
     let not_pulled: Vec<&str> = not_pulled.map(|service| service.name.as_str()).collect();
     if !not_pulled.is_empty() {

@@ -97,7 +97,7 @@ pub(super) async fn push_all(
 fn skip_message(service: &ServiceSpec, has_build: bool) -> Option<String> {
     let missing_key = if has_build { "image" } else { "build" };
     let message = || format!(" Service {}  Skipped: it has no `{missing_key}`", service.name);
-    service.parent_service().is_none().then(message)
+    service.init_container_of().is_none().then(message)
 }
 
 #[cfg(test)]

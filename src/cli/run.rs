@@ -300,7 +300,7 @@ async fn deploy_missing(
         return Ok(());
     }
     watch.filter.clone_from(&filter);
-    let init_containers = needed.iter().filter(|service| service.parent_service().is_some());
+    let init_containers = needed.iter().filter(|service| service.init_container_of().is_some());
     let init_containers = init_containers.map(|service| service.name.to_string());
     let init_containers: ServiceFilter =
         init_containers.filter(|name| filter.contains(name)).collect();

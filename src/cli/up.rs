@@ -194,7 +194,7 @@ async fn wait_until_up(
 fn attached(project: &Project, args: &UpArgs) -> BTreeSet<String> {
     let services = project.spec.services.values();
     let attached = services.filter(|service| {
-        let name = service.parent_service().unwrap_or(service.name.as_str());
+        let name = service.init_container_of().unwrap_or(service.name.as_str());
         let contains_name = |list: &[String]| list.iter().any(|text| text == name);
         let is_selected = match (args.attach.is_empty(), args.services.is_empty()) {
             (false, _) => contains_name(&args.attach),

@@ -26,7 +26,7 @@ pub fn check_scaled(
 
 /// Like [`check_scaled`], for a model that already has errors. References to names that may be missing because of those
 /// are not reported.
-pub(super) fn check_incomplete(
+pub(super) fn check_partly_loaded(
     model: &Node,
     scale: &BTreeMap<String, u32>,
     problems: &mut Problems,

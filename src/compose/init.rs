@@ -280,7 +280,7 @@ mod tests {
         assert_eq!(service("web").pre_rollout_jobs().count(), 2);
         let job = service("web-pre_start-1");
         assert_eq!(
-            (job.parent_service(), job.deploy.mode),
+            (job.init_container_of(), job.deploy.mode),
             (Some("web"), DeployMode::ReplicatedJob(1))
         );
     }

@@ -7,7 +7,7 @@
 use std::path::PathBuf;
 
 use super::{
-    check::check_incomplete,
+    check::check_partly_loaded,
     consistency, decode,
     files::Files,
     interpolate::Environment,
@@ -59,13 +59,13 @@ pub fn load_to_check(request: &LoadRequest, files: &dyn Files) -> Result<LoadedP
     let is_canonical = request.options.produces_canonical_model();
     if let Some(loaded) = loaded.as_mut().filter(|_| is_canonical && problems.has_errors()) {
         let (model, variables) = (&mut loaded.model, &loaded.content_variables);
-        let mut unreadable = problems.empty_with_same_sources();
-        decode::attach_contents(model, files, variables, &mut unreadable);
+        let mut unreadable = problems.empty_for_same_files();
+        decode::inline_config_contents(model, files, variables, &mut unreadable);
         decode::secret_values(model, files, variables, &mut unreadable);
-        let mut check_problems = problems.empty_with_same_sources();
+        let mut check_problems = problems.empty_for_same_files();
         check_problems.add_as_warnings(&unreadable);
-        decode::attach_seccomp_profiles(model, files, &mut check_problems);
-        check_incomplete(model, &request.scale, &mut check_problems);
+        decode::inline_seccomp_profiles(model, files, &mut check_problems);
+        check_partly_loaded(model, &request.scale, &mut check_problems);
         problems.add_unless_reported(check_problems);
     }
     require_no_errors(loaded, problems)
@@ -184,14 +184,14 @@ fn select_services(loaded: &mut LoadedProject, request: &LoadRequest, reader: &m
         all_resources: options.all_resources,
     };
     // `COMPOSE_PROFILES` may be meant for another project, so its profiles are not checked.
-    if !request.profiles.is_empty() && !reader.problems.project_is_incomplete() {
+    if !request.profiles.is_empty() && !reader.problems.is_partly_loaded() {
         selection.check_profiles(model, &mut reader.problems);
     }
     let mut active = selection.by_profile(model);
     let names = tree_query::section(model, "services").map(|(name, _)| name.to_owned());
     loaded.inactive_services = names.filter(|name| !active.contains(name)).collect();
-    if options.check_consistency && !reader.problems.project_is_incomplete() {
-        let mut check_problems = reader.problems.empty_with_same_sources();
+    if options.check_consistency && !reader.problems.is_partly_loaded() {
+        let mut check_problems = reader.problems.empty_for_same_files();
         consistency::check(model, &active, &mut check_problems);
         reader.problems.add_unless_reported(check_problems);
     }

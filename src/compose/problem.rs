@@ -65,7 +65,7 @@ impl Problems {
 
     /// An empty list with the same sources.
     #[must_use]
-    pub fn empty_with_same_sources(&self) -> Self {
+    pub fn empty_for_same_files(&self) -> Self {
         Self { sources: self.sources.clone(), ..Self::default() }
     }
 
@@ -161,7 +161,7 @@ impl Problems {
 
     /// Whether an error kept parts of the project from being read, so that references to missing names may only follow
     /// from it. A service that could not be extended still has its `extends`.
-    pub(super) fn project_is_incomplete(&self) -> bool {
+    pub(super) fn is_partly_loaded(&self) -> bool {
         self.errors().any(|problem| match problem.path.segments() {
             // A problem without a position is about the project's name.
             [] => problem.position.line != 0,
@@ -284,7 +284,7 @@ mod tests {
         let mut problems = Problems::default();
         problems.error(position(1), path_of("services.web"), "a");
         problems.error(position(2), path_of("services.web.deploy.mode"), "b");
-        let mut later = problems.empty_with_same_sources();
+        let mut later = problems.empty_for_same_files();
         later.error(position(1), path_of("services.web"), "again");
         later.error(position(3), path_of("services.web.deploy.mode.x"), "again");
         later.error(position(4), path_of("services.web.restart"), "c");
@@ -305,7 +305,7 @@ mod tests {
         ] {
             let mut problems = Problems::default();
             problems.error(position(1), &path, "e");
-            assert_eq!(problems.project_is_incomplete(), is_incomplete, "{path}");
+            assert_eq!(problems.is_partly_loaded(), is_incomplete, "{path}");
         }
     }
 

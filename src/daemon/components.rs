@@ -24,7 +24,7 @@ use super::{
     http::{HttpController, HttpLoop},
     images::{self, ImageCollector},
     ingress_stats::IngressStats,
-    members::{self, ClusterAdmin, MemberClient, MemberContext, MemberListener},
+    members::{self, ClusterHandle, MemberClient, MemberContext, MemberListener},
     mesh::{self, MeshController},
     observer::Observer,
     own_address,
@@ -37,7 +37,7 @@ use super::{
 };
 use crate::{
     access::Authority,
-    api::{self, Backend, EventLog, Metrics, PendingRequest, Sealer},
+    api::{self, DaemonHandle, EventLog, Metrics, PendingRequest, Sealer},
     node::{ClusterConfig, Node, Now},
     registry::NodeImages,
     state::ClusterState,
@@ -54,7 +54,7 @@ const DATAGRAMS_QUEUED_MAX: usize = 2048;
 /// The components of a running daemon.
 pub(super) struct Components {
     pub(super) event_loop: EventLoop,
-    pub(super) backend: Backend,
+    pub(super) backend: DaemonHandle,
     pub(super) observer: Observer,
     pub(super) context: MemberContext,
     pub(super) listener: Option<MemberListener>,
@@ -80,7 +80,7 @@ pub(super) async fn assemble(
     let (log, vault) = (Arc::new(EventLog::starting_at(now.wall)), Arc::clone(&data.vault));
     let inspector = Arc::new(ContainerInspector::new(config, runtime.clone(), view.clone()));
     let admin =
-        Arc::new(ClusterAdmin::new(config, data, view.clone(), requests.clone(), clock, tasks));
+        Arc::new(ClusterHandle::new(config, data, view.clone(), requests.clone(), clock, tasks));
     let (http, http_loop) =
         HttpController::new(config, me, Arc::clone(&vault), Arc::clone(&log), clock);
     let volumes = Arc::new(VolumeStore::new(me, Arc::clone(&runtime)));
@@ -171,12 +171,12 @@ fn api_backend(
     requests: mpsc::Sender<PendingRequest>,
     certificates: &Arc<CertificateContext>,
     tasks: &Tasks,
-) -> Backend {
+) -> DaemonHandle {
     let ExecutorContext { runtime, mesh, member_context, view, .. } = shared;
     let clock = shared.clock;
     let daemon = DaemonContext::new(shared.node, member_context.clone(), clock);
     let metrics = Arc::new(Metrics::new());
-    Backend {
+    DaemonHandle {
         requests,
         backup_jobs: volume_backups::start(config, shared, &metrics, tasks),
         view: view.clone(),
@@ -228,15 +228,15 @@ fn create_node(
     now: Now,
 ) -> Result<Node, DaemonError> {
     let (me, name) = (data.identity.id(), config.node.name.clone());
-    let mut initial_record = host_info::measure(name, config.node.labels.clone(), None, now.wall);
-    initial_record.age_recipient = data.node_vault.recipient();
-    initial_record.address = own_address::advertised(&config.cluster, &state, me);
+    let mut startup_record = host_info::measure(name, config.node.labels.clone(), None, now.wall);
+    startup_record.age_recipient = data.node_vault.recipient();
+    startup_record.address = own_address::advertised(&config.cluster, &state, me);
     let encoding_version_max = upgrade::encoding_version();
-    initial_record.version = encoding_version_max.advertised_version(env!("CARGO_PKG_VERSION"));
-    let advertised = initial_record.address;
+    startup_record.version = encoding_version_max.advertised_version(env!("CARGO_PKG_VERSION"));
+    let advertised = startup_record.address;
     let node = Node::new(
         me,
-        initial_record,
+        startup_record,
         state.with_encoding_version_max(encoding_version_max),
         OsRng.next_u64(),
     );

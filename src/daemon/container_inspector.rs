@@ -1,6 +1,8 @@
 //! Inspects containers, the health checks of their images, and this node's *inventory*: the volumes, bind-mounted
 //! paths, built images and devices that it has. The node *advertises* these in its replicated record, so that services
 //! are placed where their data is.
+//!
+//! A *template* is one version of a service's definition and image.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,9 +27,9 @@ use crate::{
         ImageId, NodeId, ObservedContainer, ProjectName, RuntimeId, RuntimeState,
         spec::{HealthSpec, ProjectSpec, is_node_local_volume},
     },
-    node::{NodeInventory, Observation, View},
+    node::{NodeInventory, NodeSnapshot, Observation},
     runtime::{Runtime, RuntimeError, VolumeInfo, labels},
-    scheduler::{NodeDevices, TakenPortOrName, built_image_resource, is_path},
+    scheduler::{NodeDevices, TakenPortOrName, is_path, local_image_key},
     state::Template,
 };
 
@@ -44,7 +46,7 @@ const IMAGE_QUERY_INTERVAL: Duration = Duration::from_secs(5);
 /// Inspects containers and the inventory.
 pub(super) struct ContainerInspector {
     runtime: Arc<dyn Runtime>,
-    view: watch::Receiver<Arc<View>>,
+    view: watch::Receiver<Arc<NodeSnapshot>>,
     devices: DeviceDiscovery,
     /// The last status of the advertised paths. It is kept because the node no longer advertises those on network file
     /// systems.
@@ -59,7 +61,7 @@ impl ContainerInspector {
     pub(super) fn new(
         config: &Config,
         runtime: Arc<dyn Runtime>,
-        view: watch::Receiver<Arc<View>>,
+        view: watch::Receiver<Arc<NodeSnapshot>>,
     ) -> Self {
         let (path_status, image_presence, image_health) =
             (Mutex::default(), Mutex::default(), Mutex::default());
@@ -126,7 +128,7 @@ impl ContainerInspector {
             tokio::join!(self.missing_images(&images), self.update_path_status(&advertised));
         let image_presence = self.image_presence.lock().unwrap_or_else(PoisonError::into_inner);
         for image in &images {
-            let Some(resource) = built_image_resource(image) else { continue };
+            let Some(resource) = local_image_key(image) else { continue };
             let was_present = image_presence.get(image).and_then(|entry| entry.1);
             if missing.contains(image) {
                 inventory.missing.insert(resource);
@@ -264,7 +266,7 @@ impl ContainerInspector {
 }
 
 /// The images that services run or have run, of all projects that build images or never pull them.
-fn locally_built_images(view: &View) -> BTreeSet<ImageId> {
+fn locally_built_images(view: &NodeSnapshot) -> BTreeSet<ImageId> {
     let needs_local_images = |project: &ProjectName| {
         view.projects.get(project).is_some_and(|project| {
             project.services.values().any(|service| service.needs_local_image())

@@ -32,7 +32,7 @@ use super::{
 use crate::{
     api::{EventLog, Metrics, PendingRequest},
     model::{Millis, MonotonicTime, NodeName},
-    node::{Effect, Event, Node, Refusal, RequestId, Response, View},
+    node::{Effect, Event, Node, NodeSnapshot, Refusal, RequestId, Response},
 };
 
 /// The largest number of events in one batch.
@@ -66,7 +66,7 @@ pub(super) struct EventLoop {
     /// Runs health checks.
     pub(super) prober: Prober,
     /// Publishes snapshots of the node.
-    pub(super) view: watch::Sender<Arc<View>>,
+    pub(super) view: watch::Sender<Arc<NodeSnapshot>>,
     /// The events for the API's clients.
     pub(super) log: Arc<EventLog>,
     /// The daemon's metrics.
@@ -86,7 +86,7 @@ pub(super) struct EventLoop {
 /// An action that is deferred until the writes before it are durable.
 pub(super) enum DeferredAction {
     /// Publish this view of the node.
-    PublishView(Arc<View>),
+    PublishView(Arc<NodeSnapshot>),
     /// Carry out this effect.
     Effect(Effect),
 }
@@ -363,7 +363,7 @@ impl EventLoop {
                     members.fetch_lock_key(lock);
                 }
             }
-            Effect::OpenVault(opened) => {
+            Effect::SetSecretsKey(opened) => {
                 if let Some(members) = &self.members {
                     members.open_vault(opened);
                 }
@@ -395,7 +395,7 @@ fn changes_view_by_effects_only(event: &Event) -> bool {
             | Event::RuntimeFound(_)
             | Event::Datagram(..)
             | Event::Persisted(_)
-            | Event::Fetched(..)
+            | Event::WritesFetched(..)
             | Event::FetchEnded(..)
     )
 }

@@ -282,7 +282,7 @@ mod tests {
             panic!("a new vault is closed");
         };
         let old_file = std::fs::File::open(&path).unwrap();
-        write_vault(&scratch.0, Some(&vault.locked_vault_text())).unwrap();
+        write_vault(&scratch.0, Some(&vault.text_without_secrets_key())).unwrap();
         let old_content = std::io::read_to_string(old_file).unwrap();
         assert!(
             !old_content.is_empty() && old_content.bytes().all(|byte| byte == 0),

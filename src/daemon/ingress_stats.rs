@@ -14,19 +14,22 @@ use crate::{
     },
     model::{ContainerId, NodeId, ServiceKey},
     network::ingress::{BackendHealth, BackendStats},
-    node::View,
+    node::NodeSnapshot,
     state::ContainerRecord,
     topology::{Backend, Pool, PublishedPort},
 };
 
 /// Collects the statistics of the published ports.
 pub(super) struct IngressStats {
-    view: watch::Receiver<Arc<View>>,
+    view: watch::Receiver<Arc<NodeSnapshot>>,
     mesh: Option<MeshController>,
 }
 
 impl IngressStats {
-    pub(super) fn new(view: watch::Receiver<Arc<View>>, mesh: Option<MeshController>) -> Self {
+    pub(super) fn new(
+        view: watch::Receiver<Arc<NodeSnapshot>>,
+        mesh: Option<MeshController>,
+    ) -> Self {
         Self { view, mesh }
     }
 
@@ -52,7 +55,11 @@ impl IngressStats {
                 let ports = ports.collect();
                 (forwarder, snapshot, ports)
             }
-            None => (IngressCarrier::Runtime, IngressSnapshot::default(), runtime_ports(&view)),
+            None => (
+                IngressCarrier::Runtime,
+                IngressSnapshot::default(),
+                runtime_published_ports(&view),
+            ),
         };
         let dropped = snapshot.dropped.into_iter().map(|(why, count)| (why.into(), count));
         wire::NodeIngress {
@@ -91,7 +98,7 @@ fn ingress_port(
 }
 
 fn backend_replica(
-    view: &View,
+    view: &NodeSnapshot,
     snapshot: &IngressSnapshot,
     port: &PublishedPort,
     backend: &Backend,
@@ -103,13 +110,13 @@ fn backend_replica(
         _ if !is_active => IngressReplicaState::Closed,
         BackendHealth::Healthy => IngressReplicaState::Open,
         BackendHealth::Refused => IngressReplicaState::Refused,
-        BackendHealth::Silent => IngressReplicaState::Silent,
+        BackendHealth::TimedOut => IngressReplicaState::Silent,
     };
     ingress_replica(view, backend.container, backend.node, address.to_string(), state, stats)
 }
 
 /// The ports that this node's container runtime publishes, each for one container.
-fn runtime_ports(view: &View) -> Vec<wire::IngressPort> {
+fn runtime_published_ports(view: &NodeSnapshot) -> Vec<wire::IngressPort> {
     let mut ports: BTreeMap<PublishedPort, (Pool, Vec<wire::IngressReplica>)> = BTreeMap::new();
     let is_local =
         |container: &&Arc<ContainerRecord>| container.node == view.me && container.state.is_up();
@@ -129,7 +136,7 @@ fn runtime_ports(view: &View) -> Vec<wire::IngressPort> {
 }
 
 fn ingress_replica(
-    view: &View,
+    view: &NodeSnapshot,
     container: ContainerId,
     node: NodeId,
     address: String,

@@ -66,14 +66,14 @@ impl MembershipFile {
             period: self.period.unwrap_or(default.period),
             answer_min: self.answer_min.unwrap_or(default.answer_min),
             answer_max: self.answer_max.unwrap_or(default.answer_max),
-            helpers: self.helpers.unwrap_or(default.helpers),
+            indirect_probes: self.helpers.unwrap_or(default.indirect_probes),
             accusers: self.accusers.unwrap_or(default.accusers),
             suspicion_timeout: self.doubt.unwrap_or(default.suspicion_timeout),
             dead_after: self.dead_after.unwrap_or(default.dead_after),
             watchers: self.watchers.unwrap_or(default.watchers),
             watch_interval: self.watch_interval.unwrap_or(default.watch_interval),
             dead_interval: self.dead_interval.unwrap_or(default.dead_interval),
-            dead_probed: self.dead_probed.unwrap_or(default.dead_probed),
+            probe_dead_for: self.dead_probed.unwrap_or(default.probe_dead_for),
             repeats: self.repeats.unwrap_or(default.repeats),
         };
         config.check().map(|()| config)

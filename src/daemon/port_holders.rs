@@ -25,7 +25,7 @@ use crate::{
 const PUBLISHERS: [&str; 5] = ["conmon", "docker-proxy", "dockerd", "rootlesskit", "rootlessport"];
 
 /// How long a port stays reserved for a program that has stopped listening, as the program may only be restarting.
-pub(super) const RESERVATION_TIME: Duration = Duration::from_secs(30);
+pub(super) const PORT_RESTART_GRACE: Duration = Duration::from_secs(30);
 
 /// The ports on which this node listens according to its configuration, with the processes that hold them now. `mesh`
 /// tells whether the WireGuard mesh needs its port.

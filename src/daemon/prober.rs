@@ -27,7 +27,7 @@ use crate::{
         ContainerId, Millis, RuntimeId,
         spec::{HealthTest, HttpCheck},
     },
-    node::{Event, ProbeResult},
+    node::{Event, HealthCheckResult},
     runtime::{ExecRequest, Reply, Runtime, RuntimeError},
 };
 
@@ -90,7 +90,7 @@ impl Prober {
         target: &ProbeTarget,
         test: HealthTest,
         time_limit: Millis,
-    ) -> Option<ProbeResult> {
+    ) -> Option<HealthCheckResult> {
         let check_result = match self.check(target, test, Duration::from_millis(time_limit.0)).await
         {
             Ok(Ok(check_result)) => check_result,
@@ -110,7 +110,7 @@ impl Prober {
             CheckResult::Failed(_) if self.is_paused(&target.runtime_id).await => return None,
             CheckResult::Failed(output) => (false, output),
         };
-        Some(ProbeResult { passed, output: commands::truncate_output(output).into() })
+        Some(HealthCheckResult { passed, output: commands::truncate_output(output).into() })
     }
 
     async fn is_paused(&self, id: &RuntimeId) -> bool {

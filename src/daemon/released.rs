@@ -1,5 +1,9 @@
 //! Tests that this release reads everything that the first release has stored and sent. `tests/released/README.md` says
 //! how the files were created.
+//!
+//! A *model* is a project's merged Compose files, as JSON. An *epoch* is a generation of the cluster's key. The *vault*
+//! holds the private key that decrypts secrets. A *writer id* names one node's copy of the replicated state; it changes
+//! if that copy is restored from a backup. A *version vector* has the number of the last write seen from each writer.
 
 use std::{collections::BTreeSet, path::Path};
 
@@ -9,8 +13,8 @@ use serde::de::DeserializeOwned;
 use super::{disk::tests::Scratch, identity, store::Store, stream::read_message};
 use crate::{
     gossip::{
-        Epoch, Fetched, JoinRequest, JoinResponse, KnownSender, Packet, PacketOpener, SyncRequest,
-        SyncResponse, SyncStep,
+        AuthorizedSender, Epoch, Fetched, JoinRequest, JoinResponse, Packet, PacketOpener,
+        SyncRequest, SyncResponse, SyncStep,
     },
     model::{ProjectName, WallTime},
     secrets::StoredVault,
@@ -77,8 +81,9 @@ fn datagrams_of_the_first_release_open_and_are_read() {
     let me = identity::load_or_create_identity(&scratch.0).unwrap().id();
     let keys = store.credentials().unwrap().unwrap().keys;
     let nodes = state.nodes().iter();
-    let peers: Vec<KnownSender> =
-        nodes.map(|(id, node)| KnownSender { id: *id, epoch: Epoch(node.key_epoch) }).collect();
+    let peers: Vec<AuthorizedSender> = nodes
+        .map(|(id, node)| AuthorizedSender { id: *id, epoch: Epoch(node.key_epoch) })
+        .collect();
     let (mut opener, mut kinds) = (PacketOpener::new(me), BTreeSet::new());
     let bytes = inflated_file("datagrams.deflate");
     let mut rest = bytes.as_slice();
@@ -125,7 +130,7 @@ async fn messages_of_the_first_release_bring_a_new_node_all_that_it_has() {
     }
     let end = next_message::<SyncResponse>(&mut stream).await.decode().unwrap();
     let SyncStep::Ended(Fetched::Full(inventory)) = end else { panic!("it has no end") };
-    assert!(!state.join_full(&inventory).is_empty());
+    assert!(!state.merge_full_state(&inventory).is_empty());
     check_records(&state);
     assert_eq!(*state.version_vector(), seen);
     let last = next_message::<SyncResponse>(&mut stream).await.decode().unwrap();

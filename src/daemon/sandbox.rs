@@ -31,7 +31,7 @@ pub(super) async fn reset_connections(runtime: &dyn Runtime, container: Containe
     let Ok(path) = namespace_path(runtime, container).await else { return };
     let reset: Result<usize, NetworkError> = async {
         let namespace = Namespace::open(&path)?;
-        sockets::reset_orphans(&namespace).await
+        sockets::reset_leftover_connections(&namespace).await
     }
     .await;
     match reset {

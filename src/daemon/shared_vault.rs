@@ -3,6 +3,8 @@
 //!
 //! While the secrets are locked (`fizz secret lock`), the identity is not on disk. The vault is then *closed* until
 //! this node gets the lock's key.
+//!
+//! To *wrap* a secret is to encrypt it a second time, with the cluster's key.
 
 use std::{
     path::Path,
@@ -13,7 +15,7 @@ use zeroize::Zeroizing;
 
 use super::{disk::DiskError, identity};
 use crate::{
-    node::{OpenVault, View},
+    node::{NodeSnapshot, SetSecretsKey},
     secrets::{Vault, VaultError},
     state::{SealedSecret, SecretPath},
 };
@@ -62,7 +64,7 @@ impl SharedVault {
     /// Decrypts the secret that is stored at a path. `None` if there is none.
     pub(super) fn open_stored(
         &self,
-        view: &View,
+        view: &NodeSnapshot,
         path: &SecretPath,
     ) -> Result<Option<Zeroizing<Vec<u8>>>, VaultError> {
         let sealed = view.state.secrets().get(path);
@@ -70,10 +72,11 @@ impl SharedVault {
     }
 
     /// Opens the vault, and updates its file. The file has the identity only if the secrets are not locked.
-    pub(super) fn unlock(&self, opened: &OpenVault, data_dir: &Path) -> Result<(), OpenError> {
+    pub(super) fn unlock(&self, opened: &SetSecretsKey, data_dir: &Path) -> Result<(), OpenError> {
         let vault = Arc::new(Vault::new(&opened.identity, &self.cluster)?);
         *self.vault.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&vault));
-        let text = if opened.is_locked { vault.locked_vault_text() } else { vault.identity() };
+        let text =
+            if opened.is_locked { vault.text_without_secrets_key() } else { vault.identity() };
         Ok(identity::write_vault(data_dir, Some(&text))?)
     }
 }

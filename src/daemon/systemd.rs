@@ -32,7 +32,7 @@ pub(super) fn alive() {
     notify(&[NotifyState::Watchdog]);
 }
 
-/// The name of the stored sockets in the service manager.
+/// The name of the stored DNS sockets in the service manager.
 const FD_NAME: &str = "names";
 
 /// Copies of the sockets that the service manager stores: those on which the DNS server listens for containers.

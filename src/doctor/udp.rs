@@ -163,7 +163,7 @@ fn datagram_finding(peer: &Peer) -> Option<Finding> {
             Finding::warning(format!("{} answers neither by UDP nor by TCP", peer.name_and_address()))
                 .seen(format!("it is {}; by TCP: {error}", peer.state))
                 .why(match peer.state {
-                    NodeState::Dead | NodeState::Failed => "what ran there was started elsewhere",
+                    NodeState::Dead | NodeState::JoinFailed => "what ran there was started elsewhere",
                     NodeState::Joining
                     | NodeState::Alive
                     | NodeState::Unreachable

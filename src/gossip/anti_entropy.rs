@@ -14,7 +14,7 @@ use super::{
     exchange::{ExchangeOutput, LocalState, UndeliveredWrites},
     output::Output,
     packet::{AckPayload, BroadcastPayload, Packet},
-    ring_range::RingRange,
+    relay_range::RelayRange,
 };
 use crate::{
     model::{Millis, MonotonicTime, NodeId, Now},
@@ -42,7 +42,7 @@ impl Gossip {
     ) {
         let peer_digest = ack_payload.digest;
         if peer_digest == state.digest() {
-            self.outputs.push(Output::InSync);
+            self.outputs.push(Output::StateMatchesPeer);
             self.note_caught_up(peer);
             self.note_peer_vector(
                 peer,
@@ -65,7 +65,7 @@ impl Gossip {
     /// Records that this member has everything that a peer had when they compared.
     pub(super) fn note_caught_up(&mut self, peer: NodeId) {
         self.synced_with.insert(peer);
-        self.outputs.push(Output::CaughtUp(peer));
+        self.outputs.push(Output::ReceivedAllFrom(peer));
     }
 
     pub(super) fn start_exchange(&mut self, peer: NodeId, state: &ClusterState, now: Now) {
@@ -75,8 +75,8 @@ impl Gossip {
         self.outputs.push(Output::Send(peer, packet));
     }
 
-    /// Applies the output of an exchange. Returns the writes that were not applied at once; `None` if a write was
-    /// dropped, so that a later exchange must bring it again.
+    /// Applies the output of an exchange. Returns the received writes that are kept to be applied later. Returns `None`
+    /// if any write was dropped: the exchange is then incomplete, and a later one brings that write again.
     pub(super) fn apply_exchange_output(
         &mut self,
         peer: NodeId,
@@ -92,17 +92,18 @@ impl Gossip {
             let decoded = state.decode_write(bytes);
             match decoded.map(|write| self.receive_write(write, state, now)) {
                 Ok(DeliveryOutcome::Applied) => {}
-                Ok(DeliveryOutcome::Held(write)) => undelivered.held_writes.push(write),
+                Ok(DeliveryOutcome::HeldBack(write)) => undelivered.held_back_writes.push(write),
                 Err(CodecError::Version(_)) => {
                     is_incomplete |= undelivered.unreadable_writes.add(bytes).is_err()
                 }
-                Ok(DeliveryOutcome::Deferred) | Err(_) => is_incomplete = true,
+                Ok(DeliveryOutcome::Dropped) | Err(_) => is_incomplete = true,
             }
         }
         self.deliver_ready_writes(state, now);
         // The packets may acknowledge writes that are not on disk yet, so they are sent once those are.
-        self.outputs
-            .extend(output.packets.into_iter().map(|packet| Output::SendDurable(peer, packet)));
+        self.outputs.extend(
+            output.packets.into_iter().map(|packet| Output::SendAfterPersist(peer, packet)),
+        );
         if output.needs_fetch {
             self.start_fetch(peer, now);
         }
@@ -135,8 +136,8 @@ impl Gossip {
     pub(super) fn send_membership(&mut self, receiver: NodeId) {
         let updates = self.swim.membership_updates();
         for payload in fragment(BroadcastPayload { updates, ..BroadcastPayload::default() }) {
-            // With an empty range, the receiver forwards it to nobody.
-            let packet = Packet::Broadcast(RingRange::empty(), payload);
+            // The range names the members that the receiver relays the packet to: none.
+            let packet = Packet::Broadcast(RelayRange::empty(), payload);
             self.outputs.push(Output::Send(receiver, packet));
         }
     }

@@ -9,7 +9,7 @@
 
 use super::{
     packet::{BroadcastPayload, DOT_BYTES_MAX, LISTS_BYTES_MAX, UPDATE_BYTES_MAX},
-    ring_range::{RingRange, ring_position},
+    relay_range::{RelayRange, ring_position},
 };
 use crate::model::{NodeId, Random};
 
@@ -25,9 +25,9 @@ pub const REDUNDANCY: usize = 2;
 pub fn relay_targets(
     ring: &[NodeId],
     me: NodeId,
-    range: RingRange,
+    range: RelayRange,
     random: &mut Random,
-) -> Vec<(NodeId, RingRange)> {
+) -> Vec<(NodeId, RelayRange)> {
     let (first, count) = range.members(ring);
     let member = |index: usize| ring.get((first + index) % ring.len()).copied();
     let subrange_count = FAN_OUT.min(count);
@@ -47,7 +47,7 @@ pub fn relay_targets(
             _ => last_position,
         };
         let start = ring_position(relay);
-        Some((relay, RingRange { start, length: last_position.wrapping_sub(start) }))
+        Some((relay, RelayRange { start, length: last_position.wrapping_sub(start) }))
     };
     (0..subrange_count).filter_map(relay).collect()
 }
@@ -100,7 +100,7 @@ mod tests {
     fn broadcast(ring: &[NodeId], origin: NodeId, seed: u64) -> (BTreeMap<NodeId, usize>, usize) {
         let mut random = Random::new(seed);
         let mut copies = BTreeMap::new();
-        let mut pending = vec![(origin, RingRange::all(ring, &mut random), 0)];
+        let mut pending = vec![(origin, RelayRange::all(ring, &mut random), 0)];
         let mut steps = 0;
         while let Some((node, range, step)) = pending.pop() {
             steps = steps.max(step);
@@ -140,7 +140,7 @@ mod tests {
         let mut relay_ring = origin_ring.clone();
         relay_ring.insert(51, newcomer);
         let mut copies = 0;
-        let mut pending = vec![(origin, RingRange::all(&origin_ring, &mut random), &origin_ring)];
+        let mut pending = vec![(origin, RelayRange::all(&origin_ring, &mut random), &origin_ring)];
         while let Some((node, range, ring)) = pending.pop() {
             for (relay, subrange) in relay_targets(ring, node, range, &mut random) {
                 copies += usize::from(relay == newcomer);

@@ -17,9 +17,9 @@ pub(super) enum DeliveryOutcome {
     /// The state has it.
     Applied,
     /// It waits in the hold-back queue.
-    Held(Write),
+    HeldBack(Write),
     /// The state could not apply it yet. It comes again with the next exchange.
-    Deferred,
+    Dropped,
 }
 
 impl Gossip {
@@ -43,12 +43,12 @@ impl Gossip {
         if project_of(&write.change).is_some() {
             self.last_change_at = now.monotonic;
             self.hold_back.hold(write.clone(), now.monotonic);
-            return DeliveryOutcome::Held(write);
+            return DeliveryOutcome::HeldBack(write);
         }
         if self.apply_all(vec![write], state, now) {
             DeliveryOutcome::Applied
         } else {
-            DeliveryOutcome::Deferred
+            DeliveryOutcome::Dropped
         }
     }
 
@@ -75,7 +75,7 @@ impl Gossip {
 
     /// Delivers the writes about projects that an exchange or a fetch brought. `peer_vector`: the peer's version
     /// vector. Returns whether all were delivered; otherwise `peer_vector` must not be merged.
-    pub(super) fn deliver_held_writes(
+    pub(super) fn deliver_held_back_writes(
         &mut self,
         writes: Vec<Write>,
         peer_vector: &VersionVector,
@@ -140,8 +140,8 @@ impl Gossip {
         for write in writes {
             match self.receive_write(write, state, now) {
                 DeliveryOutcome::Applied => {}
-                DeliveryOutcome::Held(write) => self.fetches.keep_write(peer, write),
-                DeliveryOutcome::Deferred => self.fetches.mark_incomplete(peer),
+                DeliveryOutcome::HeldBack(write) => self.fetches.keep_write(peer, write),
+                DeliveryOutcome::Dropped => self.fetches.mark_incomplete(peer),
             }
         }
         self.deliver_ready_writes(state, now);
@@ -156,14 +156,15 @@ impl Gossip {
         now: Now,
     ) {
         let Some(mut fetch) = self.fetches.end(peer) else { return };
-        let held_writes = std::mem::take(&mut fetch.held_writes);
+        let held_back_writes = std::mem::take(&mut fetch.held_back_writes);
         let is_complete = |fetched: &Fetched| {
             // The inventory of a full state has the peer's version vector, and the dots of all its live writes.
             let peer_vector = match fetched {
                 Fetched::Delta(peer_vector) | Fetched::Partial(peer_vector, _) => peer_vector,
                 Fetched::Full(inventory) => inventory.version_vector(),
             };
-            !fetch.is_incomplete && self.deliver_held_writes(held_writes, peer_vector, state, now)
+            !fetch.is_incomplete
+                && self.deliver_held_back_writes(held_back_writes, peer_vector, state, now)
         };
         match fetched.filter(is_complete) {
             Some(Fetched::Delta(peer_vector)) => {
@@ -190,7 +191,7 @@ impl Gossip {
             }
             Some(Fetched::Full(inventory)) => {
                 self.note_caught_up(peer);
-                let update = Arc::make_mut(state).join_full(&inventory);
+                let update = Arc::make_mut(state).merge_full_state(&inventory);
                 self.state_updated(update, now);
                 let peer_vector = Arc::new(inventory.version_vector().clone());
                 self.note_peer_vector(peer, peer_vector, false, state);

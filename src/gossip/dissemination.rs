@@ -12,7 +12,7 @@ use super::{
     exchange::split_oversized,
     output::Output,
     packet::{BroadcastPayload, Packet},
-    ring_range::RingRange,
+    relay_range::RelayRange,
 };
 use crate::{
     model::{NodeId, Now},
@@ -29,7 +29,7 @@ impl Gossip {
     pub(super) fn handle_broadcast(
         &mut self,
         sender: NodeId,
-        range: RingRange,
+        range: RelayRange,
         payload: BroadcastPayload,
         state: &mut Arc<ClusterState>,
         now: Now,
@@ -65,7 +65,7 @@ impl Gossip {
         };
         self.broadcast(
             BroadcastPayload { writes, announcements, ..BroadcastPayload::default() },
-            Output::SendDurable,
+            Output::SendAfterPersist,
         );
     }
 
@@ -77,7 +77,7 @@ impl Gossip {
     ) {
         for payload in fragment(payload) {
             for _ in 0..REDUNDANCY {
-                let range = RingRange::all(self.swim.ring(), &mut self.random);
+                let range = RelayRange::all(self.swim.ring(), &mut self.random);
                 self.relay(range, &payload, output);
             }
         }
@@ -86,7 +86,7 @@ impl Gossip {
     /// Sends a payload to the members that relay it within a range.
     fn relay(
         &mut self,
-        range: RingRange,
+        range: RelayRange,
         payload: &BroadcastPayload,
         output: fn(NodeId, Packet) -> Output,
     ) {
@@ -103,7 +103,9 @@ impl Gossip {
         for (dot, ranges) in self.fetches.take_arrived(|dot| state.has_seen(dot)) {
             let payload =
                 BroadcastPayload { announcements: vec![dot], ..BroadcastPayload::default() };
-            ranges.into_iter().for_each(|range| self.relay(range, &payload, Output::SendDurable));
+            ranges
+                .into_iter()
+                .for_each(|range| self.relay(range, &payload, Output::SendAfterPersist));
         }
     }
 }

@@ -115,7 +115,7 @@ struct Exchange {
 #[derive(Clone, Debug, Default)]
 pub(super) struct UndeliveredWrites {
     /// Writes about projects. They are applied together at the end of the exchange.
-    pub(super) held_writes: Vec<Write>,
+    pub(super) held_back_writes: Vec<Write>,
     /// Writes in an encoding version that this member does not read.
     pub(super) unreadable_writes: UnreadableWrites,
 }
@@ -253,7 +253,7 @@ impl Exchanges {
         mut undelivered: UndeliveredWrites,
     ) {
         if let Some(exchange) = self.active.get_mut(&exchange_id) {
-            exchange.undelivered.held_writes.append(&mut undelivered.held_writes);
+            exchange.undelivered.held_back_writes.append(&mut undelivered.held_back_writes);
             exchange.undelivered.unreadable_writes.append(undelivered.unreadable_writes);
         }
     }

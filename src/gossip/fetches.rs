@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::ring_range::RingRange;
+use super::relay_range::RelayRange;
 use crate::{
     model::{Millis, MonotonicTime, NodeId},
     state::{Dot, Write},
@@ -36,7 +36,7 @@ pub(super) struct Fetch {
     /// Whether to fetch again, because of an announcement that arrived after the start.
     pub(super) needs_refetch: bool,
     /// Received writes about projects. They are applied together at the end.
-    pub(super) held_writes: Vec<Write>,
+    pub(super) held_back_writes: Vec<Write>,
 }
 
 /// An announcement for a write that this member does not have yet.
@@ -44,7 +44,7 @@ pub(super) struct Fetch {
 struct Announcement {
     received_at: MonotonicTime,
     /// The ranges of node ids to relay the announcement in.
-    ranges: Vec<RingRange>,
+    ranges: Vec<RelayRange>,
 }
 
 impl Fetches {
@@ -60,7 +60,7 @@ impl Fetches {
             is_rejoin: false,
             is_incomplete: false,
             needs_refetch: false,
-            held_writes: vec![],
+            held_back_writes: vec![],
         };
         self.active.insert(peer, fetch);
         true
@@ -91,7 +91,7 @@ impl Fetches {
     /// Keeps a write until the end of a fetch.
     pub(super) fn keep_write(&mut self, peer: NodeId, write: Write) {
         if let Some(fetch) = self.active.get_mut(&peer) {
-            fetch.held_writes.push(write);
+            fetch.held_back_writes.push(write);
         }
     }
 
@@ -101,7 +101,7 @@ impl Fetches {
     }
 
     /// Adds an announcement, to be relayed within a range once its write has arrived.
-    pub(super) fn add_announcement(&mut self, dot: Dot, range: RingRange, now: MonotonicTime) {
+    pub(super) fn add_announcement(&mut self, dot: Dot, range: RelayRange, now: MonotonicTime) {
         self.announcements
             .retain(|_, announcement| now < announcement.received_at + ANNOUNCEMENT_AGE_MAX);
         if ANNOUNCEMENTS_MAX <= self.announcements.len() {
@@ -118,7 +118,7 @@ impl Fetches {
     pub(super) fn take_arrived(
         &mut self,
         has_arrived: impl Fn(Dot) -> bool,
-    ) -> Vec<(Dot, Vec<RingRange>)> {
+    ) -> Vec<(Dot, Vec<RelayRange>)> {
         let arrived: Vec<Dot> =
             self.announcements.keys().copied().filter(|dot| has_arrived(*dot)).collect();
         let take = |dot| Some((dot, self.announcements.remove(&dot)?.ranges));

@@ -46,7 +46,7 @@ impl Gossip {
     ) {
         let me = self.me;
         for &id in nodes.iter().filter(|id| **id != me) {
-            let record = state.admitted_node(id);
+            let record = state.joined_node(id);
             // The version vector that a member has acknowledged is dropped if it has restarted, or numbers its writes
             // under another writer id: its data directory may have been restored. It sends a new vector.
             let writer = record.map(|node| (node.writer, Incarnation(node.incarnation)));

@@ -25,7 +25,7 @@ mod keyring;
 mod packet;
 mod packet_codec;
 mod seal;
-mod ring_range;
+mod relay_range;
 mod secret;
 mod broadcast;
 mod startup;
@@ -48,8 +48,8 @@ pub use packet::{
     AckPayload, BroadcastPayload, BucketDigest, BucketVersions, PACKET_BYTES_MAX, Packet,
 };
 pub use packet_codec::PacketError;
-pub use ring_range::RingRange;
-pub use seal::{KnownSender, PacketOpener, PacketSealer, RejectReason, SEAL_BYTES};
+pub use relay_range::RelayRange;
+pub use seal::{AuthorizedSender, PacketOpener, PacketSealer, RejectReason, SEAL_BYTES};
 pub use secret::ClusterSecret;
 pub use stream_messages::{
     JoinRequest, JoinResponse, SyncRequest, SyncResponse, SyncStep, Welcome,
@@ -308,9 +308,9 @@ impl Gossip {
         state: &mut Arc<ClusterState>,
         now: Now,
     ) {
-        if let Some((peer_vector, UndeliveredWrites { held_writes, unreadable_writes })) =
+        if let Some((peer_vector, UndeliveredWrites { held_back_writes, unreadable_writes })) =
             self.exchanges.take_complete(exchange_id)
-            && self.deliver_held_writes(held_writes, &peer_vector, state, now)
+            && self.deliver_held_back_writes(held_back_writes, &peer_vector, state, now)
         {
             self.merge_version_vector(peer, &peer_vector, &unreadable_writes, state, now);
         }

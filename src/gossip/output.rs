@@ -14,7 +14,7 @@ pub enum Output {
     /// Send this packet to a member at once.
     Send(NodeId, Packet),
     /// Send this packet to a member once all writes that were applied so far are durable.
-    SendDurable(NodeId, Packet),
+    SendAfterPersist(NodeId, Packet),
     /// The state has changed.
     StateChanged(StateUpdate),
     /// A member's state has changed.
@@ -28,9 +28,9 @@ pub enum Output {
     /// whole state.
     Rejoin(NodeId),
     /// Another member has exactly the same state.
-    InSync,
+    StateMatchesPeer,
     /// This member has everything that another one had when they compared.
-    CaughtUp(NodeId),
+    ReceivedAllFrom(NodeId),
     /// This member may write now: it has compared its state with others, or found none to compare with.
-    Ready,
+    InitialSyncDone,
 }

@@ -4,7 +4,7 @@
 //! the writer and a sequence number. A version vector has the last number of each writer. In an *exchange*, a round of
 //! anti-entropy, two members compare their vectors by *buckets*, which are groups of writers.
 
-use super::{clock::Clock, ring_range::RingRange};
+use super::{clock::Clock, relay_range::RelayRange};
 use crate::{
     model::NodeId,
     state::{BucketSet, Digest, Dot, VersionVector, WriterId, decode_dot},
@@ -34,7 +34,7 @@ pub enum Packet {
     /// A message of the failure detector. An ack also carries an [`AckPayload`].
     Swim(Message, Option<AckPayload>),
     /// A broadcast to all members in a range of node ids. The receiver relays it within the range.
-    Broadcast(RingRange, BroadcastPayload),
+    Broadcast(RelayRange, BroadcastPayload),
     /// Step 1 of anti-entropy: the digests of the sender's version vector.
     Compare {
         /// The number of the exchange, chosen by its initiator.

@@ -15,7 +15,7 @@ use super::{
     packet::{
         AckPayload, BroadcastPayload, BucketDigest, BucketVersions, PACKET_BYTES_MAX, Packet,
     },
-    ring_range::RingRange,
+    relay_range::RelayRange,
 };
 use crate::{
     model::NodeId,
@@ -170,7 +170,7 @@ impl From<PacketForm> for Packet {
             PacketForm::Broadcast(start, length, forms, writes, announcements) => {
                 let announcements = announcements.into_iter().map(Dot::from).collect();
                 let payload = BroadcastPayload { updates: updates(forms), writes, announcements };
-                Self::Broadcast(RingRange { start, length }, payload)
+                Self::Broadcast(RelayRange { start, length }, payload)
             }
             PacketForm::Compare(number, restarted_writer, short_digests) => {
                 let restarted_writer =
@@ -323,7 +323,7 @@ mod tests {
                 incarnation: Incarnation(2),
             }),
             without_updates(MessageKind::Nack { probe_number: 128 }),
-            Packet::Broadcast(RingRange { start: 1, length: u32::MAX }, payload),
+            Packet::Broadcast(RelayRange { start: 1, length: u32::MAX }, payload),
             Packet::Compare {
                 number: 2,
                 restarted_writer: Some(WriterId(5)),

@@ -71,7 +71,7 @@ pub enum RejectReason {
 
 /// A node that may send to this member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct KnownSender {
+pub struct AuthorizedSender {
     /// The node's id.
     pub id: NodeId,
     /// The newest key that the node is known to have. If this member has that key, too, it rejects datagrams with an
@@ -179,7 +179,7 @@ impl PacketOpener {
     pub fn open(
         &mut self,
         datagram: &[u8],
-        known_senders: &[KnownSender],
+        known_senders: &[AuthorizedSender],
         keys: &Keyring,
     ) -> Result<(NodeId, Vec<u8>), RejectReason> {
         let (header, sealed) = Header::decode(datagram)?;
@@ -215,7 +215,7 @@ impl PacketOpener {
 
     /// The sender that a datagram claims, unverified. `known_senders` is as in [`PacketOpener::open`].
     #[must_use]
-    pub fn claimed_sender(datagram: &[u8], known_senders: &[KnownSender]) -> Option<NodeId> {
+    pub fn claimed_sender(datagram: &[u8], known_senders: &[AuthorizedSender]) -> Option<NodeId> {
         let (header, _) = Header::decode(datagram).ok()?;
         with_prefix(known_senders, header.sender_prefix).first().map(|sender| sender.id)
     }
@@ -337,7 +337,7 @@ fn id_prefix(node: NodeId) -> u64 {
 }
 
 /// The senders whose ids have this prefix. `senders` is sorted by id.
-fn with_prefix(senders: &[KnownSender], prefix: u64) -> &[KnownSender] {
+fn with_prefix(senders: &[AuthorizedSender], prefix: u64) -> &[AuthorizedSender] {
     let begin = senders.partition_point(|sender| id_prefix(sender.id) < prefix);
     let end = senders.partition_point(|sender| id_prefix(sender.id) <= prefix);
     senders.get(begin..end).unwrap_or_default()
@@ -408,8 +408,8 @@ mod tests {
     const A: NodeId = NodeId(1 << 100);
     const B: NodeId = NodeId(2 << 100);
 
-    fn known<const N: usize>(ids: [NodeId; N]) -> [KnownSender; N] {
-        ids.map(|id| KnownSender { id, epoch: Epoch(0) })
+    fn known<const N: usize>(ids: [NodeId; N]) -> [AuthorizedSender; N] {
+        ids.map(|id| AuthorizedSender { id, epoch: Epoch(0) })
     }
 
     fn keys() -> Keyring {
@@ -428,7 +428,7 @@ mod tests {
     #[test]
     fn other_receivers_other_keys_and_strangers_cannot_open_a_datagram() {
         let datagram = PacketSealer::new(A, 5).seal(B, b"hello", &keys(), Epoch(7)).unwrap();
-        let reason = |me, known: &[KnownSender], keys: &Keyring| {
+        let reason = |me, known: &[AuthorizedSender], keys: &Keyring| {
             PacketOpener::new(me).open(&datagram, known, keys).unwrap_err()
         };
         assert_eq!(reason(A, &known([A, B]), &keys()), RejectReason::Forged);
@@ -469,7 +469,7 @@ mod tests {
         let mut keyring = keys();
         keyring.add(Epoch(8), Key::new([9; 32]));
         let datagram = PacketSealer::new(A, 5).seal(B, b"old", &keyring, Epoch(7)).unwrap();
-        let sender = [KnownSender { id: A, epoch: Epoch(8) }];
+        let sender = [AuthorizedSender { id: A, epoch: Epoch(8) }];
         assert_eq!(
             PacketOpener::new(B).open(&datagram, &sender, &keyring),
             Err(RejectReason::Forged)

@@ -72,7 +72,7 @@ impl Gossip {
     pub(super) fn become_ready(&mut self) {
         if !self.has_synced() {
             self.startup_phase = StartupPhase::Ready;
-            self.outputs.push(Output::Ready);
+            self.outputs.push(Output::InitialSyncDone);
         }
     }
 }

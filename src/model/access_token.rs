@@ -27,9 +27,9 @@ const CONTENT_BYTES: usize = 8 + SECRET_BYTES + AUTHORITY_BYTES;
 /// The id of the authority that signs the certificates of a cluster's nodes: the first 128 bits of the SHA-256 of its
 /// public key, encoded as SubjectPublicKeyInfo (RFC 5280).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AuthorityId(pub [u8; AUTHORITY_BYTES]);
+pub struct CaFingerprint(pub [u8; AUTHORITY_BYTES]);
 
-impl AuthorityId {
+impl CaFingerprint {
     /// The id of the authority with this public key.
     #[must_use]
     pub fn of_key(subject_public_key_info: &[u8]) -> Self {
@@ -38,7 +38,7 @@ impl AuthorityId {
     }
 }
 
-impl fmt::Display for AuthorityId {
+impl fmt::Display for CaFingerprint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
     }
@@ -50,7 +50,7 @@ pub struct AccessToken {
     /// The token's id.
     pub id: TokenId,
     /// The certificate authority of its cluster.
-    pub authority: AuthorityId,
+    pub authority: CaFingerprint,
     secret: Zeroizing<[u8; SECRET_BYTES]>,
 }
 
@@ -63,7 +63,11 @@ impl fmt::Debug for AccessToken {
 impl AccessToken {
     /// A token with this secret, which must be random.
     #[must_use]
-    pub fn new(id: TokenId, authority: AuthorityId, secret: Zeroizing<[u8; SECRET_BYTES]>) -> Self {
+    pub fn new(
+        id: TokenId,
+        authority: CaFingerprint,
+        secret: Zeroizing<[u8; SECRET_BYTES]>,
+    ) -> Self {
         Self { id, authority, secret }
     }
 
@@ -107,7 +111,7 @@ impl FromStr for AccessToken {
             parts.ok_or(CredentialTextError::Mistyped(CredentialKind::AccessToken))?;
         Ok(Self {
             id: TokenId(u64::from_be_bytes(*id)),
-            authority: AuthorityId(authority),
+            authority: CaFingerprint(authority),
             secret: Zeroizing::new(*secret),
         })
     }
@@ -119,7 +123,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn token(id: u64, secret: u8) -> AccessToken {
-        AccessToken::new(TokenId(id), AuthorityId([3; 16]), Zeroizing::new([secret; 32]))
+        AccessToken::new(TokenId(id), CaFingerprint([3; 16]), Zeroizing::new([secret; 32]))
     }
 
     #[test]
@@ -152,7 +156,7 @@ mod tests {
     proptest! {
         #[test]
         fn a_token_round_trips(id: u64, secret: [u8; 32], authority: [u8; 16]) {
-            let token = AccessToken::new(TokenId(id), AuthorityId(authority), Zeroizing::new(secret));
+            let token = AccessToken::new(TokenId(id), CaFingerprint(authority), Zeroizing::new(secret));
             let parsed: AccessToken = token.text().parse().unwrap();
             prop_assert_eq!((parsed.id, parsed.authority), (token.id, token.authority));
             prop_assert!(parsed.is_verified_by(&token.verifier()));

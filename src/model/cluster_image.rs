@@ -33,7 +33,7 @@ impl ClusterImage {
 
     /// The image that a service is pinned to, if it is one of the cluster.
     #[must_use]
-    pub fn of_pin(pin: &ImageId) -> Option<Self> {
+    pub fn from_image_id(pin: &ImageId) -> Option<Self> {
         let text = pin.0.strip_prefix(PREFIX)?;
         let (digest, list) = text.split_once(':').unwrap_or((text, ""));
         let architectures: Vec<String> =
@@ -44,7 +44,7 @@ impl ClusterImage {
 
     /// Whether a pin claims to be an image of the cluster, valid or not.
     #[must_use]
-    pub fn is_claimed_by(pin: &ImageId) -> bool {
+    pub fn has_id_prefix(pin: &ImageId) -> bool {
         pin.0.starts_with(PREFIX)
     }
 }
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     fn parse(text: &str) -> Option<ClusterImage> {
-        ClusterImage::of_pin(&ImageId(text.into()))
+        ClusterImage::from_image_id(&ImageId(text.into()))
     }
 
     #[test]

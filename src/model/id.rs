@@ -234,7 +234,7 @@ impl fmt::Display for ServiceKey {
 /// The id of one run of `fizz secret lock`, which encrypts secrets with a key that no disk has. Later locks have
 /// greater ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LockId(pub u32);
+pub struct SecretsLockId(pub u32);
 
 /// The id of a join token or an access token, written as sixteen hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -54,7 +54,7 @@ pub enum NodeState {
     /// It has left the cluster, or was removed from it.
     Left,
     /// It could not join.
-    Failed,
+    JoinFailed,
 }
 
 /// An event that changes the membership state of a node.
@@ -128,7 +128,7 @@ impl NodeState {
         use NodeEvent as E;
         match (self, event) {
             (Self::Joining, E::Joined) => Ok(Self::Alive),
-            (Self::Joining, E::JoinRejected) => Ok(Self::Failed),
+            (Self::Joining, E::JoinRejected) => Ok(Self::JoinFailed),
             (Self::Alive, E::Suspected) => Ok(Self::Unreachable),
             (Self::Unreachable, E::Refuted) => Ok(Self::Alive),
             (Self::Unreachable, E::Confirmed) => Ok(Self::Dead),
@@ -159,7 +159,7 @@ impl fmt::Display for NodeState {
             Self::Unreachable => "suspicious",
             Self::Dead => "dead",
             Self::Left => "left",
-            Self::Failed => "failed",
+            Self::JoinFailed => "failed",
         })
     }
 }
@@ -222,11 +222,11 @@ mod tests {
     #[test]
     fn only_the_listed_node_transitions_are_valid() {
         use {NodeEvent as E, NodeState as S};
-        let states = [S::Joining, S::Alive, S::Unreachable, S::Dead, S::Left, S::Failed];
+        let states = [S::Joining, S::Alive, S::Unreachable, S::Dead, S::Left, S::JoinFailed];
         let events = [E::Joined, E::JoinRejected, E::Suspected, E::Refuted, E::Confirmed, E::Left];
         let transitions = [
             (S::Joining, E::Joined, S::Alive),
-            (S::Joining, E::JoinRejected, S::Failed),
+            (S::Joining, E::JoinRejected, S::JoinFailed),
             (S::Alive, E::Suspected, S::Unreachable),
             (S::Unreachable, E::Refuted, S::Alive),
             (S::Unreachable, E::Confirmed, S::Dead),

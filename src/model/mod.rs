@@ -21,7 +21,7 @@ pub mod spec;
 pub(crate) mod url;
 
 pub use access::{AccessRole, ProjectPattern, ProjectSelector};
-pub use access_token::{AccessToken, AuthorityId};
+pub use access_token::{AccessToken, CaFingerprint};
 pub use blob::{BlobDigest, InvalidDigest};
 pub use causes::with_causes;
 pub use cluster_image::ClusterImage;
@@ -29,9 +29,9 @@ pub use credential_text::{CredentialKind, CredentialTextError};
 pub use device::{ALL_DEVICES, Device, NVIDIA_GPU};
 pub use host::HostName;
 pub use id::{
-    ClusterId, ContainerId, ContainerName, ContentHash, GrantName, ImageId, InvalidName, LockId,
-    NodeId, NodeName, ProjectName, PublicKey, SecretName, SecretVersion, ServiceKey, ServiceName,
-    Slot, TemplateHash, TokenId,
+    ClusterId, ContainerId, ContainerName, ContentHash, GrantName, ImageId, InvalidName, NodeId,
+    NodeName, ProjectName, PublicKey, SecretName, SecretVersion, SecretsLockId, ServiceKey,
+    ServiceName, Slot, TemplateHash, TokenId,
 };
 pub use label::check_label;
 pub use lifecycle::{ContainerEvent, ContainerState, InvalidTransition, NodeEvent, NodeState};

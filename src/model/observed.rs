@@ -128,5 +128,5 @@ pub enum RuntimeState {
         finished_at: WallTime,
     },
     /// The runtime has removed it only partly. It must be removed again.
-    Broken,
+    PartlyRemoved,
 }

@@ -29,7 +29,7 @@ impl Gateway {
     pub async fn ensure(&self, host: &Namespace) -> Result<(), NetworkError> {
         let operation = format!("set up the link {}", self.name);
         host.with_netlink(&operation, async |handle| {
-            if links::find_owned(handle, &self.name, LinkKind::Bridge).await?.is_none() {
+            if links::find_fizz_link(handle, &self.name, LinkKind::Bridge).await?.is_none() {
                 let bridge = LinkBridge::new(&self.name).mcast_snooping(false).build();
                 handle.link().add(bridge).execute().await?;
             }

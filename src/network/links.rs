@@ -85,7 +85,7 @@ pub(super) async fn find(handle: &Handle, name: &str) -> Result<Option<Link>, Er
 }
 
 /// Finds a link of Fizz. A link of the same name but another kind is an error, as another program has made it.
-pub(super) async fn find_owned(
+pub(super) async fn find_fizz_link(
     handle: &Handle,
     name: &str,
     kind: LinkKind,

@@ -38,7 +38,7 @@ pub fn count_incoming(namespace: &Namespace) -> Result<usize, NetworkError> {
 
 /// Resets the connections that no process has any more, and whose other end has not acknowledged everything. Returns their
 /// number, which is 0 if the kernel can't reset them.
-pub async fn reset_orphans(namespace: &Namespace) -> Result<usize, NetworkError> {
+pub async fn reset_leftover_connections(namespace: &Namespace) -> Result<usize, NetworkError> {
     let release = nix::sys::utsname::uname();
     if !release.is_ok_and(|release| can_reset_orphans(&release.release().to_string_lossy())) {
         return Ok(0);

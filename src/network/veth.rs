@@ -47,11 +47,11 @@ impl VethPair {
     ) -> Result<(), NetworkError> {
         let operation = format!("connect a container by {}", self.name);
         let find_peer = async |handle: &Handle| {
-            links::find_owned(handle, &self.peer_name, LinkKind::Veth).await
+            links::find_fizz_link(handle, &self.peer_name, LinkKind::Veth).await
         };
         let has_peer = container.with_netlink(&operation, find_peer).await?.is_some();
         host.with_netlink(&operation, async |handle| {
-            let link = links::find_owned(handle, &self.name, LinkKind::Veth).await?;
+            let link = links::find_fizz_link(handle, &self.name, LinkKind::Veth).await?;
             let is_complete = has_peer && link.is_some();
             if let Some(remaining_end) = link.filter(|_| !is_complete) {
                 handle.link().del(remaining_end.index).execute().await?;
@@ -86,7 +86,7 @@ impl VethPair {
     pub async fn ensure_host_end(&self, host: &Namespace) -> Result<(), NetworkError> {
         let operation = format!("lead to a container by {}", self.name);
         let find_link =
-            async |handle: &Handle| links::find_owned(handle, &self.name, LinkKind::Veth).await;
+            async |handle: &Handle| links::find_fizz_link(handle, &self.name, LinkKind::Veth).await;
         let exists = host.with_netlink(&operation, find_link).await?.is_some();
         if exists { self.configure_host_end(host, &operation).await } else { Ok(()) }
     }

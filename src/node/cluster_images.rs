@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{DeployRequest, FieldError, View, store::Store};
+use super::{DeployRequest, FieldError, NodeSnapshot, store::Store};
 use crate::{
     model::{BlobDigest, ClusterImage, NodeId},
     scheduler,
@@ -23,9 +23,9 @@ pub const CLUSTER_IMAGES: Feature = Feature {
 
 /// Errors for requested images of the cluster that are malformed, or that nodes with an older release would misread.
 pub(super) fn cluster_image_errors(store: &Store, request: &DeployRequest) -> Vec<FieldError> {
-    let claimed = request.images.iter().filter(|(_, pin)| ClusterImage::is_claimed_by(pin));
+    let claimed = request.images.iter().filter(|(_, pin)| ClusterImage::has_id_prefix(pin));
     let errors = claimed.filter_map(|(service, pin)| {
-        let message = match ClusterImage::of_pin(pin) {
+        let message = match ClusterImage::from_image_id(pin) {
             Some(_) => store.state.supports(CLUSTER_IMAGES).err()?.to_string(),
             None => format!("`{pin}` is malformed; use a `reference` of /v1/cluster/images"),
         };
@@ -54,7 +54,7 @@ pub fn retained_images(state: &ClusterState) -> BTreeSet<BlobDigest> {
 
 /// The deployed images of which this node must keep a copy. Each has `copies` such nodes among those that are alive.
 #[must_use]
-pub fn images_to_replicate(view: &View, copies: usize) -> BTreeSet<BlobDigest> {
+pub fn images_to_replicate(view: &NodeSnapshot, copies: usize) -> BTreeSet<BlobDigest> {
     let others = view.alive_peers();
     let mut images = digests(deployed_templates(&view.state));
     images.retain(|image| rank(*image, view.me, &others) < copies);
@@ -70,7 +70,8 @@ fn rank(image: BlobDigest, node: NodeId, others: &[NodeId]) -> usize {
 }
 
 fn digests<'a>(templates: impl Iterator<Item = &'a Template>) -> BTreeSet<BlobDigest> {
-    let images = templates.filter_map(|template| ClusterImage::of_pin(template.image.as_ref()?));
+    let images =
+        templates.filter_map(|template| ClusterImage::from_image_id(template.image.as_ref()?));
     images.map(|image| image.digest).collect()
 }
 

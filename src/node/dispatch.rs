@@ -1,4 +1,7 @@
 //! Passes each request to the module that carries it out.
+//!
+//! A *grant* is the stored permissions of an access token. A *writer id* names one node's copy of the replicated state;
+//! it changes if that copy is restored from a backup.
 
 use super::{
     Node, Now, Refusal, Request, Response,
@@ -18,7 +21,7 @@ use super::{
     },
     upgrade::requests::upgrade,
 };
-use crate::{gossip::Key, model::LockId};
+use crate::{gossip::Key, model::SecretsLockId};
 
 impl Node {
     /// Carries out a request.
@@ -46,7 +49,7 @@ impl Node {
             Request::UnlockSecrets(lock, key) => self.accept_lock_key(lock, key),
             Request::SetLabels(labels) => set_labels(store, labels, now),
             Request::VolumeRemoved(volume) => {
-                store.host.advertised_resources.volume_removed(&volume, &store.projects);
+                store.host.advertised_inventory.volume_removed(&volume, &store.projects);
                 Ok(Response::Done)
             }
             Request::Volume(request) => {
@@ -86,11 +89,15 @@ impl Node {
 
     /// Accepts the key that `fizz secret lock` has locked the secrets with, from another node or from users' Shamir
     /// shares, and starts the containers that have waited for it.
-    pub(super) fn accept_lock_key(&mut self, lock: LockId, key: Key) -> Result<Response, Refusal> {
+    pub(super) fn accept_lock_key(
+        &mut self,
+        lock: SecretsLockId,
+        key: Key,
+    ) -> Result<Response, Refusal> {
         let Some(cluster_keys) = self.store.cluster.keys() else { return Ok(Response::Done) };
         let result = self.store.secrets_lock.accept_key(lock, key, cluster_keys, &self.store.state);
         result.map_err(Refusal::Conflict)?;
-        self.store.apply_lock_records();
+        self.store.apply_secrets_lock_records();
         self.agent.retry_failed_operations();
         self.store.work_queue.enqueue_all();
         Ok(Response::Done)

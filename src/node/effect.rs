@@ -14,8 +14,8 @@ use super::{Refusal, RequestId, Response};
 use crate::{
     gossip::Epoch,
     model::{
-        ContainerId, ContainerName, ContainerState, HostName, ImageId, LockId, Millis, NodeId,
-        NodeName, ProjectName, RuntimeId, ServiceKey, ServiceName, Slot, TemplateHash,
+        ContainerId, ContainerName, ContainerState, HostName, ImageId, Millis, NodeId, NodeName,
+        ProjectName, RuntimeId, SecretsLockId, ServiceKey, ServiceName, Slot, TemplateHash,
         spec::{ContainerSpec, HealthTest, HookSpec, ProjectSpec, PullPolicy},
     },
     state::{ContainerRecord, SealedSecret, StateUpdate, VersionVector, WriterId},
@@ -116,7 +116,7 @@ pub enum Effect {
         once_durable: bool,
     },
     /// Fetch the writes that this node lacks from a member, over a stream instead of datagrams. Answered by any number
-    /// of [`super::Event::Fetched`], and then one [`super::Event::FetchEnded`].
+    /// of [`super::Event::WritesFetched`], and then one [`super::Event::FetchEnded`].
     Fetch(Fetch),
     /// Unwrap (decrypt) this epoch (generation) of the cluster's key, and store it on disk. Answered by
     /// [`super::Event::KeyUnwrapped`].
@@ -127,24 +127,24 @@ pub enum Effect {
     /// Create the next key of the cluster, and pass it to [`super::Request::Rotate`].
     RotateKey,
     /// Fetch the key of `fizz secret lock`, which nodes keep only in memory, from another member. Answered by
-    /// [`super::Event::LockKey`].
-    FetchLockKey(LockId),
+    /// [`super::Event::SecretsLockKeyReceived`].
+    FetchLockKey(SecretsLockId),
     /// Give the vault, which decrypts the cluster's secrets, its private key.
-    OpenVault(OpenVault),
+    SetSecretsKey(SetSecretsKey),
     /// Stop the membership: the node has sent its last datagrams and has left the cluster.
     LeftCluster,
 }
 
 /// The private key that decrypts the cluster's secrets, and whether it may be stored on disk.
 #[derive(Clone, PartialEq, Eq)]
-pub struct OpenVault {
+pub struct SetSecretsKey {
     /// The private key, an identity of age (age-encryption.org).
     pub identity: Zeroizing<String>,
     /// Whether the secrets are locked, so that the identity must not be stored on disk.
     pub is_locked: bool,
 }
 
-impl std::fmt::Debug for OpenVault {
+impl std::fmt::Debug for SetSecretsKey {
     /// Never shows the identity.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "OpenVault(is_locked: {})", self.is_locked)

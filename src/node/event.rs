@@ -1,5 +1,5 @@
-//! The events that a node handles. The daemon reports them, often as the result of an [`Effect`](super::Effect). A
-//! *member* is a node of the cluster.
+//! The events that a node's state machine handles. The daemon around it reports them, often as the result of I/O that
+//! the state machine has asked for (an [`Effect`](super::Effect)). A *member* is a node of the cluster.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,7 +11,7 @@ use super::{Activity, NodeInventory, Request, RequestId};
 use crate::{
     gossip::{Epoch, Fetched, Key},
     model::{
-        ContainerId, ImageId, LockId, NodeId, ObservedContainer, ProjectName, PublicKey,
+        ContainerId, ImageId, NodeId, ObservedContainer, ProjectName, PublicKey, SecretsLockId,
         spec::HealthSpec,
     },
     state::Write,
@@ -41,20 +41,20 @@ pub enum Event {
     /// The removal of a project's networks, volumes and images has ended.
     TornDown(ProjectName, Result<(), Failure>),
     /// The result of a health check; `None` if the check could not be run.
-    HealthChecked(ContainerId, Option<ProbeResult>),
+    HealthChecked(ContainerId, Option<HealthCheckResult>),
     /// A datagram, with its source address.
     Datagram(SocketAddr, Vec<u8>),
     /// The number of [`super::Effect::Persist`] effects since the start that are durable.
     Persisted(u64),
     /// Writes of the replicated state that were fetched from a member.
-    Fetched(NodeId, Vec<Write>),
+    WritesFetched(NodeId, Vec<Write>),
     /// A fetch from this member has ended. If it is complete, it has the member's version vector, or the list of all
     /// its writes.
     FetchEnded(NodeId, Option<Fetched>),
     /// An epoch (generation) of the cluster's key was decrypted and is on disk; `None` if it could not be decrypted.
     KeyUnwrapped(Epoch, Option<Key>),
     /// The key that `fizz secret lock` has locked the secrets with, from another member.
-    LockKey(LockId, Key),
+    SecretsLockKeyReceived(SecretsLockId, Key),
     /// The state of the physical network that carries the WireGuard mesh has changed.
     Underlay(Box<Underlay>),
     /// Probe these members now, for the checks of `fizz doctor`.
@@ -84,10 +84,10 @@ impl Event {
             | Self::HealthChecked(..) => true,
             Self::Datagram(..)
             | Self::Persisted(_)
-            | Self::Fetched(..)
+            | Self::WritesFetched(..)
             | Self::FetchEnded(..)
             | Self::KeyUnwrapped(..)
-            | Self::LockKey(..)
+            | Self::SecretsLockKeyReceived(..)
             | Self::Underlay(_)
             | Self::ProbeMembers(_)
             | Self::IngressHealth(..)
@@ -101,11 +101,11 @@ impl Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum IngressHealth {
     /// The container accepts connections.
-    Open,
+    Healthy,
     /// The container refused a connection, so no more are routed to it.
     Refused,
     /// The container did not answer a connection, so no more are routed to it.
-    Silent,
+    TimedOut,
 }
 
 /// This node's current addresses and connectivity in the underlay, the physical network that carries the WireGuard
@@ -146,7 +146,7 @@ pub struct Failure {
 
 /// The result of a health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ProbeResult {
+pub struct HealthCheckResult {
     /// Whether the check passed.
     pub passed: bool,
     /// The check's output, truncated to 4 KiB.

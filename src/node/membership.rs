@@ -1,11 +1,14 @@
 //! Requests that change the cluster: the admission and removal of nodes, key rotation, and labels.
 //!
 //! A *member* is a node of the cluster. An *epoch* is a generation of the key that all nodes of the cluster share. It
-//! is stored *wrapped* (encrypted) for each member. A *writer id* identifies a node's writes to the replicated state.
+//! is stored *wrapped* (encrypted) for each member. A *writer id* identifies a node's writes to the replicated state. A
+//! node's *incarnation* grows with each start of its daemon. A node's *admission* records who let it join, and how.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{AdmitRequest, KeyRotation, Now, Refusal, Response, agent::Agent, store::Store};
+use super::{
+    AdmitNodeRequest, KeyRotation, Now, Refusal, Response, agent::ContainerAgent, store::Store,
+};
 use crate::{
     gossip::Epoch,
     model::{ContainerId, NodeId, NodeName, NodeState},
@@ -17,10 +20,11 @@ use crate::{
 /// Accepts a node's request to join. It is a member from this write on.
 pub(super) fn admit(
     store: &mut Store,
-    request: AdmitRequest,
+    request: AdmitNodeRequest,
     now: Now,
 ) -> Result<Response, Refusal> {
-    let AdmitRequest { node, name, version, writer, age_recipient, address, admission } = request;
+    let AdmitNodeRequest { node, name, version, writer, age_recipient, address, admission } =
+        request;
     if node == store.me {
         return Err(Refusal::Conflict("this node is in its own cluster already".to_owned()));
     }
@@ -62,11 +66,12 @@ pub(super) fn admit(
 /// restored backup is found by its name, as it may be another machine.
 fn earlier_settings(store: &Store, node: NodeId, name: &NodeName) -> NodeSettings {
     let nodes = store.state.nodes();
-    if let Some(record) = nodes.get(&node).filter(|node| !node.is_backup_placeholder()) {
+    if let Some(record) = nodes.get(&node).filter(|node| !node.is_placeholder_from_backup()) {
         // The availability is reset, as it is still that of the drain before the node left.
-        return NodeSettings { availability: Availability::Open, ..record.settings.clone() };
+        return NodeSettings { availability: Availability::Schedulable, ..record.settings.clone() };
     }
-    let mut saved = nodes.iter().map(|(_, node)| node).filter(|node| node.is_backup_placeholder());
+    let mut saved =
+        nodes.iter().map(|(_, node)| node).filter(|node| node.is_placeholder_from_backup());
     saved.find(|node| node.name == *name).map(|node| node.settings.clone()).unwrap_or_default()
 }
 
@@ -78,7 +83,7 @@ pub(super) fn readmit(
     now: Now,
 ) -> Result<Response, Refusal> {
     let not_found = || Refusal::NotFound { what: "node", name: node.to_string() };
-    let mut record = NodeRecord::clone(store.state.admitted_node(node).ok_or_else(not_found)?);
+    let mut record = NodeRecord::clone(store.state.joined_node(node).ok_or_else(not_found)?);
     record.writer = writer;
     if record.is_member() {
         // As the record says that it is alive again, the cluster returns to a version of the state's encoding that it
@@ -92,14 +97,14 @@ pub(super) fn readmit(
 /// Removes a member from the cluster. With `rotation`, the other members get a new cluster key.
 pub(super) fn remove_node(
     store: &mut Store,
-    agent: &mut Agent,
+    agent: &mut ContainerAgent,
     node: NodeId,
     force: bool,
     rotation: Option<KeyRotation>,
     now: Now,
 ) -> Result<Response, Refusal> {
     let not_found = || Refusal::NotFound { what: "node", name: node.to_string() };
-    let current = store.state.admitted_node(node).cloned().ok_or_else(not_found)?;
+    let current = store.state.joined_node(node).cloned().ok_or_else(not_found)?;
     if node == store.me {
         let reason = "a node does not remove itself: use `fizz leave`";
         return Err(Refusal::Conflict(reason.to_owned()));
@@ -169,7 +174,7 @@ pub(super) fn rotate_cluster_key(
     }
     store.cluster.add_key(epoch, key);
     let reason = Some(format!("number {epoch}").into());
-    store.outbox.notify(
+    store.pending_output.notify(
         "cluster.key",
         super::EventSubject::Node,
         Some("rotated".to_owned()),
@@ -190,7 +195,7 @@ pub(super) fn set_labels(
         match value {
             Some(value) => drop(assigned.insert(key, value)),
             None if assigned.remove(&key).is_some() => {}
-            None if store.host.initial_record.labels.contains_key(&key) => {
+            None if store.host.startup_record.labels.contains_key(&key) => {
                 return Err(Refusal::Conflict(format!(
                     "label `{key}` is in the node's configuration (`node.labels`): remove it there"
                 )));

@@ -34,7 +34,7 @@ use std::sync::Arc;
 
 pub use crate::model::Now;
 pub use certificates::{
-    needs::{CertificateNeed, CertificateSource, Issuer, ORDER_TIME_MAX},
+    needs::{CertificateSource, HttpsHost, Issuer, ORDER_TIME_MAX},
     requests::CERTIFICATES,
 };
 pub use cluster::{ClusterConfig, MeshConfig, keys::is_key_replicated};
@@ -45,43 +45,43 @@ pub use deployments::{
     http_routes::{HTTP_ROUTES, route_conflicts},
     rollout::rollback_target,
 };
-pub use effect::{Activity, ApiEvent, Effect, EventSubject, Fetch, Launch, OpenVault};
-pub use event::{Event, Failure, IngressHealth, Observation, ProbeResult, Underlay};
+pub use effect::{Activity, ApiEvent, Effect, EventSubject, Fetch, Launch, SetSecretsKey};
+pub use event::{Event, Failure, HealthCheckResult, IngressHealth, Observation, Underlay};
 pub use host::{
-    advertised_resources::NodeInventory,
+    advertised_inventory::NodeInventory,
     container_runtime::{NO_RUNTIME, RuntimeStatus},
 };
 pub use preflight::FieldError;
-pub use projects::{parsed_model::ParsedModel, placements::Placements};
+pub use projects::{parsed_compose::ParsedCompose, placements::Placements};
 pub use refusal::Refusal;
 pub use request::{
-    AdmitRequest, KeyRotation, LockRequest, Request, RequestId,
+    AdmitNodeRequest, KeyRotation, LockRequest, Request, RequestId,
     certificate::{CertificateRequest, OrderError},
     project::{
-        DeployRequest, DownRequest, MigrateRequest, RemovedImages, RollbackRequest, RolloutVerb,
-        RotateSecretRequest, RunRequest, ServiceVerb,
+        DeployRequest, DownRequest, MigrateToOverlayRequest, RemovedImages, RollbackRequest,
+        RolloutVerb, RotateSecretRequest, RunRequest, ServiceVerb,
     },
     upgrade::{UpgradeRequest, UpgradeStart, UpgradeVerb},
-    volume::{VolumeAction, VolumeRequest, VolumeTask, former_owner_copy_name},
+    volume::{VolumeAction, VolumeRequest, VolumeTask, leftover_data_name},
 };
 pub use response::{
-    DataLocation, DeploymentPlan, PlacementExplanation, PlannedAction, PlannedService,
-    RequiredNode, Response,
+    DataLocation, DeploymentPlan, NodeBoundService, PlacementExplanation, PlannedAction,
+    PlannedService, Response,
 };
 pub use secrets::{
     mounts::{
-        deployments_for_rotation, named_secrets, pin_secret_versions, secret_of_container,
+        deployments_for_rotation, external_secrets, pin_secret_versions, secret_of_container,
         services_using_secret,
     },
-    wrapping::NAMED_SECRETS,
+    wrapping::EXTERNAL_SECRETS,
 };
 pub use upgrade::{
     order::{UpgradeBlocker, UpgradeReadiness, UpgradeStep},
     requests::planned_upgrade,
 };
-pub use view::{CheckResult, ClusterView, LastContact, MemberStatus, Traffic, View};
+pub use view::{CheckResult, ClusterView, LastContact, MemberStatus, NodeSnapshot, Traffic};
 pub use volumes::backups::{BackupSource, ConfiguredBackup};
-pub use volumes::standby_specs::standby_warning;
+pub use volumes::standby_specs::standby_copy_warning;
 
 use crate::{
     gossip::Input,
@@ -89,7 +89,7 @@ use crate::{
     state::{ClusterState, NodeRecord},
 };
 use agent::{
-    Agent,
+    ContainerAgent,
     addresses::{ingress_health_changed, underlay_changed},
     enqueue_affected_projects,
     runtime_outage::runtime_lost,
@@ -104,22 +104,22 @@ use volumes::VolumeController;
 #[derive(Debug)]
 pub struct Node {
     store: Store,
-    agent: Agent,
+    agent: ContainerAgent,
     volumes: VolumeController,
     gc: GarbageCollector,
-    /// Whether the node leaves its cluster at the end of this *step*, the handling of one event.
+    /// Whether the node leaves its cluster once the current event is handled.
     is_leaving: bool,
 }
 
 impl Node {
-    /// A node that starts with the state from its disk. `initial_record` is its own record as measured now, `seed` the
+    /// A node that starts with the state from its disk. `startup_record` is its own record as measured now, `seed` the
     /// seed of its random choices. A deployment that this Fizz release cannot read is reported as stuck (in need of a
     /// user's help), and its containers stay as they are.
     #[must_use]
-    pub fn new(me: NodeId, initial_record: NodeRecord, state: ClusterState, seed: u64) -> Self {
-        let store = Store::new(me, initial_record, state, seed);
+    pub fn new(me: NodeId, startup_record: NodeRecord, state: ClusterState, seed: u64) -> Self {
+        let store = Store::new(me, startup_record, state, seed);
         Self {
-            agent: Agent::new(&store),
+            agent: ContainerAgent::new(&store),
             store,
             volumes: VolumeController::default(),
             gc: GarbageCollector::default(),
@@ -139,7 +139,7 @@ impl Node {
     pub fn handle(&mut self, event: Event, now: Now) -> Vec<Effect> {
         // After a start, a node in a cluster defers writes until it has synced with its peers.
         if event.leads_to_writes() && !self.store.cluster.may_write() {
-            self.store.outbox.extend(self.store.cluster.defer(event));
+            self.store.pending_output.extend(self.store.cluster.defer(event));
             return self.take_effects(now);
         }
         let is_due = self.local_wake().is_some_and(|wake| wake <= now.monotonic);
@@ -152,8 +152,9 @@ impl Node {
         for event in deferred {
             needs_reconcile |= self.apply_event(event, now);
         }
-        // A step that has made thousands of writes leaves reconciling to the next one, which is due at once.
-        if needs_reconcile && self.store.cluster.may_write() && !self.store.outbox.is_full() {
+        // An event that has caused thousands of writes leaves reconciling to the next tick, which is due at once.
+        if needs_reconcile && self.store.cluster.may_write() && !self.store.pending_output.is_full()
+        {
             self.reconcile_due(now);
         }
         self.gc.run_gc(&mut self.store, &mut self.agent, now);
@@ -172,7 +173,7 @@ impl Node {
                 store.cluster.mark_durable(durable_seq);
                 return false;
             }
-            Event::Fetched(from, writes) => {
+            Event::WritesFetched(from, writes) => {
                 return store.handle_gossip(Input::Fetched(from, writes), now);
             }
             Event::FetchEnded(from, result) => {
@@ -180,10 +181,11 @@ impl Node {
             }
             Event::KeyUnwrapped(epoch, key) => {
                 store.cluster.key_unwrapped(epoch, key);
-                store.apply_lock_records();
+                store.apply_secrets_lock_records();
             }
             // The key of `fizz secret lock`, which is held in memory only. A wrong one is discarded and fetched again.
-            Event::LockKey(lock, key) => drop(self.accept_lock_key(lock, key)),
+            Event::SecretsLockKeyReceived(lock, key) => drop(self.accept_lock_key(lock, key)),
+            // The underlay is the physical network that carries the WireGuard overlay network.
             Event::Underlay(underlay) => underlay_changed(store, *underlay),
             Event::ProbeMembers(nodes) => {
                 return store.handle_gossip(Input::ProbeMembers(nodes), now);
@@ -203,7 +205,7 @@ impl Node {
                 store.decode_changed_projects();
                 store.write_own_record(now);
                 let response = self.handle_request(request, now);
-                self.store.outbox.push(Effect::Reply(id, response));
+                self.store.pending_output.push(Effect::Reply(id, response));
             }
             Event::RuntimeFound(version) => store.host.runtime.found(&version),
             Event::ContainersListed(list, image_health_checks) => {
@@ -233,14 +235,16 @@ impl Node {
     /// Reconciles the desired with the observed state, and starts the health checks that are due.
     fn reconcile_due(&mut self, now: Now) {
         let Self { store, agent, volumes, .. } = self;
-        let has_time_left = store.decode_due_projects(now);
+        // After parsing a large project, reconciling is left to the next event.
+        let may_reconcile_projects = store.decode_due_projects(now);
         store.advertise_taken_ports_and_names(now);
         agent.handle_timers(store, now);
         store.update_members(now);
         agent.update_addresses(store, now);
+        // Standby copies are copies of local volumes on other nodes, for failover.
         volumes.reconcile_standby_copies(store, agent, now);
         volumes.reconcile_volumes(store, now);
-        if has_time_left {
+        if may_reconcile_projects {
             agent.reconcile_projects(store, now);
         }
         store.write_own_record(now);
@@ -280,9 +284,9 @@ impl Node {
 
     /// An immutable snapshot for readers.
     #[must_use]
-    pub fn view(&self) -> View {
+    pub fn view(&self) -> NodeSnapshot {
         let Self { store, agent, volumes, .. } = self;
-        View {
+        NodeSnapshot {
             me: store.me,
             state: store.state.clone(),
             projects: store
@@ -297,8 +301,8 @@ impl Node {
                 .collect(),
             activities: agent.activities(),
             checks: agent.checks(),
-            stuck: store.last_reported.stuck().clone(),
-            ready: store.last_reported.ready().clone(),
+            stuck: store.last_published_status.stuck().clone(),
+            ready: store.last_published_status.ready().clone(),
             runtime: store.host.runtime.status().clone(),
             address_plan: store.host.address_allocator.as_ref().map(AddressAllocator::plan),
             cluster: store.cluster.view(),
@@ -307,7 +311,7 @@ impl Node {
         }
     }
 
-    /// Ends a step and returns its effects, the writes first.
+    /// Ends the handling of an event and returns its effects, the writes first.
     fn take_effects(&mut self, now: Now) -> Vec<Effect> {
         self.store.gossip_writes(now);
         if std::mem::take(&mut self.is_leaving) {

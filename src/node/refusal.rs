@@ -18,7 +18,7 @@ pub enum Refusal {
     /// The Compose model is invalid. Each line is one problem.
     #[error("the model has {} problem(s)", .0.len())]
     Invalid(Vec<String>),
-    /// The deployment has changed since the request was planned.
+    /// The deployment has changed since the dry run that the request is based on.
     #[error("`{project}` is at version {version} now, and the plan was made for version {planned}")]
     VersionConflict {
         /// The project's name.

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::FieldError;
 use crate::{
     compose::diff::{self, Change},
-    model::{ContainerId, LockId, NodeId, ProjectName, ServiceName, Slot},
+    model::{ContainerId, NodeId, ProjectName, SecretsLockId, ServiceName, Slot},
     scheduler::Move,
 };
 
@@ -27,7 +27,7 @@ pub enum Response {
     /// The plans of the deployments that a secret's new value requires, by project.
     SecretRotated(Vec<(ProjectName, DeploymentPlan)>),
     /// The cluster's secrets have this new lock (`fizz secret lock`), or their lock was removed.
-    SecretsLocked(LockId),
+    SecretsLocked(SecretsLockId),
 }
 
 /// The explanation of a service's placement.
@@ -61,7 +61,7 @@ pub struct DeploymentPlan {
     /// Whether it has overlay networks, which span the nodes.
     pub overlay: bool,
     /// The services that can run only on one node.
-    pub required_nodes: Vec<RequiredNode>,
+    pub node_bound_services: Vec<NodeBoundService>,
     /// The errors that prevent the deployment, if it is a dry run.
     pub errors: Vec<FieldError>,
     /// The services that would wait for a suitable node, with the reasons, if it is a dry run.
@@ -119,7 +119,7 @@ pub enum PlannedAction {
 
 /// A service that can run only on one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RequiredNode {
+pub struct NodeBoundService {
     /// The service's name.
     pub service: ServiceName,
     /// The location of its data, if it has any in paths or volumes of a node.

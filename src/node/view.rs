@@ -14,12 +14,12 @@ use crate::{
     },
     secrets::{self, LockKeys, VaultError, WrappingKeys},
     state::{ClusterState, ContainerRecord, SealedSecret},
-    topology::{AddressPlan, TemplateSpecs},
+    topology::{AddressLayout, TemplateSpecs},
 };
 
 /// An immutable snapshot of a node for readers.
 #[derive(Clone, Debug)]
-pub struct View {
+pub struct NodeSnapshot {
     /// The node's id.
     pub me: NodeId,
     /// The replicated state, as this node knows it.
@@ -39,7 +39,7 @@ pub struct View {
     /// The status of the container runtime.
     pub runtime: RuntimeStatus,
     /// The address ranges of the containers' overlay network, if this node is in the WireGuard mesh.
-    pub address_plan: Option<AddressPlan>,
+    pub address_plan: Option<AddressLayout>,
     /// This node's view of the cluster, if it is in one.
     pub cluster: Option<ClusterView>,
     /// The keys of `fizz secret lock` that this node has in memory.
@@ -48,14 +48,14 @@ pub struct View {
     pub volume_tasks: Vec<VolumeTask>,
 }
 
-impl View {
+impl NodeSnapshot {
     /// A node's name, or its id if the node is not known.
     #[must_use]
     pub fn name_of(&self, id: NodeId) -> String {
         self.state.node_name(id)
     }
 
-    /// Decrypts the outer layer of a secret, which uses the cluster's keys. The daemon's vault decrypts the inner one.
+    /// Decrypts the outer layer of a secret, which uses the cluster's keys. The daemon decrypts the inner one.
     pub fn unwrap_secret<'a>(
         &self,
         sealed: &'a SealedSecret,
@@ -112,7 +112,7 @@ impl View {
         let member = self.cluster.as_ref()?.members.get(&node)?;
         match member.state {
             NodeState::Unreachable | NodeState::Dead => Some(member.state),
-            NodeState::Joining | NodeState::Alive | NodeState::Left | NodeState::Failed => None,
+            NodeState::Joining | NodeState::Alive | NodeState::Left | NodeState::JoinFailed => None,
         }
     }
 }
@@ -159,8 +159,8 @@ pub struct LastContact {
     pub last_datagram: Option<MonotonicTime>,
     /// When this node sent the last ping that the member has acknowledged directly.
     pub last_acked_ping: Option<MonotonicTime>,
-    /// The addresses that sent datagrams of an earlier run of the member, as a copy of its machine does, with the
-    /// arrival of the last one. Such datagrams may be replayed, so the sender is not proven.
+    /// The addresses that sent datagrams of an earlier start of the member's daemon, as a copy of its machine does,
+    /// with the arrival of the last one. Such datagrams may be replayed, so the sender is not proven.
     pub replay_sources: BTreeMap<SocketAddr, MonotonicTime>,
 }
 

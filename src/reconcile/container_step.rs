@@ -102,7 +102,7 @@ pub(super) fn remove_step(
     has_running_dependents: bool,
 ) -> Option<Step> {
     let id = container.record.id;
-    match (container.busy, container.alive) {
+    match (container.operation_pending, container.alive) {
         (true, _) => None,
         (false, true) => (!has_running_dependents).then_some(Step::Stop(id)),
         (false, false) => Some(Step::Remove { container: id, volumes }),
@@ -116,7 +116,7 @@ pub(super) fn next_step(
     ctx: ReplicaContext<'_>,
 ) -> Option<Step> {
     let (record, id) = (container.record, container.record.id);
-    if container.busy {
+    if container.operation_pending {
         return None;
     }
     let gate_reason = ctx.singleton_gate.and_then(|gate| gate.blocking_reason(container));
@@ -129,7 +129,7 @@ pub(super) fn next_step(
         )),
         ContainerState::Running | ContainerState::Healthy | ContainerState::Unhealthy => {
             // It starts again after it has stopped.
-            let must_restart = record.applied_restarts < service.restart_requests
+            let must_restart = record.handled_restart_requests < service.restart_requests
                 || container.shared_namespaces == SharedNamespaces::Restarted;
             must_restart.then_some(Step::Stop(id))
         }
@@ -169,7 +169,7 @@ pub(super) fn new_container_step(
         }
     };
     let id = container.record.id;
-    (!container.busy).then(|| create_step(id, false, cause, ctx.missing_dependency))
+    (!container.operation_pending).then(|| create_step(id, false, cause, ctx.missing_dependency))
 }
 
 /// The reason to start an ended container now, if there is one.
@@ -178,7 +178,7 @@ fn restart_reason(
     service: &ServiceRecord,
     ctx: ReplicaContext<'_>,
 ) -> Option<StartReason> {
-    if !container.has_applied_requests(service) {
+    if !container.has_applied_start_and_restart(service) {
         return Some(StartReason::Wanted);
     }
     let is_due = !container.backing_off && restarts_by_policy(container.record, ctx.restart);

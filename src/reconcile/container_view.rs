@@ -8,7 +8,7 @@ use crate::{
         ContainerId, ContainerState, Millis, WallTime,
         spec::{RestartCondition, RestartSpec},
     },
-    state::{ContainerRecord, Intent, ServiceRecord, Template},
+    state::{ContainerRecord, DesiredState, ServiceRecord, Template},
 };
 
 /// A container's record, with what this node knows about the container.
@@ -19,7 +19,7 @@ pub struct ContainerView<'a> {
     /// The time since it entered its state, as observed by this node.
     pub time_in_state: Millis,
     /// Whether an operation on it is in progress.
-    pub busy: bool,
+    pub operation_pending: bool,
     /// Whether it waits for its restart backoff.
     pub backing_off: bool,
     /// Whether its process is alive. Its recorded state may be late.
@@ -31,7 +31,7 @@ pub struct ContainerView<'a> {
     pub waits_for_attach: bool,
     /// For a singleton, a service that must never run twice: whether this node has been in contact with a majority of
     /// the nodes without a gap since the container last ran here.
-    pub lease_held: bool,
+    pub has_kept_quorum: bool,
     /// The state of the containers whose namespaces it shares.
     pub shared_namespaces: SharedNamespaces,
 }
@@ -54,7 +54,7 @@ impl ContainerView<'_> {
     }
 
     /// Whether it was created from this template and need not be replaced.
-    pub(super) fn is_current(&self, template: &Template, restart: RestartSpec) -> bool {
+    pub(super) fn is_reusable_for(&self, template: &Template, restart: RestartSpec) -> bool {
         self.matches_template(template) && !self.must_be_replaced(restart)
     }
 
@@ -68,22 +68,23 @@ impl ContainerView<'_> {
 
     /// Whether it has carried out all start and restart requests of users (`fizz start`, `fizz restart`), so that its
     /// state reflects the current definition and health check.
-    pub(super) fn has_applied_requests(&self, service: &ServiceRecord) -> bool {
+    pub(super) fn has_applied_start_and_restart(&self, service: &ServiceRecord) -> bool {
         let has_completed = self.is_job && self.is_completed();
         // A container that survived a stop request records later start requests only after it has ended. They count as
         // applied here, so that nothing waits for its end.
         let has_ignored_stop = self.record.stopped_on_request && self.record.state.is_up();
         let has_handled_start_requests =
             has_completed || has_ignored_stop || self.record.has_handled_start_requests(service);
-        has_handled_start_requests && service.restart_requests <= self.record.applied_restarts
+        has_handled_start_requests
+            && service.restart_requests <= self.record.handled_restart_requests
     }
 
     /// Whether it runs and must stop for a restart request, or for the restart of a dependency.
     pub(super) fn needs_restart(&self, service: &ServiceRecord) -> bool {
         let is_running = self.is_up() && self.record.one_off.is_none();
         is_running
-            && service.intent == Intent::Run
-            && self.record.applied_restarts < service.restart_requests
+            && service.desired_state == DesiredState::Run
+            && self.record.handled_restart_requests < service.restart_requests
     }
 
     /// Whether its process is alive and its record says so, too. One of the two may be late.
@@ -130,8 +131,8 @@ pub(super) fn has_ended_for_good(
     restart: RestartSpec,
 ) -> bool {
     container.record.state.has_ended()
-        && !container.busy
-        && container.has_applied_requests(service)
+        && !container.operation_pending
+        && container.has_applied_start_and_restart(service)
         && !needs_replacement(container.record, restart)
         && !restarts_by_policy(container.record, restart)
 }
@@ -143,7 +144,8 @@ pub(super) fn needs_replacement(record: &ContainerRecord, restart: RestartSpec) 
 
 /// Whether the restart policy restarts an ended container.
 pub(super) fn restarts_by_policy(record: &ContainerRecord, restart: RestartSpec) -> bool {
-    let has_attempts_left = restart.attempts_max.is_none_or(|max| record.restart_attempts < max);
+    let has_attempts_left =
+        restart.attempts_max.is_none_or(|max| record.consecutive_restarts < max);
     let restarts = match restart.condition {
         RestartCondition::Unset | RestartCondition::Never => false,
         RestartCondition::OnFailure => record.state == ContainerState::Failed,

@@ -13,7 +13,7 @@ use crate::{
         ContainerState, Millis, ScheduledTime, Slot, WallTime,
         spec::{ConcurrencyPolicy, CronSpec, MissedRunPolicy, RestartSpec},
     },
-    state::{ContainerRecord, Intent, ServiceRecord},
+    state::{ContainerRecord, DesiredState, ServiceRecord},
 };
 
 /// How many of the last completed runs are kept, and how many of the last failed ones.
@@ -94,8 +94,8 @@ pub(super) fn runs<'a>(
     let duplicates: Vec<&ContainerRecord> =
         pending.iter().filter_map(|slot| finished.get(slot)).copied().collect();
     pending.retain(|slot| !finished.contains_key(slot));
-    if let Some(after) = service.scheduled_after
-        && service.intent == Intent::Run
+    if let Some(after) = service.cron_runs_after
+        && service.desired_state == DesiredState::Run
         && service.replicas != 0
     {
         let recorded = pending.iter().chain(finished.keys()).map(|slot| ScheduledTime(slot.0));

@@ -4,7 +4,8 @@
 //!
 //! A *slot* is the number of a replica, as in `web-1`. A *template* is one version of a service's definition and image,
 //! like a pod template. A *scheduled* service is a job that runs at each *tick* of a cron schedule, with the time as
-//! its slot.
+//! its slot. A *singleton* is a service that must never run twice. A *gate* holds back the start of containers until
+//! its conditions are met.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,7 @@ use super::{
 };
 use crate::{
     model::{Millis, NodeId, Slot, WallTime, spec::ServiceSpec},
-    state::{ContainerRecord, Intent, ServiceRecord},
+    state::{ContainerRecord, DesiredState, ServiceRecord},
 };
 
 /// Whether a container has finished its replica's run. A scheduled run that failed for good has finished, too, as the
@@ -39,7 +40,7 @@ pub fn is_finished(
     }
     container.has_completed()
         && container.matches_template(&service.template)
-        && service.restart_requests <= container.applied_restarts
+        && service.restart_requests <= container.handled_restart_requests
 }
 
 /// The pending and finished replicas of a job. `None` if the service is no job. `containers` has all containers of the
@@ -54,9 +55,9 @@ pub fn job_runs<'a>(
     if !spec.deploy.mode.is_job() {
         return None;
     }
-    match service.intent {
-        Intent::Run | Intent::Stop => {}
-        Intent::RemoveContainers { .. } | Intent::DeleteService { .. } => {
+    match service.desired_state {
+        DesiredState::Run | DesiredState::Stop => {}
+        DesiredState::RemoveContainers { .. } | DesiredState::DeleteService { .. } => {
             return Some(JobRuns::default());
         }
     }
@@ -79,7 +80,7 @@ pub fn job_runs<'a>(
     }
     let slots = (1..=if is_global { 0 } else { service.replicas }).map(Slot);
     let has_finished = |slot: &Slot| {
-        finished.contains_key(&Replica::Slot(*slot)) || service.completed_slots.contains(slot)
+        finished.contains_key(&Replica::Slot(*slot)) || service.completed_job_slots.contains(slot)
     };
     let pending = slots.filter(|slot| !has_finished(slot)).collect();
     let mut finished: Vec<Assignment> = finished
@@ -143,16 +144,19 @@ pub(super) fn job_steps(
     context: ReplicaContext<'_>,
 ) -> Vec<Step> {
     let is_cron = view.spec.x_fizz.cron.is_some();
-    match view.record.intent {
-        Intent::Run => steps_to_run(assignment, view, containers, context),
+    match view.record.desired_state {
+        DesiredState::Run => steps_to_run(assignment, view, containers, context),
         // A stopped scheduled service creates no containers in advance.
-        Intent::Stop if is_cron => {
+        DesiredState::Stop if is_cron => {
             let local_containers =
                 containers.iter().filter(|container| container.record.node == context.me);
-            let running = local_containers.filter(|container| container.alive && !container.busy);
+            let running = local_containers
+                .filter(|container| container.alive && !container.operation_pending);
             running.map(|container| Step::Stop(container.record.id)).collect()
         }
-        Intent::Stop | Intent::RemoveContainers { .. } | Intent::DeleteService { .. } => {
+        DesiredState::Stop
+        | DesiredState::RemoveContainers { .. }
+        | DesiredState::DeleteService { .. } => {
             replica::steps(assignment, view.record, containers, context)
         }
     }
@@ -220,9 +224,9 @@ fn steps_to_run(
 pub(super) fn is_ready(view: &ServiceView<'_>) -> bool {
     let restart = view.spec.deploy.restart;
     let is_up_to_date = |container: &ContainerView<'_>| {
-        container.is_current(&view.record.template, restart)
+        container.is_reusable_for(&view.record.template, restart)
             && (container.is_healthy() || container.is_completed())
-            && container.has_applied_requests(view.record)
+            && container.has_applied_start_and_restart(view.record)
     };
     let containers =
         || view.containers.iter().filter(|container| container.record.one_off.is_none());

@@ -28,7 +28,7 @@ pub use container_view::{ContainerView, SharedNamespaces};
 pub use job::{is_finished, job_runs};
 pub use job_runs::JobRuns;
 pub use order::{
-    dependencies_of, joins_external_namespace, related_services, shared_namespace_services,
+    dependencies_of, joins_external_namespace, services_needed_to_plan, shared_namespace_services,
 };
 pub use rollout::{RolloutOutcome, begin_rollout, roll_back};
 pub use service::{Plan, plan};

@@ -14,7 +14,7 @@ use crate::{
         ContainerState, NodeId, ServiceName,
         spec::{DependencyCondition, NamespaceMode, NetworkMode, ServiceSpec},
     },
-    state::{Intent, Stage},
+    state::{DesiredState, Stage},
 };
 
 /// Whether a service meets the condition that a dependent waits for.
@@ -192,7 +192,7 @@ fn dependency_status(
                 .record
                 .previous
                 .as_ref()
-                .is_some_and(|previous| container.is_current(previous, restart))
+                .is_some_and(|previous| container.is_reusable_for(previous, restart))
     };
     // Unplaced replicas are ignored if others are placed. But a job has completed only if all its replicas have.
     let is_considered =
@@ -211,9 +211,9 @@ fn dependency_status(
         container.record.one_off.is_none()
             && is_considered(container.record.node)
             && view.has_assignment(container.record)
-            && (container.is_current(&view.record.template, restart)
+            && (container.is_reusable_for(&view.record.template, restart)
                 || counts_as_current(container))
-            && container.has_applied_requests(view.record)
+            && container.has_applied_start_and_restart(view.record)
     });
     for container in current_containers {
         let (state, exit_code) = (container.record.state, container.record.exit_code);
@@ -241,7 +241,7 @@ fn dependency_status(
     if !lacks_replicas && required <= met {
         return DependencyStatus::Met;
     }
-    if view.record.intent != Intent::Run {
+    if view.record.desired_state != DesiredState::Run {
         return DependencyStatus::Failed(format!("{awaited}, but it is stopped").into());
     }
     DependencyStatus::Waiting(awaited.into())
@@ -274,16 +274,18 @@ pub(super) type StoppingDependents<'a> = BTreeMap<ServiceName, Vec<&'a ServiceNa
 /// services.
 pub(super) fn stopping_dependents<'a>(project: &'a Project<'_>) -> StoppingDependents<'a> {
     let is_stopping =
-        |view: &ServiceView<'_>, container: &ContainerView<'_>| match view.record.intent {
+        |view: &ServiceView<'_>, container: &ContainerView<'_>| match view.record.desired_state {
             // A node with an older Fizz release might never stop its container for the restart. So a container of
             // another node counts only once that node has marked it as stopping (`is_withdrawn`).
-            Intent::Run => {
+            DesiredState::Run => {
                 let is_notified =
                     container.record.node == project.me || container.record.is_withdrawn();
                 is_notified && view.needs_restart(container)
             }
-            Intent::Stop | Intent::RemoveContainers { .. } => container.record.one_off.is_none(),
-            Intent::DeleteService { .. } => true,
+            DesiredState::Stop | DesiredState::RemoveContainers { .. } => {
+                container.record.one_off.is_none()
+            }
+            DesiredState::DeleteService { .. } => true,
         };
     let mut dependents = StoppingDependents::new();
     for (name, view) in &project.services {
@@ -291,11 +293,11 @@ pub(super) fn stopping_dependents<'a>(project: &'a Project<'_>) -> StoppingDepen
         {
             continue;
         }
-        let dependencies = match view.record.intent {
-            Intent::Run => restart_dependencies(view),
-            Intent::Stop | Intent::RemoveContainers { .. } | Intent::DeleteService { .. } => {
-                dependencies_of(view.spec)
-            }
+        let dependencies = match view.record.desired_state {
+            DesiredState::Run => restart_dependencies(view),
+            DesiredState::Stop
+            | DesiredState::RemoveContainers { .. }
+            | DesiredState::DeleteService { .. } => dependencies_of(view.spec),
         };
         for dependency in dependencies {
             dependents.entry(dependency).or_default().push(name);
@@ -333,7 +335,7 @@ pub fn dependencies_of(spec: &ServiceSpec) -> Vec<ServiceName> {
 
 /// All services whose state matters when a service is reconciled, except its dependents.
 #[must_use]
-pub fn related_services(spec: &ServiceSpec) -> Vec<ServiceName> {
+pub fn services_needed_to_plan(spec: &ServiceSpec) -> Vec<ServiceName> {
     let mut related = dependencies_of(spec);
     related.extend(spec.container.links.iter().map(|(name, _)| name.clone()));
     related.extend(spec.pre_rollout_jobs().cloned());

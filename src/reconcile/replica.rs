@@ -12,7 +12,7 @@ use super::{
     container_step::{ReplicaContext, create_step, new_container_step, next_step, remove_step},
     singleton_gate::blocks_start,
 };
-use crate::state::{Intent, ServiceRecord};
+use crate::state::{DesiredState, ServiceRecord};
 
 /// This node's steps for an assigned replica.
 pub(super) fn steps(
@@ -21,10 +21,10 @@ pub(super) fn steps(
     containers: &[ContainerView<'_>],
     ctx: ReplicaContext<'_>,
 ) -> Vec<Step> {
-    match service.intent {
-        Intent::Run => steps_to_run(assignment, service, containers, ctx),
-        Intent::Stop => steps_to_keep_stopped(assignment, service, containers, ctx),
-        Intent::RemoveContainers { volumes } | Intent::DeleteService { volumes } => {
+    match service.desired_state {
+        DesiredState::Run => steps_to_run(assignment, service, containers, ctx),
+        DesiredState::Stop => steps_to_keep_stopped(assignment, service, containers, ctx),
+        DesiredState::RemoveContainers { volumes } | DesiredState::DeleteService { volumes } => {
             local_containers(containers, ctx)
                 .filter_map(|container| remove_step(container, volumes, ctx.has_running_dependents))
                 .collect()
@@ -48,8 +48,9 @@ fn steps_to_keep_stopped(
     ctx: ReplicaContext<'_>,
 ) -> Vec<Step> {
     if containers.iter().any(|container| container.alive) {
-        let stoppable = local_containers(containers, ctx)
-            .filter(|container| container.alive && !container.busy && !ctx.has_running_dependents);
+        let stoppable = local_containers(containers, ctx).filter(|container| {
+            container.alive && !container.operation_pending && !ctx.has_running_dependents
+        });
         return stoppable.map(|container| Step::Stop(container.record.id)).collect();
     }
     let up_to_date =
@@ -70,7 +71,11 @@ fn steps_to_keep_stopped(
             create_step(current.record.id, false, StartReason::Wanted, ctx.missing_dependency);
         let is_requested = !current.record.state.has_ended()
             || !current.record.has_handled_start_requests(service);
-        return if is_local && is_requested && !current.busy { vec![create] } else { vec![] };
+        return if is_local && is_requested && !current.operation_pending {
+            vec![create]
+        } else {
+            vec![]
+        };
     }
     let others = local_containers(containers, ctx)
         .filter(|container| container.record.id != current.record.id);

@@ -24,7 +24,7 @@ use crate::{
         ContainerState, Millis, NodeId,
         spec::{FailureAction, UpdateOrder, UpdateSpec},
     },
-    state::{Intent, Rollout, ServiceRecord, Stage, Template},
+    state::{DesiredState, Rollout, ServiceRecord, Stage, Template},
 };
 
 /// The outcome of a rollout.
@@ -38,29 +38,29 @@ pub enum RolloutOutcome {
     RollBack(Arc<str>),
 }
 
-/// The previous template and the rollout of a service that changes to `template` now. `known` is the service's current
-/// record. `is_ready`: whether the service is ready with it.
+/// The previous template and the rollout of a service that changes to `template` now. `current` is the service's
+/// current record. `is_ready`: whether the service is ready with it.
 #[must_use]
 pub fn begin_rollout(
-    known: Option<&ServiceRecord>,
+    current: Option<&ServiceRecord>,
     template: &Template,
     has_canary: bool,
     is_ready: bool,
 ) -> (Option<Arc<Template>>, Rollout) {
-    let Some(known) = known else {
+    let Some(current) = current else {
         return (None, Rollout { stage: Stage::Progressing, last_failure: None });
     };
-    if known.template.is_same(template) {
-        return (known.previous.clone(), known.rollout.clone());
+    if current.template.is_same(template) {
+        return (current.previous.clone(), current.rollout.clone());
     }
-    let fallback = match known.rollout.stage {
-        Stage::Done | Stage::RollingBack => Some(Arc::new(known.template.clone())),
-        Stage::Progressing if is_ready => Some(Arc::new(known.template.clone())),
-        Stage::Progressing | Stage::Canary | Stage::Paused => known.previous.clone(),
+    let fallback = match current.rollout.stage {
+        Stage::Done | Stage::RollingBack => Some(Arc::new(current.template.clone())),
+        Stage::Progressing if is_ready => Some(Arc::new(current.template.clone())),
+        Stage::Progressing | Stage::Canary | Stage::Paused => current.previous.clone(),
     };
     // Without containers, no old version can keep serving, so this counts as a new service.
     let fallback =
-        fallback.filter(|fallback| known.wants_containers() && !fallback.is_same(template));
+        fallback.filter(|fallback| current.wants_containers() && !fallback.is_same(template));
     let stage = if has_canary && fallback.is_some() { Stage::Canary } else { Stage::Progressing };
     (fallback, Rollout { stage, last_failure: None })
 }
@@ -139,8 +139,8 @@ struct ReplicaProgress {
     /// Whether one of its containers still runs on another node than the assigned one.
     is_moving: bool,
     /// The other replicas that still use the service's port on the assigned node.
-    port_holders: Vec<Replica>,
-    /// Whether all `port_holders` are moving away, so that this replica only has to wait for the port.
+    port_users: Vec<Replica>,
+    /// Whether all `port_users` are moving away, so that this replica only has to wait for the port.
     waits_for_port: bool,
     /// Whether it uses a port that another replica waits for, on a node that it must leave.
     must_release_port: bool,
@@ -168,23 +168,23 @@ impl ReplicaProgress {
     }
 }
 
-/// The replicas that hold the service's host port, if it has a fixed one.
-struct PortHolders {
-    /// The replicas that hold the port, by node.
-    holders: BTreeMap<NodeId, BTreeSet<Replica>>,
+/// The replicas that use the service's host port, if it has a fixed one.
+struct PortUsers {
+    /// The replicas that use the port, by node.
+    users: BTreeMap<NodeId, BTreeSet<Replica>>,
     /// The nodes on which a replica that does not serve yet waits for the port.
     awaited: BTreeSet<NodeId>,
 }
 
-impl PortHolders {
+impl PortUsers {
     fn new(view: &ServiceView<'_>, containers_by_replica: &ContainersByReplica<'_>) -> Self {
-        let mut ports = Self { holders: BTreeMap::new(), awaited: BTreeSet::new() };
+        let mut ports = Self { users: BTreeMap::new(), awaited: BTreeSet::new() };
         if !has_fixed_port(view) {
             return ports;
         }
         for (replica, containers) in containers_by_replica {
             for container in containers.iter().filter(|container| container.alive) {
-                ports.holders.entry(container.record.node).or_default().insert(*replica);
+                ports.users.entry(container.record.node).or_default().insert(*replica);
             }
         }
         let is_serving = |assignment: &Assignment| {
@@ -205,7 +205,7 @@ fn replicas(
     monitor: Millis,
     jobs_completed: bool,
 ) -> Vec<ReplicaProgress> {
-    let ports = PortHolders::new(view, containers_by_replica);
+    let ports = PortUsers::new(view, containers_by_replica);
     let assignments = view.assignments.iter().enumerate();
     let mut replicas: Vec<ReplicaProgress> = assignments
         .map(|(position, assignment)| {
@@ -221,14 +221,13 @@ fn replicas(
 /// away, the other moves first. In a cycle no replica could move first, so none waits.
 fn wait_for_ports(replicas: &mut [ReplicaProgress]) {
     let unblocked =
-        replicas.iter().filter(|replica| replica.is_moving && replica.port_holders.is_empty());
+        replicas.iter().filter(|replica| replica.is_moving && replica.port_users.is_empty());
     let mut releasing: BTreeSet<Replica> = unblocked.map(|replica| replica.replica).collect();
     let mut added = releasing.len();
     while 0 < added {
         let old_count = releasing.len();
-        for replica in replicas.iter_mut().filter(|replica| !replica.port_holders.is_empty()) {
-            replica.waits_for_port =
-                replica.port_holders.iter().all(|holder| releasing.contains(holder));
+        for replica in replicas.iter_mut().filter(|replica| !replica.port_users.is_empty()) {
+            replica.waits_for_port = replica.port_users.iter().all(|user| releasing.contains(user));
             if replica.waits_for_port && replica.is_moving {
                 releasing.insert(replica.replica);
             }
@@ -242,7 +241,7 @@ fn replica_progress(
     containers_by_replica: &ContainersByReplica<'_>,
     assignment: Assignment,
     (monitor, eligible): (Millis, bool),
-    ports: &PortHolders,
+    ports: &PortUsers,
 ) -> ReplicaProgress {
     let replica = view.replica(assignment.slot, assignment.node);
     let containers = containers_by_replica.get(&replica).map_or(&[][..], Vec::as_slice);
@@ -261,7 +260,7 @@ fn replica_progress(
     let remote_containers =
         || containers.iter().filter(|container| container.record.node != assignment.node);
     let is_serving = containers.iter().any(ContainerView::is_serving);
-    let holders = ports.holders.get(&assignment.node).into_iter().flatten();
+    let users = ports.users.get(&assignment.node).into_iter().flatten();
     ReplicaProgress {
         replica,
         status,
@@ -274,7 +273,7 @@ fn replica_progress(
             && containers.iter().all(|container| cannot_recover(view, container)),
         has_no_fallback: view.record.previous.is_none() && !is_serving,
         is_moving: remote_containers().any(|container| container.alive),
-        port_holders: holders.filter(|holder| **holder != replica).copied().collect(),
+        port_users: users.filter(|user| **user != replica).copied().collect(),
         waits_for_port: false,
         must_release_port: remote_containers()
             .any(|container| container.alive && ports.awaited.contains(&container.record.node)),
@@ -310,8 +309,8 @@ impl Budget {
             update_spec.parallelism as usize
         };
         let awaited = count(&|replica| replica.is_awaited(stage));
-        // Replicas that will not serve without an update lower the number of replicas that must keep serving. The
-        // others need not compensate for them.
+        // Broken replicas are left out of the number that must keep serving. Otherwise they would block the update of
+        // the healthy ones.
         let unrecoverable = count(&|replica| replica.cannot_recover && !replica.is_in_progress());
         let serving = count(&|replica| replica.is_serving);
         Self {
@@ -325,10 +324,13 @@ impl Budget {
 
     /// Decides what the next replica may do, and subtracts it from the budget.
     fn permit(&mut self, replica: &ReplicaProgress, monitor: Millis) -> UpdatePermission {
-        let is_first = replica.is_prioritized();
-        self.reserved_starts -= usize::from(is_first);
-        let available_starts =
-            if is_first { self.starts } else { self.starts.saturating_sub(self.reserved_starts) };
+        let is_prioritized = replica.is_prioritized();
+        self.reserved_starts -= usize::from(is_prioritized);
+        let available_starts = if is_prioritized {
+            self.starts
+        } else {
+            self.starts.saturating_sub(self.reserved_starts)
+        };
         // A replica that must leave its node moves with its previous template if it may not be updated.
         let is_allowed = replica.eligible
             || replica.has_new_container
@@ -404,7 +406,7 @@ fn replica_status(
         .iter()
         .filter(|container| {
             container.record.node == assignment.node
-                && container.is_current(&view.record.template, restart)
+                && container.is_reusable_for(&view.record.template, restart)
         })
         .min_by_key(|container| container.record.created);
     let Some(current) = current else {
@@ -477,7 +479,9 @@ pub(super) fn outcome(
     let (record, stage) = (view.record, view.record.rollout.stage);
     match stage {
         Stage::Done | Stage::Paused => return None,
-        Stage::Progressing | Stage::Canary | Stage::RollingBack if record.intent != Intent::Run => {
+        Stage::Progressing | Stage::Canary | Stage::RollingBack
+            if record.desired_state != DesiredState::Run =>
+        {
             return None;
         }
         Stage::Progressing | Stage::Canary | Stage::RollingBack => {}
@@ -556,7 +560,7 @@ fn cannot_recover(view: &ServiceView<'_>, container: &ContainerView<'_>) -> bool
     match record.state {
         ContainerState::Unhealthy => true,
         ContainerState::Pending | ContainerState::Running => {
-            1 < record.restart_attempts && !container.is_healthy()
+            1 < record.consecutive_restarts && !container.is_healthy()
         }
         ContainerState::Healthy => false,
         ContainerState::Stopped | ContainerState::Failed => {

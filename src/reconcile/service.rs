@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     model::{ContainerId, ContainerState, Millis, NodeId, ServiceName},
-    state::{Intent, Stage},
+    state::{DesiredState, Stage},
 };
 
 /// The number of restarts after which a service whose container cannot start is reported as stuck. The first attempts
@@ -136,8 +136,8 @@ fn steps(
         let containers = containers_by_replica.get(&replica).map_or(&[][..], Vec::as_slice);
         let containers_on_node =
             containers.iter().filter(|container| container.record.node == assignment.node).count();
-        // A replica that only moves, without an update, stops its old container first only if it must. Otherwise a
-        // healthy container would stop for an update that still waits.
+        // The order `stop-first` does not apply to a replica that only moves to another node. Its update is not allowed
+        // yet, so its healthy container should keep serving.
         let only_moves = !update.may_update && containers_on_node < 2;
         let blocked = if update.may_update {
             service_context.blocked
@@ -162,16 +162,18 @@ fn steps(
             false => replica::steps(assignment, view.record, containers, replica_context),
         });
     }
-    let volumes = match view.record.intent {
-        Intent::Run | Intent::Stop => false,
-        Intent::RemoveContainers { volumes } | Intent::DeleteService { volumes } => volumes,
+    let volumes = match view.record.desired_state {
+        DesiredState::Run | DesiredState::Stop => false,
+        DesiredState::RemoveContainers { volumes } | DesiredState::DeleteService { volumes } => {
+            volumes
+        }
     };
     let is_kept = |container: &ContainerView<'_>| {
         let replica = view.replica(container.record.slot, container.record.node);
         // A replica without a node keeps its container.
         let is_unplaced = || view.unplaced.iter().any(|unplaced| unplaced.replica() == replica);
         progress.updates.contains_key(&replica)
-            || (view.record.intent == Intent::Run && is_unplaced())
+            || (view.record.desired_state == DesiredState::Run && is_unplaced())
     };
     for container in
         replica_containers(view, |container| container.record.node == me && !is_kept(container))
@@ -206,7 +208,7 @@ fn stop_for_restart(
         restarting.iter().map(|container| container.record.id).collect();
     steps.retain(|step| step.container().is_none_or(|container| !ids.contains(&container)));
     if !context.has_running_dependents {
-        let stoppable = restarting.iter().filter(|container| !container.busy);
+        let stoppable = restarting.iter().filter(|container| !container.operation_pending);
         steps.extend(stoppable.map(|container| Step::Stop(container.record.id)));
     }
 }
@@ -219,15 +221,21 @@ fn one_off_step(
 ) -> Option<Step> {
     let one_off = container.record.one_off.as_ref()?;
     let has_ended = container.record.state.has_ended();
-    match view.record.intent {
-        Intent::DeleteService { volumes } => {
+    match view.record.desired_state {
+        DesiredState::DeleteService { volumes } => {
             container_step::remove_step(container, volumes, context.has_running_dependents)
         }
-        Intent::Run | Intent::Stop | Intent::RemoveContainers { .. } if container.busy => None,
-        Intent::Run | Intent::Stop | Intent::RemoveContainers { .. } if has_ended => {
+        DesiredState::Run | DesiredState::Stop | DesiredState::RemoveContainers { .. }
+            if container.operation_pending =>
+        {
+            None
+        }
+        DesiredState::Run | DesiredState::Stop | DesiredState::RemoveContainers { .. }
+            if has_ended =>
+        {
             one_off.remove.then(|| container_step::remove_step(container, true, false)).flatten()
         }
-        Intent::Run | Intent::Stop | Intent::RemoveContainers { .. } => {
+        DesiredState::Run | DesiredState::Stop | DesiredState::RemoveContainers { .. } => {
             let is_pending =
                 container.record.state == ContainerState::Pending && !container.backing_off;
             let waits_for_attach =
@@ -263,70 +271,73 @@ fn group_by_replica<'a>(view: &ServiceView<'a>) -> ContainersByReplica<'a> {
 /// Whether every container is up to date and healthy, or stopped if a user has stopped the service.
 fn is_ready(view: &ServiceView<'_>) -> bool {
     let containers = replica_containers(view, |_| true);
-    match view.record.intent {
-        Intent::Run if view.spec.deploy.mode.is_job() => job::is_ready(view),
-        Intent::Run => {
+    match view.record.desired_state {
+        DesiredState::Run if view.spec.deploy.mode.is_job() => job::is_ready(view),
+        DesiredState::Run => {
             let is_up_to_date = |container: &ContainerView<'_>| {
-                container.is_current(&view.record.template, view.spec.deploy.restart)
+                container.is_reusable_for(&view.record.template, view.spec.deploy.restart)
                     && (container.is_healthy() || container.is_done(view.spec.deploy.restart))
-                    && container.has_applied_requests(view.record)
+                    && container.has_applied_start_and_restart(view.record)
                     && view.has_assignment(container.record)
                     // Its `post_start` hooks may still fail.
-                    && !container.busy
+                    && !container.operation_pending
             };
             let is_complete =
                 view.unplaced.is_empty() && containers.len() == view.assignments.len();
             is_complete && containers.iter().all(is_up_to_date)
         }
-        Intent::Stop => {
+        DesiredState::Stop => {
             let is_created = |container: &ContainerView<'_>| {
                 container.matches_template(&view.record.template)
                     && container.record.runtime_id.is_some()
             };
             let is_stopped = |container: &ContainerView<'_>| {
-                !container.alive && !container.busy && is_created(container)
+                !container.alive && !container.operation_pending && is_created(container)
             };
             let is_complete =
                 view.unplaced.is_empty() && containers.len() == view.assignments.len();
             is_complete && containers.iter().all(is_stopped)
         }
-        Intent::RemoveContainers { .. } | Intent::DeleteService { .. } => containers.is_empty(),
+        DesiredState::RemoveContainers { .. } | DesiredState::DeleteService { .. } => {
+            containers.is_empty()
+        }
     }
 }
 
 /// The reason why a service will not become ready without help, if there is one.
 fn stuck_reason(view: &ServiceView<'_>, blocked: Option<&Blocked>) -> Option<Arc<str>> {
     let restart = view.spec.deploy.restart;
-    let has_failed_for_good = |container: &ContainerView<'_>| match view.record.intent {
+    let has_failed_for_good = |container: &ContainerView<'_>| match view.record.desired_state {
         // A container that repeatedly fails to start is reported as stuck while it is retried. After a new start
         // request only the new attempts count.
-        Intent::Run if never_started(container) => {
+        DesiredState::Run if never_started(container) => {
             let is_retried = container_view::restarts_by_policy(container.record, restart);
-            container.has_applied_requests(view.record)
-                && (!is_retried || ATTEMPTS_BEFORE_STUCK <= container.record.restart_attempts)
+            container.has_applied_start_and_restart(view.record)
+                && (!is_retried || ATTEMPTS_BEFORE_STUCK <= container.record.consecutive_restarts)
         }
-        Intent::Run => {
+        DesiredState::Run => {
             container_view::has_ended_for_good(container, view.record, restart)
                 && !container.is_done(restart)
         }
-        Intent::Stop => {
+        DesiredState::Stop => {
             let creation_failed =
                 container.record.state.has_ended() && container.record.runtime_id.is_none();
-            creation_failed && !container.busy && container.has_applied_requests(view.record)
+            creation_failed
+                && !container.operation_pending
+                && container.has_applied_start_and_restart(view.record)
         }
-        Intent::RemoveContainers { .. } | Intent::DeleteService { .. } => false,
+        DesiredState::RemoveContainers { .. } | DesiredState::DeleteService { .. } => false,
     };
     // A scheduled run that failed is followed by the next.
     let is_cron = view.spec.x_fizz.cron.is_some();
-    let is_current = |container: &ContainerView<'_>| {
+    let is_wanted = |container: &ContainerView<'_>| {
         !is_cron
             && container.matches_template(&view.record.template)
             && view.has_assignment(container.record)
     };
-    if let Some(container) = replica_containers(view, |container| {
-        is_current(container) && has_failed_for_good(container)
-    })
-    .first()
+    if let Some(container) =
+        replica_containers(view, |container| is_wanted(container) && has_failed_for_good(container))
+            .first()
     {
         let reason = container.record.reason.clone().unwrap_or_else(|| "it failed".into());
         return Some(format!("{}: {reason}", container.record.name).into());
@@ -335,13 +346,14 @@ fn stuck_reason(view: &ServiceView<'_>, blocked: Option<&Blocked>) -> Option<Arc
         .singleton_gate
         .as_ref()
         .filter(|gate| gate.is_quorum_lost)
-        .and_then(|gate| gate.blocks_all.as_ref())
+        .and_then(|gate| gate.all_starts_wait_for.as_ref())
     {
         return Some(format!("waits for {reason}").into());
     }
     let mut unplaced = view.unplaced.iter().filter(|unplaced| !unplaced.is_temporary);
-    if let Some(Unplaced { slot, reason, .. }) =
-        unplaced.next().filter(|_| matches!(view.record.intent, Intent::Run | Intent::Stop))
+    if let Some(Unplaced { slot, reason, .. }) = unplaced
+        .next()
+        .filter(|_| matches!(view.record.desired_state, DesiredState::Run | DesiredState::Stop))
     {
         return Some(format!("{}-{slot} has no place: {reason}", view.spec.name).into());
     }
@@ -356,7 +368,7 @@ fn stuck_reason(view: &ServiceView<'_>, blocked: Option<&Blocked>) -> Option<Arc
     };
     let has_starts =
         !replica_containers(view, is_to_start).is_empty() || view.containers.is_empty();
-    let should_run = view.record.intent == Intent::Run;
+    let should_run = view.record.desired_state == DesiredState::Run;
     let blocked = blocked.filter(|blocked| blocked.is_permanent && has_starts && should_run)?;
     Some(format!("waits for {}", blocked.waiting).into())
 }

@@ -12,7 +12,7 @@ use crate::{
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SingletonGate {
     /// The reason why no singleton may start, if there is one.
-    pub blocks_all: Option<Arc<str>>,
+    pub all_starts_wait_for: Option<Arc<str>>,
     /// The reason why containers that have not run on this node yet may not start: another node may still run them.
     pub first_start_waits_for: Option<Arc<str>>,
     /// How long a new container's record must exist in the replicated state before the container starts, so that all
@@ -28,8 +28,8 @@ pub struct SingletonGate {
 impl SingletonGate {
     /// The reason why a container may not start, if there is one.
     pub(super) fn blocking_reason(&self, container: &ContainerView<'_>) -> Option<Arc<str>> {
-        if self.blocks_all.is_some() || container.lease_held {
-            return self.blocks_all.clone();
+        if self.all_starts_wait_for.is_some() || container.has_kept_quorum {
+            return self.all_starts_wait_for.clone();
         }
         let record_too_new = || {
             (container.time_in_state < self.record_age_min)
@@ -42,7 +42,7 @@ impl SingletonGate {
     pub(super) fn wake_for(&self, me: NodeId, containers: &[ContainerView<'_>]) -> Option<Millis> {
         let new_containers = containers
             .iter()
-            .filter(|container| container.record.node == me && !container.lease_held);
+            .filter(|container| container.record.node == me && !container.has_kept_quorum);
         let remaining = new_containers
             .map(|container| self.record_age_min - container.time_in_state)
             .filter(|millis| *millis != Millis(0));

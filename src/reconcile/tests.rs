@@ -13,7 +13,7 @@ use crate::{
     model::{
         ContainerId, ContainerState as S, Millis, ScheduledTime, ServiceKey, TemplateHash, WallTime,
     },
-    state::{Intent, Rollout, Stage, Template},
+    state::{DesiredState, Rollout, Stage, Template},
 };
 
 const ME: NodeId = NodeId(1);
@@ -37,15 +37,15 @@ fn service(replicas: u32) -> ServiceRecord {
             base_hash: template_hash,
             hash: template_hash,
             image: None,
-            referenced_definitions: None,
+            saved_top_level_entries: None,
         },
         previous: None,
         rollout: Rollout::default(),
-        requested_nodes: BTreeMap::new(),
-        scheduled_after: None,
-        completed_slots: BTreeSet::new(),
+        target_nodes: BTreeMap::new(),
+        cron_runs_after: None,
+        completed_job_slots: BTreeSet::new(),
         replicas,
-        intent: Intent::Run,
+        desired_state: DesiredState::Run,
         restart_requests: 0,
         start_requests: 1,
         grace: None,
@@ -69,7 +69,7 @@ fn container(
         state,
         state_since: WallTime(0),
         exit_code,
-        applied_starts: 1_u64.into(),
+        handled_start_requests: 1_u64.into(),
         ..ContainerRecord::pending(ContainerId(number), node, service, TemplateHash(1), created)
     }
 }
@@ -78,12 +78,12 @@ fn container_view(record: &ContainerRecord) -> ContainerView<'_> {
     ContainerView {
         record,
         time_in_state: Millis(0),
-        busy: false,
+        operation_pending: false,
         backing_off: false,
         alive: record.state.is_up(),
         is_job: true,
         waits_for_attach: false,
-        lease_held: false,
+        has_kept_quorum: false,
         shared_namespaces: SharedNamespaces::Unchanged,
     }
 }
@@ -242,7 +242,7 @@ fn time_at(minute: u32, seconds: u64) -> WallTime {
 
 /// The pending runs of a scheduled service, as minutes after [`BASE_MINUTE`].
 fn pending_runs(spec: &ServiceSpec, containers: &[ContainerRecord], now: WallTime) -> Vec<u32> {
-    let record = ServiceRecord { scheduled_after: Some(ScheduledTime(BASE_MINUTE)), ..service(1) };
+    let record = ServiceRecord { cron_runs_after: Some(ScheduledTime(BASE_MINUTE)), ..service(1) };
     let runs = job_runs(&record, spec, containers.iter(), now).unwrap();
     runs.pending.iter().map(|slot| slot.0 - BASE_MINUTE).collect()
 }
@@ -288,7 +288,7 @@ fn only_an_unfinished_run_of_a_dead_node_continues_elsewhere() {
         container(3, 1, ME, S::Running, None),
     ];
     let record =
-        ServiceRecord { scheduled_after: Some(ScheduledTime(BASE_MINUTE - 30)), ..service(1) };
+        ServiceRecord { cron_runs_after: Some(ScheduledTime(BASE_MINUTE - 30)), ..service(1) };
     let runs = |policy: &str, record: &ServiceRecord| {
         job_runs(record, &scheduled(policy, "skip"), containers.iter(), time_at(BASE_MINUTE, 1))
             .unwrap()
@@ -628,7 +628,7 @@ fn an_old_failure_on_another_node_does_not_count_after_a_new_start_request() {
         let mut failed = [container(1, 1, OTHER, S::Failed, exit_code)];
         assert!(is_stuck(&service(1), &[(1, OTHER)], &failed), "{exit_code:?}");
         assert!(!is_stuck(&started_again, &[(1, OTHER)], &failed), "{exit_code:?}");
-        failed[0].applied_starts = 2_u64.into();
+        failed[0].handled_start_requests = 2_u64.into();
         assert!(is_stuck(&started_again, &[(1, OTHER)], &failed), "{exit_code:?}");
     }
 }

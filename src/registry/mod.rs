@@ -21,7 +21,7 @@ mod testing;
 pub use digest::Digest;
 pub use error::RegistryError;
 pub use name::ImageName;
-pub use node_images::{ENGINE_PREFIX, NodeImages, engine_name};
+pub use node_images::{CLUSTER_IMAGE_PREFIX, NodeImages, engine_name};
 pub use peer::{PeerStream, Peers, Stream, Transferred};
 pub use service::Registry;
 pub use store::{Collected, Store, StoredImage};

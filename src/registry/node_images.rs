@@ -35,7 +35,7 @@ use crate::{
 };
 
 /// The beginning of the engine's names for images of the cluster. No public registry can have this domain.
-pub const ENGINE_PREFIX: &str = "fizz.internal/cluster/";
+pub const CLUSTER_IMAGE_PREFIX: &str = "fizz.internal/cluster/";
 
 /// The engine's name for an image of the cluster, from the name that a service knows it by. One image may have
 /// several platforms, and the engine has a name for each that a service asks for.
@@ -48,7 +48,7 @@ pub fn engine_name(name: &str, digest: BlobDigest, platform: Option<&str>) -> St
 
 fn engine_repository(name: &str) -> String {
     let path = reference::familiar_name(name);
-    format!("{ENGINE_PREFIX}{}", path.rsplit('/').next().unwrap_or(path))
+    format!("{CLUSTER_IMAGE_PREFIX}{}", path.rsplit('/').next().unwrap_or(path))
 }
 
 /// The images of the cluster on this node: in its store and in its engine. Cheap to clone.
@@ -215,7 +215,7 @@ impl NodeImages {
             stored.chain(retained.iter().copied()).map(|digest| digest.short()).collect();
         for name in names {
             let digits = reference::split_tag(&name).1.split('-').next().unwrap_or_default();
-            let is_unused = name.starts_with(ENGINE_PREFIX) && !kept.contains(digits);
+            let is_unused = name.starts_with(CLUSTER_IMAGE_PREFIX) && !kept.contains(digits);
             if is_unused || (has_no_transfers && loopback_registry::is_reference(&name)) {
                 self.remove_from_engine(&name).await;
             }

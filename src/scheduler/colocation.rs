@@ -1,6 +1,6 @@
 //! Places services that must share one node.
 //!
-//! A *slot* is the number of a replica, as in `web-1`. A *holder* is an existing container of a slot.
+//! A *slot* is the number of a replica, as in `web-1`.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -9,20 +9,20 @@ use super::{
     node_capacity::PlacementContext,
     node_info::Schedulability,
     rejection::Rejection,
-    request::{PlacementReason, SlotHolder},
+    request::{ExistingContainer, PlacementReason},
 };
 use crate::model::{ContainerId, NodeId, Slot};
 
 /// Services that must share one node, with the containers that hold their slots.
 pub(super) struct Colocation<'s, 'a> {
     context: &'s PlacementContext<'a>,
-    /// The holders of each service's slots. In each slot, the one that should stay comes first.
-    holders: Vec<Vec<&'a SlotHolder>>,
+    /// The containers of each service's slots. In each slot, the one that should stay comes first.
+    containers: Vec<Vec<&'a ExistingContainer>>,
 }
 
 /// The replicas that fit on one node, and those that do not.
 #[derive(Default)]
-pub(super) struct NodeFit {
+pub(super) struct FittingSlots {
     /// The slots that fit, each with the position of its service's request.
     pub(super) assignments: Vec<(usize, Slot)>,
     /// The slots that do not fit, in the same form, with the reason.
@@ -33,13 +33,13 @@ impl<'s, 'a> Colocation<'s, 'a> {
     pub(super) fn new(context: &'s PlacementContext<'a>) -> Self {
         Self {
             context,
-            holders: context.requests.iter().map(|request| request.holders()).collect(),
+            containers: context.requests.iter().map(|request| request.containers()).collect(),
         }
     }
 
     /// The position of the chosen node, and the reason.
     pub(super) fn node(&self) -> Option<(usize, PlacementReason)> {
-        let requested = self.requested_node().map(|index| (index, PlacementReason::Requested));
+        let requested = self.target_node().map(|index| (index, PlacementReason::Requested));
         let kept = || {
             self.current_node(Schedulability::keeps_containers, true)
                 .map(|index| (index, PlacementReason::Kept))
@@ -59,18 +59,18 @@ impl<'s, 'a> Colocation<'s, 'a> {
     /// Whether the volume of any service is to be created on a node that is unreachable now.
     fn awaits_initial_data_node(&self) -> bool {
         self.context.requests.iter().any(|request| {
-            let mut nodes = request.requested_nodes.values();
+            let mut nodes = request.target_nodes.values();
             nodes.any(|node| self.context.awaits_initial_data_node(request, *node))
         })
     }
 
-    /// The first requested node that can take all services, unless they are there already.
-    fn requested_node(&self) -> Option<usize> {
-        let nodes =
-            self.context.requests.iter().flat_map(|request| request.requested_nodes.values());
+    /// The first target node that can take all services, unless they are there already.
+    fn target_node(&self) -> Option<usize> {
+        let nodes = self.context.requests.iter().flat_map(|request| request.target_nodes.values());
         let mut indices = nodes.filter_map(|node| self.context.node_table.index(*node));
-        let index = indices
-            .find(|index| self.is_eligible(*index) && self.fit(*index).unplaced.is_empty())?;
+        let index = indices.find(|index| {
+            self.is_eligible(*index) && self.fitting_slots(*index).unplaced.is_empty()
+        })?;
         (self.current_node(Schedulability::keeps_containers, true) != Some(index)).then_some(index)
     }
 
@@ -88,11 +88,11 @@ impl<'s, 'a> Colocation<'s, 'a> {
             self.context.requests.iter().any(|request| request.rules.has_local_data());
         let mut ranks: BTreeMap<usize, NodeRank> = BTreeMap::new();
         let mut checked_nodes: BTreeMap<NodeId, Option<usize>> = BTreeMap::new();
-        for holders in &self.holders {
-            for group in holders.chunk_by(|a, b| a.slot == b.slot) {
-                let kept = group.iter().find_map(|holder| {
-                    let index = *checked_nodes.entry(holder.node).or_insert_with(|| {
-                        let index = self.context.node_table.index(holder.node)?;
+        for containers in &self.containers {
+            for group in containers.chunk_by(|a, b| a.slot == b.slot) {
+                let kept = group.iter().find_map(|container| {
+                    let index = *checked_nodes.entry(container.node).or_insert_with(|| {
+                        let index = self.context.node_table.index(container.node)?;
                         let schedulability =
                             self.context.node_table.entries()[index].node_info.schedulability;
                         let is_suitable = self.meets_rules(index)
@@ -101,11 +101,13 @@ impl<'s, 'a> Colocation<'s, 'a> {
                             && !self.has_external_conflict(index);
                         (may_keep(schedulability) && is_suitable).then_some(index)
                     });
-                    let is_counted = !checks_data || holder.is_created();
-                    index.filter(|index| is_counted || !self.lacks_data(*index)).zip(Some(holder))
+                    let is_counted = !checks_data || container.is_created();
+                    index
+                        .filter(|index| is_counted || !self.lacks_data(*index))
+                        .zip(Some(container))
                 });
-                let Some((index, holder)) = kept else { continue };
-                let precedence = (holder.precedence(has_local_data), Reverse(holder.id));
+                let Some((index, container)) = kept else { continue };
+                let precedence = (container.precedence(has_local_data), Reverse(container.id));
                 let rank = ranks.entry(index).or_insert((0, precedence));
                 *rank = (rank.0 + 1, rank.1.max(precedence));
             }
@@ -125,7 +127,7 @@ impl<'s, 'a> Colocation<'s, 'a> {
         nodes.sort_unstable_by(|a, b| b.0.cmp(&a.0).then(a.1.cmp(&b.1)));
         let mut best: Option<(usize, usize)> = None;
         for (_, index) in nodes {
-            let NodeFit { assignments, unplaced } = self.fit(index);
+            let FittingSlots { assignments, unplaced } = self.fitting_slots(index);
             if unplaced.is_empty() {
                 return Some(index);
             }
@@ -145,11 +147,12 @@ impl<'s, 'a> Colocation<'s, 'a> {
     fn lacks_devices(&self, index: usize) -> bool {
         let id = self.context.node_table.entries()[index].node_info.id;
         self.context.requests.iter().any(|request| {
-            let runs_on_node =
-                |holder: &SlotHolder| holder.node == id && holder.is_current && holder.is_up();
+            let runs_on_node = |container: &ExistingContainer| {
+                container.node == id && container.is_current && container.is_up()
+            };
             request.has_slots()
                 && self.context.lacks_devices(request, index)
-                && !request.holders.iter().any(runs_on_node)
+                && !request.containers.iter().any(runs_on_node)
         })
     }
 
@@ -164,8 +167,12 @@ impl<'s, 'a> Colocation<'s, 'a> {
     fn lacks_image(&self, index: usize) -> bool {
         let id = self.context.node_table.entries()[index].node_info.id;
         self.context.requests.iter().any(|request| {
-            let runs_on_node =
-                || request.holders.iter().any(|holder| holder.node == id && holder.is_up_to_date());
+            let runs_on_node = || {
+                request
+                    .containers
+                    .iter()
+                    .any(|container| container.node == id && container.is_up_to_date())
+            };
             self.context.missing_image(request, index).is_some()
                 && request.has_slots()
                 && !runs_on_node()
@@ -179,7 +186,7 @@ impl<'s, 'a> Colocation<'s, 'a> {
         let requests = || self.context.requests.iter().filter(|request| request.has_slots());
         requests().any(|request| self.context.has_external_conflict(request, index))
             && !requests().any(|request| {
-                request.holders.iter().any(|holder| holder.node == id && holder.is_up())
+                request.containers.iter().any(|container| container.node == id && container.is_up())
             })
     }
 
@@ -195,35 +202,35 @@ impl<'s, 'a> Colocation<'s, 'a> {
     }
 
     /// The slots that fit on a node. Existing containers are placed first.
-    pub(super) fn fit(&self, index: usize) -> NodeFit {
-        let (mut fit, mut capacity) = (NodeFit::default(), self.context.capacity(index));
+    pub(super) fn fitting_slots(&self, index: usize) -> FittingSlots {
+        let (mut fitting, mut capacity) = (FittingSlots::default(), self.context.capacity(index));
         let id = self.context.node_table.entries()[index].node_info.id;
         for (request_index, request) in self.context.requests.iter().enumerate() {
             capacity.count = 0;
-            let holders = &self.holders[request_index];
-            let holder_of = |slot: Slot| {
-                let first = holders.partition_point(|holder| holder.slot < slot);
-                holders[first..]
+            let containers = &self.containers[request_index];
+            let container_of = |slot: Slot| {
+                let first = containers.partition_point(|container| container.slot < slot);
+                containers[first..]
                     .iter()
-                    .take_while(|holder| holder.slot == slot)
-                    .find(|holder| holder.node == id)
+                    .take_while(|container| container.slot == slot)
+                    .find(|container| container.node == id)
             };
-            let slots_with_holders =
-                || request.slots().into_iter().map(|slot| (slot, holder_of(slot).copied()));
-            let held_slots = slots_with_holders().filter(|(_, holder)| holder.is_some());
-            for (slot, holder) in
-                held_slots.chain(slots_with_holders().filter(|(_, holder)| holder.is_none()))
+            let slots_with_containers =
+                || request.slots().into_iter().map(|slot| (slot, container_of(slot).copied()));
+            let held_slots = slots_with_containers().filter(|(_, container)| container.is_some());
+            for (slot, container) in held_slots
+                .chain(slots_with_containers().filter(|(_, container)| container.is_none()))
             {
-                match self.context.rejection(request, &capacity, holder) {
+                match self.context.rejection(request, &capacity, container) {
                     None => {
                         capacity.allocate(request, slot);
-                        fit.assignments.push((request_index, slot));
+                        fitting.assignments.push((request_index, slot));
                     }
-                    Some(rejection) => fit.unplaced.push((request_index, slot, rejection)),
+                    Some(rejection) => fitting.unplaced.push((request_index, slot, rejection)),
                 }
             }
         }
-        fit
+        fitting
     }
 
     /// The reasons against a node, as they are reported for the service at `request_index`.
@@ -243,7 +250,7 @@ impl<'s, 'a> Colocation<'s, 'a> {
         });
         let mut reported: Vec<Rejection> = Vec::new();
         let unplaced = self
-            .fit(index)
+            .fitting_slots(index)
             .unplaced
             .into_iter()
             .map(|(position, _, rejection)| report(position, rejection));

@@ -219,16 +219,16 @@ pub struct DeviceHolder {
 pub fn select_devices<'a>(
     request: &DeviceRequest,
     devices: &'a [Device],
-    holders: &[DeviceHolder],
+    containers: &[DeviceHolder],
 ) -> Option<Vec<&'a Device>> {
     let mut matching = request.matching(devices);
     let number = request.number_to_choose().unwrap_or(matching.len());
     matching.sort_by_cached_key(|device| {
         let name = device.qualified_name();
         let users = |relation: DeviceHolderRelation| {
-            let related = holders.iter().filter(|holder| holder.relation == relation);
-            let users = related.filter(|holder| holder.devices.contains(&name));
-            (users.clone().filter(|holder| holder.is_active).count(), users.count())
+            let related = containers.iter().filter(|container| container.relation == relation);
+            let users = related.filter(|container| container.devices.contains(&name));
+            (users.clone().filter(|container| container.is_active).count(), users.count())
         };
         (
             users(DeviceHolderRelation::Sibling),

@@ -37,7 +37,7 @@ pub fn is_image(resource: &str) -> bool {
 
 /// The string for a locally built image. `None` for an image from a registry, which any node can pull.
 #[must_use]
-pub fn built_image_resource(id: &ImageId) -> Option<String> {
+pub fn local_image_key(id: &ImageId) -> Option<String> {
     let digits = id.0.strip_prefix("sha256:").unwrap_or(&id.0);
     let is_id = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
     is_id

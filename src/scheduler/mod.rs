@@ -22,16 +22,14 @@ mod usage;
 pub use devices::{
     DeviceClaim, DeviceHolder, DeviceHolderRelation, NodeDevices, Shortage, select_devices,
 };
-pub use local_resources::{
-    built_image_resource, data_mounts, is_image, is_path, paths as data_paths,
-};
+pub use local_resources::{data_mounts, is_image, is_path, local_image_key, paths as data_paths};
 pub use node_info::{NodeInfo, NodeTable, RuntimeAvailability, Schedulability};
 pub use place::{NodeExplanation, explain, place};
 pub use rebalance::{Move, rebalance};
 pub use rejection::Rejection;
 pub use request::{
-    Assignment, Count, Placement, PlacementGroup, PlacementReason, PlacementRequest,
-    RANK_STOPPED_MAX, SlotHolder, UnplacedSlot,
+    Assignment, Count, ExistingContainer, Placement, PlacementGroup, PlacementReason,
+    PlacementRequest, STOPPED_KEEP_PRIORITY_MAX, UnplacedSlot,
 };
 pub use rules::{PlacementRules, ServiceRelations, placement_order};
 pub use taken_ports_and_names::TakenPortOrName;

@@ -1,8 +1,7 @@
 //! The remaining capacity of a node while a group of services is being placed. A group is one service, or several that
 //! must share a node.
 //!
-//! A *slot* is the number of a replica, as in `web-1`. A *holder* is an existing container of a slot. A *claim* is the
-//! resources that one container needs.
+//! A *slot* is the number of a replica, as in `web-1`. A *claim* is the resources that one container needs.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +9,7 @@ use super::{
     devices::DeviceClaim,
     node_info::{NodeEntry, NodeInfo, NodeTable, Schedulability},
     rejection::Rejection,
-    request::{Count, PlacementRequest, SlotHolder},
+    request::{Count, ExistingContainer, PlacementRequest},
     rules::RuleViolation,
     usage::{HostPort, Owner, ServiceUsage, Usage},
 };
@@ -217,7 +216,7 @@ impl<'a> PlacementContext<'a> {
         is_considered: impl Fn(&&NodeInfo) -> bool,
     ) -> Option<Rejection> {
         let id = self.node_table.entries()[index].node_info.id;
-        let nodes = || self.node_table.nodes_with_resource(resource);
+        let nodes = || self.node_table.nodes_with_data_or_image(resource);
         let is_elsewhere =
             nodes().all(|node| node.id != id) && nodes().any(|node| is_considered(&node));
         is_elsewhere.then(|| Rejection::MissingResource {
@@ -229,15 +228,15 @@ impl<'a> PlacementContext<'a> {
         })
     }
 
-    /// Whether one more container of a service fits on a node. `holder` is an existing container on the node, which may
-    /// stay where a new one would not fit.
+    /// Whether one more container of a service fits on a node. `container` is an existing container on the node, which
+    /// may stay where a new one would not fit.
     pub(super) fn fits(
         &self,
         request: &PlacementRequest<'a>,
         capacity: &NodeCapacity<'a>,
-        holder: Option<&SlotHolder>,
+        container: Option<&ExistingContainer>,
     ) -> bool {
-        self.rejection(request, capacity, holder).is_none()
+        self.rejection(request, capacity, container).is_none()
     }
 
     /// The first reason why one more container of a service does not fit on a node now.
@@ -245,14 +244,14 @@ impl<'a> PlacementContext<'a> {
         &self,
         request: &PlacementRequest<'a>,
         capacity: &NodeCapacity<'a>,
-        holder: Option<&SlotHolder>,
+        container: Option<&ExistingContainer>,
     ) -> Option<Rejection> {
-        self.insufficient_resources(request, capacity, holder)
-            .or_else(|| self.device_shortage(request, capacity, holder))
-            .or_else(|| external_conflicts(request, capacity, holder).next())
-            .or_else(|| self.port_conflict(request, capacity, holder))
-            .or_else(|| self.name_conflict(request, capacity, holder))
-            .or_else(|| self.affinity_rejection(request, capacity, holder))
+        self.insufficient_resources(request, capacity, container)
+            .or_else(|| self.device_shortage(request, capacity, container))
+            .or_else(|| external_conflicts(request, capacity, container).next())
+            .or_else(|| self.port_conflict(request, capacity, container))
+            .or_else(|| self.name_conflict(request, capacity, container))
+            .or_else(|| self.affinity_rejection(request, capacity, container))
     }
 
     /// All reasons why one more container of a service does not fit on a node now.
@@ -278,7 +277,7 @@ impl<'a> PlacementContext<'a> {
         &self,
         request: &PlacementRequest<'a>,
         capacity: &NodeCapacity<'a>,
-        holder: Option<&SlotHolder>,
+        container: Option<&ExistingContainer>,
     ) -> Option<Rejection> {
         let rules = request.rules;
         if let Some(max) = rules.per_node_max.filter(|max| *max <= capacity.count) {
@@ -293,7 +292,7 @@ impl<'a> PlacementContext<'a> {
         let insufficient =
             (free_milli < resource_claim.cpus_milli, free_bytes < resource_claim.memory_bytes);
         if insufficient == (false, false)
-            || holder.is_some_and(|holder| self.is_reserved(request, capacity, holder))
+            || container.is_some_and(|container| self.is_reserved(request, capacity, container))
         {
             return None;
         }
@@ -317,13 +316,13 @@ impl<'a> PlacementContext<'a> {
         &self,
         request: &PlacementRequest<'a>,
         capacity: &NodeCapacity<'a>,
-        holder: Option<&SlotHolder>,
+        container: Option<&ExistingContainer>,
     ) -> Option<Rejection> {
         let claim = self.counted_devices.get(request.service)?;
         let shortage =
             claim.shortage(&capacity.node.devices, capacity.count, self.device_claims(capacity))?;
-        let may_stay = holder.is_some_and(|holder| {
-            holder.is_up_to_date() && (holder.is_up() || !shortage.is_missing())
+        let may_stay = container.is_some_and(|container| {
+            container.is_up_to_date() && (container.is_up() || !shortage.is_missing())
         });
         (!may_stay).then_some(Rejection::Devices(shortage))
     }
@@ -374,7 +373,7 @@ impl<'a> PlacementContext<'a> {
         &self,
         request: &PlacementRequest<'a>,
         capacity: &NodeCapacity<'a>,
-        holder: &SlotHolder,
+        container: &ExistingContainer,
     ) -> bool {
         let usage = self
             .usage
@@ -382,7 +381,7 @@ impl<'a> PlacementContext<'a> {
             .and_then(|by_node| by_node.get(&capacity.node.node_info.id));
         let resource_claim = request.rules.resource_claim();
         let containers = u64::from(capacity.count) + 1;
-        holder.is_created()
+        container.is_created()
             && usage.is_some_and(|usage| {
                 resource_claim.cpus_milli.saturating_mul(containers) <= usage.cpus_milli
                     && resource_claim.memory_bytes.saturating_mul(containers) <= usage.memory_bytes
@@ -395,7 +394,7 @@ impl<'a> PlacementContext<'a> {
         &self,
         request: &PlacementRequest<'a>,
         capacity: &NodeCapacity<'a>,
-        holder: Option<&SlotHolder>,
+        container: Option<&ExistingContainer>,
     ) -> Option<Rejection> {
         let ports = &request.rules.resource_claim().ports;
         ports.iter().find_map(|port| {
@@ -409,7 +408,7 @@ impl<'a> PlacementContext<'a> {
                 });
             }
             let owner = self.usage.owner(capacity.node.node_info.id, port, |owner| {
-                self.has_precedence(owner, request, holder)
+                self.has_precedence(owner, request, container)
             });
             owner.map(|owner| Rejection::Port {
                 port: port.port,
@@ -425,11 +424,11 @@ impl<'a> PlacementContext<'a> {
         &self,
         request: &PlacementRequest<'a>,
         capacity: &NodeCapacity<'a>,
-        holder: Option<&SlotHolder>,
+        container: Option<&ExistingContainer>,
     ) -> Option<Rejection> {
         let name = request.rules.resource_claim().name.as_ref()?;
         let owner = self.usage.owner_of_name(capacity.node.node_info.id, name, |owner| {
-            self.has_precedence(owner, request, holder)
+            self.has_precedence(owner, request, container)
         });
         owner.map(|owner| Rejection::ContainerName {
             name: name.clone(),
@@ -442,10 +441,10 @@ impl<'a> PlacementContext<'a> {
         &self,
         owner: &Owner,
         request: &PlacementRequest<'a>,
-        holder: Option<&SlotHolder>,
+        container: Option<&ExistingContainer>,
     ) -> bool {
-        let is_older = holder.is_none_or(|holder| {
-            (owner.created, &owner.service) < (holder.created, request.service)
+        let is_older = container.is_none_or(|container| {
+            (owner.created, &owner.service) < (container.created, request.service)
         });
         is_older && !self.is_in_group(&owner.service)
     }
@@ -469,7 +468,7 @@ impl<'a> PlacementContext<'a> {
         &self,
         request: &PlacementRequest<'a>,
         capacity: &NodeCapacity<'a>,
-        holder: Option<&SlotHolder>,
+        container: Option<&ExistingContainer>,
     ) -> Option<Rejection> {
         let id = capacity.node.node_info.id;
         let runs_on_node = |key: &ServiceKey| {
@@ -477,7 +476,7 @@ impl<'a> PlacementContext<'a> {
         };
         let missing_affinity = request.rules.affinities.iter().find(|&key| {
             let runs_nowhere = self.usage.usage_of_service(key).is_none();
-            let may_stay = holder.is_some() && runs_nowhere;
+            let may_stay = container.is_some() && runs_nowhere;
             !(self.is_in_group(key) || runs_on_node(key) || may_stay)
         });
         if let Some(key) = missing_affinity {
@@ -487,7 +486,7 @@ impl<'a> PlacementContext<'a> {
             let must_move = key < request.service || !request.rules.avoided_by.contains(key);
             match self.is_in_group(key) {
                 true => must_move && self.has_slots_to_place(key),
-                false => runs_on_node(key) && (must_move || holder.is_none()),
+                false => runs_on_node(key) && (must_move || container.is_none()),
             }
         });
         violated_anti_affinity.map(|key| Rejection::AntiAffinity(key.service.clone()))
@@ -518,9 +517,10 @@ impl<'a> PlacementContext<'a> {
 fn external_conflicts<'a>(
     request: &PlacementRequest<'a>,
     capacity: &NodeCapacity<'a>,
-    holder: Option<&SlotHolder>,
+    container: Option<&ExistingContainer>,
 ) -> impl Iterator<Item = Rejection> + use<'a> {
-    let has_resources = holder.is_some_and(|holder| holder.is_up() && holder.is_current);
+    let has_resources =
+        container.is_some_and(|container| container.is_up() && container.is_current);
     let node = (!has_resources).then_some(capacity.node);
     let rules = request.rules;
     let conflicts =

@@ -195,7 +195,7 @@ impl NodeTable {
     }
 
     /// The nodes that have a local resource: a volume, a path with data, or an image.
-    pub fn nodes_with_resource(&self, resource: &str) -> impl Iterator<Item = &NodeInfo> {
+    pub fn nodes_with_data_or_image(&self, resource: &str) -> impl Iterator<Item = &NodeInfo> {
         self.nodes_by_resource
             .get(resource)
             .into_iter()

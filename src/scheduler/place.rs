@@ -1,7 +1,6 @@
 //! Places a group of services, and explains placements.
 //!
-//! A *slot* is the number of a replica, as in `web-1`. A *holder* is an existing container of a slot. Services are
-//! *colocated* if they must share a node.
+//! A *slot* is the number of a replica, as in `web-1`. Services are *colocated* if they must share a node.
 
 use std::sync::Arc;
 
@@ -12,14 +11,14 @@ use super::{
     rejection::Rejection,
     replicated::ReplicatedPlacement,
     request::{
-        Assignment, Count, Placement, PlacementGroup, PlacementReason, PlacementRequest,
-        SlotHolder, UnplacedSlot,
+        Assignment, Count, ExistingContainer, Placement, PlacementGroup, PlacementReason,
+        PlacementRequest, UnplacedSlot,
     },
     usage::Usage,
 };
 use crate::model::{NodeId, ServiceName, Slot};
 
-/// Places a group of services. The result does not depend on the order of nodes, services and holders.
+/// Places a group of services. The result does not depend on the order of nodes, services and containers.
 ///
 /// `usage` has the resources in use. The caller adds each result before it places the next group, so that two groups do
 /// not get the same memory. What the group's own services use does not count.
@@ -220,12 +219,13 @@ impl<'s, 'a> PlacedGroup<'s, 'a> {
             }
             return;
         };
-        let (fit, node) = (colocation.fit(index), self.id(index));
-        for (request_index, slot) in fit.assignments {
-            // When the group stays on its node, a slot without a holder there counts as newly chosen.
-            let is_held = |holder: &SlotHolder| holder.slot == slot && holder.node == node;
+        let (fitting, node) = (colocation.fitting_slots(index), self.id(index));
+        for (request_index, slot) in fitting.assignments {
+            // When the group stays on its node, a slot without a container there counts as newly chosen.
+            let is_held =
+                |container: &ExistingContainer| container.slot == slot && container.node == node;
             let is_new = reason == PlacementReason::Kept
-                && !self.context.requests[request_index].holders.iter().any(is_held);
+                && !self.context.requests[request_index].containers.iter().any(is_held);
             let reason = if is_new { PlacementReason::Chosen } else { reason };
             placement.assignments.push(Assignment {
                 service: name(request_index),
@@ -234,7 +234,7 @@ impl<'s, 'a> PlacedGroup<'s, 'a> {
                 reason,
             });
         }
-        for (request_index, slot, rejection) in fit.unplaced {
+        for (request_index, slot, rejection) in fitting.unplaced {
             let rejections = Arc::new(vec![(node, rejection)]);
             placement.unplaced.push(UnplacedSlot {
                 service: name(request_index),
@@ -285,7 +285,7 @@ fn place_global<'a>(
 ) -> Vec<GlobalStatus> {
     let status = |index: usize| {
         let node_info = &context.node_table.entries()[index].node_info;
-        let (keeps_containers, is_open) = (
+        let (keeps_containers, is_schedulable) = (
             node_info.schedulability.keeps_containers(),
             node_info.schedulability == Schedulability::Schedulable,
         );
@@ -294,15 +294,15 @@ fn place_global<'a>(
         }
         let capacity = context.capacity(index);
         let missing_image = context.missing_image(request, index);
-        let holders_on_node =
-            || request.holders.iter().filter(|holder| holder.node == node_info.id);
-        let mut may_stay =
-            holders_on_node().filter(|holder| missing_image.is_none() || holder.is_up_to_date());
-        if may_stay.any(|holder| context.fits(request, &capacity, Some(holder))) {
+        let containers_on_node =
+            || request.containers.iter().filter(|container| container.node == node_info.id);
+        let mut may_stay = containers_on_node()
+            .filter(|container| missing_image.is_none() || container.is_up_to_date());
+        if may_stay.any(|container| context.fits(request, &capacity, Some(container))) {
             return GlobalStatus::Placed(PlacementReason::Kept);
         }
         if let Some(missing_image) = missing_image {
-            let was_started = holders_on_node().any(|holder| holder.is_created());
+            let was_started = containers_on_node().any(|container| container.is_created());
             return if was_started {
                 GlobalStatus::Unplaced(missing_image)
             } else {
@@ -310,7 +310,7 @@ fn place_global<'a>(
             };
         }
         match context.rejection(request, &capacity, None) {
-            _ if !is_open => GlobalStatus::Excluded,
+            _ if !is_schedulable => GlobalStatus::Excluded,
             None => GlobalStatus::Placed(PlacementReason::Chosen),
             Some(Rejection::Devices(shortage)) if shortage.is_missing() => GlobalStatus::Excluded,
             Some(rejection) => GlobalStatus::Unplaced(rejection),

@@ -74,7 +74,7 @@ struct BalancedGroup<'a> {
     requests: Vec<PlacementRequest<'a>>,
     colocated: bool,
     /// For each service, the nodes that users chose for its slots, including the moves so far.
-    requested_nodes: Vec<BTreeMap<Slot, NodeId>>,
+    target_nodes: Vec<BTreeMap<Slot, NodeId>>,
     /// The slots that may move: each slot by itself, or all slots together if the services are colocated (must share a
     /// node).
     movable: Vec<MovableGroup>,
@@ -111,16 +111,13 @@ impl<'a> Rebalancer<'a> {
         for placement_group in groups {
             for context in contexts(placement_group, node_table, usage) {
                 let requests = context.requests.iter().map(|request| **request).collect();
-                let requested_nodes = context
-                    .requests
-                    .iter()
-                    .map(|request| request.requested_nodes.clone())
-                    .collect();
+                let target_nodes =
+                    context.requests.iter().map(|request| request.target_nodes.clone()).collect();
                 let colocated = context.colocated;
                 let mut group = BalancedGroup {
                     requests,
                     colocated,
-                    requested_nodes,
+                    target_nodes,
                     movable: Vec::new(),
                     loads: None,
                 };
@@ -179,7 +176,7 @@ impl<'a> Rebalancer<'a> {
     /// Adds the loads, shares and movable slots of colocated services.
     fn add_colocated(&mut self, colocation: &Colocation<'_, 'a>, group: &mut BalancedGroup<'a>) {
         let Some((node, reason)) = colocation.node() else { return };
-        let slots = colocation.fit(node).assignments;
+        let slots = colocation.fitting_slots(node).assignments;
         let Some(first) = group.requests.first() else { return };
         let seed = slot_seed(service_seed(first.service), Slot(0));
         let placed = slots.len() as u64;
@@ -326,20 +323,20 @@ impl<'a> Rebalancer<'a> {
     fn try_move(&mut self, group_index: usize, movable: &MovableGroup, to: usize) -> bool {
         let node = self.node_table.entries()[to].node_info.id;
         let balanced_group = &mut self.groups[group_index];
-        let mut requested_nodes = balanced_group.requested_nodes.clone();
+        let mut target_nodes = balanced_group.target_nodes.clone();
         for (request_index, slot) in &movable.slots {
-            requested_nodes[*request_index].insert(*slot, node);
+            target_nodes[*request_index].insert(*slot, node);
         }
         let before =
-            balanced_group.placement(&balanced_group.requested_nodes, self.node_table, &self.usage);
-        let after = balanced_group.placement(&requested_nodes, self.node_table, &self.usage);
+            balanced_group.placement(&balanced_group.target_nodes, self.node_table, &self.usage);
+        let after = balanced_group.placement(&target_nodes, self.node_table, &self.usage);
         let has_moved = |pair: &(usize, Slot)| after.get(pair) == Some(&node);
         let others = before.iter().filter(|(pair, _)| !movable.slots.contains(pair));
         let others_stay = others.into_iter().all(|(pair, at)| after.get(pair) == Some(at));
         if !movable.slots.iter().all(has_moved) || !others_stay {
             return false;
         }
-        balanced_group.requested_nodes = requested_nodes;
+        balanced_group.target_nodes = target_nodes;
         balanced_group.movable.retain(|group| group.slots != movable.slots);
         for (request_index, slot) in &movable.slots {
             let PlacementRequest { service, rules, .. } = balanced_group.requests[*request_index];
@@ -365,13 +362,13 @@ impl BalancedGroup<'_> {
     /// The node of each slot if these nodes were requested.
     fn placement(
         &self,
-        requested_nodes: &[BTreeMap<Slot, NodeId>],
+        target_nodes: &[BTreeMap<Slot, NodeId>],
         node_table: &NodeTable,
         usage: &Usage,
     ) -> BTreeMap<(usize, Slot), NodeId> {
-        let requests = self.requests.iter().zip(requested_nodes);
+        let requests = self.requests.iter().zip(target_nodes);
         let requests = requests
-            .map(|(request, requested_nodes)| PlacementRequest { requested_nodes, ..*request })
+            .map(|(request, target_nodes)| PlacementRequest { target_nodes, ..*request })
             .collect();
         let placement =
             place(&PlacementGroup { requests, colocated: self.colocated }, node_table, usage);

@@ -2,8 +2,8 @@
 //! the highest rendezvous-hash scores that are below their *quota*, the number of replicas that they would get if all
 //! were placed from scratch.
 //!
-//! A *slot* is the number of a replica, as in `web-1`. A *holder* is an existing container of a slot. `node_loads`
-//! counts the containers of each node and chooses the node of the next slot.
+//! A *slot* is the number of a replica, as in `web-1`. `node_loads` counts the containers of each node and chooses the
+//! node of the next slot.
 
 use super::{
     hash::{service_seed, slot_seed},
@@ -11,7 +11,7 @@ use super::{
     node_info::Schedulability,
     node_loads::NodeLoads,
     rejection::Rejection,
-    request::{PlacementReason, PlacementRequest, SlotHolder},
+    request::{ExistingContainer, PlacementReason, PlacementRequest},
 };
 use crate::model::{NodeId, Slot};
 
@@ -25,7 +25,7 @@ pub(super) struct ReplicatedPlacement<'s, 'a> {
     pub(super) slots: Vec<Slot>,
     /// For each slot in `slots`, the position of its node and the reason.
     pub(super) assignments: Vec<Option<(usize, PlacementReason)>>,
-    /// The slots that wait for the requested node.
+    /// The slots that wait for the target node.
     waiting: Vec<Slot>,
 }
 
@@ -40,18 +40,18 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
         let assignments = vec![None; slots.len()];
         let waiting = Vec::new();
         let mut placement = Self { context, request, capacities, slots, assignments, waiting };
-        let holders = request.holders();
-        let slot_groups = || holders.chunk_by(|a, b| a.slot == b.slot);
+        let containers = request.containers();
+        let slot_groups = || containers.chunk_by(|a, b| a.slot == b.slot);
         for group in
-            slot_groups().filter(|group| !request.requested_nodes.contains_key(&group[0].slot))
+            slot_groups().filter(|group| !request.target_nodes.contains_key(&group[0].slot))
         {
             placement.keep_placed_slot(group);
         }
         for (slot, node) in
-            request.requested_nodes.iter().filter(|requested| request.includes(*requested.0))
+            request.target_nodes.iter().filter(|requested| request.includes(*requested.0))
         {
             let group = slot_groups().find(|group| group[0].slot == *slot).unwrap_or_default();
-            placement.apply_requested_node(*slot, *node, group);
+            placement.apply_target_node(*slot, *node, group);
         }
         placement.place_remaining();
         for group in slot_groups() {
@@ -73,10 +73,10 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
             .allocate(request, slot);
     }
 
-    fn fits(&mut self, index: usize, holder: Option<&SlotHolder>) -> bool {
+    fn fits(&mut self, index: usize, container: Option<&ExistingContainer>) -> bool {
         let (context, request) = (self.context, self.request);
         let capacity = self.capacities[index].get_or_insert_with(|| context.capacity(index));
-        context.fits(request, capacity, holder)
+        context.fits(request, capacity, container)
     }
 
     fn fits_in_pass(&mut self, index: usize, sharing: Sharing) -> bool {
@@ -85,36 +85,36 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
         context.fits_in_pass(request, capacity, sharing)
     }
 
-    /// Keeps a slot on the node of the first holder that may stay.
-    fn keep_placed_slot(&mut self, holders: &[&SlotHolder]) {
-        let kept = holders.iter().find_map(|holder| {
-            let index = self.context.node_table.index(holder.node)?;
-            self.may_stay(holder, index).then_some((holder.slot, index))
+    /// Keeps a slot on the node of the first container that may stay.
+    fn keep_placed_slot(&mut self, containers: &[&ExistingContainer]) {
+        let kept = containers.iter().find_map(|container| {
+            let index = self.context.node_table.index(container.node)?;
+            self.may_stay(container, index).then_some((container.slot, index))
         });
         if let Some((slot, index)) = kept {
             self.assign(slot, index, PlacementReason::Kept);
         }
     }
 
-    fn may_stay(&mut self, holder: &SlotHolder, index: usize) -> bool {
+    fn may_stay(&mut self, container: &ExistingContainer, index: usize) -> bool {
         self.context.node_table.entries()[index].node_info.schedulability.keeps_containers()
             && self.context.meets_rules(self.request, index)
-            && !self.lacks_volume(holder, index)
-            && !self.lacks_image(holder, index)
-            && self.fits(index, Some(holder))
+            && !self.lacks_volume(container, index)
+            && !self.lacks_image(container, index)
+            && self.fits(index, Some(container))
     }
 
     /// Whether the container has not been started yet and the service's volume is on another node. This applies only to
     /// a service with one replica: if there are several, each creates its own volume.
-    fn lacks_volume(&self, holder: &SlotHolder, index: usize) -> bool {
-        !holder.is_created()
+    fn lacks_volume(&self, container: &ExistingContainer, index: usize) -> bool {
+        !container.is_created()
             && self.assignments.len() == 1
             && self.context.missing_data(self.request, index).is_some()
     }
 
     /// Whether the container must be created and its image is missing on the node.
-    fn lacks_image(&self, holder: &SlotHolder, index: usize) -> bool {
-        !holder.is_up_to_date() && self.context.missing_image(self.request, index).is_some()
+    fn lacks_image(&self, container: &ExistingContainer, index: usize) -> bool {
+        !container.is_up_to_date() && self.context.missing_image(self.request, index).is_some()
     }
 
     /// Whether a node accepts new containers, meets the service's rules, and has its image and data.
@@ -124,12 +124,12 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
             && self.context.has_image_and_data(self.request, index)
     }
 
-    /// Moves a slot to the requested node if it fits there. Otherwise the slot stays. A slot without a node waits if
+    /// Moves a slot to the target node if it fits there. Otherwise the slot stays. A slot without a node waits if
     /// its volume is to be created on a node that is unreachable now.
-    fn apply_requested_node(&mut self, slot: Slot, node: NodeId, holders: &[&SlotHolder]) {
-        let holders_on_node: Vec<&SlotHolder> =
-            holders.iter().copied().filter(|holder| holder.node == node).collect();
-        self.keep_placed_slot(&holders_on_node);
+    fn apply_target_node(&mut self, slot: Slot, node: NodeId, containers: &[&ExistingContainer]) {
+        let containers_on_node: Vec<&ExistingContainer> =
+            containers.iter().copied().filter(|container| container.node == node).collect();
+        self.keep_placed_slot(&containers_on_node);
         if !self.is_unplaced(slot) {
             return;
         }
@@ -137,7 +137,7 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
             Some(index) if self.is_eligible(index) && self.fits(index, None) => {
                 self.assign(slot, index, PlacementReason::Requested);
             }
-            Some(_) | None => self.keep_placed_slot(holders),
+            Some(_) | None => self.keep_placed_slot(containers),
         }
         if self.is_unplaced(slot) && self.context.awaits_initial_data_node(self.request, node) {
             self.waiting.push(slot);
@@ -179,18 +179,18 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
     }
 
     /// Keeps a slot on its draining node if no other node can take it.
-    fn keep_on_draining_nodes(&mut self, holders: &[&SlotHolder]) {
-        if !self.is_unplaced(holders[0].slot) {
+    fn keep_on_draining_nodes(&mut self, containers: &[&ExistingContainer]) {
+        if !self.is_unplaced(containers[0].slot) {
             return;
         }
-        let kept = holders.iter().find_map(|holder| {
-            let index = self.context.node_table.index(holder.node)?;
+        let kept = containers.iter().find_map(|container| {
+            let index = self.context.node_table.index(container.node)?;
             let is_draining = self.context.node_table.entries()[index].node_info.schedulability
                 == Schedulability::Draining;
             let may_stay = is_draining
                 && self.context.meets_rules(self.request, index)
-                && self.fits(index, Some(holder));
-            may_stay.then_some((holder.slot, index))
+                && self.fits(index, Some(container));
+            may_stay.then_some((container.slot, index))
         });
         if let Some((slot, index)) = kept {
             self.assign(slot, index, PlacementReason::Stranded);

@@ -7,26 +7,26 @@ use std::{cmp::Reverse, collections::BTreeMap, fmt, sync::Arc};
 use super::{rejection::Rejection, rules::PlacementRules};
 use crate::model::{ContainerId, NodeId, ServiceKey, ServiceName, Slot, WallTime};
 
-/// The highest [`SlotHolder::rank`] of a container that does not run.
-pub const RANK_STOPPED_MAX: u8 = 5;
+/// The highest [`ExistingContainer::keep_priority`] of a container that does not run.
+pub const STOPPED_KEEP_PRIORITY_MAX: u8 = 5;
 
 /// An existing container of a slot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SlotHolder {
-    /// The slot that it holds.
+pub struct ExistingContainer {
+    /// Its slot.
     pub slot: Slot,
     /// The node that runs it.
     pub node: NodeId,
     /// The container's state as a number, from not created to healthy. Of several containers in one slot, the one with
-    /// the highest rank stays. 0: it has not been started yet, so that moving it costs nothing.
-    pub rank: u8,
+    /// the highest priority stays. 0: it has not been started yet, so that moving it costs nothing.
+    pub keep_priority: u8,
     /// Whether it was created from the current version of its service.
     pub is_current: bool,
-    /// When it was created. Of several containers with the same rank, the newest stays: while a node was unreachable,
-    /// the other nodes replaced its containers, and its reports may be outdated when it returns. With a local volume
-    /// the oldest stays, as the newer ones started without the data.
+    /// When it was created. Of several containers with the same priority, the newest stays: while a node was
+    /// unreachable, the other nodes replaced its containers, and its reports may be outdated when it returns. With a
+    /// local volume the oldest stays, as the newer ones started without the data.
     pub created: WallTime,
-    /// The container's id. Of several containers with the same rank and age, the one with the lowest id stays.
+    /// The container's id. Of several containers with the same priority and age, the one with the lowest id stays.
     pub id: ContainerId,
 }
 
@@ -52,28 +52,28 @@ pub struct PlacementRequest<'a> {
     /// service with a cron schedule. Ignored for [`Count::OnePerNode`].
     pub slots_to_place: Option<&'a [Slot]>,
     /// The containers that hold the service's slots now, in any order.
-    pub holders: &'a [SlotHolder],
+    pub containers: &'a [ExistingContainer],
     /// The nodes on which slots are to be placed if possible: after a rebalance, or for new local data.
-    pub requested_nodes: &'a BTreeMap<Slot, NodeId>,
+    pub target_nodes: &'a BTreeMap<Slot, NodeId>,
 }
 
-impl SlotHolder {
+impl ExistingContainer {
     /// Whether the runtime has created the container, so that it may have written data.
     pub(super) fn is_created(&self) -> bool {
-        self.rank != 0
+        self.keep_priority != 0
     }
 
     /// Whether the container exists and is up to date, so that it need not be recreated.
     pub(super) fn is_up_to_date(&self) -> bool {
-        self.is_current && 1 < self.rank
+        self.is_current && 1 < self.keep_priority
     }
 
     /// Whether the container runs, even if it was created from an older template.
     pub(super) fn is_up(&self) -> bool {
-        RANK_STOPPED_MAX < self.rank
+        STOPPED_KEEP_PRIORITY_MAX < self.keep_priority
     }
 
-    /// The sort key among containers of equal rank: the one with the highest precedence stays.
+    /// The sort key among containers of equal priority: the one with the highest precedence stays.
     pub(super) fn precedence(&self, has_local_data: bool) -> u64 {
         if has_local_data { !self.created.0 } else { self.created.0 }
     }
@@ -81,14 +81,18 @@ impl SlotHolder {
 
 impl PlacementRequest<'_> {
     /// The containers of the slots to place, by slot, in each slot the one that should stay first.
-    pub(super) fn holders(&self) -> Vec<&SlotHolder> {
-        let mut holders: Vec<&SlotHolder> =
-            self.holders.iter().filter(|holder| self.includes(holder.slot)).collect();
+    pub(super) fn containers(&self) -> Vec<&ExistingContainer> {
+        let mut containers: Vec<&ExistingContainer> =
+            self.containers.iter().filter(|container| self.includes(container.slot)).collect();
         let has_local_data = self.rules.has_local_data();
-        holders.sort_unstable_by_key(|holder| {
-            (holder.slot, Reverse((holder.rank, holder.precedence(has_local_data))), holder.id)
+        containers.sort_unstable_by_key(|container| {
+            (
+                container.slot,
+                Reverse((container.keep_priority, container.precedence(has_local_data))),
+                container.id,
+            )
         });
-        holders
+        containers
     }
 
     /// The slots to place, in order.

@@ -15,7 +15,7 @@ use super::{
 use crate::model::{
     ServiceKey, ServiceName,
     spec::{
-        Constraint, MountKind, NodeAttribute, PartitionMode, ProjectSpec, ResourceLimits,
+        Constraint, MountKind, NetworkPartitionMode, NodeAttribute, ProjectSpec, ResourceLimits,
         ServiceSpec, VolumeSpec, is_node_local_volume,
     },
 };
@@ -47,7 +47,7 @@ pub struct PlacementRules {
     paths: Vec<String>,
     /// The service's locally built image, as nodes advertise it.
     pub(super) image: Option<String>,
-    partition: Option<PartitionMode>,
+    partition: Option<NetworkPartitionMode>,
     writes_local_volumes: bool,
 }
 
@@ -178,7 +178,7 @@ impl PlacementRules {
 
     /// The service's behaviour during a network partition (`x-fizz.partition`), if the Compose file sets it.
     #[must_use]
-    pub fn partition(&self) -> Option<PartitionMode> {
+    pub fn on_network_partition(&self) -> Option<NetworkPartitionMode> {
         self.partition
     }
 
@@ -219,7 +219,7 @@ impl PlacementRules {
     /// Whether the service waits for a dead node that has its volume. Otherwise it starts on another node without the
     /// volume.
     pub(super) fn waits_for_dead_nodes(&self) -> bool {
-        self.partition != Some(PartitionMode::Available)
+        self.partition != Some(NetworkPartitionMode::Available)
     }
 
     /// The rules that a node violates, regardless of its containers.

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     gossip::Key,
-    model::LockId,
+    model::SecretsLockId,
     state::{ClusterState, SealedSecret, SecretPath},
 };
 
@@ -51,16 +51,16 @@ impl LockContent {
     }
 
     /// The keys of earlier locks.
-    pub fn earlier_keys(&self) -> impl Iterator<Item = (LockId, Key)> {
-        self.earlier_keys.iter().map(|(lock, key)| (LockId(*lock), Zeroizing::new(*key)))
+    pub fn earlier_keys(&self) -> impl Iterator<Item = (SecretsLockId, Key)> {
+        self.earlier_keys.iter().map(|(lock, key)| (SecretsLockId(*lock), Zeroizing::new(*key)))
     }
 
     /// Encrypts the record of a lock with the lock's key and the cluster's key. `lock` is `None` if secrets are no
     /// longer locked: then the cluster's key alone encrypts it.
-    pub fn seal(
+    pub fn encrypt(
         &self,
         keys: WrappingKeys<'_>,
-        lock: Option<LockId>,
+        lock: Option<SecretsLockId>,
     ) -> Result<SealedSecret, VaultError> {
         // The buffer is large enough, as growing it would leave a copy of the identity in memory.
         let buffer = Vec::with_capacity(self.identity.len() + self.earlier_keys.len() * 37 + 16);
@@ -70,7 +70,7 @@ impl LockContent {
     }
 
     /// Decrypts the record of a lock. Fails with [`VaultError::Locked`] if this node lacks the lock's key.
-    pub fn open(keys: WrappingKeys<'_>, record: &SealedSecret) -> Result<Self, VaultError> {
+    pub fn decrypt(keys: WrappingKeys<'_>, record: &SealedSecret) -> Result<Self, VaultError> {
         let content = Zeroizing::new(wrap::unwrap_secret(keys, record)?.into_owned().ciphertext);
         postcard::from_bytes(&content).map_err(|error| VaultError::Open(error.to_string()))
     }
@@ -78,14 +78,16 @@ impl LockContent {
 
 /// The records of all locks, the oldest first. There is usually at most one. The last one determines whether secrets
 /// are locked.
-pub fn lock_records(state: &ClusterState) -> impl Iterator<Item = (LockId, &SealedSecret)> {
+pub fn secrets_lock_records(
+    state: &ClusterState,
+) -> impl Iterator<Item = (SecretsLockId, &SealedSecret)> {
     state.secrets().iter().filter_map(|(path, sealed)| match path {
         SecretPath::Lock(lock) => Some((*lock, sealed.as_ref())),
         SecretPath::Project(..)
         | SecretPath::Registry(_)
         | SecretPath::Token(_)
         | SecretPath::ClusterKey(..)
-        | SecretPath::Named(..)
+        | SecretPath::External(..)
         | SecretPath::Certificate(_)
         | SecretPath::AcmeAccount
         | SecretPath::PastVersion(..) => None,
@@ -94,8 +96,8 @@ pub fn lock_records(state: &ClusterState) -> impl Iterator<Item = (LockId, &Seal
 
 /// The lock of the cluster's secrets, if they are locked.
 #[must_use]
-pub fn current_lock(state: &ClusterState) -> Option<LockId> {
-    lock_records(state).last().and_then(|(_, record)| wrap::wrapping_of(record)?.lock)
+pub fn current_lock(state: &ClusterState) -> Option<SecretsLockId> {
+    secrets_lock_records(state).last().and_then(|(_, record)| wrap::wrapping_of(record)?.lock)
 }
 
 #[cfg(test)]
@@ -109,7 +111,7 @@ mod tests {
 
     fn lock_keys(locks: &[u32]) -> LockKeys {
         let mut keys = LockKeys::default();
-        locks.iter().for_each(|lock| keys.add(LockId(*lock), Key::new([*lock as u8; 32])));
+        locks.iter().for_each(|lock| keys.add(SecretsLockId(*lock), Key::new([*lock as u8; 32])));
         keys
     }
 
@@ -118,27 +120,30 @@ mod tests {
         let (cluster, keys) = (keyring(), lock_keys(&[4, 5]));
         let wrapping_keys = WrappingKeys { cluster: &cluster, locks: &keys };
         let content = LockContent::new("AGE-SECRET-KEY-1", &keys);
-        let record = content.seal(wrapping_keys, Some(LockId(5))).unwrap();
-        let opened = LockContent::open(wrapping_keys, &record).unwrap();
+        let record = content.encrypt(wrapping_keys, Some(SecretsLockId(5))).unwrap();
+        let opened = LockContent::decrypt(wrapping_keys, &record).unwrap();
         assert_eq!(*opened.identity(), "AGE-SECRET-KEY-1");
         let earlier_keys: Vec<_> = opened.earlier_keys().collect();
-        assert_eq!(earlier_keys, [(LockId(4), Key::new([4; 32])), (LockId(5), Key::new([5; 32]))]);
+        assert_eq!(
+            earlier_keys,
+            [(SecretsLockId(4), Key::new([4; 32])), (SecretsLockId(5), Key::new([5; 32]))]
+        );
         let mut keys = lock_keys(&[4]);
         let wrapping_keys = WrappingKeys { cluster: &cluster, locks: &keys };
-        assert!(matches!(LockContent::open(wrapping_keys, &record), Err(VaultError::Locked)));
+        assert!(matches!(LockContent::decrypt(wrapping_keys, &record), Err(VaultError::Locked)));
         let wrong_key = Key::new([6; 32]);
-        keys.add(LockId(5), wrong_key);
+        keys.add(SecretsLockId(5), wrong_key);
         let wrapping_keys = WrappingKeys { cluster: &cluster, locks: &keys };
-        assert!(matches!(LockContent::open(wrapping_keys, &record), Err(VaultError::Open(_))));
+        assert!(matches!(LockContent::decrypt(wrapping_keys, &record), Err(VaultError::Open(_))));
     }
 
     #[test]
     fn the_clusters_keys_open_the_record_once_secrets_are_no_longer_locked() {
         let (cluster, keys) = (keyring(), lock_keys(&[5]));
         let wrapping_keys = WrappingKeys { cluster: &cluster, locks: &keys };
-        let record = LockContent::new("AGE", &keys).seal(wrapping_keys, None).unwrap();
+        let record = LockContent::new("AGE", &keys).encrypt(wrapping_keys, None).unwrap();
         let cluster_keys = WrappingKeys { cluster: &cluster, locks: &LockKeys::default() };
-        let opened = LockContent::open(cluster_keys, &record).unwrap();
+        let opened = LockContent::decrypt(cluster_keys, &record).unwrap();
         assert_eq!(opened.earlier_keys().count(), 1);
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     gossip::{Epoch, Key},
-    model::LockId,
+    model::SecretsLockId,
 };
 
 /// The maximum number of keys to keep, including those of earlier locks.
@@ -14,9 +14,9 @@ const KEYS_MAX: usize = 32;
 /// The lock keys that this node has, in memory only.
 #[derive(Clone, Default)]
 pub struct LockKeys {
-    keys: BTreeMap<LockId, Key>,
+    keys: BTreeMap<SecretsLockId, Key>,
     /// The lock whose key wraps (encrypts) new secrets, if secrets are locked.
-    current_lock: Option<LockId>,
+    current_lock: Option<SecretsLockId>,
 }
 
 impl std::fmt::Debug for LockKeys {
@@ -31,23 +31,23 @@ impl std::fmt::Debug for LockKeys {
 impl LockKeys {
     /// The lock whose key wraps new secrets, if secrets are locked.
     #[must_use]
-    pub fn current_lock(&self) -> Option<LockId> {
+    pub fn current_lock(&self) -> Option<SecretsLockId> {
         self.current_lock
     }
 
     /// Sets the lock whose key wraps new secrets; `None` if secrets are not locked.
-    pub fn set_current_lock(&mut self, lock: Option<LockId>) {
+    pub fn set_current_lock(&mut self, lock: Option<SecretsLockId>) {
         self.current_lock = lock;
     }
 
     /// A lock's key.
     #[must_use]
-    pub fn get(&self, lock: LockId) -> Option<&Key> {
+    pub fn get(&self, lock: SecretsLockId) -> Option<&Key> {
         self.keys.get(&lock)
     }
 
     /// Adds a lock's key.
-    pub fn add(&mut self, lock: LockId, key: Key) {
+    pub fn add(&mut self, lock: SecretsLockId, key: Key) {
         self.keys.entry(lock).or_insert(key);
         if KEYS_MAX < self.keys.len() {
             self.keys.pop_first();
@@ -55,7 +55,7 @@ impl LockKeys {
     }
 
     /// All keys, the oldest lock's first.
-    pub fn iter(&self) -> impl Iterator<Item = (LockId, &Key)> {
+    pub fn iter(&self) -> impl Iterator<Item = (SecretsLockId, &Key)> {
         self.keys.iter().map(|(lock, key)| (*lock, key))
     }
 
@@ -69,9 +69,9 @@ impl LockKeys {
 /// The id of the next lock. It depends on the lock's key, so that two locks that users create on both sides of a
 /// partition have different ids.
 #[must_use]
-pub fn next_lock_id(previous: Option<LockId>, key: &Key) -> LockId {
+pub fn next_lock_id(previous: Option<SecretsLockId>, key: &Key) -> SecretsLockId {
     let previous = Epoch(previous.map_or(0, |lock| lock.0));
-    LockId(previous.next_with_root(key).0)
+    SecretsLockId(previous.next_with_root(key).0)
 }
 
 #[cfg(test)]
@@ -81,8 +81,8 @@ mod tests {
     #[test]
     fn keys_are_not_printed_and_the_oldest_excess_key_is_dropped() {
         let mut keys = LockKeys::default();
-        (200..240).for_each(|lock| keys.add(LockId(lock), Key::new([lock as u8; 32])));
-        assert_eq!((keys.keys.len(), keys.get(LockId(200))), (KEYS_MAX, None));
+        (200..240).for_each(|lock| keys.add(SecretsLockId(lock), Key::new([lock as u8; 32])));
+        assert_eq!((keys.keys.len(), keys.get(SecretsLockId(200))), (KEYS_MAX, None));
         assert!(!format!("{keys:?}").contains("231, 231"));
     }
 }

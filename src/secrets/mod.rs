@@ -13,9 +13,9 @@ mod share;
 mod vault;
 mod wrap;
 
-pub use lock::{LockContent, current_lock, lock_records};
+pub use lock::{LockContent, current_lock, secrets_lock_records};
 pub use lock_keys::{LockKeys, next_lock_id};
 pub use shamir::{SHARES, THRESHOLD};
 pub use share::{Share, ShareError};
-pub use vault::{StoredVault, Vault, VaultError, locked_vault_text};
+pub use vault::{StoredVault, Vault, VaultError, text_without_secrets_key};
 pub use wrap::{Wrapping, WrappingKeys, epoch_of, rewrap, unwrap_secret, wrapping_of};

@@ -6,7 +6,7 @@ use std::{fmt, str::FromStr};
 use super::shamir;
 use crate::{
     gossip::{ClusterHash, Key},
-    model::{CredentialKind, CredentialTextError, LockId, credential_text},
+    model::{CredentialKind, CredentialTextError, SecretsLockId, credential_text},
 };
 
 /// The size of an encoded share: cluster, id of the lock, threshold, number, values.
@@ -18,7 +18,7 @@ pub struct Share {
     /// A hash that identifies the cluster whose secrets are locked.
     pub cluster: ClusterHash,
     /// The id of the lock. Each run of `fizz secret lock` creates a new one.
-    pub lock: LockId,
+    pub lock: SecretsLockId,
     /// The share's number, from 1 to [`SHARES`](super::SHARES): the point at which the polynomials are evaluated.
     pub number: u8,
     values: Key,
@@ -54,7 +54,7 @@ impl Share {
     #[must_use]
     pub fn split(
         cluster: ClusterHash,
-        lock: LockId,
+        lock: SecretsLockId,
         key: &Key,
         random: &[Key; shamir::THRESHOLD - 1],
     ) -> Vec<Self> {
@@ -96,7 +96,7 @@ impl FromStr for Share {
         if usize::from(threshold) != shamir::THRESHOLD || !(1..=shamir::SHARES).contains(&number) {
             return Err(ShareError::InvalidFields { number, threshold });
         }
-        let (cluster, lock) = (ClusterHash(cluster), LockId(u32::from_be_bytes(lock)));
+        let (cluster, lock) = (ClusterHash(cluster), SecretsLockId(u32::from_be_bytes(lock)));
         Ok(Self { cluster, lock, number, values })
     }
 }
@@ -107,7 +107,7 @@ mod tests {
 
     fn shares() -> Vec<Share> {
         let random = [Key::new([2; 32]), Key::new([3; 32])];
-        Share::split(ClusterHash([9; 6]), LockId(1 << 16 | 7), &Key::new([1; 32]), &random)
+        Share::split(ClusterHash([9; 6]), SecretsLockId(1 << 16 | 7), &Key::new([1; 32]), &random)
     }
 
     #[test]

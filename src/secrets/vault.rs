@@ -142,10 +142,10 @@ impl Vault {
         &self.authority_key
     }
 
-    /// The part of the vault that is on disk while the cluster's secrets are locked (see [`locked_vault_text`]).
+    /// The part of the vault that is on disk while the cluster's secrets are locked (see [`text_without_secrets_key`]).
     #[must_use]
-    pub fn locked_vault_text(&self) -> Zeroizing<String> {
-        locked_vault_text(&self.authority_key)
+    pub fn text_without_secrets_key(&self) -> Zeroizing<String> {
+        text_without_secrets_key(&self.authority_key)
     }
 
     /// The age identity as text, for another node that decrypts the cluster's secrets.
@@ -251,8 +251,8 @@ impl Vault {
             }
             SecretPath::AcmeAccount => Plaintext::AcmeAccount { cluster, value },
             SecretPath::Lock(_) => return Err(VaultError::WrongPath),
-            SecretPath::Named(scope, name)
-            | SecretPath::PastVersion(MountedSecret::Named(scope, name), _) => {
+            SecretPath::External(scope, name)
+            | SecretPath::PastVersion(MountedSecret::External(scope, name), _) => {
                 let service = match scope {
                     SecretScope::Service(key) => Some(key.service.as_str()),
                     SecretScope::Cluster | SecretScope::Project(_) => None,
@@ -285,7 +285,7 @@ pub enum StoredVault {
 const LOCKED_PREFIX: &str = "locked ";
 
 impl StoredVault {
-    /// Parses the text on disk: an age identity, or the text of [`locked_vault_text`].
+    /// Parses the text on disk: an age identity, or the text of [`text_without_secrets_key`].
     pub fn parse(text: &str, cluster: &str) -> Result<Self, VaultError> {
         let Some(digits) = text.trim().strip_prefix(LOCKED_PREFIX) else {
             return Vault::new(text, cluster).map(Self::Open);
@@ -300,7 +300,7 @@ impl StoredVault {
 /// The text on disk while secrets are locked: the private key of the cluster's certificate authority, with which the
 /// node serves the API. [`StoredVault::parse`] parses it.
 #[must_use]
-pub fn locked_vault_text(authority_key: &[u8; 32]) -> Zeroizing<String> {
+pub fn text_without_secrets_key(authority_key: &[u8; 32]) -> Zeroizing<String> {
     Zeroizing::new(format!("{LOCKED_PREFIX}{}", BASE64.encode(authority_key)))
 }
 
@@ -374,10 +374,11 @@ mod tests {
     }
 
     #[test]
-    fn a_named_secret_opens_in_its_own_scope_alone_also_as_an_earlier_value() {
+    fn an_external_secret_opens_in_its_own_scope_alone_also_as_an_earlier_value() {
         let vault = vault();
-        let named =
-            |scope: &str| MountedSecret::Named(scope.parse().unwrap(), "password".parse().unwrap());
+        let named = |scope: &str| {
+            MountedSecret::External(scope.parse().unwrap(), "password".parse().unwrap())
+        };
         let sealed = vault.seal(&named("shop").current_path(), b"x").unwrap();
         let earlier = SecretPath::PastVersion(named("shop"), sealed.version());
         assert_eq!(*vault.open(&earlier, &sealed).unwrap(), b"x");
@@ -439,7 +440,7 @@ mod tests {
     #[test]
     fn the_disk_has_only_the_authoritys_key_while_secrets_are_locked() {
         let vault = vault();
-        let text = vault.locked_vault_text();
+        let text = vault.text_without_secrets_key();
         let Ok(StoredVault::Locked(key)) = StoredVault::parse(&text, "home") else {
             panic!("it is not locked");
         };

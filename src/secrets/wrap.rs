@@ -26,7 +26,7 @@ use sha2::Sha256;
 use super::{VaultError, lock_keys::LockKeys};
 use crate::{
     gossip::{Epoch, Key, Keyring},
-    model::LockId,
+    model::SecretsLockId,
     state::SealedSecret,
 };
 
@@ -63,7 +63,7 @@ pub struct Wrapping {
     /// The epoch of the cluster's key.
     pub epoch: Epoch,
     /// The lock whose key wraps the secret, too; `None` if it is not locked.
-    pub lock: Option<LockId>,
+    pub lock: Option<SecretsLockId>,
 }
 
 impl Wrapping {
@@ -83,7 +83,9 @@ pub fn wrapping_of(sealed: &SealedSecret) -> Option<Wrapping> {
     let epoch = Epoch(number(rest)?);
     match *version {
         VERSION => Some(Wrapping { epoch, lock: None }),
-        VERSION_LOCKED => Some(Wrapping { epoch, lock: Some(LockId(number(rest.get(4..)?)?)) }),
+        VERSION_LOCKED => {
+            Some(Wrapping { epoch, lock: Some(SecretsLockId(number(rest.get(4..)?)?)) })
+        }
         _ => None,
     }
 }
@@ -97,7 +99,11 @@ pub fn epoch_of(sealed: &SealedSecret) -> Option<Epoch> {
 /// Wraps a secret with the newest key of the cluster and the key of this lock. Returns it unchanged if it already
 /// has this lock and that key or a newer one, or if this node lacks a key to unwrap or wrap it.
 #[must_use]
-pub fn rewrap(keys: WrappingKeys<'_>, lock: Option<LockId>, sealed: SealedSecret) -> SealedSecret {
+pub fn rewrap(
+    keys: WrappingKeys<'_>,
+    lock: Option<SecretsLockId>,
+    sealed: SealedSecret,
+) -> SealedSecret {
     let newest = keys.cluster.newest();
     let is_current = |wrapping: Wrapping| newest <= wrapping.epoch && wrapping.lock == lock;
     if wrapping_of(&sealed).is_some_and(is_current) {
@@ -111,7 +117,7 @@ pub fn rewrap(keys: WrappingKeys<'_>, lock: Option<LockId>, sealed: SealedSecret
 /// Encrypts a content with the newest key of the cluster and the key of this lock.
 pub(super) fn wrap_content(
     keys: WrappingKeys<'_>,
-    lock: Option<LockId>,
+    lock: Option<SecretsLockId>,
     content: &[u8],
     fingerprint: [u8; 16],
 ) -> Result<SealedSecret, VaultError> {
@@ -168,7 +174,7 @@ mod tests {
         let mut cluster = Keyring::new(Epoch(epochs[0]), key(epochs[0]));
         epochs[1..].iter().for_each(|epoch| cluster.add(Epoch(*epoch), key(*epoch)));
         let mut lock_keys = LockKeys::default();
-        locks.iter().for_each(|lock| lock_keys.add(LockId(*lock), key(100 + lock)));
+        locks.iter().for_each(|lock| lock_keys.add(SecretsLockId(*lock), key(100 + lock)));
         Keys { cluster, locks: lock_keys }
     }
 
@@ -194,8 +200,11 @@ mod tests {
     fn a_locked_secret_opens_with_both_keys_alone() {
         let both = keys(&[1], &[7]);
         let unlocked = rewrap(both.borrow(), None, sealed());
-        let locked = rewrap(both.borrow(), Some(LockId(7)), unlocked.clone());
-        assert_eq!(wrapping_of(&locked), Some(Wrapping { epoch: Epoch(1), lock: Some(LockId(7)) }));
+        let locked = rewrap(both.borrow(), Some(SecretsLockId(7)), unlocked.clone());
+        assert_eq!(
+            wrapping_of(&locked),
+            Some(Wrapping { epoch: Epoch(1), lock: Some(SecretsLockId(7)) })
+        );
         assert_eq!(*unwrap_secret(both.borrow(), &locked).unwrap(), sealed());
         let opened = |keys: &Keys| unwrap_secret(keys.borrow(), &locked).map(Cow::into_owned);
         assert_eq!(opened(&keys(&[1], &[8])), Err(VaultError::Locked));
@@ -209,13 +218,13 @@ mod tests {
         assert_eq!(rewrap(keys(&[1, 2], &[]).borrow(), None, newer.clone()), newer);
         let older = rewrap(keys(&[1], &[]).borrow(), None, sealed());
         assert_eq!(rewrap(keys(&[2], &[]).borrow(), None, older.clone()), older);
-        assert_eq!(rewrap(keys(&[1], &[]).borrow(), Some(LockId(7)), older.clone()), older);
+        assert_eq!(rewrap(keys(&[1], &[]).borrow(), Some(SecretsLockId(7)), older.clone()), older);
     }
 
     #[test]
     fn every_changed_byte_is_detected() {
         let keys = keys(&[1], &[7]);
-        for lock in [None, Some(LockId(7))] {
+        for lock in [None, Some(SecretsLockId(7))] {
             let intact = rewrap(keys.borrow(), lock, sealed());
             for index in 0..intact.ciphertext.len() {
                 let mut changed = intact.clone();

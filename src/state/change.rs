@@ -166,7 +166,7 @@ impl Change {
                 | SecretPath::Registry(_)
                 | SecretPath::Token(_)
                 | SecretPath::ClusterKey(..) => EncodingVersion::FIRST,
-                SecretPath::Named(..) | SecretPath::PastVersion(..) => EncodingVersion(3),
+                SecretPath::External(..) | SecretPath::PastVersion(..) => EncodingVersion(3),
                 SecretPath::Lock(_) => EncodingVersion(4),
                 SecretPath::Certificate(_) | SecretPath::AcmeAccount => EncodingVersion(5),
             },

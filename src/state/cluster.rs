@@ -98,7 +98,7 @@ impl ClusterState {
     /// Writes a change that this node has computed from the current value of the key, such as a status. Its stamp is
     /// just after that of the value, so that concurrent writes of others win. Without a current value it is like
     /// [`write`](Self::write).
-    pub fn write_derived(&mut self, change: Change, now: WallTime) -> StateUpdate {
+    pub fn write_low_priority(&mut self, change: Change, now: WallTime) -> StateUpdate {
         let mut update = self.new_update();
         let current = self.collections.latest_write(&change.key()).map(|write| write.stamp);
         let next =
@@ -149,12 +149,12 @@ impl ClusterState {
         }
         match self.apply_all(vec![write], now) {
             (update, true) => ApplyOutcome::Applied(update),
-            (_, false) => ApplyOutcome::Deferred,
+            (_, false) => ApplyOutcome::Dropped,
         }
     }
 
     /// Applies writes of peers as one update. Also returns whether all were applied, and none was
-    /// [deferred](ApplyOutcome::Deferred).
+    /// [dropped](ApplyOutcome::Dropped).
     pub fn apply_all(&mut self, writes: Vec<Write>, now: WallTime) -> (StateUpdate, bool) {
         let (mut update, mut all_applied) = (self.new_update(), true);
         let mut writers = BTreeSet::new();
@@ -211,7 +211,7 @@ impl ClusterState {
     /// Updates the newest encoding version that a node reads, if this is the key of a node.
     pub(super) fn update_member_encoding_version(&mut self, record_key: &RecordKey) {
         let RecordKey::Node(id) = record_key else { return };
-        let record = self.admitted_node(*id);
+        let record = self.joined_node(*id);
         let encoding_version_max = record
             .filter(|node| node.limits_encoding_version())
             .map(|node| node.encoding_version_max());
@@ -316,7 +316,7 @@ impl ClusterState {
 
     /// The record of a node that was admitted (its join was accepted) and has not left.
     #[must_use]
-    pub fn admitted_node(&self, node: NodeId) -> Option<&Arc<NodeRecord>> {
+    pub fn joined_node(&self, node: NodeId) -> Option<&Arc<NodeRecord>> {
         self.nodes().get(&node).filter(|_| !self.has_left(node))
     }
 
@@ -329,7 +329,7 @@ impl ClusterState {
     /// Whether a node was admitted and has not left.
     #[must_use]
     pub fn is_admitted(&self, node: NodeId) -> bool {
-        self.admitted_node(node).is_some()
+        self.joined_node(node).is_some()
     }
 
     /// The tombstones of node records that were not collected yet.

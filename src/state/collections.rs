@@ -114,17 +114,17 @@ impl Collections {
     /// The causal past of the next write of a key by this writer.
     pub(super) fn causal_past(&self, record_key: &RecordKey, writer: WriterId) -> VersionVector {
         match record_key {
-            RecordKey::Node(key) => self.nodes.past_of(key, writer),
-            RecordKey::Service(key) => self.services.past_of(key, writer),
-            RecordKey::Deployment(key) => self.deployments.past_of(key, writer),
-            RecordKey::Revision(key) => self.revisions.past_of(key, writer),
-            RecordKey::Secret(key) => self.secrets.past_of(key, writer),
-            RecordKey::Container(key) => self.containers.0.past_of(key, writer),
-            RecordKey::IpAllocation(key) => self.ip_allocations.0.past_of(key, writer),
-            RecordKey::Upgrade => self.upgrades.past_of(&(), writer),
-            RecordKey::Grant(key) => self.grants.past_of(key, writer),
-            RecordKey::Certificate(key) => self.certificates.past_of(key, writer),
-            RecordKey::Volume(key) => self.volumes.past_of(key, writer),
+            RecordKey::Node(key) => self.nodes.superseded_writes(key, writer),
+            RecordKey::Service(key) => self.services.superseded_writes(key, writer),
+            RecordKey::Deployment(key) => self.deployments.superseded_writes(key, writer),
+            RecordKey::Revision(key) => self.revisions.superseded_writes(key, writer),
+            RecordKey::Secret(key) => self.secrets.superseded_writes(key, writer),
+            RecordKey::Container(key) => self.containers.0.superseded_writes(key, writer),
+            RecordKey::IpAllocation(key) => self.ip_allocations.0.superseded_writes(key, writer),
+            RecordKey::Upgrade => self.upgrades.superseded_writes(&(), writer),
+            RecordKey::Grant(key) => self.grants.superseded_writes(key, writer),
+            RecordKey::Certificate(key) => self.certificates.superseded_writes(key, writer),
+            RecordKey::Volume(key) => self.volumes.superseded_writes(key, writer),
         }
     }
 

@@ -139,7 +139,7 @@ impl<K: Ord + Clone, V> DottedMap<K, V> {
     }
 
     /// The causal past of the next write of a key by this writer: all that this state has seen of the key.
-    pub(super) fn past_of(&self, key: &K, writer: WriterId) -> VersionVector {
+    pub(super) fn superseded_writes(&self, key: &K, writer: WriterId) -> VersionVector {
         let mut past = VersionVector::default();
         for sibling in self.siblings_of(key) {
             past.join(&sibling.past);

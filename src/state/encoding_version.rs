@@ -119,7 +119,7 @@ impl NodeRecord {
     pub(super) fn limits_encoding_version(&self) -> bool {
         match self.state {
             NodeState::Joining | NodeState::Alive | NodeState::Unreachable => true,
-            NodeState::Dead | NodeState::Left | NodeState::Failed => false,
+            NodeState::Dead | NodeState::Left | NodeState::JoinFailed => false,
         }
     }
 }

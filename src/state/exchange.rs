@@ -128,7 +128,7 @@ impl ClusterState {
 
     /// Ends a full exchange, after all of the delta is applied: merges the sender's inventory, and drops the writes
     /// that the sender has seen and no longer has.
-    pub fn join_full(&mut self, sender: &Inventory) -> StateUpdate {
+    pub fn merge_full_state(&mut self, sender: &Inventory) -> StateUpdate {
         let mut update = self.new_update();
         self.merge_inventory(sender, &mut update);
         update

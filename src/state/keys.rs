@@ -2,6 +2,12 @@
 //! of the writing node and a sequence number. [`RecordKey`] and [`SecretPath`] have the meaning of the keys.
 //!
 //! The order and the types of fields and variants never change, as in [`super::encodings`].
+//!
+//! A *grant* is the stored permissions of an access token. An *epoch* is a generation of the cluster's key. The *lock*
+//! (`fizz secret lock`) encrypts secrets with a further key that is on no disk.
+//!
+//! Certificates are `Own` (added by a user), `Managed` (obtained and renewed by the cluster), or an `Authority` (a
+//! private CA that a user has added).
 
 use std::net::IpAddr;
 
@@ -18,8 +24,8 @@ use super::{
     vector::VersionVector,
 };
 use crate::model::{
-    ContainerId, ContentHash, LockId, NodeId, SecretName, SecretScope, SecretVersion, ServiceKey,
-    TokenId,
+    ContainerId, ContentHash, NodeId, SecretName, SecretScope, SecretVersion, SecretsLockId,
+    ServiceKey, TokenId,
 };
 
 /// The maximum sequence number that is accepted from a peer, so that later numbers do not overflow.
@@ -38,7 +44,7 @@ pub(super) enum RecordKeyEncoding {
     ClusterKey(u32, u128),
     Revision(String, u64, u128),
     Upgrade,
-    NamedSecret(ScopeEncoding, String),
+    ExternalSecret(ScopeEncoding, String),
     PastSecretVersion(MountedSecretEncoding, u128),
     Grant(String),
     Lock(u32),
@@ -65,7 +71,7 @@ pub(super) enum ScopeEncoding {
 #[derive(Serialize, Deserialize)]
 pub(super) enum MountedSecretEncoding {
     Project(String, String),
-    Named(ScopeEncoding, String),
+    External(ScopeEncoding, String),
 }
 
 impl From<&RecordKey> for RecordKeyEncoding {
@@ -89,8 +95,8 @@ impl From<&RecordKey> for RecordKeyEncoding {
             RecordKey::Secret(SecretPath::ClusterKey(epoch, node)) => {
                 Self::ClusterKey(*epoch, node.0)
             }
-            RecordKey::Secret(SecretPath::Named(scope, name)) => {
-                Self::NamedSecret(scope.into(), name.to_string())
+            RecordKey::Secret(SecretPath::External(scope, name)) => {
+                Self::ExternalSecret(scope.into(), name.to_string())
             }
             RecordKey::Secret(SecretPath::PastVersion(secret, version)) => {
                 Self::PastSecretVersion(secret.into(), version.0)
@@ -136,24 +142,24 @@ impl RecordKeyEncoding {
                 RecordKey::IpAllocation(IpAllocation { address, container: ContainerId(id) })
             }
             Self::Upgrade => RecordKey::Upgrade,
-            Self::NamedSecret(scope, name) => {
-                let (scope, name) = decode_named_secret(scope, &name)?;
-                RecordKey::Secret(SecretPath::Named(scope, name))
+            Self::ExternalSecret(scope, name) => {
+                let (scope, name) = decode_external_secret(scope, &name)?;
+                RecordKey::Secret(SecretPath::External(scope, name))
             }
             Self::PastSecretVersion(secret, version) => {
                 let secret = match secret {
                     MountedSecretEncoding::Project(project, key) => {
                         MountedSecret::Project(project.parse()?, key)
                     }
-                    MountedSecretEncoding::Named(scope, name) => {
-                        let (scope, name) = decode_named_secret(scope, &name)?;
-                        MountedSecret::Named(scope, name)
+                    MountedSecretEncoding::External(scope, name) => {
+                        let (scope, name) = decode_external_secret(scope, &name)?;
+                        MountedSecret::External(scope, name)
                     }
                 };
                 RecordKey::Secret(SecretPath::PastVersion(secret, SecretVersion(version)))
             }
             Self::Grant(name) => RecordKey::Grant(name.parse()?),
-            Self::Lock(lock) => RecordKey::Secret(SecretPath::Lock(LockId(lock))),
+            Self::Lock(lock) => RecordKey::Secret(SecretPath::Lock(SecretsLockId(lock))),
             Self::Certificate(key) => RecordKey::Certificate(key.into_key()?),
             Self::CertificateSecret(key) => {
                 RecordKey::Secret(SecretPath::Certificate(key.into_key()?))
@@ -164,7 +170,7 @@ impl RecordKeyEncoding {
     }
 }
 
-fn decode_named_secret(
+fn decode_external_secret(
     scope: ScopeEncoding,
     name: &str,
 ) -> Result<(SecretScope, SecretName), CodecError> {
@@ -195,7 +201,7 @@ impl From<&MountedSecret> for MountedSecretEncoding {
     fn from(secret: &MountedSecret) -> Self {
         match secret {
             MountedSecret::Project(project, key) => Self::Project(project.to_string(), key.clone()),
-            MountedSecret::Named(scope, name) => Self::Named(scope.into(), name.to_string()),
+            MountedSecret::External(scope, name) => Self::External(scope.into(), name.to_string()),
         }
     }
 }

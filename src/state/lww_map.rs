@@ -4,6 +4,8 @@
 //! [`DottedMap`]). Of concurrent writes the one with the greatest timestamp ([`Stamp`]) wins, whether it is a value or
 //! a removal. The others remain as conflicts until the next write of the key supersedes them. Concurrent writes of a
 //! key are *siblings*.
+//!
+//! A *version vector* has the number of the last write seen from each writer.
 
 use std::sync::Arc;
 
@@ -62,10 +64,10 @@ impl<K: Ord + Clone, V> LwwMap<K, V> {
             .filter(move |sibling| sibling.value.is_some() && Some(sibling.dot) != winner)
     }
 
-    /// The writes that the next write of a key by this writer supersedes. They include all garbage-collected
-    /// tombstones: other nodes may still have them, and would treat the write as concurrent.
-    pub(super) fn past_of(&self, key: &K, writer: WriterId) -> VersionVector {
-        let mut past = self.0.past_of(key, writer);
+    /// The writes that are superseded when `writer` next writes `key`. Tombstones that this node has garbage-collected
+    /// are included. Otherwise a node that still has such a tombstone would take the new write for a concurrent one.
+    pub(super) fn superseded_writes(&self, key: &K, writer: WriterId) -> VersionVector {
+        let mut past = self.0.superseded_writes(key, writer);
         past.join(self.0.collected());
         past.remove(writer);
         past

@@ -51,7 +51,7 @@ pub use lww_map::LwwMap;
 pub use or_set::OrSet;
 pub use records::{
     Admission, AppliedStarts, Availability, CertificateId, CertificateInfo, CertificateKind,
-    CertificateRecord, ContainerRecord, CopyProgress, DeploymentRecord, GrantRecord, Intent,
+    CertificateRecord, ContainerRecord, CopyProgress, DeploymentRecord, DesiredState, GrantRecord,
     IpAllocation, MeshRecord, MountedSecret, MovePhase, NodeRecord, NodeSettings, NodeUpgrade,
     OneOff, OrderAttempt, OrderFailure, OrderProblem, Removal, RevisionKey, RevisionRecord,
     Rollout, SealedSecret, SecretPath, ServiceRecord, Stage, Template, Term, UpgradeRecord,

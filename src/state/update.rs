@@ -125,8 +125,8 @@ pub enum ApplyOutcome {
     /// The write was seen before.
     AlreadySeen,
     /// The write arrived out of order, and the dot cloud is full. It arrives again with the next anti-entropy exchange.
-    /// An exchange with a deferred write must not end with [`join`](super::ClusterState::join).
-    Deferred,
+    /// An exchange with a dropped write must not end with [`join`](super::ClusterState::join).
+    Dropped,
 }
 
 impl ApplyOutcome {
@@ -135,7 +135,7 @@ impl ApplyOutcome {
     pub fn update(self) -> Option<StateUpdate> {
         match self {
             Self::Applied(update) => Some(update),
-            Self::AlreadySeen | Self::Deferred => None,
+            Self::AlreadySeen | Self::Dropped => None,
         }
     }
 }

@@ -6,4 +6,4 @@ pub mod restic;
 pub mod rsync;
 mod volumes;
 
-pub use volumes::{LockedVolume, VolumeFacts, VolumeStore};
+pub use volumes::{LockedVolume, VolumeMetadata, VolumeStore};

@@ -65,7 +65,7 @@ pub enum Outcome {
     /// All files were copied.
     Complete,
     /// All files were copied, except those that were removed meanwhile.
-    Vanished,
+    SourceFilesVanished,
     /// Some files were not copied, for this reason. Files that change during the run can cause that.
     Partial(String),
 }
@@ -96,7 +96,7 @@ impl Process {
             format!("rsync has failed ({status}): {}", output.lines().next().unwrap_or_default());
         match status.code() {
             Some(0) => Ok(Outcome::Complete),
-            Some(VANISHED) => Ok(Outcome::Vanished),
+            Some(VANISHED) => Ok(Outcome::SourceFilesVanished),
             Some(PARTIAL) => Ok(Outcome::Partial(reason)),
             Some(_) | None => Err(reason),
         }

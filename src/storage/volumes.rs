@@ -29,7 +29,7 @@ const KEPT_NAMES_MAX: u32 = 16;
 
 /// What the receiver of a copy must know of the data, besides its files.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct VolumeFacts {
+pub struct VolumeMetadata {
     /// Whether it is a directory. A bind mount may be a single file.
     pub is_directory: bool,
     /// The labels of a volume.
@@ -67,7 +67,7 @@ impl VolumeStore {
 
     /// Waits until containers are paused neither for a backup nor for a standby copy (a periodic copy to another node).
     /// Otherwise one could mistake the other's pause for a user's, and still be reading when the other unpauses them.
-    pub async fn lock_pauses(&self) -> OwnedMutexGuard<()> {
+    pub async fn acquire_pause_mutex(&self) -> OwnedMutexGuard<()> {
         Arc::clone(&self.pause_lock).lock_owned().await
     }
 
@@ -144,7 +144,7 @@ impl LockedVolume<'_> {
     }
 
     /// The path of the files to send, and what their receiver must know.
-    pub async fn open_source(&self) -> Result<(PathBuf, VolumeFacts), String> {
+    pub async fn open_source(&self) -> Result<(PathBuf, VolumeMetadata), String> {
         let (path, labels) = match is_path(&self.name) {
             true => (PathBuf::from(&self.name), BTreeMap::new()),
             false => match self.store.volume(&self.name).await? {
@@ -161,7 +161,7 @@ impl LockedVolume<'_> {
         self.blocking("read", move || {
             let path = path.canonicalize()?;
             let is_directory = path.is_dir();
-            Ok((path, VolumeFacts { is_directory, labels }))
+            Ok((path, VolumeMetadata { is_directory, labels }))
         })
         .await
     }
@@ -196,7 +196,7 @@ impl LockedVolume<'_> {
     /// is untouched.
     pub async fn begin_pass(
         &self,
-        facts: &VolumeFacts,
+        facts: &VolumeMetadata,
         keep: Option<WallTime>,
     ) -> Result<PathBuf, String> {
         let copies =
@@ -209,7 +209,7 @@ impl LockedVolume<'_> {
     /// a complete copy, which `began` identifies.
     pub async fn end_pass(
         &self,
-        facts: VolumeFacts,
+        facts: VolumeMetadata,
         began: WallTime,
         is_complete: bool,
     ) -> Result<(), String> {

@@ -16,8 +16,8 @@ pub struct Config {
     /// before the next one.
     pub answer_max: Millis,
     /// How many members are asked for an indirect probe of one that did not answer. 1 to 8; SWIM's k.
-    pub helpers: usize,
-    /// How many members must suspect a member before it becomes unreachable at once. 1 to `helpers` + 1.
+    pub indirect_probes: usize,
+    /// How many members must suspect a member before it becomes unreachable at once. 1 to `indirect_probes` + 1.
     pub accusers: usize,
     /// The time after which a suspected member becomes unreachable if fewer suspect it and it does not refute that.
     pub suspicion_timeout: Millis,
@@ -33,7 +33,7 @@ pub struct Config {
     /// other again after any time. Fewer than 20 members probe more often: 20 times in this time, all together.
     pub dead_interval: Millis,
     /// For how long a dead member is probed.
-    pub dead_probed: Millis,
+    pub probe_dead_for: Millis,
     /// How often a membership update is repeated on later pings and acks, in case it was lost. 0 to 16.
     pub repeats: u8,
 }
@@ -64,14 +64,14 @@ impl Config {
             period: Millis(1_000),
             answer_min: Millis(80),
             answer_max: Millis(250),
-            helpers: 3,
+            indirect_probes: 3,
             accusers: 3,
             suspicion_timeout: Millis(1_200),
             dead_after: Millis(4_000),
             watchers: 5,
             watch_interval: Millis(250),
             dead_interval: Millis(5_000),
-            dead_probed: Millis::from_secs(24 * 3_600),
+            probe_dead_for: Millis::from_secs(24 * 3_600),
             repeats: 4,
         }
     }
@@ -105,8 +105,8 @@ impl Config {
             millis("period", self.period, Millis(200), Millis::from_secs(60)),
             millis("answer_max", self.answer_max, Millis(10), quarter(self.period)),
             millis("answer_min", self.answer_min, Millis(10), self.answer_max),
-            count("helpers", self.helpers, 1, 8),
-            count("accusers", self.accusers, 1, self.helpers + 1),
+            count("helpers", self.indirect_probes, 1, 8),
+            count("accusers", self.accusers, 1, self.indirect_probes + 1),
             millis("doubt", self.suspicion_timeout, self.answer_max, hour),
             millis("dead_after", self.dead_after, self.suspicion_timeout, hour),
             count("watchers", self.watchers, 1, 16),
@@ -117,7 +117,7 @@ impl Config {
                 quarter(self.dead_after),
             ),
             millis("dead_interval", self.dead_interval, Millis(100), hour),
-            millis("dead_probed", self.dead_probed, self.dead_interval, Millis(u64::MAX)),
+            millis("dead_probed", self.probe_dead_for, self.dead_interval, Millis(u64::MAX)),
             count("repeats", usize::from(self.repeats), 0, 16),
         ];
         match rules.into_iter().find(|(_, _, is_valid, _)| !is_valid) {

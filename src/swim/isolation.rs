@@ -20,7 +20,7 @@ impl Swim {
     }
 
     /// Restarts the isolation timeout after this process was suspended and could not receive messages.
-    pub(super) fn reset_isolation(&mut self, now: Now) {
+    pub(super) fn restart_silence_timeout(&mut self, now: Now) {
         self.last_heard = now.monotonic;
         if self.connectivity != Connectivity::Isolated {
             self.connectivity = Connectivity::Connected;

@@ -152,7 +152,7 @@ impl Members {
 fn is_probed(state: NodeState) -> bool {
     match state {
         NodeState::Alive | NodeState::Unreachable => true,
-        NodeState::Joining | NodeState::Dead | NodeState::Left | NodeState::Failed => false,
+        NodeState::Joining | NodeState::Dead | NodeState::Left | NodeState::JoinFailed => false,
     }
 }
 

@@ -209,7 +209,7 @@ impl Swim {
             NodeState::Alive => {
                 (member.start_incarnation < member.incarnation).then_some(MemberClaim::Alive)
             }
-            NodeState::Joining | NodeState::Failed => None,
+            NodeState::Joining | NodeState::JoinFailed => None,
         };
         let update = |(id, member): (NodeId, &Member)| {
             let (incarnation, claim) = (member.incarnation, claim(member)?);
@@ -337,7 +337,7 @@ impl Swim {
 fn next_state(from: NodeState, to: NodeState) -> Option<NodeState> {
     use NodeEvent as E;
     let rejoin = match from {
-        NodeState::Dead | NodeState::Left | NodeState::Failed => Some(E::Joined),
+        NodeState::Dead | NodeState::Left | NodeState::JoinFailed => Some(E::Joined),
         NodeState::Joining | NodeState::Alive | NodeState::Unreachable => None,
     };
     let start = if rejoin.is_some() { NodeState::Joining } else { from };
@@ -349,7 +349,7 @@ fn next_state(from: NodeState, to: NodeState) -> Option<NodeState> {
         (_, NodeState::Unreachable) => &[E::Suspected],
         (_, NodeState::Dead) => &[E::Suspected, E::Confirmed],
         (_, NodeState::Left) => &[E::Left],
-        (_, NodeState::Alive | NodeState::Joining | NodeState::Failed) => &[],
+        (_, NodeState::Alive | NodeState::Joining | NodeState::JoinFailed) => &[],
     };
     let mut events = rejoin.into_iter().chain(steps.iter().copied());
     events.try_fold(start, |state, event| state.next(event).ok())

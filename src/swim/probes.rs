@@ -1,4 +1,7 @@
 //! SWIM's probes of other members (the nodes of the cluster): their schedule, acks and timeouts.
+//!
+//! A member that misses a probe is *suspected*, but still `Alive`. It becomes `Unreachable` when enough members suspect
+//! it or the suspicion times out, and `Dead` if it then stays silent.
 
 use super::{
     Swim,
@@ -62,12 +65,13 @@ impl Swim {
         self.local_health_score = self.local_health_score.max(HEALTH_SCORE_AFTER_SUSPENSION);
         self.probes.clear();
         self.suspicions.change_all(|suspicion| suspicion.postpone(suspended_for));
-        self.reset_isolation(now);
+        // No message could arrive meanwhile, which does not mean that this member is cut off.
+        self.restart_silence_timeout(now);
         self.schedule.schedule_probe(&self.config, 0, now);
     }
 
-    /// Probes an alive member at once, unless a regular probe of it is pending. This follows another request that it
-    /// did not answer, which alone is no reason for a suspicion.
+    /// Probes an alive member at once, unless a regular probe of it is pending. It is called when the member did not
+    /// answer some other request. Only a failed probe can make it suspected.
     pub(super) fn probe_if_alive(&mut self, target: NodeId, now: Now) {
         let state = self.members.get(target).map(|member| member.state);
         let is_regular_probe = |probe: &Probe| {
@@ -112,7 +116,7 @@ impl Swim {
 
     /// Probes a random dead member. Returns whether there is one.
     fn probe_dead_member(&mut self, now: Now) -> bool {
-        let is_recent = |since: MonotonicTime| now.monotonic - since <= self.config.dead_probed;
+        let is_recent = |since: MonotonicTime| now.monotonic - since <= self.config.probe_dead_for;
         let dead: Vec<NodeId> = self
             .members
             .iter()
@@ -148,7 +152,7 @@ impl Swim {
                     Some(member.incarnation)
                 }
                 NodeState::Alive if self.suspicions.contains(target) => Some(member.incarnation),
-                NodeState::Alive | NodeState::Joining | NodeState::Failed => None,
+                NodeState::Alive | NodeState::Joining | NodeState::JoinFailed => None,
             });
         let incarnation = self.incarnation;
         self.send(target, MessageKind::Ping { probe_number, incarnation, suspected_incarnation });
@@ -178,8 +182,11 @@ impl Swim {
                 self.send(requester, MessageKind::Nack { probe_number: requested_number });
             }
             (Purpose::Regular { .. }, 1) => {
-                let intermediaries =
-                    self.members.random_members(self.config.helpers, target, &mut self.random);
+                let intermediaries = self.members.random_members(
+                    self.config.indirect_probes,
+                    target,
+                    &mut self.random,
+                );
                 let purpose = Purpose::Regular { indirect_probes: intermediaries.len() };
                 // The intermediaries probe the target for this member. They ping twice, and their messages take time,
                 // too.

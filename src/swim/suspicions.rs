@@ -65,7 +65,7 @@ impl Swim {
                 }
                 // It has broadcast the refutation itself. This repeats it, in case it was lost.
                 Some(NodeState::Unreachable) => self.dissemination.add(update, self.config.repeats),
-                Some(NodeState::Alive | NodeState::Joining | NodeState::Failed) | None => {}
+                Some(NodeState::Alive | NodeState::Joining | NodeState::JoinFailed) | None => {}
             }
             return;
         }
@@ -77,7 +77,7 @@ impl Swim {
             Some(NodeState::Dead | NodeState::Left) => {}
             Some(NodeState::Unreachable) => self.extend_dead_deadline(node, now),
             Some(NodeState::Alive) => drop(self.suspicions.remove(node)),
-            Some(NodeState::Joining | NodeState::Failed) | None => {}
+            Some(NodeState::Joining | NodeState::JoinFailed) | None => {}
         }
     }
 

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ipnet::Ipv4Net;
 
-use super::AddressPlan;
+use super::AddressLayout;
 use crate::model::{NodeId, Random, WallTime};
 
 /// The number of blocks that a node may have. With the default address plan they have addresses for 16,000 containers.
@@ -37,7 +37,7 @@ impl Blocks {
     /// Assigns the blocks by the claims. Claims to subnets that are not blocks of the plan, and those beyond a node's limit,
     /// are ignored, so that a faulty node cannot claim the whole overlay.
     #[must_use]
-    pub fn from_claims(plan: &AddressPlan, claims: impl IntoIterator<Item = BlockClaim>) -> Self {
+    pub fn from_claims(plan: &AddressLayout, claims: impl IntoIterator<Item = BlockClaim>) -> Self {
         let mut by_node: BTreeMap<NodeId, Vec<BlockClaim>> = BTreeMap::new();
         for claim in claims.into_iter().filter(|claim| plan.has_block(claim.block)) {
             by_node.entry(claim.node).or_default().push(claim);
@@ -83,7 +83,12 @@ impl Blocks {
     /// A random unclaimed block for a node that needs one; `None`: all are claimed, or the node has reached its limit.
     /// The random choice makes conflicts between two halves of a cluster rare.
     #[must_use]
-    pub fn choose(&self, plan: &AddressPlan, node: NodeId, random: &mut Random) -> Option<Ipv4Net> {
+    pub fn choose(
+        &self,
+        plan: &AddressLayout,
+        node: NodeId,
+        random: &mut Random,
+    ) -> Option<Ipv4Net> {
         if BLOCKS_PER_NODE_MAX <= self.of_node(node).count() {
             return None;
         }
@@ -105,8 +110,8 @@ mod tests {
     use super::*;
     use crate::model::ClusterId;
 
-    fn plan() -> AddressPlan {
-        AddressPlan::new(ClusterId(7), "10.100.0.0/16".parse().unwrap(), 28).unwrap()
+    fn plan() -> AddressLayout {
+        AddressLayout::new(ClusterId(7), "10.100.0.0/16".parse().unwrap(), 28).unwrap()
     }
 
     fn claim(node: u128, block: u32, since: u64) -> BlockClaim {

@@ -11,7 +11,7 @@ use std::{
 use ipnet::{IpNet, Ipv4Net};
 
 use super::{
-    AddressPlan,
+    AddressLayout,
     addresses::gateway,
     blocks::{BlockClaim, Blocks},
     mesh_node::MeshNode,
@@ -69,7 +69,7 @@ impl Mesh {
     /// The configuration of the node `me`. `unreachable`: nodes that cannot be relays now.
     #[must_use]
     pub fn for_node(
-        plan: &AddressPlan,
+        plan: &AddressLayout,
         me: NodeId,
         nodes: &[MeshNode],
         unreachable: &BTreeSet<NodeId>,
@@ -166,7 +166,7 @@ fn endpoints(
 
 /// Assigns the blocks to nodes by their claims.
 #[must_use]
-pub fn assign_blocks(plan: &AddressPlan, nodes: &[MeshNode]) -> Blocks {
+pub fn assign_blocks(plan: &AddressLayout, nodes: &[MeshNode]) -> Blocks {
     let claims = nodes.iter().flat_map(|node| {
         let claim = |(block, since): (&Ipv4Net, &WallTime)| BlockClaim {
             node: node.id,
@@ -179,7 +179,7 @@ pub fn assign_blocks(plan: &AddressPlan, nodes: &[MeshNode]) -> Blocks {
 }
 
 /// The gateway addresses of a block: one IPv4 and one IPv6 address.
-fn gateways(plan: &AddressPlan, block: Ipv4Net) -> [IpNet; 2] {
+fn gateways(plan: &AddressLayout, block: Ipv4Net) -> [IpNet; 2] {
     let first: Ipv4Addr = gateway(block);
     let v4 = Ipv4Net::new_assert(first, block.prefix_len());
     let v6 = ipnet::Ipv6Net::new_assert(plan.v6(first), plan.v6_block(block).prefix_len());
@@ -193,8 +193,8 @@ mod tests {
     use super::*;
     use crate::model::ClusterId;
 
-    fn plan() -> AddressPlan {
-        AddressPlan::new(ClusterId(7), "10.100.0.0/16".parse().unwrap(), 24).unwrap()
+    fn plan() -> AddressLayout {
+        AddressLayout::new(ClusterId(7), "10.100.0.0/16".parse().unwrap(), 24).unwrap()
     }
 
     fn mesh_node(id: u8, claims: &[(u32, u64)]) -> MeshNode {

@@ -30,7 +30,7 @@ pub use ingress::PublishedPort;
 pub use maglev::MAGLEV_TABLE_SIZE;
 pub use mesh::{MTU_BYTES_MIN, Mesh, Peer, WIREGUARD_BYTES, assign_blocks, observed_endpoints};
 pub use mesh_node::MeshNode;
-pub use plan::{AddressPlan, AddressPlanError};
+pub use plan::{AddressLayout, AddressPlanError};
 pub use pool::{Backend, CanaryGroup, Pool};
 pub use relays::relays;
 pub use view::{Isolation, TopologyView, is_behind_nat, mesh_nodes};

@@ -28,7 +28,7 @@ const CONTAINER_SUBNET: u16 = 1;
 
 /// The ranges from which the cluster's addresses come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AddressPlan {
+pub struct AddressLayout {
     overlay: Ipv4Net,
     node_prefix: u8,
     cluster_prefix: Ipv6Net,
@@ -82,7 +82,7 @@ pub enum AddressPlanError {
     },
 }
 
-impl AddressPlan {
+impl AddressLayout {
     /// The plan of a cluster.
     pub fn new(
         cluster: ClusterId,
@@ -240,11 +240,11 @@ mod tests {
 
     const CLUSTER: ClusterId = ClusterId(7);
 
-    fn plan(overlay: &str, node_prefix: u8) -> Result<AddressPlan, AddressPlanError> {
-        AddressPlan::new(CLUSTER, overlay.parse().unwrap(), node_prefix)
+    fn plan(overlay: &str, node_prefix: u8) -> Result<AddressLayout, AddressPlanError> {
+        AddressLayout::new(CLUSTER, overlay.parse().unwrap(), node_prefix)
     }
 
-    fn default_plan() -> AddressPlan {
+    fn default_plan() -> AddressLayout {
         plan("10.100.0.0/16", 24).unwrap()
     }
 
@@ -285,7 +285,7 @@ mod tests {
             "fd11:5070:f5c1:0:d78e:525a:61cb:2584"
         );
         assert_ne!(plan.node_address(NodeId(1)), plan.node_address(NodeId(2)));
-        let other = AddressPlan::new(ClusterId(8), plan.overlay(), 24).unwrap();
+        let other = AddressLayout::new(ClusterId(8), plan.overlay(), 24).unwrap();
         assert_ne!(plan.cluster_ipv6_prefix(), other.cluster_ipv6_prefix());
     }
 

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::{
-    AddressPlan, Backend, CanaryGroup, MAGLEV_TABLE_SIZE, Pool, PublishedPort, TopologyView,
+    AddressLayout, Backend, CanaryGroup, MAGLEV_TABLE_SIZE, Pool, PublishedPort, TopologyView,
     zone::AddressOrder,
 };
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
         spec::{ProjectSpec, Protocol},
     },
     state::{
-        Change, ClusterState, ContainerRecord, Intent, IpAllocation, MeshRecord, NodeRecord,
+        Change, ClusterState, ContainerRecord, DesiredState, IpAllocation, MeshRecord, NodeRecord,
         Rollout, ServiceRecord, Stage, Template, WriterId,
     },
 };
@@ -32,7 +32,7 @@ const NEW: TemplateHash = TemplateHash(2);
 
 /// A cluster of two nodes with one service. Its containers alternate between the nodes.
 struct TestCluster {
-    plan: AddressPlan,
+    plan: AddressLayout,
     state: ClusterState,
     projects: BTreeMap<ProjectName, Arc<ProjectSpec>>,
 }
@@ -43,13 +43,13 @@ fn template(revision: TemplateHash) -> Template {
         base_hash: revision,
         hash: revision,
         image: None,
-        referenced_definitions: None,
+        saved_top_level_entries: None,
     }
 }
 
 impl TestCluster {
     fn new(update: &Value, stage: Stage, containers: &[TemplateHash], host_mode: bool) -> Self {
-        let plan = AddressPlan::new(ClusterId(7), "10.100.0.0/16".parse().unwrap(), 24);
+        let plan = AddressLayout::new(ClusterId(7), "10.100.0.0/16".parse().unwrap(), 24);
         let mut cluster = Self {
             plan: plan.unwrap(),
             state: ClusterState::new(WriterId(1)),
@@ -77,7 +77,7 @@ impl TestCluster {
             };
             let record = ContainerRecord {
                 state: ContainerState::Running,
-                applied_starts: 1_u64.into(),
+                handled_start_requests: 1_u64.into(),
                 ports: vec![port],
                 ..ContainerRecord::pending(id, node, web(), *revision, WallTime(0))
             };
@@ -174,11 +174,11 @@ fn service_record(current: TemplateHash, stage: Stage) -> ServiceRecord {
         template: template(current),
         previous: Some(Arc::new(template(OLD))),
         rollout: Rollout { stage, last_failure: None },
-        requested_nodes: BTreeMap::new(),
-        scheduled_after: None,
-        completed_slots: BTreeSet::new(),
+        target_nodes: BTreeMap::new(),
+        cron_runs_after: None,
+        completed_job_slots: BTreeSet::new(),
         replicas: 4,
-        intent: Intent::Run,
+        desired_state: DesiredState::Run,
         restart_requests: 0,
         start_requests: 1,
         grace: None,

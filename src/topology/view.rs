@@ -13,7 +13,7 @@ use std::{
 use ipnet::IpNet;
 
 use super::{
-    AddressPlan,
+    AddressLayout,
     addresses::{RESOLVER, gateway},
     mesh::{Mesh, assign_blocks},
     mesh_node::MeshNode,
@@ -33,7 +33,7 @@ use crate::{
 /// The topology from the point of view of one node.
 #[derive(Clone, Debug)]
 pub struct TopologyView<'a> {
-    plan: AddressPlan,
+    plan: AddressLayout,
     me: NodeId,
     state: &'a ClusterState,
     projects: &'a BTreeMap<ProjectName, Arc<ProjectSpec>>,
@@ -99,7 +99,7 @@ impl<'a> TopologyView<'a> {
     /// does not reach.
     #[must_use]
     pub fn new(
-        plan: AddressPlan,
+        plan: AddressLayout,
         me: NodeId,
         state: &'a ClusterState,
         projects: &'a BTreeMap<ProjectName, Arc<ProjectSpec>>,
@@ -176,7 +176,7 @@ impl<'a> TopologyView<'a> {
 
     /// The address plan of the cluster.
     #[must_use]
-    pub const fn plan(&self) -> &AddressPlan {
+    pub const fn plan(&self) -> &AddressLayout {
         &self.plan
     }
 

@@ -15,15 +15,15 @@ use std::{
 use bytes::Bytes;
 use fizz::{
     access::Authority,
-    api::{Backend, EventLog, Limits, Metrics, PendingRequest, RemoteClient, serve, wire},
+    api::{DaemonHandle, EventLog, Limits, Metrics, PendingRequest, RemoteClient, serve, wire},
     daemon::host_info::advertised_version,
     model::{
         ContainerId, ImageId, MonotonicTime, NodeId, NodeState, ObservedContainer, RuntimeId,
         RuntimeState, WallTime,
     },
     node::{
-        ApiEvent, Effect, Event, EventSubject, Failure, Launch, Node, Now, Observation, RequestId,
-        View,
+        ApiEvent, Effect, Event, EventSubject, Failure, Launch, Node, NodeSnapshot, Now,
+        Observation, RequestId,
     },
     runtime::Docker,
     state::{ClusterState, NodeRecord, SealedSecret, WriterId},
@@ -60,7 +60,7 @@ static HARNESS_COUNT: AtomicU32 = AtomicU32::new(0);
 
 /// An API server, the node behind it, and a client.
 pub(crate) struct Harness {
-    pub(crate) backend: Backend,
+    pub(crate) backend: DaemonHandle,
     pub(crate) log: Arc<EventLog>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) node_events: mpsc::Sender<Event>,
@@ -95,7 +95,7 @@ impl Harness {
         let simulated = SimulatedNode::new(Arc::clone(&log), version);
         let (view_sender, view) = watch::channel(Arc::new(simulated.node.view()));
         let metrics = Arc::new(Metrics::new());
-        let backend = Backend {
+        let backend = DaemonHandle {
             requests,
             backup_jobs: mpsc::channel(1).0,
             view,
@@ -239,7 +239,7 @@ impl SimulatedNode {
         mut self,
         mut pending_requests: mpsc::Receiver<PendingRequest>,
         mut events: mpsc::Receiver<Event>,
-        view_sender: watch::Sender<Arc<View>>,
+        view_sender: watch::Sender<Arc<NodeSnapshot>>,
     ) {
         let (mut replies, mut request_count) = (BTreeMap::new(), 0);
         loop {
@@ -299,7 +299,7 @@ impl SimulatedNode {
             | Effect::WrapKey(..)
             | Effect::RotateKey
             | Effect::FetchLockKey(_)
-            | Effect::OpenVault(_)
+            | Effect::SetSecretsKey(_)
             | Effect::LeftCluster => None,
             Effect::Reply(id, response) => {
                 // The client may have closed its connection.

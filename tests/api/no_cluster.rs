@@ -58,7 +58,7 @@ impl Http for NoCluster {
         [8480, 443].map(|port| SocketAddr::from(([0, 0, 0, 0], port))).into()
     }
 
-    fn taken_listeners(&self) -> BoxFuture<'_, Vec<wire::HttpListener>> {
+    fn addresses_used_by_others(&self) -> BoxFuture<'_, Vec<wire::HttpListener>> {
         async { vec![] }.boxed()
     }
 

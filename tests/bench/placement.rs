@@ -20,8 +20,9 @@ use fizz::{
     compose::{decode, json::to_tree, problem::Problems},
     model::{ContainerId, NodeId, ServiceKey, Slot, WallTime, mix},
     scheduler::{
-        Count, NodeInfo, NodeTable, PlacedContainer, Placement, PlacementGroup, PlacementRequest,
-        PlacementRules, RuntimeAvailability, Schedulability, SlotHolder, Usage, place, rebalance,
+        Count, ExistingContainer, NodeInfo, NodeTable, PlacedContainer, Placement, PlacementGroup,
+        PlacementRequest, PlacementRules, RuntimeAvailability, Schedulability, Usage, place,
+        rebalance,
     },
 };
 use serde_json::{Value, json};
@@ -43,8 +44,8 @@ fn main() {
 struct Service {
     key: ServiceKey,
     rules: PlacementRules,
-    holders: Vec<SlotHolder>,
-    requested_nodes: BTreeMap<Slot, NodeId>,
+    containers: Vec<ExistingContainer>,
+    target_nodes: BTreeMap<Slot, NodeId>,
 }
 
 struct Cluster {
@@ -101,7 +102,7 @@ impl Cluster {
                 service: format!("service-{number}").parse().unwrap(),
             };
             let rules = PlacementRules::from_spec(spec, &project);
-            Service { key, rules, holders: Vec::new(), requested_nodes: BTreeMap::new() }
+            Service { key, rules, containers: Vec::new(), target_nodes: BTreeMap::new() }
         });
         let services = services.collect();
         Self { node_table: (1..=NODES).map(node_info).collect(), services, usage: Usage::default() }
@@ -145,16 +146,16 @@ impl Cluster {
         let mut moves = 0;
         self.usage = Usage::default();
         for (service, placement) in self.services.iter_mut().zip(&placements) {
-            let old_holders = std::mem::take(&mut service.holders);
+            let old_containers = std::mem::take(&mut service.containers);
             for assignment in &placement.assignments {
-                let is_same = |holder: &&SlotHolder| {
-                    holder.slot == assignment.slot && holder.node == assignment.node
+                let is_same = |existing: &&ExistingContainer| {
+                    existing.slot == assignment.slot && existing.node == assignment.node
                 };
-                moves += usize::from(!old_holders.iter().any(|holder| is_same(&holder)));
-                service.holders.push(SlotHolder {
+                moves += usize::from(!old_containers.iter().any(|existing| is_same(&existing)));
+                service.containers.push(ExistingContainer {
                     slot: assignment.slot,
                     node: assignment.node,
-                    rank: 2,
+                    keep_priority: 2,
                     is_current: true,
                     created: WallTime(1),
                     id: ContainerId(assignment.slot.0.into()),
@@ -167,22 +168,22 @@ impl Cluster {
     }
 
     fn container_count(&self, node: NodeId) -> usize {
-        let holders = self.services.iter().flat_map(|service| &service.holders);
-        holders.filter(|holder| holder.node == node).count()
+        let containers = self.services.iter().flat_map(|service| &service.containers);
+        containers.filter(|existing| existing.node == node).count()
     }
 }
 
 impl Service {
     fn request(&self) -> PlacementRequest<'_> {
-        let Self { key, rules, holders, requested_nodes } = self;
+        let Self { key, rules, containers, target_nodes } = self;
         let count = Count::Slots(REPLICAS);
         PlacementRequest {
             service: key,
             rules,
             count,
             slots_to_place: None,
-            holders,
-            requested_nodes,
+            containers,
+            target_nodes,
         }
     }
 
@@ -291,7 +292,7 @@ fn moved(seeds: u64) {
                     .services
                     .iter_mut()
                     .find(|service| service.key == rebalance_move.service);
-                service.unwrap().requested_nodes.insert(rebalance_move.slot, rebalance_move.to);
+                service.unwrap().target_nodes.insert(rebalance_move.slot, rebalance_move.to);
             }
             assert_eq!(cluster.apply_placement().0, moves.len(), "only the requested moves happen");
             let groups = cluster.services.iter();

@@ -27,8 +27,8 @@ use std::sync::Arc;
 use cluster::Cluster;
 use fizz::{
     model::ContainerState,
-    node::{DeployRequest, DownRequest, Event, ParsedModel, Request},
-    topology::AddressPlan,
+    node::{DeployRequest, DownRequest, Event, ParsedCompose, Request},
+    topology::AddressLayout,
 };
 use goals::{percentiles, verdict};
 use network::Micros;
@@ -64,7 +64,8 @@ fn main() {
 fn measure(services: usize) {
     let mut cluster = Cluster::empty(MEMBERS, 1);
     cluster.address_plan = Some(
-        AddressPlan::new(fizz::model::ClusterId(1), "10.201.0.0/16".parse().unwrap(), 24).unwrap(),
+        AddressLayout::new(fizz::model::ClusterId(1), "10.201.0.0/16".parse().unwrap(), 24)
+            .unwrap(),
     );
     cluster.boot(0, fizz::state::ClusterState::new(cluster::writer_id(0)));
     cluster.advance(SECOND);
@@ -80,9 +81,9 @@ fn measure(services: usize) {
     // As in the API: the model is parsed before the request, and dropped after the response.
     let mut current_model = None;
     let mut deploy_request = |version| {
-        let parsed_model = Arc::new(ParsedModel::parse(&model(services, version)).unwrap());
-        let parsed_model = Some(Arc::clone(current_model.insert(parsed_model)));
-        Request::Deploy(Box::new(DeployRequest { parsed_model, ..DeployRequest::default() }))
+        let parsed_compose = Arc::new(ParsedCompose::parse(&model(services, version)).unwrap());
+        let parsed_compose = Some(Arc::clone(current_model.insert(parsed_compose)));
+        Request::Deploy(Box::new(DeployRequest { parsed_compose, ..DeployRequest::default() }))
     };
     let all_healthy = |count: usize| {
         move |cluster: &Cluster| {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use fizz::{
     gossip::{
-        AckPayload, BroadcastPayload, Clock, Packet, REDUNDANCY, RingRange, SEAL_BYTES, fragment,
+        AckPayload, BroadcastPayload, Clock, Packet, REDUNDANCY, RelayRange, SEAL_BYTES, fragment,
         relay_targets,
     },
     model::{MonotonicTime, NodeId, NodeState, Now, Random, WallTime},
@@ -271,7 +271,7 @@ impl Cluster {
                     {
                         for _ in 0..REDUNDANCY {
                             let machine = self.machines[node].as_mut().unwrap();
-                            let range = RingRange::all(machine.swim.ring(), &mut machine.random);
+                            let range = RelayRange::all(machine.swim.ring(), &mut machine.random);
                             self.forward_broadcast(node, range, &payload);
                         }
                     }
@@ -292,7 +292,7 @@ impl Cluster {
         self.network.send(from, to, packet, bytes as u64);
     }
 
-    fn forward_broadcast(&mut self, node: usize, range: RingRange, payload: &BroadcastPayload) {
+    fn forward_broadcast(&mut self, node: usize, range: RelayRange, payload: &BroadcastPayload) {
         let machine = self.machines[node].as_mut().unwrap();
         let targets = relay_targets(machine.swim.ring(), machine.id, range, &mut machine.random);
         for (to, range) in targets {

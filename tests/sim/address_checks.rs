@@ -6,15 +6,15 @@ use fizz::{
     model::{ClusterId, PublicKey},
     node::MeshConfig,
     state::{ClusterState, NodeRecord},
-    topology::{AddressPlan, assign_blocks, mesh_nodes},
+    topology::{AddressLayout, assign_blocks, mesh_nodes},
 };
 
 use crate::{machine::Machine, simulation::Simulation};
 
 /// An address plan with few and small blocks, so that both sides of a partition claim the same ones, and nodes need
 /// several.
-pub(crate) fn address_plan() -> AddressPlan {
-    AddressPlan::new(ClusterId(1), "10.100.0.0/22".parse().unwrap(), 28).unwrap()
+pub(crate) fn address_plan() -> AddressLayout {
+    AddressLayout::new(ClusterId(1), "10.100.0.0/22".parse().unwrap(), 28).unwrap()
 }
 
 impl Machine {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fizz::{
     gossip::Keyring,
     model::{NodeId, NodeState},
-    node::{NAMED_SECRETS, View},
+    node::{EXTERNAL_SECRETS, NodeSnapshot},
     secrets,
     state::{ClusterState, SecretPath, VersionVector},
 };
@@ -23,7 +23,7 @@ use crate::{
 const CHECK_INTERVAL: u64 = 100 * MILLI;
 
 /// Checks that a member can unwrap each secret.
-fn check_secrets(view: &View) -> Result<(), String> {
+fn check_secrets(view: &NodeSnapshot) -> Result<(), String> {
     let secrets = view.state.secrets().iter();
     let failures = secrets.filter(|(path, _)| !matches!(path, SecretPath::ClusterKey(..)));
     let mut failures =
@@ -58,7 +58,7 @@ impl Simulation {
     }
 
     /// Counts the exchanges of a run that ends, and checks that the node keeps data only of its members.
-    pub(crate) fn check_ended_run(&mut self, view: &View) {
+    pub(crate) fn check_ended_run(&mut self, view: &NodeSnapshot) {
         let Some(cluster) = &view.cluster else { return };
         self.counters.add("exchanges", cluster.traffic.comparisons);
         let members = view.state.nodes().iter().count();
@@ -348,7 +348,7 @@ impl Simulation {
 /// Whether a member has keys that it should have forgotten. A node of the first release may join while the others begin
 /// to wrap secrets. Those secrets then keep their key until that node is upgraded.
 fn has_unneeded_keys(keys: &Keyring, state: &ClusterState) -> bool {
-    let can_rewrap = state.supports(NAMED_SECRETS).is_ok();
+    let can_rewrap = state.supports(EXTERNAL_SECRETS).is_ok();
     // The simulator's copies of a cluster key are its random bytes, which may look like a wrapped secret.
     let stored =
         state.secrets().iter().filter(|(path, _)| !matches!(path, SecretPath::ClusterKey(..)));

@@ -186,7 +186,7 @@ impl Simulation {
                 self.rotate_key(index);
             }
             Effect::FetchLockKey(lock) => self.fetch_lock_key(index, run_id, lock),
-            Effect::OpenVault(_) => {}
+            Effect::SetSecretsKey(_) => {}
             Effect::ReattachOverlay { .. } => self.counters.count("containers reattached"),
             Effect::LeftCluster => self.wipe_machine(index),
             effect @ (Effect::Launch(_)

@@ -1,7 +1,7 @@
 //! The events of the simulation, and the machine that handles each of them.
 
 use fizz::{
-    model::LockId,
+    model::SecretsLockId,
     node::{Event, Fetch},
     state::WriterId,
 };
@@ -47,7 +47,7 @@ pub(crate) enum SimEvent {
     /// The invariants of all members are checked.
     CheckMembers,
     /// A node asks the other members for the key of a lock of the cluster's secrets.
-    FetchLockKey(usize, u64, LockId),
+    FetchLockKey(usize, u64, SecretsLockId),
     /// A paused machine resumes, unless it has been paused again.
     Resume(usize),
     /// A machine's container runtime has finished an operation. The number is that of the machine's outages when the

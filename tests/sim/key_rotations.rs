@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use fizz::{
     gossip::{Epoch, Keyring},
-    node::{NAMED_SECRETS, Request, View},
+    node::{EXTERNAL_SECRETS, NodeSnapshot, Request},
     secrets::{self, WrappingKeys},
     state::{Change, ClusterState, Dot, SecretPath, Write, WriterId},
 };
@@ -70,9 +70,9 @@ impl Simulation {
     }
 
     /// Checks that no removed node opens a secret of a member, even with the keys of all locks.
-    pub(crate) fn check_removed_nodes(&mut self, view: &View) -> Result<(), String> {
+    pub(crate) fn check_removed_nodes(&mut self, view: &NodeSnapshot) -> Result<(), String> {
         // While a member has the first release, secrets are not wrapped.
-        let can_wrap = view.state.supports(NAMED_SECRETS).is_ok();
+        let can_wrap = view.state.supports(EXTERNAL_SECRETS).is_ok();
         let Some(cluster) = view.cluster.as_ref().filter(|_| can_wrap) else { return Ok(()) };
         let newest = cluster.keys.newest();
         for RemovedNode { index, keys, witnesses, .. } in &self.removed_nodes {

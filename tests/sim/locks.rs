@@ -3,9 +3,9 @@
 
 use fizz::{
     gossip::Key,
-    model::LockId,
-    node::{Event, LockRequest, Request, View},
-    secrets::{current_lock, lock_records, next_lock_id, wrapping_of},
+    model::SecretsLockId,
+    node::{Event, LockRequest, NodeSnapshot, Request},
+    secrets::{current_lock, next_lock_id, secrets_lock_records, wrapping_of},
     state::SecretPath,
 };
 use zeroize::Zeroizing;
@@ -28,11 +28,11 @@ impl Simulation {
     }
 
     /// A node asks the other members for a lock's key, until it has it.
-    pub(crate) fn fetch_lock_key(&mut self, index: usize, run_id: u64, lock: LockId) {
+    pub(crate) fn fetch_lock_key(&mut self, index: usize, run_id: u64, lock: SecretsLockId) {
         let run = self.machines[index].run.as_ref().filter(|run| run.id == run_id);
         let Some(view) = run.map(|run| run.node.view()) else { return };
         if view.lock_keys.get(lock).is_some()
-            || lock_records(&view.state).all(|(known, _)| known != lock)
+            || secrets_lock_records(&view.state).all(|(known, _)| known != lock)
         {
             return;
         }
@@ -47,13 +47,13 @@ impl Simulation {
         let reachable = holders.iter().find(|(holder, _)| self.network.connects(index, *holder));
         if let Some((_, key)) = reachable {
             self.counters.count("lock keys fetched");
-            let event = Event::LockKey(lock, key.clone());
+            let event = Event::SecretsLockKeyReceived(lock, key.clone());
             let when = self.random_time_within(20 * MILLI);
             self.queue.schedule(when, SimEvent::DeliverEvent(index, run_id, event));
         } else if holders.is_empty() {
             self.counters.count("secrets unlocked by people");
             // A lock's id shows which key it has.
-            let previous = LockId(((lock.0 >> 16) - 1) << 16);
+            let previous = SecretsLockId(((lock.0 >> 16) - 1) << 16);
             let key = self.lock_keys.iter().find(|key| next_lock_id(Some(previous), key) == lock);
             let request = Request::UnlockSecrets(lock, key.unwrap().clone());
             self.send_request(index, request, Purpose::Other);
@@ -62,7 +62,7 @@ impl Simulation {
 }
 
 /// Checks that all secrets are under the current lock, or under none if they are not locked.
-pub(crate) fn check_locks(view: &View) -> Result<(), String> {
+pub(crate) fn check_locks(view: &NodeSnapshot) -> Result<(), String> {
     let current = current_lock(&view.state);
     let secrets = view.state.secrets().iter();
     let mut secrets = secrets

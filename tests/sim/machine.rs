@@ -19,7 +19,7 @@ use fizz::{
         WriterId,
     },
     swim::Config,
-    topology::AddressPlan,
+    topology::AddressLayout,
 };
 
 use crate::{
@@ -52,7 +52,7 @@ pub(crate) struct Machine {
     pub(crate) name: NodeName,
     pub(crate) address: SocketAddr,
     /// The mesh's address plan, if the cluster has a mesh.
-    pub(crate) address_plan: Option<AddressPlan>,
+    pub(crate) address_plan: Option<AddressLayout>,
     pub(crate) membership: Membership,
     pub(crate) disk: Disk,
     /// A backup of the disk.
@@ -210,7 +210,7 @@ impl Disk {
 impl Machine {
     pub(crate) fn new(
         index: usize,
-        address_plan: Option<AddressPlan>,
+        address_plan: Option<AddressLayout>,
         random: &mut Random,
     ) -> Self {
         let [high, low] = u16::try_from(index).unwrap().to_be_bytes();

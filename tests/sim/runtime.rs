@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use fizz::{
     model::{ContainerId, ImageId, ObservedContainer, RuntimeId, RuntimeState, WallTime},
-    node::{Effect, Event, Launch, Observation, ProbeResult},
+    node::{Effect, Event, HealthCheckResult, Launch, Observation},
 };
 
 type Containers = BTreeMap<RuntimeId, ObservedContainer>;
@@ -56,7 +56,7 @@ pub(crate) fn apply(containers: &mut Containers, effect: Effect, now: WallTime) 
         }
         Effect::TearDown { project, .. } => Some(Event::TornDown(project, Ok(()))),
         Effect::Probe { container, .. } => {
-            let result = ProbeResult { passed: true, output: "ok".into() };
+            let result = HealthCheckResult { passed: true, output: "ok".into() };
             Some(Event::HealthChecked(container, Some(result)))
         }
         Effect::Persist(_)
@@ -69,7 +69,7 @@ pub(crate) fn apply(containers: &mut Containers, effect: Effect, now: WallTime) 
         | Effect::WrapKey(..)
         | Effect::RotateKey
         | Effect::FetchLockKey(_)
-        | Effect::OpenVault(_)
+        | Effect::SetSecretsKey(_)
         | Effect::LeftCluster => None,
     }
 }

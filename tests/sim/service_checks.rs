@@ -6,7 +6,8 @@ use fizz::{
     model::{ContainerState, NodeId, ProjectName, RuntimeState, ServiceKey, Slot},
     node::{Node, Placements},
     state::{
-        Availability, Change, ClusterState, ContainerRecord, Intent, ServiceRecord, Stage, Write,
+        Availability, Change, ClusterState, ContainerRecord, DesiredState, ServiceRecord, Stage,
+        Write,
     },
 };
 
@@ -81,7 +82,7 @@ impl Simulation {
                 self.log_message(|| {
                     let summary = record.as_ref();
                     let summary = summary.map(|service| {
-                        (service.replicas, &service.rollout, service.intent, image(service))
+                        (service.replicas, &service.rollout, service.desired_state, image(service))
                     });
                     format!("n{index} writes {key}: {summary:?}")
                 });
@@ -98,7 +99,7 @@ impl Simulation {
                     Some(container) => {
                         let details = (
                             container.state,
-                            container.restart_attempts,
+                            container.consecutive_restarts,
                             container.liveness_failed,
                             container.reason.as_deref(),
                         );
@@ -302,8 +303,8 @@ impl Simulation {
     ) -> Option<String> {
         let (assignments, unplaced) =
             (placements.assignments(&key.service), placements.unplaced(&key.service));
-        if record.intent != Intent::Run {
-            return Some(format!("it is {:?}", record.intent));
+        if record.desired_state != DesiredState::Run {
+            return Some(format!("it is {:?}", record.desired_state));
         }
         // The rollout cannot finish if all replicas are unplaced.
         let can_finish = unplaced.is_empty() || !assignments.is_empty();
@@ -448,10 +449,10 @@ impl Simulation {
                         "  {key} {} x{} {:?} {:?} {:?} requested nodes {:?}\n      assignments {:?} unplaced {:?}",
                         image(record),
                         record.replicas,
-                        record.intent,
+                        record.desired_state,
                         record.rollout,
                         record.previous.is_some(),
-                        record.requested_nodes,
+                        record.target_nodes,
                         placements.assignments(&key.service),
                         placements.unplaced(&key.service)
                     )
@@ -466,7 +467,7 @@ impl Simulation {
                         container.node,
                         container.state,
                         container.template_hash,
-                        container.restart_attempts,
+                        container.consecutive_restarts,
                         container.liveness_failed,
                         container.reason
                     )

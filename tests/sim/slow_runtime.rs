@@ -3,7 +3,7 @@
 
 use fizz::{
     model::{ContainerId, RuntimeId, RuntimeState, WallTime, spec::PublishedPorts},
-    node::{Effect, Event, Failure, Launch, Observation, ProbeResult},
+    node::{Effect, Event, Failure, HealthCheckResult, Launch, Observation},
 };
 
 use crate::{
@@ -81,7 +81,7 @@ impl Simulation {
             | Effect::WrapKey(..)
             | Effect::RotateKey
             | Effect::FetchLockKey(_)
-            | Effect::OpenVault(_)
+            | Effect::SetSecretsKey(_)
             | Effect::LeftCluster => return,
         };
         self.count_operation(index, &operation);
@@ -244,7 +244,9 @@ impl Simulation {
             .find(|observed| observed.container == container)?;
         match observed.state {
             RuntimeState::Running { started_at, .. } => Some(started_at),
-            RuntimeState::Created | RuntimeState::Exited { .. } | RuntimeState::Broken => None,
+            RuntimeState::Created | RuntimeState::Exited { .. } | RuntimeState::PartlyRemoved => {
+                None
+            }
         }
     }
 
@@ -266,7 +268,7 @@ impl Simulation {
     }
 
     /// The result of a health check. `None` if the container does not run.
-    fn probe_result(&self, index: usize, container: ContainerId) -> Option<ProbeResult> {
+    fn probe_result(&self, index: usize, container: ContainerId) -> Option<HealthCheckResult> {
         let observed = self.machines[index]
             .containers
             .values()
@@ -275,7 +277,7 @@ impl Simulation {
         let uptime = self.machines[index].now(self.queue.now).wall.0.saturating_sub(started_at.0);
         let is_started = u64::try_from(container.0 % 1_500).unwrap_or_default() <= uptime;
         let passed = is_started && !observed.image.0.contains(UNHEALTHY);
-        Some(ProbeResult { passed, output: "checked".into() })
+        Some(HealthCheckResult { passed, output: "checked".into() })
     }
 
     /// A container as the runtime reports it.

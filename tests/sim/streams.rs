@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use fizz::{
     gossip::Fetched,
-    node::{AdmitRequest, Event, Fetch, Request},
+    node::{AdmitNodeRequest, Event, Fetch, Request},
     state::{
         self, Admission, ApplyOutcome, ClusterState, UnreadableWrites, VersionVector, WriterId,
         decode_inventory, decode_vector, decode_writes, encode_inventory, encode_vector,
@@ -133,7 +133,7 @@ impl Simulation {
         for chunk in writes.chunks(1 + self.random.below(20)) {
             let (writes, newer_writes) = decode_writes(chunk, client_encoding).unwrap();
             unreadable.append(newer_writes);
-            events.push(Event::Fetched(from, writes));
+            events.push(Event::WritesFetched(from, writes));
         }
         let end = if is_full {
             self.counters.count("full fetches");
@@ -211,7 +211,7 @@ impl Simulation {
             self.machines[newcomer].membership = Membership::Outside;
             return;
         }
-        let request = AdmitRequest {
+        let request = AdmitNodeRequest {
             node,
             name: joining.name.clone(),
             version: joining.version(),
@@ -254,7 +254,7 @@ impl Simulation {
                 state.decode_write(&encode_write_in(&write, encoding_version).unwrap()).unwrap();
             match state.apply(write, wall) {
                 ApplyOutcome::Applied(step) => disk.write_rows(state::encode_rows(&step).unwrap()),
-                ApplyOutcome::AlreadySeen | ApplyOutcome::Deferred => {
+                ApplyOutcome::AlreadySeen | ApplyOutcome::Dropped => {
                     return self.fail("a joining node rejects a write".to_owned());
                 }
             }

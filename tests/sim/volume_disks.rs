@@ -152,7 +152,7 @@ impl Simulation {
         if self.volumes().is_flaky && self.random.below(12) == 0 {
             return Err("a disk has failed".to_owned());
         }
-        for volume in &task.with_files {
+        for volume in &task.volumes_with_files {
             match task.action {
                 VolumeAction::Precopy { to, .. } => drop(self.receiver(index, to, volume)?),
                 VolumeAction::LastPass { to, .. } => {
@@ -233,7 +233,7 @@ impl Simulation {
         let Some(content) = content.take() else { return Ok(()) };
         disk.live.insert(volume.to_owned(), content.clone());
         let record = self.machines[index].run.as_ref().and_then(|run| run.view.volume(volume));
-        if record.is_some_and(|record| record.restored_from.is_some()) {
+        if record.is_some_and(|record| record.failover_copy_time.is_some()) {
             let now = self.queue.now;
             self.volumes().restored.push((content, now));
         }

@@ -189,26 +189,27 @@ impl Simulation {
             let Some(run) = &machine.run else { return Some(format!("n{} is off", machine.index)) };
             let (view, is_owner) = (run.node.view(), machine.id == owner.id);
             let record = view.state.volume(VOLUME);
-            let problem =
-                if record.is_some_and(|record| record.owner != owner.id || !record.is_settled()) {
-                    "has another record"
-                } else if view.ready.size() != 2 {
-                    "does not see both services ready"
-                } else if !is_owner
-                    && (disk.live.contains_key(VOLUME) || !machine.containers.is_empty())
-                {
-                    "still has the volume or containers"
-                } else if disk.copies.is_empty()
-                    == record.is_some_and(|record| record.standby.contains_key(&machine.id))
-                {
-                    "lacks its copy or has one too many"
-                } else if self.volumes.as_ref()?.has_standby
-                    && record.is_none_or(|record| record.standby.values().flatten().count() != 1)
-                {
-                    "knows of no standby copy"
-                } else {
-                    return None;
-                };
+            let problem = if record
+                .is_some_and(|record| record.owner != owner.id || !record.has_stable_owner())
+            {
+                "has another record"
+            } else if view.ready.size() != 2 {
+                "does not see both services ready"
+            } else if !is_owner
+                && (disk.live.contains_key(VOLUME) || !machine.containers.is_empty())
+            {
+                "still has the volume or containers"
+            } else if disk.copies.is_empty()
+                == record.is_some_and(|record| record.standby.contains_key(&machine.id))
+            {
+                "lacks its copy or has one too many"
+            } else if self.volumes.as_ref()?.has_standby
+                && record.is_none_or(|record| record.standby.values().flatten().count() != 1)
+            {
+                "knows of no standby copy"
+            } else {
+                return None;
+            };
             Some(format!("n{} {problem}: {record:?}", machine.index))
         })
     }

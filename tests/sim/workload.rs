@@ -423,13 +423,13 @@ impl Simulation {
     /// Drains, cordons or uncordons a random node.
     fn change_availability(&mut self) {
         self.workload().operation_counts.count_disruption();
-        let choices = [Availability::Draining, Availability::Cordoned, Availability::Open];
+        let choices = [Availability::Draining, Availability::Cordoned, Availability::Schedulable];
         let availability = choices[self.random.below(3)];
-        self.workload().all_schedulable &= availability == Availability::Open;
+        self.workload().all_schedulable &= availability == Availability::Schedulable;
         self.counters.count(match availability {
             Availability::Draining => "drains",
             Availability::Cordoned => "cordons",
-            Availability::Open => "uncordons",
+            Availability::Schedulable => "uncordons",
         });
         self.send_user_request(Request::SetAvailability(availability));
     }
@@ -442,7 +442,9 @@ impl Simulation {
                 RuntimeState::Running { started_at, .. } => {
                     Some((machine.index, id.clone(), started_at))
                 }
-                RuntimeState::Created | RuntimeState::Exited { .. } | RuntimeState::Broken => None,
+                RuntimeState::Created
+                | RuntimeState::Exited { .. }
+                | RuntimeState::PartlyRemoved => None,
             })
         });
         let running: Vec<(usize, _, WallTime)> = running.collect();

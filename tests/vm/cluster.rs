@@ -11,7 +11,7 @@ use std::{
 
 use fizz::{
     model::{ClusterId, NodeId},
-    topology::AddressPlan,
+    topology::AddressLayout,
 };
 use ipnet::{IpNet, Ipv4Net};
 use serde_json::Value;
@@ -128,9 +128,9 @@ impl Cluster {
     }
 
     /// The cluster's address plan.
-    pub(crate) fn plan(&self) -> AddressPlan {
+    pub(crate) fn plan(&self) -> AddressLayout {
         let id: ClusterId = text(&self.machine("a").json("cluster status"), "id").parse().unwrap();
-        AddressPlan::new(id, "10.100.0.0/16".parse().unwrap(), 24).unwrap()
+        AddressLayout::new(id, "10.100.0.0/16".parse().unwrap(), 24).unwrap()
     }
 
     /// The WireGuard peers that a machine should have, from what Fizz reports on its nodes: public key to endpoint and

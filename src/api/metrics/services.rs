@@ -1,4 +1,4 @@
-//! Metrics of all services and of this node's containers, from a [`View`], a snapshot of the node's state.
+//! Metrics of all services and of this node's containers, from a [`NodeSnapshot`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,8 +14,8 @@ use crate::{
         NodeId, NodeState, ServiceKey,
         spec::{DeployMode, ServiceSpec},
     },
-    node::View,
-    state::{Intent, ServiceRecord},
+    node::NodeSnapshot,
+    state::{DesiredState, ServiceRecord},
 };
 
 /// The metrics of services and containers. Each node has samples of all services, and of its own containers only.
@@ -96,7 +96,7 @@ impl ServiceMetrics {
         [&self.ready, &self.stuck, &self.wanted, &self.healthy, &self.updated]
     }
 
-    pub(super) fn update(&self, view: &View) {
+    pub(super) fn update(&self, view: &NodeSnapshot) {
         // Without this, removed services and containers would keep their last values.
         for family in self.service_gauges() {
             family.clear();
@@ -125,7 +125,10 @@ impl ServiceMetrics {
     }
 
     /// Counts the replicas of all services, and updates the restarts of this node's containers.
-    fn update_containers<'a>(&self, view: &'a View) -> BTreeMap<&'a ServiceKey, ReplicaCounts> {
+    fn update_containers<'a>(
+        &self,
+        view: &'a NodeSnapshot,
+    ) -> BTreeMap<&'a ServiceKey, ReplicaCounts> {
         let mut all: BTreeMap<&ServiceKey, ReplicaCounts> = BTreeMap::new();
         for container in view.state.containers() {
             let key = &container.service;
@@ -169,7 +172,7 @@ fn wanted_replicas(
         return None;
     }
     // A user has stopped or removed the service.
-    if record.intent != Intent::Run {
+    if record.desired_state != DesiredState::Run {
         return Some(0);
     }
     match spec.deploy.mode {

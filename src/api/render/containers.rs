@@ -1,8 +1,7 @@
 //! Converts containers, their resource usage and their logs to the API's types.
 //!
-//! A [`View`] is a snapshot of a node's state. A service's *template* is what its containers are created from. It has
-//! the *definition*, the service's part of the Compose model as JSON. A service's *intent* is its desired state, and a
-//! *slot* is a replica's number.
+//! A service's *template* is what its containers are created from. It has the *definition*, the service's part of the
+//! Compose model as JSON. A *slot* is a replica's number.
 
 use std::collections::BTreeMap;
 
@@ -14,13 +13,13 @@ use crate::{
         ObservedPort,
         spec::{CommandLine, ServiceSpec},
     },
-    node::{Activity, CheckResult, View},
+    node::{Activity, CheckResult, NodeSnapshot},
     runtime::{self, ContainerStats},
-    state::{ContainerRecord, Intent, ServiceRecord, Stage},
+    state::{ContainerRecord, DesiredState, ServiceRecord, Stage},
 };
 
 /// A container.
-pub(in crate::api) fn container(view: &View, record: &ContainerRecord) -> wire::Container {
+pub(in crate::api) fn container(view: &NodeSnapshot, record: &ContainerRecord) -> wire::Container {
     let node = view.state.nodes().get(&record.node);
     let definition = definition(view, record);
     let spec = spec_of(view, &record.service).filter(|_| record.one_off.is_none());
@@ -80,9 +79,9 @@ pub(in crate::api) fn container(view: &View, record: &ContainerRecord) -> wire::
 
 /// The operation in progress on a container. Other nodes do not share theirs, so for their containers only `Stopping`
 /// can be derived from the replicated state.
-fn activity(view: &View, record: &ContainerRecord) -> Option<Activity> {
+fn activity(view: &NodeSnapshot, record: &ContainerRecord) -> Option<Activity> {
     let service = view.state.services().get(&record.service);
-    let is_wanted = || service.is_some_and(|service| service.intent == Intent::Run);
+    let is_wanted = || service.is_some_and(|service| service.desired_state == DesiredState::Run);
     let is_stopping = || record.one_off.is_none() && record.state.is_up() && !is_wanted();
     match view.activities.get(&record.id) {
         Some(activity) => Some(activity.clone()),
@@ -118,7 +117,7 @@ fn labels(definition: &Value) -> BTreeMap<String, String> {
     labels.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned()))).collect()
 }
 
-fn mounts(view: &View, record: &ContainerRecord, definition: &Value) -> Vec<String> {
+fn mounts(view: &NodeSnapshot, record: &ContainerRecord, definition: &Value) -> Vec<String> {
     let project = view.projects.get(&record.service.project);
     let mounts = definition["volumes"].as_array().into_iter().flatten();
     let name = |mount: &Value| {
@@ -131,7 +130,7 @@ fn mounts(view: &View, record: &ContainerRecord, definition: &Value) -> Vec<Stri
 }
 
 /// The definition that a container is created from: that of its service, or its own with `fizz run`.
-pub(in crate::api) fn definition(view: &View, record: &ContainerRecord) -> Value {
+pub(in crate::api) fn definition(view: &NodeSnapshot, record: &ContainerRecord) -> Value {
     let service = view.state.services().get(&record.service);
     let one_off = record.one_off.as_ref().map(|one_off| one_off.definition.as_ref());
     let template = service.map(|service| service.template_of(record.template_hash));
@@ -236,17 +235,17 @@ mod tests {
             base_hash: TemplateHash(1),
             hash: TemplateHash(1),
             image,
-            referenced_definitions: None,
+            saved_top_level_entries: None,
         };
         ServiceRecord {
             template,
             previous: None,
             rollout: Rollout::default(),
-            requested_nodes: BTreeMap::new(),
-            scheduled_after: None,
-            completed_slots: BTreeSet::new(),
+            target_nodes: BTreeMap::new(),
+            cron_runs_after: None,
+            completed_job_slots: BTreeSet::new(),
             replicas: 1,
-            intent: Intent::Run,
+            desired_state: DesiredState::Run,
             restart_requests: 0,
             start_requests: 1,
             grace: None,
@@ -265,7 +264,7 @@ mod tests {
         let record = ContainerRecord {
             state,
             state_since,
-            restart_attempts: 1,
+            consecutive_restarts: 1,
             ..pending_container(TemplateHash(1))
         };
         let change = Change::Container(record.id, Some(Arc::new(record)));

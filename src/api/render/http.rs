@@ -1,4 +1,4 @@
-//! Lists the HTTP routes of services, from a [`View`] (a snapshot of a node's state).
+//! Lists the HTTP routes of services, from a [`NodeSnapshot`].
 
 use std::collections::BTreeMap;
 
@@ -8,13 +8,13 @@ use crate::{
         HostName, ServiceKey, WallTime,
         spec::{PathMatch, RouteTls},
     },
-    node::{CertificateSource, View},
+    node::{CertificateSource, NodeSnapshot},
     state::CertificateId,
     topology::{DeployedRoute, deployed_routes},
 };
 
 /// The routes of all deployed services.
-pub(in crate::api) fn http_routes(view: &View, now: WallTime) -> Vec<wire::HttpRoute> {
+pub(in crate::api) fn http_routes(view: &NodeSnapshot, now: WallTime) -> Vec<wire::HttpRoute> {
     let mut replicas: BTreeMap<&ServiceKey, u32> = BTreeMap::new();
     for container in view.state.containers() {
         if container.one_off.is_none() && view.is_serving(container) {
@@ -24,7 +24,7 @@ pub(in crate::api) fn http_routes(view: &View, now: WallTime) -> Vec<wire::HttpR
     let states = certificate_states(view, now);
     let wire_route = |deployed: DeployedRoute<'_>| {
         let route = deployed.route;
-        let host_with_tls = route.host.as_ref().filter(|_| route.tls.forwards_https());
+        let host_with_tls = route.host.as_ref().filter(|_| route.tls.serves_https());
         wire::HttpRoute {
             name: route.name(),
             host: route.host.as_ref().map(ToString::to_string),
@@ -51,7 +51,10 @@ pub(in crate::api) fn http_routes(view: &View, now: WallTime) -> Vec<wire::HttpR
 }
 
 /// The state of the certificate that each host is served with.
-fn certificate_states(view: &View, now: WallTime) -> BTreeMap<HostName, wire::CertificateState> {
+fn certificate_states(
+    view: &NodeSnapshot,
+    now: WallTime,
+) -> BTreeMap<HostName, wire::CertificateState> {
     let all = certificates(view, now).into_iter();
     let states: BTreeMap<_, _> =
         all.map(|certificate| ((certificate.name, certificate.kind), certificate.state)).collect();

@@ -1,4 +1,4 @@
-//! Converts nodes and join tokens to the API's types, from a [`View`] (a snapshot of this node's state).
+//! Converts nodes and join tokens to the API's types, from a [`NodeSnapshot`].
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use super::super::{backend::TokenStatus, names, wire};
 use crate::{
     gossip::Epoch,
     model::{Device, Millis, NodeId, NodeState, TokenId, WallTime},
-    node::{RuntimeStatus, View},
+    node::{NodeSnapshot, RuntimeStatus},
     scheduler::NodeDevices,
     state::{Admission, Availability, NodeRecord},
 };
@@ -16,7 +16,7 @@ const JOIN_TIMEOUT: Millis = Millis::from_secs(60);
 
 /// The state of a node as this node sees it, and the time of its last change.
 pub(in crate::api) fn member_status(
-    view: &View,
+    view: &NodeSnapshot,
     id: NodeId,
     record: &NodeRecord,
     now: WallTime,
@@ -30,7 +30,7 @@ pub(in crate::api) fn member_status(
         (NodeState::Joining, None)
             if record.state_since.0.saturating_add(JOIN_TIMEOUT.0) < now.0 =>
         {
-            (NodeState::Failed, record.state_since)
+            (NodeState::JoinFailed, record.state_since)
         }
         (_, Some(member)) => (member.state, member.state_since),
         (state, None) => (state, record.state_since),
@@ -45,13 +45,13 @@ struct RenderContext<'a> {
 }
 
 impl<'a> RenderContext<'a> {
-    fn new(view: &'a View) -> Self {
+    fn new(view: &'a NodeSnapshot) -> Self {
         Self { token_uses: view.state.token_uses(), mesh: names::MeshSnapshot::new(view) }
     }
 }
 
 /// All nodes, sorted by name. With `all`, also those that have left.
-pub(in crate::api) fn nodes(view: &View, all: bool, now: WallTime) -> Vec<wire::Node> {
+pub(in crate::api) fn nodes(view: &NodeSnapshot, all: bool, now: WallTime) -> Vec<wire::Node> {
     let (context, records) = (RenderContext::new(view), view.state.nodes());
     let listed = records.iter().filter(|(id, _)| all || !view.state.has_left(**id));
     let mut list: Vec<wire::Node> =
@@ -62,7 +62,7 @@ pub(in crate::api) fn nodes(view: &View, all: bool, now: WallTime) -> Vec<wire::
 
 /// A node.
 pub(in crate::api) fn node(
-    view: &View,
+    view: &NodeSnapshot,
     id: NodeId,
     record: &NodeRecord,
     now: WallTime,
@@ -72,7 +72,7 @@ pub(in crate::api) fn node(
 
 /// How a node joined: which node admitted it, when, and with which join token.
 fn admission(
-    view: &View,
+    view: &NodeSnapshot,
     admission: &Admission,
     token_uses: &BTreeMap<TokenId, usize>,
 ) -> wire::Admission {
@@ -90,7 +90,7 @@ fn admission(
 }
 
 fn render_node(
-    view: &View,
+    view: &NodeSnapshot,
     id: NodeId,
     record: &NodeRecord,
     context: &RenderContext<'_>,
@@ -141,14 +141,14 @@ fn render_node(
 
 fn availability(availability: Availability) -> wire::NodeAvailability {
     match availability {
-        Availability::Open => wire::NodeAvailability::Open,
+        Availability::Schedulable => wire::NodeAvailability::Open,
         Availability::Cordoned => wire::NodeAvailability::Cordoned,
         Availability::Draining => wire::NodeAvailability::Draining,
     }
 }
 
 /// A join token.
-pub(in crate::api) fn token(view: &View, token: &TokenStatus) -> wire::Token {
+pub(in crate::api) fn token(view: &NodeSnapshot, token: &TokenStatus) -> wire::Token {
     let creator = view.state.nodes().get(&token.created_by);
     let state = if token.revoked {
         wire::TokenState::Revoked
@@ -181,7 +181,9 @@ pub(super) mod tests {
     use crate::state::{Change, ClusterState, WriterId};
 
     /// A view of nodes with these names, states and admissions.
-    pub(in crate::api::render) fn view(nodes: &[(&str, NodeState, Option<Admission>)]) -> View {
+    pub(in crate::api::render) fn view(
+        nodes: &[(&str, NodeState, Option<Admission>)],
+    ) -> NodeSnapshot {
         let mut cluster_state = ClusterState::new(WriterId(1));
         for (number, (name, state, admission)) in (1..).zip(nodes) {
             let record = NodeRecord {
@@ -193,7 +195,7 @@ pub(super) mod tests {
             let change = Change::Node(id, Some(Arc::new(record)));
             let _ = cluster_state.write(change, WallTime(number));
         }
-        View {
+        NodeSnapshot {
             me: NodeId(1),
             state: Arc::new(cluster_state),
             projects: BTreeMap::new(),

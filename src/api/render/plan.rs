@@ -1,14 +1,20 @@
-//! Converts a deployment's plan, the changes that it makes, to the API's type. The names of nodes come from a [`View`],
-//! a snapshot of this node's state.
+//! Converts a deployment's plan, the changes that it makes, to the API's type. The names of nodes come from a
+//! [`NodeSnapshot`].
 
 use super::super::wire;
 use crate::{
     model::NodeId,
-    node::{DeploymentPlan, FieldError, PlannedAction, PlannedService, RequiredNode, View},
+    node::{
+        DeploymentPlan, FieldError, NodeBoundService, NodeSnapshot, PlannedAction, PlannedService,
+    },
 };
 
 /// The changes that a deployment makes.
-pub(in crate::api) fn plan(view: &View, project: String, planned: DeploymentPlan) -> wire::Plan {
+pub(in crate::api) fn plan(
+    view: &NodeSnapshot,
+    project: String,
+    planned: DeploymentPlan,
+) -> wire::Plan {
     let service = |plan: PlannedService| wire::ServicePlan {
         service: plan.service.to_string(),
         action: action(plan.action),
@@ -33,7 +39,7 @@ pub(in crate::api) fn plan(view: &View, project: String, planned: DeploymentPlan
         orphans: planned.orphans.iter().map(ToString::to_string).collect(),
         overlay: planned.overlay,
         tied: planned
-            .required_nodes
+            .node_bound_services
             .into_iter()
             .flat_map(|node| tied_services(view, node))
             .collect(),
@@ -49,8 +55,11 @@ pub(in crate::api) fn plan_error(error: FieldError) -> wire::PlanError {
 }
 
 /// The nodes that a service is tied to: it can run only where its data is, or where its image was built.
-fn tied_services(view: &View, required: RequiredNode) -> impl Iterator<Item = wire::TiedService> {
-    let RequiredNode { service, data, image, .. } = required;
+fn tied_services(
+    view: &NodeSnapshot,
+    required: NodeBoundService,
+) -> impl Iterator<Item = wire::TiedService> {
+    let NodeBoundService { service, data, image, .. } = required;
     let tied_service = |node: NodeId, paths, new| wire::TiedService {
         service: service.to_string(),
         node: view.name_of(node),

@@ -2,8 +2,8 @@
 
 use super::super::wire;
 use crate::{
-    node::View,
-    registry::ENGINE_PREFIX,
+    node::NodeSnapshot,
+    registry::CLUSTER_IMAGE_PREFIX,
     runtime::{self, ImageInfo, VolumeInfo, labels},
 };
 
@@ -11,7 +11,7 @@ use crate::{
 pub(in crate::api) fn image(info: ImageInfo, containers: Vec<String>) -> wire::Image {
     let mut references = info.references;
     // The user's own names come before those that Fizz gives to the images that the cluster stores.
-    references.sort_by_key(|name| name.starts_with(ENGINE_PREFIX));
+    references.sort_by_key(|name| name.starts_with(CLUSTER_IMAGE_PREFIX));
     wire::Image {
         id: info.id.to_string(),
         references,
@@ -26,7 +26,7 @@ pub(in crate::api) fn image(info: ImageInfo, containers: Vec<String>) -> wire::I
 }
 
 /// A volume of this node, with its standby copies (those on other nodes, for failover).
-pub(in crate::api) fn volume(view: &View, info: VolumeInfo) -> wire::Volume {
+pub(in crate::api) fn volume(view: &NodeSnapshot, info: VolumeInfo) -> wire::Volume {
     wire::Volume {
         project: info.labels.get(labels::PROJECT).cloned(),
         resource: info.labels.get(labels::RESOURCE).cloned(),

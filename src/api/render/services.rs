@@ -1,8 +1,7 @@
 //! Converts deployments (deployed Compose projects) and their services to the API's types.
 //!
-//! A [`View`] is a snapshot of a node's state. A service's *template* is what its containers are created from, and its
-//! *intent* is its desired state. A *slot* is a replica's number; for the run of a cron service it encodes the
-//! scheduled time.
+//! A service's *template* is what its containers are created from, and its `intent` in the API is its desired state. A
+//! *slot* is a replica's number; for the run of a cron service it encodes the scheduled time.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -15,15 +14,15 @@ use crate::{
         WallTime,
         spec::{DeployMode, ServiceSpec, UpdateSpec},
     },
-    node::View,
-    state::{ContainerRecord, DeploymentRecord, Intent, ServiceRecord, Stage},
+    node::NodeSnapshot,
+    state::{ContainerRecord, DeploymentRecord, DesiredState, ServiceRecord, Stage},
 };
 
 /// The containers of each service, without one-off containers.
 type ContainersByService<'a> = BTreeMap<&'a ServiceKey, Vec<&'a Arc<ContainerRecord>>>;
 
 /// Groups the containers once for a response, so that its cost does not grow with services times containers.
-pub(in crate::api) fn containers_by_service(view: &View) -> ContainersByService<'_> {
+pub(in crate::api) fn containers_by_service(view: &NodeSnapshot) -> ContainersByService<'_> {
     let mut by_service = ContainersByService::new();
     for container in view.state.containers().filter(|container| container.one_off.is_none()) {
         by_service.entry(&container.service).or_default().push(container);
@@ -33,7 +32,7 @@ pub(in crate::api) fn containers_by_service(view: &View) -> ContainersByService<
 
 /// A deployment and its services.
 pub(in crate::api) fn deployment(
-    view: &View,
+    view: &NodeSnapshot,
     by_service: &ContainersByService<'_>,
     name: &ProjectName,
     record: &DeploymentRecord,
@@ -53,7 +52,7 @@ pub(in crate::api) fn deployment(
 
 /// A service, with the numbers of its containers by state.
 pub(in crate::api) fn service(
-    view: &View,
+    view: &NodeSnapshot,
     by_service: &ContainersByService<'_>,
     key: &ServiceKey,
     record: &ServiceRecord,
@@ -84,7 +83,7 @@ pub(in crate::api) fn service(
         Some(_) if is_ready => record.replicas,
         // Completed replicas of a job may have no container any more.
         Some(_) | None => {
-            let completed = if is_ready { record.completed_slots.len() } else { 0 };
+            let completed = if is_ready { record.completed_job_slots.len() } else { 0 };
             to_u32(current().filter(is_updated).count().max(completed))
         }
     };
@@ -102,7 +101,7 @@ pub(in crate::api) fn service(
     wire::Service {
         project: key.project.to_string(),
         name: key.service.to_string(),
-        intent: intent(record.intent),
+        intent: desired_state(record.desired_state),
         image,
         mode: mode(spec),
         replicas: record.replicas,
@@ -125,7 +124,10 @@ pub(in crate::api) fn service(
 }
 
 /// The number of containers on each node.
-fn count_by_node(view: &View, nodes: impl Iterator<Item = NodeId>) -> Vec<wire::ServiceNode> {
+fn count_by_node(
+    view: &NodeSnapshot,
+    nodes: impl Iterator<Item = NodeId>,
+) -> Vec<wire::ServiceNode> {
     let mut counts: BTreeMap<NodeId, u32> = BTreeMap::new();
     nodes.for_each(|node| *counts.entry(node).or_default() += 1);
     let node = |(node, containers): (NodeId, u32)| wire::ServiceNode {
@@ -150,7 +152,11 @@ pub(in crate::api) fn stage(stage: Stage) -> wire::RolloutStage {
 }
 
 /// The schedule of a cron service, with its next and its last run.
-pub(in crate::api) fn cron(view: &View, key: &ServiceKey, now: WallTime) -> Option<wire::Cron> {
+pub(in crate::api) fn cron(
+    view: &NodeSnapshot,
+    key: &ServiceKey,
+    now: WallTime,
+) -> Option<wire::Cron> {
     let runs = view
         .state
         .containers()
@@ -160,14 +166,14 @@ pub(in crate::api) fn cron(view: &View, key: &ServiceKey, now: WallTime) -> Opti
 
 /// The same, for a caller that already has the service's containers.
 fn cron_with_runs<'a>(
-    view: &View,
+    view: &NodeSnapshot,
     key: &ServiceKey,
     runs: impl Iterator<Item = &'a Arc<ContainerRecord>>,
     now: WallTime,
 ) -> Option<wire::Cron> {
     let cron = spec_of(view, key)?.x_fizz.cron.as_ref()?;
     let record = view.state.services().get(key)?;
-    let is_active = record.intent == Intent::Run && record.replicas != 0;
+    let is_active = record.desired_state == DesiredState::Run && record.replicas != 0;
     let next = cron
         .schedule
         .next_after(&cron.time_zone, ScheduledTime::from_time(now))
@@ -181,11 +187,11 @@ fn cron_with_runs<'a>(
     })
 }
 
-fn intent(intent: Intent) -> wire::ServiceIntent {
-    match intent {
-        Intent::Run => wire::ServiceIntent::Run,
-        Intent::Stop => wire::ServiceIntent::Stop,
-        Intent::RemoveContainers { .. } | Intent::DeleteService { .. } => {
+fn desired_state(desired_state: DesiredState) -> wire::ServiceIntent {
+    match desired_state {
+        DesiredState::Run => wire::ServiceIntent::Run,
+        DesiredState::Stop => wire::ServiceIntent::Stop,
+        DesiredState::RemoveContainers { .. } | DesiredState::DeleteService { .. } => {
             wire::ServiceIntent::Remove
         }
     }

@@ -1,15 +1,17 @@
-//! Converts a rolling upgrade of the Fizz binary on all nodes to the API's type, from a [`View`] (a snapshot of this
-//! node's state).
+//! Converts a rolling upgrade of the Fizz binary on all nodes to the API's type, from a [`NodeSnapshot`].
 
 use crate::{
     api::wire::{self, NodeUpgradeState, UpgradeState},
     model::NodeId,
-    node::{UpgradeBlocker, UpgradeReadiness, UpgradeStep, View},
+    node::{NodeSnapshot, UpgradeBlocker, UpgradeReadiness, UpgradeStep},
     state::{NodeUpgrade, UpgradeRecord},
 };
 
 /// The last upgrade that was requested.
-pub(in crate::api) fn upgrade(view: &View, upgrade: Option<&UpgradeRecord>) -> wire::Upgrade {
+pub(in crate::api) fn upgrade(
+    view: &NodeSnapshot,
+    upgrade: Option<&UpgradeRecord>,
+) -> wire::Upgrade {
     let Some(upgrade) = upgrade else {
         let (program, version, reason, nodes) = <_>::default();
         return wire::Upgrade { state: UpgradeState::None, program, version, reason, nodes };
@@ -26,7 +28,10 @@ pub(in crate::api) fn upgrade(view: &View, upgrade: Option<&UpgradeRecord>) -> w
 }
 
 /// An upgrade that is only planned, with the first node that would block it.
-pub(in crate::api) fn planned_upgrade(view: &View, planned: &UpgradeRecord) -> wire::Upgrade {
+pub(in crate::api) fn planned_upgrade(
+    view: &NodeSnapshot,
+    planned: &UpgradeRecord,
+) -> wire::Upgrade {
     let not_ready = planned
         .nodes
         .iter()
@@ -40,7 +45,7 @@ pub(in crate::api) fn planned_upgrade(view: &View, planned: &UpgradeRecord) -> w
 }
 
 /// The state of an upgrade, and the reason if it does not continue.
-fn state(view: &View, next_step: &UpgradeStep) -> (UpgradeState, Option<String>) {
+fn state(view: &NodeSnapshot, next_step: &UpgradeStep) -> (UpgradeState, Option<String>) {
     match next_step {
         UpgradeStep::Finished => (UpgradeState::Done, None),
         UpgradeStep::Node(_) => (UpgradeState::Running, None),
@@ -58,7 +63,7 @@ fn state(view: &View, next_step: &UpgradeStep) -> (UpgradeState, Option<String>)
 }
 
 /// The progress of a node in an upgrade.
-fn node(view: &View, id: NodeId, progress: &NodeUpgrade) -> wire::UpgradeNode {
+fn node(view: &NodeSnapshot, id: NodeId, progress: &NodeUpgrade) -> wire::UpgradeNode {
     let (state, reason) = match progress {
         NodeUpgrade::Waiting => (NodeUpgradeState::Waiting, None),
         NodeUpgrade::Upgrading => (NodeUpgradeState::Upgrading, None),

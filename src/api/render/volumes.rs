@@ -1,5 +1,5 @@
 //! Lists which node has each local volume or bind-mounted path, and the moves of that data between nodes, from a
-//! [`View`] (a snapshot of a node's state).
+//! [`NodeSnapshot`].
 //!
 //! The *owner* is the node that has the current data. A *standby copy* is a periodic copy on another node, which
 //! replaces the data if the owner dies.
@@ -7,7 +7,7 @@
 use super::super::wire;
 use crate::{
     model::{Millis, NodeId, ServiceKey, spec::MountKind},
-    node::{View, former_owner_copy_name},
+    node::{NodeSnapshot, leftover_data_name},
     scheduler::{NodeDevices, TakenPortOrName, is_image},
     state::{ContainerRecord, MovePhase, VolumeMove, VolumeRecord},
 };
@@ -15,7 +15,7 @@ use crate::{
 /// Where the volumes and data paths are, or only one of them, sorted by name. Data without a recorded owner is listed
 /// for each node that has it.
 pub(in crate::api) fn volume_locations(
-    view: &View,
+    view: &NodeSnapshot,
     only: Option<&str>,
 ) -> Vec<wire::VolumeLocation> {
     let is_selected = |name: &str| only.is_none_or(|only| only == name);
@@ -39,7 +39,7 @@ pub(in crate::api) fn volume_locations(
     locations
 }
 
-fn location(view: &View, name: &str, node: NodeId) -> wire::VolumeLocation {
+fn location(view: &NodeSnapshot, name: &str, node: NodeId) -> wire::VolumeLocation {
     wire::VolumeLocation {
         volume: name.to_owned(),
         node: node.to_string(),
@@ -51,7 +51,7 @@ fn location(view: &View, name: &str, node: NodeId) -> wire::VolumeLocation {
 }
 
 /// The standby copies of a node's volume, if it is to have any.
-pub(super) fn standby(view: &View, name: &str, node: NodeId) -> Option<wire::Standby> {
+pub(super) fn standby(view: &NodeSnapshot, name: &str, node: NodeId) -> Option<wire::Standby> {
     let mut specs = view.projects.values().flat_map(|project| project.volumes.values());
     // The volume's `x-fizz` settings ask for them.
     let is_wanted = specs.any(|volume| volume.name == name && volume.x_fizz.standby.is_some());
@@ -62,8 +62,8 @@ pub(super) fn standby(view: &View, name: &str, node: NodeId) -> Option<wire::Sta
         record.standby.iter().filter_map(|(node, copy)| Some((view.name_of(*node), (*copy)?.0)));
     (record.owner == node && (is_wanted || !record.standby.is_empty())).then(|| wire::Standby {
         copies_ms: copies.collect(),
-        failure: record.standby_failure.as_ref().map(ToString::to_string),
-        restored_from_ms: record.restored_from.map(|time| time.0),
+        failure: record.standby_copy_failure.as_ref().map(ToString::to_string),
+        restored_from_ms: record.failover_copy_time.map(|time| time.0),
     })
 }
 
@@ -71,7 +71,7 @@ pub(super) fn standby(view: &View, name: &str, node: NodeId) -> Option<wire::Sta
 const FAILOVER_TIME_MAX: Millis = Millis::from_secs(10 * 60);
 
 /// The age of the standby copy from which a container was started, in milliseconds.
-pub(super) fn standby_age_ms(view: &View, container: &ContainerRecord) -> Option<u64> {
+pub(super) fn standby_age_ms(view: &NodeSnapshot, container: &ContainerRecord) -> Option<u64> {
     view.state.volumes().next()?;
     let project = view.projects.get(&container.service.project)?;
     project.services.get(&container.service.service)?.container.mounts.iter().find_map(|mount| {
@@ -79,18 +79,25 @@ pub(super) fn standby_age_ms(view: &View, container: &ContainerRecord) -> Option
         let record = view.state.volume(&project.volumes.get(key)?.name)?;
         let is_first =
             record.owner == container.node && container.created <= record.since + FAILOVER_TIME_MAX;
-        record.restored_from.filter(|_| is_first).map(|copy| record.since.0.saturating_sub(copy.0))
+        record
+            .failover_copy_time
+            .filter(|_| is_first)
+            .map(|copy| record.since.0.saturating_sub(copy.0))
     })
 }
 
-fn owned_location(view: &View, name: &str, record: &VolumeRecord) -> wire::VolumeLocation {
+fn owned_location(view: &NodeSnapshot, name: &str, record: &VolumeRecord) -> wire::VolumeLocation {
     wire::VolumeLocation {
         last_move: record.last_move.as_ref().map(|last_move| volume_move(view, record, last_move)),
         ..location(view, name, record.owner)
     }
 }
 
-fn volume_move(view: &View, record: &VolumeRecord, moving: &VolumeMove) -> wire::VolumeMove {
+fn volume_move(
+    view: &NodeSnapshot,
+    record: &VolumeRecord,
+    moving: &VolumeMove,
+) -> wire::VolumeMove {
     let (state, reason) = match &moving.phase {
         MovePhase::Precopy => (wire::MoveState::Copying, None),
         MovePhase::LastPass => (wire::MoveState::Finishing, None),
@@ -129,7 +136,7 @@ fn volume_move(view: &View, record: &VolumeRecord, moving: &VolumeMove) -> wire:
         total_bytes: moving.progress.total_bytes,
         volumes: record.group.clone(),
         services: services.map(service).collect(),
-        kept_as: kept.map(|name| former_owner_copy_name(name, record.since)).collect(),
+        kept_as: kept.map(|name| leftover_data_name(name, record.since)).collect(),
         set_aside: is_current && record.group.iter().all(is_renamed),
     }
 }

@@ -38,8 +38,8 @@ use crate::{
         spec::{ProjectSpec, is_node_local_volume},
     },
     node::{
-        DeployRequest, DownRequest, FieldError, ParsedModel, RemovedImages, Request,
-        Response as NodeResponse, pin_secret_versions, standby_warning,
+        DeployRequest, DownRequest, FieldError, ParsedCompose, RemovedImages, Request,
+        Response as NodeResponse, pin_secret_versions, standby_copy_warning,
     },
     state::{SealedSecret, SecretPath},
 };
@@ -80,16 +80,16 @@ pub(super) async fn deploy(
     pin_secret_versions(state, &project, &mut request.model, &request.secrets);
     let routes_warning = http_checks::leave_out_derived_routes(state, &mut request.model);
     // If the model cannot be parsed, the node reports that together with all other errors.
-    let parsed_model = ParsedModel::parse(&request.model).ok().map(Arc::new);
-    let spec = parsed_model.as_ref().map(|parsed_model| &parsed_model.project);
+    let parsed_compose = ParsedCompose::parse(&request.model).ok().map(Arc::new);
+    let spec = parsed_compose.as_ref().map(|parsed_compose| &parsed_compose.project);
     let violations = match trust {
         Trust::Trusted => Vec::new(),
         Trust::Confined => find_violations(&app, &project, &request, spec).await?,
     };
-    if parsed_model.is_some() {
+    if parsed_compose.is_some() {
         request.model = Value::Null;
     }
-    request.parsed_model = parsed_model.clone();
+    request.parsed_compose = parsed_compose.clone();
     if let Some(spec) = &spec {
         // The host ports and container names that programs other than Fizz use on this machine.
         let taken_ports_and_names =
@@ -121,7 +121,7 @@ pub(super) async fn deploy(
         None => vec![],
     };
     // About standby copies, which volumes can have on other nodes for failover.
-    warnings.extend(spec.and_then(|spec| standby_warning(state, spec)));
+    warnings.extend(spec.and_then(|spec| standby_copy_warning(state, spec)));
     planned.errors.extend(violations);
     let version = planned.version;
     let mut plan = render::plan(&app.backend.view(), project.to_string(), *planned);
@@ -201,7 +201,7 @@ fn deploy_request(deploy: wire::Deploy, seal: &Sealer) -> ApiResult<(ProjectName
         deploy.credentials.iter().map(|credentials| seal_credentials(seal, credentials));
     let request = DeployRequest {
         model: if deploy.escaped { unescape(deploy.model) } else { deploy.model },
-        parsed_model: None,
+        parsed_compose: None,
         secrets,
         credentials: credentials.collect::<ApiResult<_>>()?,
         working_dir: deploy.working_dir,
@@ -212,7 +212,7 @@ fn deploy_request(deploy: wire::Deploy, seal: &Sealer) -> ApiResult<(ProjectName
         always_recreate_deps: deploy.always_recreate_deps.then(random_number).transpose()?,
         no_recreate: deploy.no_recreate,
         remove_orphans: deploy.remove_orphans,
-        inactive,
+        disabled_by_profile: inactive,
         no_start: deploy.no_start,
         scale,
         images: images.into_iter().map(|(key, id)| (key, ImageId(id.into()))).collect(),

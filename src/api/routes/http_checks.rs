@@ -16,7 +16,7 @@ use crate::{
         ServiceKey, WallTime,
         spec::{ProjectSpec, ServiceSpec},
     },
-    node::{CertificateSource, FieldError, HTTP_ROUTES, View, route_conflicts},
+    node::{CertificateSource, FieldError, HTTP_ROUTES, NodeSnapshot, route_conflicts},
     state::{CertificateId, ClusterState},
     topology::{deployed_routes, port_publisher},
 };
@@ -103,7 +103,7 @@ pub(super) async fn warnings(app: &App, project: &Arc<ProjectSpec>) -> Vec<Field
     let mut listeners = app.backend.http.status().await.listeners;
     if listeners.is_empty() {
         // These are the first routes, so the proxy has not tried its addresses yet.
-        listeners = app.backend.http.taken_listeners().await;
+        listeners = app.backend.http.addresses_used_by_others().await;
         listeners.retain(|listener| {
             listener
                 .address
@@ -131,14 +131,14 @@ pub(super) async fn warnings(app: &App, project: &Arc<ProjectSpec>) -> Vec<Field
 
 /// One warning for each reason why hosts get no certificate.
 fn certificate_warnings(
-    view: &View,
+    view: &NodeSnapshot,
     project: &ProjectSpec,
     routed: &[&ServiceSpec],
     now: WallTime,
 ) -> Vec<FieldError> {
     let (mut warnings, mut given_advice) = (vec![], BTreeSet::new());
     for service in routed {
-        for route in service.x_fizz.http.iter().filter(|route| route.tls.forwards_https()) {
+        for route in service.x_fizz.http.iter().filter(|route| route.tls.serves_https()) {
             let Some(host) = &route.host else { continue };
             let stored = view.state.certificates().get(&CertificateId::managed(host));
             // The job that publishes DNS records for ACME challenges.

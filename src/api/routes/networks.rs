@@ -12,7 +12,7 @@ use crate::{
         problem::{ApiError, ApiResult},
     },
     model::spec::{NetworkMode, ProjectSpec, ServiceSpec},
-    node::{DeployRequest, DeploymentPlan, ParsedModel, PlannedAction, Request, Response},
+    node::{DeployRequest, DeploymentPlan, ParsedCompose, PlannedAction, Request, Response},
     runtime::{RuntimeError, labels},
 };
 
@@ -21,7 +21,7 @@ use crate::{
 pub(super) async fn create(app: &App, request: &DeployRequest) -> ApiResult<Vec<String>> {
     // With several nodes, it is not known yet which of their runtimes need the networks.
     let is_single_node = fan_out::is_single_node(&app.backend.view());
-    let Some(ParsedModel { project, .. }) = request.parsed_model.as_deref() else {
+    let Some(ParsedCompose { project, .. }) = request.parsed_compose.as_deref() else {
         return Ok(vec![]);
     };
     if !is_single_node || project.networks.len() < 2 {

@@ -13,7 +13,7 @@ use crate::{
         render, wire,
     },
     model::{NodeId, check_label},
-    node::{Request, View},
+    node::{NodeSnapshot, Request},
     state::Availability,
 };
 
@@ -61,7 +61,7 @@ pub(super) async fn set_availability(
     extract::Json(payload): extract::Json<wire::Availability>,
 ) -> ApiResult<Json<wire::Node>> {
     let availability = match payload.availability {
-        wire::NodeAvailability::Open => Availability::Open,
+        wire::NodeAvailability::Open => Availability::Schedulable,
         wire::NodeAvailability::Cordoned => Availability::Cordoned,
         wire::NodeAvailability::Draining => Availability::Draining,
         wire::NodeAvailability::Other(other) => {
@@ -73,7 +73,7 @@ pub(super) async fn set_availability(
     let view = app.backend.view();
     let node = lookup::node(&view, &id)?.0;
     require_this_node(&view, node)?;
-    if view.cluster.is_none() && availability != Availability::Open {
+    if view.cluster.is_none() && availability != Availability::Schedulable {
         return Err(ApiError::NoOtherNode);
     }
     app.send_change(Request::SetAvailability(availability)).await?;
@@ -100,7 +100,7 @@ pub(super) async fn set_labels(
 }
 
 /// Fails unless the request is about this node.
-pub(super) fn require_this_node(view: &View, node: NodeId) -> ApiResult<()> {
+pub(super) fn require_this_node(view: &NodeSnapshot, node: NodeId) -> ApiResult<()> {
     if node == view.me {
         return Ok(());
     }

@@ -19,7 +19,7 @@ use crate::{
     },
     model::ProjectName,
     node::{
-        MigrateRequest, Request, Response as NodeResponse, RollbackRequest, RolloutVerb,
+        MigrateToOverlayRequest, Request, Response as NodeResponse, RollbackRequest, RolloutVerb,
         rollback_target,
     },
 };
@@ -70,7 +70,7 @@ pub(super) async fn migrate(
 ) -> ApiResult<Response> {
     let wire::Migrate { if_version, dry_run } = payload;
     let name = lookup::parse_project(&project)?;
-    let request = Request::Migrate(MigrateRequest { project: name, if_version, dry_run });
+    let request = Request::Migrate(MigrateToOverlayRequest { project: name, if_version, dry_run });
     apply(&app, project, request, dry_run).await
 }
 

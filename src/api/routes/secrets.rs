@@ -17,8 +17,8 @@ use crate::{
     },
     model::{InvalidName, SecretName, SecretScope},
     node::{
-        Refusal, Request, Response as NodeResponse, RotateSecretRequest, View,
-        deployments_for_rotation, named_secrets, services_using_secret,
+        NodeSnapshot, Refusal, Request, Response as NodeResponse, RotateSecretRequest,
+        deployments_for_rotation, external_secrets, services_using_secret,
     },
     state::{SealedSecret, SecretPath},
 };
@@ -33,7 +33,7 @@ pub(super) struct SecretQuery {
 
 pub(super) async fn list(State(app): State<App>) -> Json<Vec<wire::Secret>> {
     let view = app.backend.view();
-    let all = named_secrets(&view.state);
+    let all = external_secrets(&view.state);
     let mut all: Vec<wire::Secret> = all.map(|(scope, name)| to_wire(&view, scope, name)).collect();
     all.sort_by(|one, other| (&one.name, &one.scope).cmp(&(&other.name, &other.scope)));
     Json(all)
@@ -59,7 +59,7 @@ pub(super) async fn create(
     let scope = payload.scope.as_deref().map(str::parse).transpose();
     let scope: SecretScope =
         scope.map_err(|why| invalid("scope", why))?.unwrap_or(SecretScope::Cluster);
-    let existing = named_secrets(&view.state)
+    let existing = external_secrets(&view.state)
         .find(|(other_scope, other_name)| **other_name == name && other_scope.overlaps(&scope));
     if let Some((taken, _)) = existing {
         let suffix = match taken {
@@ -71,7 +71,7 @@ pub(super) async fn create(
              choose another name"
         ))));
     }
-    let path = SecretPath::Named(scope.clone(), name.clone());
+    let path = SecretPath::External(scope.clone(), name.clone());
     let sealed = seal(&app, &path, &payload.value)?;
     app.send_change(Request::PutSecret(path, Some(sealed))).await?;
     Ok((StatusCode::CREATED, Json(to_wire(&app.backend.view(), &scope, &name))))
@@ -84,13 +84,13 @@ pub(super) async fn rotate(
 ) -> ApiResult<Json<wire::SecretRotated>> {
     let view = app.backend.view();
     let (scope, name) = lookup::secret(&view, &name, payload.scope.as_deref())?;
-    let secret = SecretPath::Named(scope.clone(), name.clone());
+    let secret = SecretPath::External(scope.clone(), name.clone());
     let sealed = seal(&app, &secret, &payload.value)?;
     let deployments = deployments_for_rotation(&view.state, &scope, &name, sealed.version())?;
     // Dropping a large parsed Compose model would stall the event loop. These references make this task drop the models
     // instead.
     let models: Vec<_> =
-        deployments.iter().map(|deployment| deployment.parsed_model.clone()).collect();
+        deployments.iter().map(|deployment| deployment.parsed_compose.clone()).collect();
     let event = app.backend.events.last();
     let request = RotateSecretRequest { secret, sealed, deployments, dry_run: payload.dry_run };
     let rotated = app.send_request(Request::RotateSecret(Box::new(request))).await;
@@ -110,7 +110,7 @@ pub(super) async fn remove(
     QueryParams(payload): QueryParams<SecretQuery>,
 ) -> ApiResult<StatusCode> {
     let (scope, name) = lookup::secret(&app.backend.view(), &name, payload.scope.as_deref())?;
-    app.send_change(Request::PutSecret(SecretPath::Named(scope, name), None)).await?;
+    app.send_change(Request::PutSecret(SecretPath::External(scope, name), None)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -122,8 +122,8 @@ fn seal(app: &App, path: &SecretPath, value: &wire::SecretValue) -> ApiResult<Se
         .map_err(|why| ApiError::Encryption { name: "value".to_owned(), why })
 }
 
-fn to_wire(view: &View, scope: &SecretScope, name: &SecretName) -> wire::Secret {
-    let path = SecretPath::Named(scope.clone(), name.clone());
+fn to_wire(view: &NodeSnapshot, scope: &SecretScope, name: &SecretName) -> wire::Secret {
+    let path = SecretPath::External(scope.clone(), name.clone());
     let users = services_using_secret(&view.state, scope, name).into_iter();
     let users = users.flat_map(|(project, services)| {
         services.into_iter().map(move |service| format!("{project}/{service}"))

@@ -47,7 +47,7 @@ impl From<model::NodeState> for NodeState {
             model::NodeState::Unreachable => Self::Suspicious,
             model::NodeState::Dead => Self::Dead,
             model::NodeState::Left => Self::Left,
-            model::NodeState::Failed => Self::Failed,
+            model::NodeState::JoinFailed => Self::Failed,
         }
     }
 }

@@ -150,24 +150,24 @@ impl HttpResponse {
 
 /// The error for a server that does not respond as Fizz does.
 pub(in crate::cli) fn not_a_daemon(daemon: &Daemon, error: &dyn std::fmt::Display) -> CliError {
-    daemon.mark_unverified();
+    daemon.probe_before_next_use();
     CliError::Daemon {
         message: format!("what answers at {daemon} is not a Fizz daemon, or it broke off: {error}"),
         hint: format!(
             "see that this is {}, and the daemon's log (`{}`)",
             daemon.expected_address(),
-            daemon.host_command("journalctl -u fizz")
+            daemon.command_on_daemon_host("journalctl -u fizz")
         ),
     }
 }
 
 fn connection_lost(daemon: &Daemon, error: &hyper::Error) -> CliError {
-    daemon.mark_unverified();
+    daemon.probe_before_next_use();
     CliError::Daemon {
         message: format!("the daemon at {daemon} broke off in the middle of an answer: {error}"),
         hint: format!(
             "see whether it stopped or restarted: `{}`",
-            daemon.host_command("journalctl -u fizz")
+            daemon.command_on_daemon_host("journalctl -u fizz")
         ),
     }
 }

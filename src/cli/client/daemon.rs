@@ -151,9 +151,9 @@ impl Daemon {
     }
 
     /// Records that a request failed, so that the next connection first checks that the daemon answers.
-    pub(super) fn mark_unverified(&self) {
+    pub(super) fn probe_before_next_use(&self) {
         match self {
-            Self::Ssh(endpoint) => endpoint.mark_unverified(),
+            Self::Ssh(endpoint) => endpoint.probe_before_next_use(),
             Self::Local(_) | Self::Tls(_) | Self::Unknown(_) => {}
         }
     }
@@ -185,7 +185,7 @@ impl Daemon {
     }
 
     /// The command line that runs `command` on the daemon's host.
-    pub(super) fn host_command(&self, command: &str) -> String {
+    pub(super) fn command_on_daemon_host(&self, command: &str) -> String {
         match self {
             Self::Ssh(endpoint) => format!("{} {command}", endpoint.ssh_command()),
             Self::Tls(endpoint) => format!("ssh {} {command}", endpoint.host()),

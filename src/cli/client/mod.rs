@@ -72,8 +72,8 @@ impl Client {
     }
 
     /// The command line that runs `command` on the daemon's host.
-    pub(in crate::cli) fn host_command(&self, command: &str) -> String {
-        self.daemon.host_command(command)
+    pub(in crate::cli) fn command_on_daemon_host(&self, command: &str) -> String {
+        self.daemon.command_on_daemon_host(command)
     }
 
     /// Refuses a command that concerns a single node if any of several nodes may answer. `command` is its name.
@@ -340,8 +340,8 @@ impl Client {
                     "the daemon at {} does not answer; this command waits on\n  hint: `{}` shows whether it runs, `{}` \
                      what it does",
                     self.daemon,
-                    self.daemon.host_command("systemctl status fizz"),
-                    self.daemon.host_command("journalctl -u fizz"),
+                    self.daemon.command_on_daemon_host("systemctl status fizz"),
+                    self.daemon.command_on_daemon_host("journalctl -u fizz"),
                 ));
             }
             std::future::pending().await

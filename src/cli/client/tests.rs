@@ -38,7 +38,7 @@ use crate::{
         context::tls::TlsEndpoint,
         output::{Ansi, ProgressMode},
     },
-    model::{AccessToken, AuthorityId, TokenId},
+    model::{AccessToken, CaFingerprint, TokenId},
 };
 
 /// Serves the router on a socket while the test runs.
@@ -306,7 +306,8 @@ async fn serve_node(listener: TcpListener, status: &str, document: &Value) -> In
 #[tokio::test]
 async fn a_node_that_is_not_ready_is_skipped_and_the_error_for_a_revoked_token_names_its_file() {
     let authority = 0x145d_01d2_8cca_75a0_55e9_2516_49fb_4092_u128;
-    let token = AccessToken::new(TokenId(1), AuthorityId(authority.to_be_bytes()), [2; 32].into());
+    let token =
+        AccessToken::new(TokenId(1), CaFingerprint(authority.to_be_bytes()), [2; 32].into());
     let file = std::env::temp_dir().join(format!("fizz-client-token-{}", std::process::id()));
     std::fs::write(&file, token.text().as_bytes()).unwrap();
     let problem = |kind: &str, status: u16, detail: &str| json!({"type": kind, "title": "", "status": status, "detail": detail, "hint": "?"});

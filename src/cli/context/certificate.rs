@@ -22,7 +22,7 @@ use tokio_rustls::rustls::{
     version::TLS13,
 };
 
-use crate::model::AuthorityId;
+use crate::model::CaFingerprint;
 
 /// Loads the certificates of the CAs that this machine trusts. It is a function, as loading is slow and few clients
 /// need it.
@@ -30,7 +30,7 @@ pub(super) type SystemRoots = fn() -> Vec<CertificateDer<'static>>;
 
 /// The client configuration for TLS 1.3 with the nodes of the cluster that has this CA.
 pub(super) fn client_config(
-    authority: AuthorityId,
+    authority: CaFingerprint,
     system_roots: SystemRoots,
 ) -> Result<Arc<ClientConfig>, Error> {
     let provider = Arc::new(ring::default_provider());
@@ -47,7 +47,7 @@ pub(super) fn client_config(
 /// Verifies the certificates of nodes.
 #[derive(Debug)]
 struct Verifier {
-    authority: AuthorityId,
+    authority: CaFingerprint,
     system_roots: SystemRoots,
     provider: Arc<CryptoProvider>,
 }
@@ -56,7 +56,7 @@ impl Verifier {
     /// Whether a certificate is that of the cluster's CA.
     fn is_authority(&self, certificate: &CertificateDer<'_>) -> bool {
         ParsedCertificate::try_from(certificate).is_ok_and(|certificate| {
-            AuthorityId::of_key(&certificate.subject_public_key_info()) == self.authority
+            CaFingerprint::of_key(&certificate.subject_public_key_info()) == self.authority
         })
     }
 }
@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     /// The CA that signed the certificate for `kitchen`. The id is from `openssl x509 -pubkey` and SHA-256.
-    const CLUSTER: AuthorityId = AuthorityId([
+    const CLUSTER: CaFingerprint = CaFingerprint([
         0x14, 0x5d, 0x01, 0xd2, 0x8c, 0xca, 0x75, 0xa0, 0x55, 0xe9, 0x25, 0x16, 0x49, 0xfb, 0x40,
         0x92,
     ]);
@@ -168,7 +168,7 @@ mod tests {
 
     /// The error message of a client with a token of `authority` for this certificate chain and host name.
     fn verify_error(
-        authority: AuthorityId,
+        authority: CaFingerprint,
         system_roots: SystemRoots,
         chain: &[&CertificateDer<'static>],
         name: &str,
@@ -206,7 +206,7 @@ mod tests {
     #[test]
     fn a_server_of_another_cluster_is_refused_even_if_it_sends_the_tokens_ca() {
         let [kitchen, cluster, example, public] = &certificates();
-        let other = AuthorityId([7; 16]);
+        let other = CaFingerprint([7; 16]);
         for (authority, chain) in [
             (other, vec![kitchen, cluster]),
             (CLUSTER, vec![kitchen]),

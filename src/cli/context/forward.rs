@@ -136,7 +136,7 @@ impl SshEndpoint {
     }
 
     /// Records that a request failed, so that the next connection probes the daemon first.
-    pub(in crate::cli) fn mark_unverified(&self) {
+    pub(in crate::cli) fn probe_before_next_use(&self) {
         self.is_verified.store(false, Ordering::Relaxed);
     }
 

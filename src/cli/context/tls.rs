@@ -253,11 +253,11 @@ mod tests {
     use tokio::{io::AsyncWriteExt, net::TcpListener};
 
     use super::*;
-    use crate::model::{AuthorityId, TokenId};
+    use crate::model::{CaFingerprint, TokenId};
 
     /// An endpoint with an access token, and the text of the token.
     fn endpoint(name: &str, nodes: &[String]) -> (TlsEndpoint, String) {
-        let token = AccessToken::new(TokenId(1), AuthorityId([3; 16]), [2; 32].into());
+        let token = AccessToken::new(TokenId(1), CaFingerprint([3; 16]), [2; 32].into());
         let file = std::env::temp_dir().join(format!("fizz-tls-{name}-{}", std::process::id()));
         fs::write(&file, format!("{}\n", *token.text())).unwrap();
         let endpoint = TlsEndpoint::new(nodes, Some(file.display().to_string()), None).unwrap();

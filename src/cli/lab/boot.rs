@@ -69,7 +69,7 @@ pub(super) fn boot_nodes(
     is_cancelled: &AtomicBool,
 ) -> Result<(), CliError> {
     let switch = switch::ensure_running(paths, lock)?;
-    switch::restore_faults(paths)?;
+    switch::reapply_injected_faults(paths)?;
     let (init_processes, _) = namespace_holders(paths)?;
     let queue = Mutex::new(nodes.iter());
     let next_node = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();

@@ -99,7 +99,7 @@ pub(super) fn apply_faults(paths: &LabPaths, faults: &Faults) -> Result<(), CliE
 }
 
 /// Applies the recorded faults, if there are any, to a switch that may have been started again.
-pub(super) fn restore_faults(paths: &LabPaths) -> Result<(), CliError> {
+pub(super) fn reapply_injected_faults(paths: &LabPaths) -> Result<(), CliError> {
     let faults = paths.faults()?;
     if faults == Faults::default() { Ok(()) } else { apply_faults(paths, &faults) }
 }

@@ -24,8 +24,8 @@ pub use shared::{ResourceOwners, check_shared};
 const SHORT_FORM: &str = "is a short form, and no part of a canonical model; send what `fizz config --format json` \
                           prints";
 
-/// Reports each setting with which a canonical model reaches beyond its project. Without problems, a user with access
-/// to only that project may deploy it.
+/// Reports each setting of a model that gives access to something outside its project. If there is none, a user who is
+/// limited to that project may deploy the model.
 #[must_use]
 pub fn check_confinement(model: &Node, project: &ProjectName) -> Problems {
     check(model, project, &[])
@@ -51,9 +51,9 @@ const CREATION_KEYS: &[&str] = &[
     "volumes.*.x-fizz.backup",
 ];
 
-/// Reports each setting with which processes in the containers of a deployed model reach beyond their project. A user
-/// who runs a command in one of them, or writes to its files, has the same access. All services are checked, as they
-/// share namespaces and volumes.
+/// Reports each setting of a deployed model that gives its containers' processes access to something outside the
+/// project. A user who runs a command in one of them, or writes to its files, has the same access. All services are
+/// checked, as they share namespaces and volumes.
 #[must_use]
 pub fn check_processes(model: &Node, project: &ProjectName) -> Problems {
     check(model, project, CREATION_KEYS)

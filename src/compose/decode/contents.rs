@@ -26,7 +26,7 @@ pub const SECRET_VERSION: &str = "x-fizz-secret-version";
 pub const CONTENT_BYTES_MAX: usize = 1 << 20;
 
 /// Replaces `file` and `environment` of every config by the content.
-pub fn attach_contents(
+pub fn inline_config_contents(
     root: &mut Node,
     files: &dyn Files,
     environment: &BTreeMap<String, String>,
@@ -50,7 +50,7 @@ pub fn attach_contents(
 }
 
 /// Replaces the file names of seccomp profiles by the profiles.
-pub fn attach_seccomp_profiles(root: &mut Node, files: &dyn Files, problems: &mut Problems) {
+pub fn inline_seccomp_profiles(root: &mut Node, files: &dyn Files, problems: &mut Problems) {
     tree_query::visit_each(root, "services.*.security_opt.[]", &mut |option, path| {
         let Value::Scalar(scalar) = &mut option.value else { return };
         let Some(file) = seccomp_file(&scalar.text) else { return };
@@ -166,7 +166,7 @@ mod tests {
             "theirs": {"external": true},
         }}));
         let mut problems = Problems::default();
-        attach_contents(&mut root, &files, &environment, &mut problems);
+        inline_config_contents(&mut root, &files, &environment, &mut problems);
         assert_eq!(problems.to_string(), "");
         let expected = json!({"configs": {
             "app": {"name": "p_app", "content": "debug = true"},
@@ -186,7 +186,7 @@ mod tests {
         let attached = |option: &str| {
             let mut root = json::to_tree(&json!({"services": {"web": {"security_opt": [option]}}}));
             let mut problems = Problems::default();
-            attach_seccomp_profiles(&mut root, &files, &mut problems);
+            inline_seccomp_profiles(&mut root, &files, &mut problems);
             let model = json::from_tree(&root);
             match problems.has_errors() {
                 true => Err(problems.to_string()),

@@ -23,7 +23,8 @@ use std::{cell::RefCell, collections::BTreeMap, mem, sync::Arc};
 
 pub(super) use contents::CONTENT_BASE64;
 pub use contents::{
-    CONTENT_BYTES_MAX, SECRET_VERSION, attach_contents, attach_seccomp_profiles, secret_values,
+    CONTENT_BYTES_MAX, SECRET_VERSION, inline_config_contents, inline_seccomp_profiles,
+    secret_values,
 };
 
 use super::{problem::Problems, tree::Node, x_fizz};
@@ -124,7 +125,8 @@ fn check_pre_deploy(root: &Cursor<'_>, services: &BTreeMap<ServiceName, Arc<Serv
 fn check_init_containers(root: &Cursor<'_>, services: &BTreeMap<ServiceName, Arc<ServiceSpec>>) {
     for service in services.values() {
         let others = service.init_containers.iter().filter_map(|service| services.get(service));
-        for other in others.filter(|other| other.parent_service() != Some(service.name.as_str())) {
+        for other in others.filter(|other| other.init_container_of() != Some(service.name.as_str()))
+        {
             root.key("services").key(other.name.as_str()).error(format!(
                 "an init container of `{}` is called so; choose another name",
                 service.name

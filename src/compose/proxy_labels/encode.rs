@@ -11,7 +11,7 @@ use crate::{
     },
     model::{
         HostName,
-        spec::{BackendProtocol, HttpRoute, LabelSource, PathMatch},
+        spec::{BackendProtocol, HttpRoute, PathMatch, ThirdPartyProxy},
     },
 };
 
@@ -50,7 +50,7 @@ fn encode(route: &HttpRoute) -> Json {
         ("basic_auth", json!(users)),
         ("request_headers", json!(route.request_headers)),
         ("response_headers", json!(route.response_headers)),
-        ("from", json!(route.source.map(LabelSource::as_str))),
+        ("from", json!(route.source.map(ThirdPartyProxy::as_str))),
     ];
     let is_set = |value: &Json| ![Json::Null, json!([]), json!({})].contains(value);
     entries.into_iter().filter(|(_, value)| is_set(value)).collect()

@@ -34,7 +34,7 @@ use super::{
         values::{self, ROUTES_MAX},
     },
 };
-use crate::model::spec::{HttpRoute, LabelSource};
+use crate::model::spec::{HttpRoute, ThirdPartyProxy};
 use claim::{Action, Findings};
 use label::Service;
 
@@ -78,7 +78,7 @@ fn read_project(
     let services: Vec<Service<'_>> = tree_query::section(model, "services")
         .map(|(name, node)| Service { name, node, is_active: active.contains(name) })
         .collect();
-    let labelled: Vec<(Service<'_>, LabelSource)> = services
+    let labelled: Vec<(Service<'_>, ThirdPartyProxy)> = services
         .iter()
         .filter(|service| service.takes_derived_routes())
         .filter_map(|service| Some((*service, label_source(*service)?)))
@@ -91,9 +91,9 @@ fn read_project(
     };
     let project = model.get("name").and_then(Node::as_text).unwrap_or_default();
     let mut findings = Findings::default();
-    traefik::read(project, &services, &labelled_for(LabelSource::Traefik), &mut findings);
-    caddy::read(&services, &labelled_for(LabelSource::Caddy), &mut findings);
-    nginx::read(&services, &labelled_for(LabelSource::NginxProxy), &mut findings);
+    traefik::read(project, &services, &labelled_for(ThirdPartyProxy::Traefik), &mut findings);
+    caddy::read(&services, &labelled_for(ThirdPartyProxy::Caddy), &mut findings);
+    nginx::read(&services, &labelled_for(ThirdPartyProxy::NginxProxy), &mut findings);
 
     let has_overflowed = findings.has_overflowed();
     drop_unroutable(&services, &mut findings);
@@ -119,13 +119,13 @@ fn read_project(
 }
 
 /// The proxy whose labels a service has. Variables are last, as some programs read `VIRTUAL_HOST` themselves.
-fn label_source(service: Service<'_>) -> Option<LabelSource> {
+fn label_source(service: Service<'_>) -> Option<ThirdPartyProxy> {
     if traefik::has_labels(service) {
-        Some(LabelSource::Traefik)
+        Some(ThirdPartyProxy::Traefik)
     } else if caddy::has_labels(service) {
-        Some(LabelSource::Caddy)
+        Some(ThirdPartyProxy::Caddy)
     } else {
-        nginx::has_variables(service).then_some(LabelSource::NginxProxy)
+        nginx::has_variables(service).then_some(ThirdPartyProxy::NginxProxy)
     }
 }
 

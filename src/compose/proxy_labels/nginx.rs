@@ -11,7 +11,7 @@ use crate::{
     compose::{tree::Node, x_fizz::http::values},
     model::{
         HostName,
-        spec::{BackendProtocol, HttpRoute, LabelSource, PathMatch},
+        spec::{BackendProtocol, HttpRoute, PathMatch, ThirdPartyProxy},
     },
 };
 
@@ -144,7 +144,8 @@ fn route<'a>(
         return Err(variable.unsupported("Fizz reads only `VIRTUAL_HOST`"));
     }
     let hosts = variables["VIRTUAL_HOST"];
-    let mut route = HttpRoute { source: Some(LabelSource::NginxProxy), ..HttpRoute::new(None, 80) };
+    let mut route =
+        HttpRoute { source: Some(ThirdPartyProxy::NginxProxy), ..HttpRoute::new(None, 80) };
     if let Some(path) = variables.get("VIRTUAL_PATH") {
         values::check_path(path.value).map_err(|_| path.unsupported("it is not a plain path"))?;
         route.path = values::normalise_path(PathMatch::Prefix(path.value.to_owned()));

@@ -18,7 +18,7 @@ use crate::model::{
     NodeName, Schedule, ServiceName, TimeZone,
     spec::{
         Affinity, ConcurrencyPolicy, CronSpec, HealthTest, HttpCheck, IngressSpec, JobSpec,
-        MissedRunPolicy, PartitionMode, ProjectFizzSettings, ServiceFizzSettings, TcpCheck,
+        MissedRunPolicy, NetworkPartitionMode, ProjectFizzSettings, ServiceFizzSettings, TcpCheck,
     },
 };
 use keys::mapping_with_keys;
@@ -78,10 +78,10 @@ const HEALTH_KEYS: [&str; 8] = [
 
 /// What a service does in a network partition: run on both sides (`available`), or only on a side with a quorum
 /// (`singleton`).
-fn partition(cursor: &Cursor<'_>) -> Option<PartitionMode> {
+fn partition(cursor: &Cursor<'_>) -> Option<NetworkPartitionMode> {
     cursor.key("partition").keyword(&[
-        ("available", PartitionMode::Available),
-        ("singleton", PartitionMode::Singleton),
+        ("available", NetworkPartitionMode::Available),
+        ("singleton", NetworkPartitionMode::Singleton),
     ])
 }
 

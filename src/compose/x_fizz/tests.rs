@@ -10,7 +10,7 @@ use crate::{
         Millis,
         spec::{
             Affinity, ConcurrencyPolicy, CronSpec, DependencyCondition, DeployMode, HealthSpec,
-            HealthTest, HttpCheck, IngressSpec, JobSpec, MissedRunPolicy, PartitionMode,
+            HealthTest, HttpCheck, IngressSpec, JobSpec, MissedRunPolicy, NetworkPartitionMode,
             RestartCondition, ServiceSpec, TcpCheck,
         },
     },
@@ -57,7 +57,7 @@ fn every_key_is_read() {
     assert_eq!(settings.nodes, ["n1", "n2"]);
     let affinity = |name: &str, is_near| Affinity { service: name.parse().unwrap(), is_near };
     assert_eq!(settings.affinities, [affinity("db", true), affinity("web", false)]);
-    assert_eq!(settings.partition, Some(PartitionMode::Singleton));
+    assert_eq!(settings.partition, Some(NetworkPartitionMode::Singleton));
     let drain = Some(Millis::from_secs(20));
     let allow = ["192.0.2.0/24", "2001:db8::1/128"].map(|text| text.parse().unwrap()).into();
     let ingress = IngressSpec { local_first: true, affinity: true, allow, drain };
@@ -115,7 +115,7 @@ fn a_tcp_health_check_only_needs_a_port() {
 fn the_top_level_sets_the_default_partition_mode() {
     let root = json!({"name": "p", "x-fizz": {"partition": "available"}});
     let project = decode::project(&to_tree(&root), &mut Problems::default()).unwrap();
-    assert_eq!(project.x_fizz.partition, Some(PartitionMode::Available));
+    assert_eq!(project.x_fizz.partition, Some(NetworkPartitionMode::Available));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use crate::{
     compose::decode::{cursor::Cursor, declared_names::DeclaredNames, text},
     model::{
         Millis,
-        spec::{StandbySpec, VolumeFizzSettings},
+        spec::{StandbyCopySpec, VolumeFizzSettings},
     },
 };
 
@@ -32,12 +32,12 @@ pub(in crate::compose) fn decode(
     }
 }
 
-fn standby(cursor: &Cursor<'_>) -> Option<StandbySpec> {
+fn standby(cursor: &Cursor<'_>) -> Option<StandbyCopySpec> {
     let cursor = mapping_with_keys(cursor, &["copies", "every"]);
     cursor.node()?.as_map()?;
     let every = cursor.key("every").parse("a duration of at least `5s`, such as `5m`", |text| {
         text::duration(text).filter(|duration| INTERVAL_MIN <= *duration)
     });
     let copies = cursor.key("copies").integer(1, COPIES_MAX);
-    Some(StandbySpec { copies: copies.unwrap_or(1), every: every.unwrap_or(INTERVAL_DEFAULT) })
+    Some(StandbyCopySpec { copies: copies.unwrap_or(1), every: every.unwrap_or(INTERVAL_DEFAULT) })
 }

@@ -16,7 +16,7 @@ use crate::{
     model::{ProjectName, WallTime},
     secrets::{Vault, WrappingKeys, unwrap_secret},
     state::{
-        Availability, ClusterState, DeploymentRecord, GrantRecord, Intent, MountedSecret,
+        Availability, ClusterState, DeploymentRecord, DesiredState, GrantRecord, MountedSecret,
         NodeRecord, RevisionKey, RevisionRecord, SecretPath, ServiceRecord, Template,
     },
 };
@@ -46,7 +46,7 @@ pub(in crate::daemon) fn collect(
             opened.map_err(|error| format!("{description} can't be saved: {error}"))
         };
         match path {
-            SecretPath::Project(..) | SecretPath::Named(..) | SecretPath::PastVersion(..) => {
+            SecretPath::Project(..) | SecretPath::External(..) | SecretPath::PastVersion(..) => {
                 let Some(secret) = path.mounted_secret() else { continue };
                 let value = SecretValue(open_secret(describe(&secret))?);
                 let current_path = secret.current_path();
@@ -77,7 +77,7 @@ pub(in crate::daemon) fn collect(
             SecretPath::Token(_) | SecretPath::ClusterKey(..) | SecretPath::Lock(_) => {}
         }
     }
-    let (named_secrets, mut project_secrets) = by_owner(secrets);
+    let (external_secrets, mut project_secrets) = by_owner(secrets);
     let deployments = state.deployments().iter();
     let projects = deployments.filter(|(_, deployment)| deployment.removal.is_none());
     let projects = projects.map(|(name, deployment)| {
@@ -95,7 +95,7 @@ pub(in crate::daemon) fn collect(
         secrets_key: SecretValue(Zeroizing::new(vault.identity().as_bytes().to_vec())),
         nodes: nodes.map(|(id, record)| (id.to_string(), saved_node(record))).collect(),
         registries,
-        secrets: named_secrets,
+        secrets: external_secrets,
         projects,
         grants: grants.map(|(name, record)| (name.to_string(), saved_grant(record))).collect(),
         certificates,
@@ -106,16 +106,16 @@ pub(in crate::daemon) fn collect(
 /// The current and the earlier values of each secret.
 type SecretValues = BTreeMap<MountedSecret, (Option<SecretValue>, Vec<SecretValue>)>;
 
-/// Separates the named secrets (`fizz secret`) from those that projects define in their Compose files.
+/// Separates the external secrets (`fizz secret`) from those that projects define in their Compose files.
 fn by_owner(secrets: SecretValues) -> (Vec<SavedSecret>, BTreeMap<ProjectName, ProjectSecrets>) {
-    let mut named_secrets = vec![];
+    let mut external_secrets = vec![];
     let mut project_secrets: BTreeMap<ProjectName, ProjectSecrets> = BTreeMap::new();
     for (secret, (value, earlier)) in secrets {
         match secret {
-            MountedSecret::Named(scope, name) => {
+            MountedSecret::External(scope, name) => {
                 let Some(value) = value else { continue };
                 let (name, scope) = (name.to_string(), scope.to_string());
-                named_secrets.push(SavedSecret { name, scope, value, earlier });
+                external_secrets.push(SavedSecret { name, scope, value, earlier });
             }
             MountedSecret::Project(project, key) => {
                 let saved = project_secrets.entry(project).or_default();
@@ -126,7 +126,7 @@ fn by_owner(secrets: SecretValues) -> (Vec<SavedSecret>, BTreeMap<ProjectName, P
             }
         }
     }
-    (named_secrets, project_secrets)
+    (external_secrets, project_secrets)
 }
 
 /// The values of a project's secrets, by their keys in the Compose file.
@@ -140,7 +140,7 @@ struct ProjectSecrets {
 fn describe(secret: &MountedSecret) -> String {
     match secret {
         MountedSecret::Project(project, key) => format!("the secret `{key}` of `{project}`"),
-        MountedSecret::Named(_, name) => format!("the secret `{name}`"),
+        MountedSecret::External(_, name) => format!("the secret `{name}`"),
     }
 }
 
@@ -166,7 +166,7 @@ fn saved_node(record: &NodeRecord) -> SavedNode {
         name: record.name.to_string(),
         labels: record.settings.labels.clone(),
         availability: match record.settings.availability {
-            Availability::Open => NodeAvailability::Open,
+            Availability::Schedulable => NodeAvailability::Open,
             Availability::Cordoned => NodeAvailability::Cordoned,
             Availability::Draining => NodeAvailability::Draining,
         },
@@ -180,13 +180,13 @@ fn saved_project(
     secrets: ProjectSecrets,
 ) -> SavedProject {
     let services = state.services_of(name).filter_map(|(key, record)| {
-        let intent = match record.intent {
-            Intent::Run => ServiceIntent::Run,
-            Intent::Stop => ServiceIntent::Stop,
-            Intent::RemoveContainers { .. } => ServiceIntent::Remove,
-            Intent::DeleteService { .. } => return None,
+        let desired_state = match record.desired_state {
+            DesiredState::Run => ServiceIntent::Run,
+            DesiredState::Stop => ServiceIntent::Stop,
+            DesiredState::RemoveContainers { .. } => ServiceIntent::Remove,
+            DesiredState::DeleteService { .. } => return None,
         };
-        Some((key.service.to_string(), saved_service(record, intent)))
+        Some((key.service.to_string(), saved_service(record, desired_state)))
     });
     SavedProject {
         version: deployment.version,
@@ -205,11 +205,11 @@ fn saved_project(
     }
 }
 
-fn saved_service(record: &ServiceRecord, intent: ServiceIntent) -> SavedService {
+fn saved_service(record: &ServiceRecord, desired_state: ServiceIntent) -> SavedService {
     SavedService {
-        intent,
+        intent: desired_state,
         replicas: record.replicas,
-        cron: record.scheduled_after.is_some(),
+        cron: record.cron_runs_after.is_some(),
         template: saved_template(&record.template),
     }
 }
@@ -235,6 +235,6 @@ fn saved_template(template: &Template) -> SavedTemplate {
         image: template.image.as_ref().map(ToString::to_string),
         base_revision: template.base_hash.to_string(),
         revision: template.hash.to_string(),
-        resources: template.referenced_definitions.clone().map(JsonText),
+        resources: template.saved_top_level_entries.clone().map(JsonText),
     }
 }

@@ -27,8 +27,8 @@ use crate::{
     secrets::Vault,
     state::{
         Availability, CertificateId, CertificateRecord, Change, ClusterState, DeploymentRecord,
-        GrantRecord, Intent, MountedSecret, NodeRecord, NodeSettings, RevisionKey, RevisionRecord,
-        Rollout, SecretPath, ServiceRecord, Stage, StateUpdate, Template, WriterId,
+        DesiredState, GrantRecord, MountedSecret, NodeRecord, NodeSettings, RevisionKey,
+        RevisionRecord, Rollout, SecretPath, ServiceRecord, Stage, StateUpdate, Template, WriterId,
     },
 };
 
@@ -57,7 +57,7 @@ pub(in crate::daemon) fn restore(
     }
     for saved in &backup.secrets {
         let scope = parse("secrets", &saved.scope)?;
-        let secret = MountedSecret::Named(scope, parse("secrets", &saved.name)?);
+        let secret = MountedSecret::External(scope, parse("secrets", &saved.name)?);
         cluster_changes.push(secret_change(secret.current_path(), &saved.value.0, vault)?);
         cluster_changes.extend(earlier_value_changes(&secret, &saved.earlier, vault)?);
     }
@@ -137,7 +137,7 @@ fn node_changes(
 
 fn node_settings(saved: &SavedNode) -> Result<NodeSettings, String> {
     let availability = match &saved.availability {
-        NodeAvailability::Open => Availability::Open,
+        NodeAvailability::Open => Availability::Schedulable,
         NodeAvailability::Cordoned => Availability::Cordoned,
         NodeAvailability::Draining => Availability::Draining,
         NodeAvailability::Other(other) => return Err(unknown_value("availability", other)),
@@ -240,10 +240,10 @@ fn deployment_changes(
 /// The record of a restored service. It has no containers yet, so all replicas start from the saved template (the
 /// container definition), as after the first `fizz up`.
 fn service_record(saved: &SavedService, now: WallTime) -> Result<ServiceRecord, String> {
-    let intent = match &saved.intent {
-        ServiceIntent::Run => Intent::Run,
-        ServiceIntent::Stop => Intent::Stop,
-        ServiceIntent::Remove => Intent::RemoveContainers { volumes: false },
+    let desired_state = match &saved.intent {
+        ServiceIntent::Run => DesiredState::Run,
+        ServiceIntent::Stop => DesiredState::Stop,
+        ServiceIntent::Remove => DesiredState::RemoveContainers { volumes: false },
         ServiceIntent::Other(other) => return Err(unknown_value("intent", other)),
     };
     // A cron job has no rollout.
@@ -252,11 +252,11 @@ fn service_record(saved: &SavedService, now: WallTime) -> Result<ServiceRecord, 
         template: template(&saved.template)?,
         previous: None,
         rollout: Rollout { stage, last_failure: None },
-        requested_nodes: BTreeMap::new(),
-        scheduled_after: saved.cron.then(|| ScheduledTime::from_time(now)),
-        completed_slots: BTreeSet::new(),
+        target_nodes: BTreeMap::new(),
+        cron_runs_after: saved.cron.then(|| ScheduledTime::from_time(now)),
+        completed_job_slots: BTreeSet::new(),
         replicas: saved.replicas,
-        intent,
+        desired_state,
         restart_requests: 0,
         start_requests: 1,
         grace: None,
@@ -292,6 +292,6 @@ fn template(saved: &SavedTemplate) -> Result<Template, String> {
         base_hash: parse("base_revision", &saved.base_revision)?,
         hash: parse("revision", &saved.revision)?,
         image: saved.image.as_deref().map(|image| ImageId(image.into())),
-        referenced_definitions: saved.resources.as_ref().map(|resources| resources.0.clone()),
+        saved_top_level_entries: saved.resources.as_ref().map(|resources| resources.0.clone()),
     })
 }

@@ -13,9 +13,9 @@ use crate::{
     },
     secrets::{LockKeys, Vault, WrappingKeys, rewrap},
     state::{
-        Availability, CertificateId, Change, ClusterState, DeploymentRecord, GrantRecord, Intent,
-        MountedSecret, NodeRecord, Removal, RevisionKey, RevisionRecord, Rollout, SecretPath,
-        ServiceRecord, Stage, Template, WriterId, decode_row, encode_rows,
+        Availability, CertificateId, Change, ClusterState, DeploymentRecord, DesiredState,
+        GrantRecord, MountedSecret, NodeRecord, Removal, RevisionKey, RevisionRecord, Rollout,
+        SecretPath, ServiceRecord, Stage, Template, WriterId, decode_row, encode_rows,
     },
 };
 
@@ -27,20 +27,20 @@ fn template(revision: u128) -> Template {
         base_hash: TemplateHash(revision),
         hash: TemplateHash(revision + 100),
         image: Some(ImageId("web@sha256:1".into())),
-        referenced_definitions: Some(r#"{"volumes":{"data":{"name":"x"}}}"#.into()),
+        saved_top_level_entries: Some(r#"{"volumes":{"data":{"name":"x"}}}"#.into()),
     }
 }
 
-fn service(intent: Intent) -> ServiceRecord {
+fn service(desired_state: DesiredState) -> ServiceRecord {
     ServiceRecord {
         template: template(2),
         previous: Some(Arc::new(template(1))),
         rollout: Rollout { stage: Stage::Paused, last_failure: None },
-        requested_nodes: BTreeMap::from([(Slot(1), NodeId(1))]),
-        scheduled_after: None,
-        completed_slots: [Slot(1)].into(),
+        target_nodes: BTreeMap::from([(Slot(1), NodeId(1))]),
+        cron_runs_after: None,
+        completed_job_slots: [Slot(1)].into(),
         replicas: 3,
-        intent,
+        desired_state,
         restart_requests: 4,
         start_requests: 5,
         grace: None,
@@ -102,13 +102,13 @@ fn cluster(vault: &Vault) -> ClusterState {
         service: name.parse().unwrap(),
     };
     let scheduled =
-        ServiceRecord { scheduled_after: Some(ScheduledTime(1)), ..service(Intent::Run) };
+        ServiceRecord { cron_runs_after: Some(ScheduledTime(1)), ..service(DesiredState::Run) };
     let secret = |path: SecretPath, value: &[u8]| {
         let sealed = vault.seal(&path, value).unwrap();
         Change::Secret(path, Some(Arc::new(sealed)))
     };
-    let named_secret = MountedSecret::Named(SecretScope::Cluster, "smtp".parse().unwrap());
-    let earlier = vault.seal(&named_secret.current_path(), b"battery").unwrap();
+    let external_secret = MountedSecret::External(SecretScope::Cluster, "smtp".parse().unwrap());
+    let earlier = vault.seal(&external_secret.current_path(), b"battery").unwrap();
     // This value is wrapped by one of the cluster's keys.
     let keys = Keyring::new(Epoch(1), Key::new([1; 32]));
     let keys = WrappingKeys { cluster: &keys, locks: &LockKeys::default() };
@@ -120,11 +120,11 @@ fn cluster(vault: &Vault) -> ClusterState {
         Change::Node(NodeId(2), Some(node("cellar", 2, "hdd"))),
         Change::Deployment(old, Some(Arc::new(removed))),
         Change::Deployment(shop, Some(Arc::new(deployment))),
-        Change::Service(key("web"), Some(Arc::new(service(Intent::Stop)))),
+        Change::Service(key("web"), Some(Arc::new(service(DesiredState::Stop)))),
         Change::Service(key("report"), Some(Arc::new(scheduled))),
         Change::Service(
             key("gone"),
-            Some(Arc::new(service(Intent::DeleteService { volumes: false }))),
+            Some(Arc::new(service(DesiredState::DeleteService { volumes: false }))),
         ),
         secret(
             SecretPath::Project("shop".parse().unwrap(), "password".into()),
@@ -132,9 +132,9 @@ fn cluster(vault: &Vault) -> ClusterState {
         ),
         secret(SecretPath::Registry("docker.io".into()), login),
         secret(SecretPath::Token(crate::model::TokenId(1)), b"token"),
-        secret(named_secret.current_path(), b"staple"),
+        secret(external_secret.current_path(), b"staple"),
         Change::Secret(
-            SecretPath::PastVersion(named_secret, earlier.version()),
+            SecretPath::PastVersion(external_secret, earlier.version()),
             Some(Arc::new(earlier)),
         ),
         Change::Grant("ci".parse().unwrap(), Some(Arc::new(grant()))),
@@ -240,16 +240,16 @@ fn restored_services_start_without_containers_and_rollout_history() {
     let new_service = ServiceRecord {
         previous: None,
         rollout: Rollout { stage: Stage::Progressing, last_failure: None },
-        requested_nodes: BTreeMap::new(),
-        completed_slots: <_>::default(),
+        target_nodes: BTreeMap::new(),
+        completed_job_slots: <_>::default(),
         restart_requests: 0,
         start_requests: 1,
         renew_volumes: false,
-        ..service(Intent::Stop)
+        ..service(DesiredState::Stop)
     };
     assert_eq!(***web, new_service);
     assert_eq!(
-        (report.scheduled_after, report.rollout.stage),
+        (report.cron_runs_after, report.rollout.stage),
         (Some(ScheduledTime::from_time(NOW)), Stage::Done)
     );
     assert_eq!(restored.containers().count(), 0);
@@ -267,13 +267,13 @@ fn the_founder_keeps_its_labels_and_the_other_nodes_may_join() {
             (restorer.name.as_str(), restorer.settings.labels["disk"].as_str()),
             (name, label)
         );
-        assert!(restorer.is_member() && !restorer.is_backup_placeholder());
-        let others = restored.nodes().iter().filter(|(_, node)| node.is_backup_placeholder());
+        assert!(restorer.is_member() && !restorer.is_placeholder_from_backup());
+        let others = restored.nodes().iter().filter(|(_, node)| node.is_placeholder_from_backup());
         let others: Vec<_> = others
             .map(|(id, node)| (*id, restored.has_left(*id), node.settings.availability))
             .collect();
         let other_id = if id == 2 { 1 } else { 2 };
-        assert_eq!(others, [(NodeId(other_id), true, Availability::Open)]);
+        assert_eq!(others, [(NodeId(other_id), true, Availability::Schedulable)]);
     }
 }
 

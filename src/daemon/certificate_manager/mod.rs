@@ -1,6 +1,5 @@
 //! Obtains and renews certificates, and manages the ACME [account]. Each node waits for its own delay
-//! ([`View::order_delay`]) before it starts an order that is due, so that usually only one node does. A [`View`] is a
-//! snapshot of this node's state.
+//! ([`NodeSnapshot::order_delay`]) before it starts an order that is due, so that usually only one node does.
 
 mod account;
 mod context;
@@ -19,7 +18,7 @@ use tokio::{sync::watch::error::RecvError, time::sleep};
 
 use crate::{
     model::{HostName, Millis, MonotonicTime, Now, WallTime},
-    node::{CertificateNeed, CertificateSource, View},
+    node::{CertificateSource, HttpsHost, NodeSnapshot},
     state::CertificateKind,
 };
 pub(super) use context::CertificateContext;
@@ -83,7 +82,12 @@ impl CertificateManager {
         }
     }
 
-    fn start_orders(&mut self, view: &View, needs: &BTreeMap<HostName, CertificateNeed>, now: Now) {
+    fn start_orders(
+        &mut self,
+        view: &NodeSnapshot,
+        needs: &BTreeMap<HostName, HttpsHost>,
+        now: Now,
+    ) {
         let due_before = std::mem::take(&mut self.due_since);
         let mut ready_orders = vec![];
         for (host, need) in needs {
@@ -107,8 +111,8 @@ impl CertificateManager {
 
     fn start_maintenance(
         &mut self,
-        view: &View,
-        needs: &BTreeMap<HostName, CertificateNeed>,
+        view: &NodeSnapshot,
+        needs: &BTreeMap<HostName, HttpsHost>,
         now: Now,
     ) {
         let mut before = std::mem::take(&mut self.maintained);

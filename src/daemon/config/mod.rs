@@ -24,7 +24,7 @@ use super::{args::DaemonArgs, host_info};
 use crate::{
     model::{ClusterId, NodeName, check_label},
     swim,
-    topology::{AddressPlan, MTU_BYTES_MIN},
+    topology::{AddressLayout, MTU_BYTES_MIN},
 };
 pub use devices::DeviceSettings;
 pub use error::ConfigError;
@@ -336,7 +336,7 @@ impl NetworkSettings {
                 MTU_BYTES_RANGE.end()
             )));
         }
-        match AddressPlan::new(ClusterId(0), self.overlay, self.node_prefix) {
+        match AddressLayout::new(ClusterId(0), self.overlay, self.node_prefix) {
             Ok(_) => Ok(self),
             Err(error) => Err(ConfigError::Invalid(error.to_string())),
         }

@@ -23,7 +23,7 @@ use super::{
     clock::Clock,
     config::{Config, NetworkDriver},
     http::HttpController,
-    members::{ClusterAdmin, MemberContext},
+    members::{ClusterHandle, MemberContext},
     mesh::MeshController,
     port_holders,
 };
@@ -46,7 +46,7 @@ pub struct Doctor {
 /// What the checks use of a running daemon. `mesh` controls the WireGuard overlay network, if there is one.
 pub(super) struct DaemonContext {
     me: NodeId,
-    admin: Arc<ClusterAdmin>,
+    admin: Arc<ClusterHandle>,
     mesh: Option<MeshController>,
     http: HttpController,
     events: mpsc::Sender<Event>,

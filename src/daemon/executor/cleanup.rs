@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tracing::warn;
 
-use super::{Inner, failure::runtime_failure};
+use super::{ExecutorState, failure::runtime_failure};
 use crate::{
     api::wire::{self, EventKind, ResourceKind},
     model::ProjectName,
@@ -12,7 +12,7 @@ use crate::{
     runtime::{RuntimeError, labels},
 };
 
-impl Inner {
+impl ExecutorState {
     /// Removes a project's networks, the given images and, if `volumes` is set, its volumes. An object that does not
     /// exist is no error. An object that is still in use stays and is reported, and the removal continues.
     pub(super) async fn tear_down(

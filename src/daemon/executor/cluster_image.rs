@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc;
 
-use super::{Inner, failure::pull_failure};
+use super::{ExecutorState, failure::pull_failure};
 use crate::{
     model::{BlobDigest, ImageId},
-    node::{Failure, View},
+    node::{Failure, NodeSnapshot},
     registry::RegistryError,
     runtime::Progress,
 };
 
-impl Inner {
+impl ExecutorState {
     /// Fetches a cluster image, and imports it into the runtime as `name`.
     pub(super) async fn import_cluster_image(
         &self,
@@ -34,7 +34,7 @@ impl Inner {
 }
 
 /// The failure for an image that could not be fetched. It is permanent only if all nodes said that they lack it.
-fn fetch_failure(view: &View, digest: BlobDigest, error: &RegistryError) -> Failure {
+fn fetch_failure(view: &NodeSnapshot, digest: BlobDigest, error: &RegistryError) -> Failure {
     let image = digest.short();
     let RegistryError::Unavailable { failed, .. } = error else {
         return Failure {

@@ -1,21 +1,21 @@
-//! Gives a new container its devices.
+//! Gives a new container its devices, by their names in the Container Device Interface (CDI).
 //!
 //! The container's label records them. So they stay the same as long as the container exists, across all restarts.
 
 use tokio::sync::OwnedMutexGuard;
 
-use super::{Inner, failure::runtime_failure};
+use super::{ExecutorState, failure::runtime_failure};
 use crate::{
     model::{
         Device, NVIDIA_GPU,
         spec::{DeviceRequest, DeviceSpec, ResourceLimits},
     },
-    node::{Failure, Launch, View},
+    node::{Failure, Launch, NodeSnapshot},
     runtime::{ContainerSummary, CreateContainer, labels},
     scheduler::{DeviceHolder, DeviceHolderRelation, select_devices},
 };
 
-impl Inner {
+impl ExecutorState {
     /// Resolves the device requests of the container to create (`launch`) to devices of this node. The caller holds the
     /// returned lock until the container exists, so that the next assignment sees which devices are taken.
     pub(super) async fn assign_devices(
@@ -48,7 +48,7 @@ impl Inner {
 fn device_holder(
     container: &ContainerSummary,
     launch: &Launch,
-    view: &View,
+    view: &NodeSnapshot,
 ) -> Option<DeviceHolder> {
     let devices = container.labels.get(labels::DEVICES)?.split(',').map(str::to_owned).collect();
     let record = view.state.container(container.labels.get(labels::CONTAINER)?.parse().ok()?)?;
@@ -114,6 +114,7 @@ fn with_ids(request: DeviceRequest, selected: &[&Device]) -> DeviceRequest {
         return request;
     }
     let id = |device: &&Device| {
+        // `MIG-` begins the UUID of a partition of an NVIDIA GPU.
         let is_uuid = |alias: &&String| alias.starts_with("GPU-") || alias.starts_with("MIG-");
         device.aliases.iter().find(is_uuid).unwrap_or(&device.name).clone()
     };

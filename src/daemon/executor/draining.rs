@@ -5,13 +5,13 @@ use std::{path::Path, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info};
 
-use super::Inner;
+use super::ExecutorState;
 use crate::{
     daemon::tasks,
     model::{ContainerId, Millis},
     network::{Namespace, sockets},
-    node::View,
-    state::{ContainerRecord, Intent},
+    node::NodeSnapshot,
+    state::{ContainerRecord, DesiredState},
 };
 
 /// The interval between two counts of the container's connections.
@@ -21,7 +21,7 @@ const COUNT_INTERVAL: Duration = Duration::from_millis(100);
 /// withdrawal may still be in transit.
 const IDLE_COUNTS_MIN: u32 = 3;
 
-impl Inner {
+impl ExecutorState {
     /// Waits until no node routes clients to a container, and then, for at most `drain`, until it has no connections.
     /// Returns at once when the container's service should no longer run.
     pub(super) async fn drain(&self, container: ContainerId, drain: Millis) {
@@ -59,10 +59,10 @@ impl Inner {
 
     /// Resolves when the container's service should no longer run.
     async fn until_service_stops(&self, container: ContainerId) {
-        let is_stopped = |view: &Arc<View>| {
+        let is_stopped = |view: &Arc<NodeSnapshot>| {
             let service = view.state.container(container).map(|container| &container.service);
             let record = service.and_then(|service| view.state.services().get(service));
-            record.is_none_or(|record| record.intent != Intent::Run)
+            record.is_none_or(|record| record.desired_state != DesiredState::Run)
         };
         // An error means that the daemon stops.
         let _ = self.context.view.clone().wait_for(is_stopped).await;

@@ -1,7 +1,8 @@
 //! Creates and starts containers. Each step is idempotent, so that a repeated launch continues an earlier attempt.
 //!
 //! A *launch* is the instruction of this node's state machine to create or start one container, with its spec, name,
-//! image and address in the WireGuard mesh. A *view* is a snapshot of that state machine's state.
+//! image and address in the *mesh*, the WireGuard overlay network between the nodes. A *view* is a snapshot of that
+//! state machine's state.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -9,7 +10,7 @@ use tokio::time::timeout;
 use tracing::{debug, warn};
 
 use super::{
-    Inner,
+    ExecutorState,
     failure::{permanent_failure, runtime_failure},
     request,
 };
@@ -19,9 +20,9 @@ use crate::{
         ContainerName, Millis, ObservedContainer, RuntimeId,
         spec::{ContainerSpec, HookSpec, MountKind, NetworkMode},
     },
-    node::{Activity, Event, Failure, Launch, View},
+    node::{Activity, Event, Failure, Launch, NodeSnapshot},
     runtime::{ExecRequest, RuntimeError, RuntimeState, labels},
-    state::Intent,
+    state::DesiredState,
 };
 
 /// The part of a failed hook's output that is reported, in characters.
@@ -30,7 +31,7 @@ const HOOK_OUTPUT_CHARS_MAX: usize = 200;
 /// The time limit of all pre-stop hooks, if the container sets no grace period.
 const PRE_STOP_MAX: Duration = Duration::from_secs(10);
 
-impl Inner {
+impl ExecutorState {
     /// Creates and starts a container: networks, volumes, image, files, container, start, hooks. `id` is set once the
     /// container exists.
     pub(super) async fn launch(
@@ -50,7 +51,7 @@ impl Inner {
             () = self.until_removed(launch) => return Ok(()),
         };
         // Runtimes mount volumes already to create a container, to copy the image's files into them.
-        self.probe_file_servers(launch).await?;
+        self.probe_nfs_and_cifs_servers(launch).await?;
         let created = {
             let _permit = self.worker_permits.acquire().await;
             if !should_exist(&self.context.view.borrow(), launch) {
@@ -65,7 +66,7 @@ impl Inner {
 
     /// Starts an existing container: files, name, start, hooks.
     pub(super) async fn start(&self, launch: &Launch, id: &RuntimeId) -> Result<(), Failure> {
-        let file_servers = self.probe_file_servers(launch).await;
+        let servers_reachable = self.probe_nfs_and_cifs_servers(launch).await;
         let was_running = {
             let _permit = self.worker_permits.acquire().await;
             if !should_run(&self.context.view.borrow(), launch) {
@@ -77,7 +78,7 @@ impl Inner {
                 .as_ref()
                 .is_some_and(|container| matches!(container.state, RuntimeState::Running { .. }));
             if !is_running {
-                file_servers?;
+                servers_reachable?;
                 let lacks_network = |container: &ObservedContainer| {
                     container.lacks_network(&launch.project, &launch.spec)
                 };
@@ -88,7 +89,7 @@ impl Inner {
                 self.claim_name(launch, id).await?;
                 self.attach_to_mesh(launch).await?;
                 if let Err(error) = self.context.runtime.start(id).await {
-                    return Err(with_port_holders(launch, runtime_failure(error)).await);
+                    return Err(with_port_users(launch, runtime_failure(error)).await);
                 }
             }
             is_running
@@ -144,7 +145,7 @@ impl Inner {
         if let Some(image) = image {
             request.spec.image = image;
         }
-        self.put_into_sandbox(launch, &mut request).await?;
+        self.set_network_namespace(launch, &mut request).await?;
         if launch.has_temporary_name {
             request.name = temporary_name(launch)?;
         }
@@ -278,7 +279,7 @@ impl Inner {
     /// Resolves when the service is stopped or gets another template (container definition). The node neither stops nor
     /// replaces a container during its launch, so a hook that never ends would hold back both.
     async fn until_stopped_or_updated(&self, launch: &Launch) {
-        let template = |view: &View| {
+        let template = |view: &NodeSnapshot| {
             view.state.services().get(&launch.service).map(|service| service.template.hash)
         };
         let before = template(&self.context.view.borrow());
@@ -288,7 +289,7 @@ impl Inner {
         .await;
     }
 
-    async fn until(&self, condition: impl Fn(&View) -> bool + Send + Sync) {
+    async fn until(&self, condition: impl Fn(&NodeSnapshot) -> bool + Send + Sync) {
         let mut view = self.context.view.clone();
         // An error means that the daemon stops.
         if view.wait_for(|view| condition(view)).await.is_err() {
@@ -301,36 +302,37 @@ impl Inner {
     }
 }
 
-/// Whether the container should still exist. The service's desired state (`intent`) may have changed since the node
+/// Whether the container should still exist. The service's desired state may have changed since the node
 /// requested the launch.
-fn should_exist(view: &View, launch: &Launch) -> bool {
-    match view.state.services().get(&launch.service).map(|service| service.intent) {
-        Some(Intent::Run | Intent::Stop) => true,
-        Some(Intent::RemoveContainers { .. }) => launch.one_off,
-        Some(Intent::DeleteService { .. }) | None => false,
+fn should_exist(view: &NodeSnapshot, launch: &Launch) -> bool {
+    match view.state.services().get(&launch.service).map(|service| service.desired_state) {
+        Some(DesiredState::Run | DesiredState::Stop) => true,
+        Some(DesiredState::RemoveContainers { .. }) => launch.one_off,
+        Some(DesiredState::DeleteService { .. }) | None => false,
     }
 }
 
 /// Whether the container should still run.
-fn should_run(view: &View, launch: &Launch) -> bool {
-    let intent = view.state.services().get(&launch.service).map(|service| service.intent);
-    intent == Some(Intent::Run) || (launch.one_off && should_exist(view, launch))
+fn should_run(view: &NodeSnapshot, launch: &Launch) -> bool {
+    let desired_state =
+        view.state.services().get(&launch.service).map(|service| service.desired_state);
+    desired_state == Some(DesiredState::Run) || (launch.one_off && should_exist(view, launch))
 }
 
 /// Adds the programs that use the container's host ports to a failure. Runtimes only report that a port is in use.
-async fn with_port_holders(launch: &Launch, failure: Failure) -> Failure {
+async fn with_port_users(launch: &Launch, failure: Failure) -> Failure {
     let ports = launch.spec.host_ports(launch.address.is_some());
     let ports: Vec<_> = ports.map(|(spec, port)| (spec.protocol, spec.host_ip, port)).collect();
-    let find_holders = move || -> Vec<String> {
+    let find_programs = move || -> Vec<String> {
         let listeners = port_holders::Listeners::read();
-        let describe_holder = |(protocol, address, port)| {
-            let holder = listeners.port_holder(protocol, address, port, false)?;
-            Some(format!("; port {port} of this node is taken by {holder}"))
+        let describe_program = |(protocol, address, port)| {
+            let program = listeners.port_holder(protocol, address, port, false)?;
+            Some(format!("; port {port} of this node is taken by {program}"))
         };
-        ports.into_iter().filter_map(describe_holder).collect()
+        ports.into_iter().filter_map(describe_program).collect()
     };
-    let holders = tasks::blocking(find_holders).await.unwrap_or_default().concat();
-    Failure { reason: format!("{}{holders}", failure.reason).into(), ..failure }
+    let programs = tasks::blocking(find_programs).await.unwrap_or_default().concat();
+    Failure { reason: format!("{}{programs}", failure.reason).into(), ..failure }
 }
 
 /// The failure for a name that the container could not get. It is transient if another container of the service has the

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use tracing::warn;
 
 use super::{
-    Inner,
+    ExecutorState,
     failure::{permanent_failure, secret_failure},
 };
 use crate::{
@@ -25,7 +25,7 @@ pub(super) struct Login {
     is_deployed: bool,
 }
 
-impl Inner {
+impl ExecutorState {
     /// The credentials for an image's registry, if there are any.
     pub(super) async fn login(&self, image: &str) -> Result<Option<Login>, Failure> {
         let registry = registry::domain(image);

@@ -31,7 +31,7 @@ use super::{
 use crate::{
     api::EventLog,
     model::{ContainerId, Millis, NodeId, RuntimeId, spec::HookSpec},
-    node::{Effect, Event, Failure, Observation, View},
+    node::{Effect, Event, Failure, NodeSnapshot, Observation},
     runtime::{KeyedLocks, Runtime, RuntimeError},
 };
 use failure::{permanent_failure, runtime_failure};
@@ -61,7 +61,7 @@ pub(super) struct ExecutorContext {
     /// Decrypts secrets.
     pub(super) vault: Arc<SharedVault>,
     /// The node's latest view, which has the encrypted secrets.
-    pub(super) view: watch::Receiver<Arc<View>>,
+    pub(super) view: watch::Receiver<Arc<NodeSnapshot>>,
     /// This node's own Docker credential helpers, by registry.
     pub(super) credential_helpers: BTreeMap<String, String>,
     /// Remembers when images were pulled.
@@ -80,9 +80,9 @@ pub(super) struct ExecutorContext {
 
 /// Carries out effects. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct Executor(Arc<Inner>);
+pub(super) struct Executor(Arc<ExecutorState>);
 
-struct Inner {
+struct ExecutorState {
     context: ExecutorContext,
     files: MountFiles,
     pulls: SharedPulls,
@@ -107,7 +107,7 @@ enum Operation {
 impl Executor {
     pub(super) fn new(context: ExecutorContext, tasks: &Tasks) -> Self {
         let files = MountFiles::new(&context.data_dir, &context.run_dir);
-        Self(Arc::new(Inner {
+        Self(Arc::new(ExecutorState {
             context,
             files,
             pulls: SharedPulls::default(),
@@ -185,7 +185,7 @@ impl Executor {
             | Effect::WrapKey(..)
             | Effect::RotateKey
             | Effect::FetchLockKey(_)
-            | Effect::OpenVault(_)
+            | Effect::SetSecretsKey(_)
             | Effect::LeftCluster => {}
         }
     }
@@ -200,7 +200,7 @@ impl Executor {
     }
 }
 
-impl Inner {
+impl ExecutorState {
     async fn run_operation(
         self: &Arc<Self>,
         container: ContainerId,

@@ -3,17 +3,17 @@
 
 use futures_util::future::try_join_all;
 
-use super::{Inner, failure::runtime_failure};
+use super::{ExecutorState, failure::runtime_failure};
 use crate::{
     daemon::file_servers::{mounted_volumes, server_of},
     network::file_server::probe,
     node::{Failure, Launch},
 };
 
-impl Inner {
+impl ExecutorState {
     /// Fails if a server of the container to create or start (`launch`) does not answer. The failure is transient, so
     /// the container stays pending with the reason, and the node tries again.
-    pub(super) async fn probe_file_servers(&self, launch: &Launch) -> Result<(), Failure> {
+    pub(super) async fn probe_nfs_and_cifs_servers(&self, launch: &Launch) -> Result<(), Failure> {
         let volumes: Vec<_> = mounted_volumes(&launch.spec, &launch.project).collect();
         let existing = match volumes.iter().any(|volume| volume.external) {
             true => self.context.runtime.volumes(None).await.map_err(runtime_failure)?,

@@ -10,7 +10,7 @@ use tokio::{sync::mpsc, time::Instant};
 use tracing::{info, warn};
 
 use super::{
-    Inner,
+    ExecutorState,
     failure::{permanent_failure, pull_failure, runtime_failure},
     login::Login,
 };
@@ -40,7 +40,7 @@ enum Source {
     Cluster(BlobDigest),
 }
 
-impl Inner {
+impl ExecutorState {
     /// Makes sure that the images of the container to create (`launch`) are present. Returns another reference for the
     /// container's image if the specified one refers to a different image now.
     pub(super) async fn ensure_images(
@@ -55,7 +55,7 @@ impl Inner {
             }
         }
         let reference = &launch.spec.image;
-        if let Some(image) = launch.image.as_ref().and_then(ClusterImage::of_pin) {
+        if let Some(image) = launch.image.as_ref().and_then(ClusterImage::from_image_id) {
             let name = engine_name(reference, image.digest, launch.spec.platform.as_deref());
             if self.find_image(&name).await?.is_none() {
                 self.pull_from(launch, &name, Source::Cluster(image.digest)).await?;

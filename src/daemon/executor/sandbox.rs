@@ -5,7 +5,7 @@
 use std::{net::Ipv4Addr, path::PathBuf};
 
 use super::{
-    Inner,
+    ExecutorState,
     failure::{permanent_failure, runtime_failure},
 };
 use crate::{
@@ -40,10 +40,10 @@ struct DesiredSandbox<'a> {
     mesh: &'a MeshController,
 }
 
-impl Inner {
+impl ExecutorState {
     /// Changes the runtime's request for the container to create (`launch`), so that it starts in its network
     /// namespace.
-    pub(super) async fn put_into_sandbox(
+    pub(super) async fn set_network_namespace(
         &self,
         launch: &Launch,
         request: &mut CreateContainer,

@@ -1,5 +1,7 @@
 //! The addresses at which Fizz's HTTP proxy listens. It leaves a port to a service that publishes it, and to any other
 //! program that was there first: that is usually the user's own proxy.
+//!
+//! The *doctor* is the diagnostics of `fizz doctor`.
 
 use std::{collections::BTreeMap, io, net::SocketAddr, time::Duration};
 
@@ -10,7 +12,7 @@ use crate::{
     daemon::{config::HttpSettings, port_holders, tasks},
     doctor::Holder,
     model::ServiceKey,
-    node::View,
+    node::NodeSnapshot,
     proxy::{Listen, Scheme},
     topology::port_publisher,
 };
@@ -56,7 +58,7 @@ impl Listeners {
     }
 
     /// The configured addresses, with the known obstacles.
-    pub(super) async fn plan(&mut self, view: &View) -> Vec<Listener> {
+    pub(super) async fn plan(&mut self, view: &NodeSnapshot) -> Vec<Listener> {
         self.forget_ended_holders().await;
         let listener = |listen: &Listen| {
             let published = port_publisher(&view.projects, listen.address).map(Obstacle::Published);
@@ -109,7 +111,7 @@ impl Listeners {
             }
         }
         self.holders.retain(|_, holder| {
-            holder.last_checked - holder.last_seen < port_holders::RESERVATION_TIME
+            holder.last_checked - holder.last_seen < port_holders::PORT_RESTART_GRACE
         });
     }
 }

@@ -1,4 +1,6 @@
 //! Reports on this node's HTTP proxy, for the API and for `fizz doctor`.
+//!
+//! The *doctor* is the diagnostics of `fizz doctor`.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -17,7 +19,7 @@ impl api::Http for HttpController {
         if settings.enabled { vec![settings.listen, settings.listen_tls] } else { vec![] }
     }
 
-    fn taken_listeners(&self) -> BoxFuture<'_, Vec<wire::HttpListener>> {
+    fn addresses_used_by_others(&self) -> BoxFuture<'_, Vec<wire::HttpListener>> {
         let inner = Arc::clone(&self.0);
         Box::pin(async move {
             tasks::blocking(move || listeners::taken(&inner.settings)).await.unwrap_or_default()

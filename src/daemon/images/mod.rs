@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-use super::{config::Config, error::DaemonError, members::ClusterAdmin, stream::Purpose};
+use super::{config::Config, error::DaemonError, members::ClusterHandle, stream::Purpose};
 use crate::{
     model::NodeId,
     registry::{PeerStream, Peers, Registry, Store},
@@ -22,14 +22,14 @@ const DIRECTORY: &str = "images";
 /// Opens this node's registry.
 pub(super) fn open_registry(
     config: &Config,
-    admin: &Arc<ClusterAdmin>,
+    admin: &Arc<ClusterHandle>,
 ) -> Result<Registry, DaemonError> {
     let store = Store::open(&config.data_dir.join(DIRECTORY)).map_err(std::io::Error::other)?;
     Ok(Registry::new(store, Arc::new(Members(Arc::clone(admin)))))
 }
 
 /// The other members, as sources of blobs.
-struct Members(Arc<ClusterAdmin>);
+struct Members(Arc<ClusterHandle>);
 
 impl Peers for Members {
     fn me(&self) -> NodeId {

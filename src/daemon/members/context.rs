@@ -5,7 +5,7 @@ use std::sync::Arc;
 use minisign_verify::PublicKey;
 use tokio::sync::mpsc;
 
-use super::cluster_admin::ClusterAdmin;
+use super::cluster_admin::ClusterHandle;
 use crate::{
     daemon::{http::HttpController, mesh::MeshController},
     model::{NodeId, NodeState},
@@ -18,7 +18,7 @@ use crate::{
 #[derive(Clone)]
 pub(in crate::daemon) struct MemberContext {
     /// The node's identity and keys, and the replicated state.
-    pub(in crate::daemon) admin: Arc<ClusterAdmin>,
+    pub(in crate::daemon) admin: Arc<ClusterHandle>,
     /// Sends events to this node's state machine.
     pub(in crate::daemon) events: mpsc::Sender<Event>,
     /// This node's part of the WireGuard mesh, if it has one.
@@ -52,7 +52,7 @@ impl MemberContext {
         let members = view.cluster.iter().flat_map(|cluster| &cluster.members);
         let living = members.filter(|(_, member)| match member.state {
             NodeState::Alive | NodeState::Unreachable => true,
-            NodeState::Joining | NodeState::Dead | NodeState::Left | NodeState::Failed => false,
+            NodeState::Joining | NodeState::Dead | NodeState::Left | NodeState::JoinFailed => false,
         });
         living.map(|(id, _)| *id).filter(|id| *id != view.me).collect()
     }

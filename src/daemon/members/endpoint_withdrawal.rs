@@ -1,4 +1,6 @@
 //! Withdraws a container's endpoints before it stops: the node asks all others to stop routing clients to it.
+//!
+//! A *member* is a node of the cluster.
 
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -11,7 +13,7 @@ use super::{
 use crate::{
     daemon::stream::{Purpose, SecureStream},
     model::ContainerId,
-    node::View,
+    node::NodeSnapshot,
 };
 
 /// Requests the withdrawal of this container's endpoints.
@@ -44,7 +46,7 @@ impl MemberContext {
         if let Some(mesh) = &self.mesh {
             mesh.withdraw_endpoint(container).await;
         }
-        let has_no_endpoint = |view: &View| {
+        let has_no_endpoint = |view: &NodeSnapshot| {
             view.state.container(container).is_none_or(|container| !container.may_receive_traffic())
         };
         self.http.wait_until_applied(has_no_endpoint).await;

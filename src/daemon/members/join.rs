@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 
 use rand_core::{OsRng, RngCore};
 
-use super::{ClusterAdmin, context::MemberContext, sync};
+use super::{ClusterHandle, context::MemberContext, sync};
 use crate::{
     daemon::{
         store::{Credentials, Store},
@@ -17,7 +17,7 @@ use crate::{
     },
     gossip::{ClusterSecret, Fetched, JoinRequest, JoinResponse, Key, SyncStep, Token, Welcome},
     model::{ClusterId, NodeName, WallTime},
-    node::{AdmitRequest, Request},
+    node::{AdmitNodeRequest, Request},
     state::{Admission, ApplyOutcome, ClusterState, StateUpdate, WriterId},
 };
 
@@ -102,7 +102,7 @@ async fn admit(
     }
     let name: NodeName = join_request.name.parse().map_err(|error| format!("{error}"))?;
     let admission = Admission { admitted_by: admin.identity().id(), admitted_at: now, token };
-    let request = AdmitRequest {
+    let request = AdmitNodeRequest {
         node: peer.id,
         name,
         version: peer.version.clone(),
@@ -128,7 +128,7 @@ fn describe_clock_difference(clock_difference: u64) -> String {
 /// Joins a cluster through the member at this address, and returns the cluster's name. The keys and the state are
 /// stored on disk then, and are used after the node restarts.
 pub(super) async fn join(
-    admin: &ClusterAdmin,
+    admin: &ClusterHandle,
     address: &str,
     join_credential: JoinCredential,
 ) -> Result<String, String> {
@@ -185,7 +185,7 @@ async fn receive_state(
 ) -> Result<Vec<StateUpdate>, String> {
     let mut state = ClusterState::new(writer);
     let mut updates = vec![];
-    let mut has_deferred_writes = false;
+    let mut has_dropped_writes = false;
     let fetched = loop {
         let writes = match sync::receive_step(stream).await? {
             SyncStep::Writes(writes, newer) if newer.is_empty() => writes,
@@ -200,12 +200,12 @@ async fn receive_state(
             match state.apply(write, now) {
                 ApplyOutcome::Applied(update) => updates.push(update),
                 ApplyOutcome::AlreadySeen => {}
-                ApplyOutcome::Deferred => has_deferred_writes = true,
+                ApplyOutcome::Dropped => has_dropped_writes = true,
             }
         }
     };
     match fetched {
-        Fetched::Full(inventory) if !has_deferred_writes => {
+        Fetched::Full(inventory) if !has_dropped_writes => {
             updates.push(state.join_cluster(&inventory, now));
             Ok(updates)
         }

@@ -10,16 +10,16 @@ use tracing::debug;
 use zeroize::Zeroizing;
 
 use super::{
-    cluster_admin::ClusterAdmin,
+    cluster_admin::ClusterHandle,
     context::MemberContext,
     sync::{receive, send},
 };
 use crate::{
     daemon::stream::{Purpose, SecureStream},
     gossip::Key,
-    model::{LockId, NodeId},
+    model::{NodeId, SecretsLockId},
     node::Event,
-    secrets::lock_records,
+    secrets::secrets_lock_records,
 };
 
 /// How long a member may take to answer.
@@ -42,15 +42,15 @@ struct LockKeyResponse(Option<[u8; 32]>);
 impl MemberContext {
     /// Asks the other members for a lock's key, until this node has it or the lock was replaced. The key may also come
     /// from people who unlock the secrets on this node.
-    pub(super) async fn fetch_lock_key(&self, lock: LockId) {
+    pub(super) async fn fetch_lock_key(&self, lock: SecretsLockId) {
         let members = || {
             let view = self.admin.view();
-            let lock_exists = lock_records(&view.state).any(|(other, _)| other == lock);
+            let lock_exists = secrets_lock_records(&view.state).any(|(other, _)| other == lock);
             (lock_exists && view.lock_keys.get(lock).is_none()).then(|| self.living_members())
         };
         let request = |node| self.admin.request_lock_key(node, lock);
         while let Some(key) = ask_members(members, request).await {
-            self.send_event(Event::LockKey(lock, key)).await;
+            self.send_event(Event::SecretsLockKeyReceived(lock, key)).await;
             sleep(RETRY_INTERVAL).await;
         }
     }
@@ -91,9 +91,13 @@ async fn ask_members<Response: Future<Output = Result<Key, String>>>(
     }
 }
 
-impl ClusterAdmin {
+impl ClusterHandle {
     /// Requests the key of a lock from another member.
-    pub(super) async fn request_lock_key(&self, node: NodeId, lock: LockId) -> Result<Key, String> {
+    pub(super) async fn request_lock_key(
+        &self,
+        node: NodeId,
+        lock: SecretsLockId,
+    ) -> Result<Key, String> {
         let mut stream = self.open_stream(node, Purpose::LockKey).await?;
         send(&mut stream, &LockKeyRequest(lock.0)).await?;
         let LockKeyResponse(key) = receive(&mut stream).await?;
@@ -105,7 +109,8 @@ impl ClusterAdmin {
 pub(super) async fn serve(context: &MemberContext, mut stream: SecureStream) -> Result<(), String> {
     let LockKeyRequest(lock) = receive(&mut stream).await?;
     let view = context.admin.view();
-    send(&mut stream, &LockKeyResponse(view.lock_keys.get(LockId(lock)).map(|key| **key))).await
+    send(&mut stream, &LockKeyResponse(view.lock_keys.get(SecretsLockId(lock)).map(|key| **key)))
+        .await
 }
 
 #[cfg(test)]

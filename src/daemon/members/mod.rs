@@ -28,7 +28,7 @@ use tokio::{
 };
 use tracing::{debug, error, info, warn};
 
-pub(super) use cluster_admin::ClusterAdmin;
+pub(super) use cluster_admin::ClusterHandle;
 pub(super) use context::MemberContext;
 pub(super) use volume_transfer::{OutgoingPass, Source};
 
@@ -40,8 +40,8 @@ use super::{
 use crate::{
     api::{Cluster, MemberStream},
     gossip::{Epoch, PACKET_BYTES_MAX, SEAL_BYTES},
-    model::{LockId, NodeId},
-    node::{Event, Fetch, OpenVault},
+    model::{NodeId, SecretsLockId},
+    node::{Event, Fetch, SetSecretsKey},
     state::SealedSecret,
 };
 
@@ -192,13 +192,13 @@ impl MemberClient {
 
 impl MemberClient {
     /// Fetches the key of a lock of the cluster's secrets. Retries until a member has it.
-    pub(super) fn fetch_lock_key(&self, lock: LockId) {
+    pub(super) fn fetch_lock_key(&self, lock: SecretsLockId) {
         let context = self.context.clone();
         self.lock_key_fetches.spawn("lock key", async move { context.fetch_lock_key(lock).await });
     }
 
     /// Loads the private key that decrypts the cluster's secrets into the vault, which holds it in memory.
-    pub(super) fn open_vault(&self, opened: OpenVault) {
+    pub(super) fn open_vault(&self, opened: SetSecretsKey) {
         let context = self.context.clone();
         self.requests.spawn("vault", async move {
             if let Err(error) = context.admin.open_vault(opened).await {

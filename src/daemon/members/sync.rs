@@ -43,7 +43,7 @@ pub(super) async fn fetch(context: &MemberContext, fetch: Fetch) -> Result<Fetch
         match receive_step(&mut stream).await? {
             SyncStep::Writes(writes, unreadable_writes) => {
                 skipped_writes.append(unreadable_writes);
-                context.send_event(Event::Fetched(fetch.from, writes)).await;
+                context.send_event(Event::WritesFetched(fetch.from, writes)).await;
             }
             SyncStep::Ended(fetched) => {
                 let why = "it has records that this fizz can't read: upgrade fizz";

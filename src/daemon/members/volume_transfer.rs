@@ -19,7 +19,7 @@ use crate::{
     daemon::stream::{Purpose, SecureStream, read_message},
     model::{NodeId, WallTime},
     storage::{
-        LockedVolume, VolumeFacts,
+        LockedVolume, VolumeMetadata,
         rsync::{self, Outcome},
     },
 };
@@ -42,7 +42,7 @@ struct Offer {
 
 #[derive(Serialize, Deserialize)]
 struct PassOffer {
-    facts: VolumeFacts,
+    facts: VolumeMetadata,
     began_ms: u64,
     /// Whether nothing writes to the files during the pass, so that it completes the copy.
     is_last: bool,
@@ -54,7 +54,7 @@ struct PassOffer {
 pub(in crate::daemon) struct Source {
     pub(in crate::daemon) volume: String,
     pub(in crate::daemon) path: PathBuf,
-    pub(in crate::daemon) facts: VolumeFacts,
+    pub(in crate::daemon) facts: VolumeMetadata,
 }
 
 /// A pass over a group of volumes that move together.
@@ -106,7 +106,9 @@ impl MemberContext {
             (Err(why), Ok(_)) | (Ok(()), Err(why)) => Err(why),
             (Err(received), Err(sent)) => Err(format!("{received}; {sent}")),
             (Ok(()), Ok(Outcome::Partial(why))) => Ok(Outcome::Partial(local_error(why))),
-            (Ok(()), Ok(outcome @ (Outcome::Complete | Outcome::Vanished))) => Ok(outcome),
+            (Ok(()), Ok(outcome @ (Outcome::Complete | Outcome::SourceFilesVanished))) => {
+                Ok(outcome)
+            }
         }
     }
 
@@ -204,7 +206,7 @@ async fn receive_pass(
     let received = rsync::receive(stream, &options, &directory).await;
     match received.map_err(|error| error.to_string())?? {
         Outcome::Partial(why) if pass.is_last => Err(why),
-        Outcome::Complete | Outcome::Vanished | Outcome::Partial(_) => {
+        Outcome::Complete | Outcome::SourceFilesVanished | Outcome::Partial(_) => {
             volume.end_pass(pass.facts, WallTime(pass.began_ms), pass.is_last).await
         }
     }

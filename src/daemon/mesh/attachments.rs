@@ -1,4 +1,6 @@
 //! Attaches this node's containers to the WireGuard mesh: a veth pair for each, and their common gateway.
+//!
+//! A *block* is a subnet of container addresses that belongs to one node.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,9 +17,9 @@ use crate::{
     daemon::link_names::{GATEWAY, container_link},
     model::ContainerId,
     network::{Gateway, Namespace, NetworkError, VethPair},
-    node::View,
+    node::NodeSnapshot,
     state::IpAllocation,
-    topology::{AddressPlan, Mesh, RESOLVER, TopologyView, gateway},
+    topology::{AddressLayout, Mesh, RESOLVER, TopologyView, gateway},
 };
 
 /// How long a container waits until it can be attached. After that its start fails.
@@ -37,7 +39,7 @@ pub(super) struct Attachment {
 /// The attachments of this node's containers to the mesh.
 pub(super) struct Attachments {
     host: Arc<Namespace>,
-    plan: AddressPlan,
+    plan: AddressLayout,
     /// The MTU of the mesh's networks.
     mtu: u32,
     /// The addresses for which this node's network is configured, each with whether the container has IPv6. Containers
@@ -48,7 +50,7 @@ pub(super) struct Attachments {
 }
 
 impl Attachments {
-    pub(super) fn new(host: Arc<Namespace>, plan: AddressPlan, mtu: u32) -> Self {
+    pub(super) fn new(host: Arc<Namespace>, plan: AddressLayout, mtu: u32) -> Self {
         let configured = watch::Sender::new(BTreeMap::new());
         Self { host, plan, mtu, configured, attached: Mutex::default() }
     }
@@ -115,8 +117,8 @@ impl Attachments {
     /// they have them.
     pub(super) fn current(
         &self,
-        view: &watch::Receiver<Arc<View>>,
-    ) -> (Arc<View>, BTreeMap<Ipv4Addr, Attachment>) {
+        view: &watch::Receiver<Arc<NodeSnapshot>>,
+    ) -> (Arc<NodeSnapshot>, BTreeMap<Ipv4Addr, Attachment>) {
         let mut attachments = self.attached.lock().unwrap_or_else(PoisonError::into_inner);
         // This view has all of them, as a container is attached after its address is in the replicated state.
         let view = view.borrow().clone();

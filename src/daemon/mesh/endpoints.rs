@@ -14,7 +14,7 @@ use super::device::MeshDevice;
 use crate::{
     model::{NodeId, PublicKey, WallTime},
     network::{echo, host, wireguard::PeerStatus},
-    topology::{AddressPlan, Mesh, Peer},
+    topology::{AddressLayout, Mesh, Peer},
 };
 
 /// The largest number of endpoints that a node advertises.
@@ -43,7 +43,7 @@ const MOVED_PEER_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) fn own_endpoints(
     advertised: Option<IpAddr>,
     port: u16,
-    plan: &AddressPlan,
+    plan: &AddressLayout,
 ) -> Vec<SocketAddr> {
     let mut addresses: Vec<IpAddr> = advertised.into_iter().collect();
     for address in host::external_addresses().filter(|address| !plan.contains(*address)) {
@@ -98,7 +98,7 @@ impl PeerStates {
     pub(super) async fn update(
         &mut self,
         device: &MeshDevice,
-        plan: &AddressPlan,
+        plan: &AddressLayout,
         me: NodeId,
         mesh: &Mesh,
         last_report: &PeerReport,

@@ -12,7 +12,7 @@ use crate::{
 pub enum MeshError {
     /// The configured address ranges are unusable.
     #[error(transparent)]
-    AddressPlan(#[from] AddressPlanError),
+    AddressLayout(#[from] AddressPlanError),
     /// The kernel refused an operation, or there is no implementation of WireGuard.
     #[error(transparent)]
     Network(#[from] NetworkError),

@@ -1,5 +1,7 @@
 //! Fizz's nftables tables: network isolation in the WireGuard mesh, and the published ports that the eBPF programs do
 //! not forward.
+//!
+//! A *block* is a subnet of container addresses that belongs to one node.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,7 +17,7 @@ use crate::{
         firewall::{self, FirewallError, Rules},
         host::{self, HostLink},
     },
-    node::View,
+    node::NodeSnapshot,
     topology::{Pool, PublishedPort, TopologyView, gateway},
 };
 
@@ -72,7 +74,7 @@ impl FirewallTables {
 /// with their backends. `published`: those that the firewall forwards. `links`: all links of the host.
 pub(super) fn desired_rules(
     member_ports: &BTreeSet<(Protocol, u16)>,
-    view: &View,
+    view: &NodeSnapshot,
     topology: &TopologyView<'_>,
     pools: &BTreeMap<PublishedPort, Pool>,
     published: BTreeMap<PublishedPort, Pool>,

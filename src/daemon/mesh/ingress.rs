@@ -32,8 +32,8 @@ use crate::{
         },
         udp_flows,
     },
-    node::{IngressHealth, MemberStatus, View},
-    topology::{AddressPlan, Pool, PublishedPort, TopologyView},
+    node::{IngressHealth, MemberStatus, NodeSnapshot},
+    topology::{AddressLayout, Pool, PublishedPort, TopologyView},
 };
 
 /// The size of the flow table, with two entries for each connection. About 20 MB.
@@ -104,7 +104,7 @@ impl IngressPrograms {
     pub(super) async fn snapshot(
         &mut self,
         member_ports: &BTreeSet<(Protocol, u16)>,
-        view: &View,
+        view: &NodeSnapshot,
         topology: &TopologyView<'_>,
     ) -> IngressSnapshot {
         let pools = topology.ingress();
@@ -140,7 +140,7 @@ impl IngressPrograms {
         &mut self,
         mtu: u32,
         attachments: &Attachments,
-        view: &View,
+        view: &NodeSnapshot,
         topology: &TopologyView<'_>,
         pools: BTreeMap<PublishedPort, Pool>,
         links: &[HostLink],
@@ -200,15 +200,18 @@ impl IngressPrograms {
     pub(super) async fn update_port_conflicts(
         &mut self,
         member_ports: &BTreeSet<(Protocol, u16)>,
-        view: &View,
+        view: &NodeSnapshot,
         topology: &TopologyView<'_>,
         pools: &BTreeMap<PublishedPort, Pool>,
     ) {
         // The socket programs leave a connection to a local process that listens at its address. So a process that
         // listens at a loopback address only does not conflict with a published port.
         let ignores_loopback = self.programs.is_some() && !self.without_socket_programs;
-        let runtime_ports = port_conflicts::runtime_ports(view, topology, view.me);
-        self.port_conflicts.update(pools, member_ports, &runtime_ports, ignores_loopback).await;
+        let runtime_published_ports =
+            port_conflicts::runtime_published_ports(view, topology, view.me);
+        self.port_conflicts
+            .update(pools, member_ports, &runtime_published_ports, ignores_loopback)
+            .await;
     }
 
     /// The backends that the programs have ejected after failed connections, and how long each may take to answer.
@@ -227,7 +230,7 @@ impl IngressPrograms {
             .collect();
         let previous = std::mem::replace(&mut self.ejected, ejected);
         let restored = previous.keys().filter(|address| !self.ejected.contains_key(*address));
-        let restored = restored.map(|address| (*address, IngressHealth::Open));
+        let restored = restored.map(|address| (*address, IngressHealth::Healthy));
         let changed =
             self.ejected.iter().filter(|(address, health)| previous.get(*address) != Some(*health));
         let changed = changed.map(|(address, health)| (*address, ingress_health(*health)));
@@ -289,7 +292,7 @@ pub enum IngressProgramsError {
 /// The backends of all published UDP ports.
 pub(super) fn udp_backends(
     pools: &BTreeMap<PublishedPort, Pool>,
-    plan: &AddressPlan,
+    plan: &AddressLayout,
 ) -> BTreeSet<SocketAddr> {
     let pools = pools.iter().filter(|(port, _)| port.protocol == Protocol::Udp);
     let backends = pools.flat_map(|(_, pool)| &pool.active);
@@ -311,9 +314,9 @@ fn remove_programs() {
 
 fn ingress_health(health: BackendHealth) -> IngressHealth {
     match health {
-        BackendHealth::Healthy => IngressHealth::Open,
+        BackendHealth::Healthy => IngressHealth::Healthy,
         BackendHealth::Refused => IngressHealth::Refused,
-        BackendHealth::Silent => IngressHealth::Silent,
+        BackendHealth::TimedOut => IngressHealth::TimedOut,
     }
 }
 
@@ -362,7 +365,7 @@ fn attach_point(link: &HostLink) -> Option<AttachPoint> {
 }
 
 /// How long the replicas of each node may take to answer the first packet of a connection.
-fn answer_timeouts(view: &View) -> BTreeMap<NodeId, Duration> {
+fn answer_timeouts(view: &NodeSnapshot) -> BTreeMap<NodeId, Duration> {
     let members = view.cluster.iter().flat_map(|cluster| &cluster.members);
     let answer_timeout = |(id, member): (&NodeId, &MemberStatus)| {
         let round_trip_ms = member.round_trip.map_or(0, |millis| millis.0);

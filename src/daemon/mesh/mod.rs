@@ -46,9 +46,9 @@ use crate::{
         Namespace, NetworkError, host,
         wireguard::{self, PeerStatus},
     },
-    node::{Event, MeshConfig, View},
+    node::{Event, MeshConfig, NodeSnapshot},
     state::ClusterState,
-    topology::{AddressPlan, Isolation, Mesh, TopologyView, zone::AddressOrder},
+    topology::{AddressLayout, Isolation, Mesh, TopologyView, zone::AddressOrder},
 };
 use attachments::Attachments;
 use device::MeshDevice;
@@ -78,7 +78,7 @@ pub(super) struct MeshController(Arc<Inner>);
 
 struct Inner {
     me: NodeId,
-    plan: AddressPlan,
+    plan: AddressLayout,
     settings: ClusterSettings,
     /// The order of a service's addresses in DNS answers.
     address_order: AddressOrder,
@@ -112,7 +112,7 @@ impl MeshController {
             NetworkDriver::Wireguard => wireguard::Driver::Wireguard,
             NetworkDriver::Userspace => wireguard::Driver::Userspace,
         };
-        let plan = AddressPlan::new(cluster, config.network.overlay, config.network.node_prefix)?;
+        let plan = AddressLayout::new(cluster, config.network.overlay, config.network.node_prefix)?;
         let host = Arc::new(Namespace::current()?);
         let routes =
             host::routes(&host, is_own_link).await?.into_iter().filter(|route| !route.is_address);
@@ -156,7 +156,7 @@ impl MeshController {
     }
 
     /// The published ports with their driver and statistics.
-    pub(super) async fn ingress_snapshot(&self, view: &View) -> IngressSnapshot {
+    pub(super) async fn ingress_snapshot(&self, view: &NodeSnapshot) -> IngressSnapshot {
         let unreachable: BTreeSet<NodeId> = view.unreachable().collect();
         let topology =
             TopologyView::new(self.0.plan, self.0.me, &view.state, &view.projects, &unreachable);
@@ -195,7 +195,7 @@ impl MeshController {
     /// Keeps the network configuration up to date until the daemon stops.
     pub(super) async fn run(
         self,
-        view: watch::Receiver<Arc<View>>,
+        view: watch::Receiver<Arc<NodeSnapshot>>,
         events: mpsc::Sender<Event>,
         tasks: Tasks,
         stop: CancellationToken,
@@ -209,7 +209,7 @@ impl MeshController {
     /// network) to the node.
     async fn run_loop(
         &self,
-        mut views: watch::Receiver<Arc<View>>,
+        mut views: watch::Receiver<Arc<NodeSnapshot>>,
         events: &mpsc::Sender<Event>,
         tasks: Tasks,
         stop: &CancellationToken,
@@ -278,7 +278,7 @@ impl MeshController {
     /// Checks the underlay, and reports changes to the node.
     async fn check_underlay(
         &self,
-        view: &View,
+        view: &NodeSnapshot,
         applied: &AppliedState,
         underlay: &mut UnderlayWatch,
         events: &mpsc::Sender<Event>,
@@ -296,7 +296,7 @@ impl MeshController {
     /// Applies the desired network configuration.
     async fn apply(
         &self,
-        view: &View,
+        view: &NodeSnapshot,
         applied: &mut AppliedState,
         dns: &mut DnsService,
     ) -> Result<(), MeshError> {
@@ -389,7 +389,7 @@ impl MeshController {
 }
 
 /// The epoch (generation) of the cluster's newest key that this node's record has.
-fn key_epoch(view: &View) -> Epoch {
+fn key_epoch(view: &NodeSnapshot) -> Epoch {
     let record = view.state.nodes().get(&view.me);
     record.map_or(Epoch(0), |node| Epoch(node.key_epoch))
 }

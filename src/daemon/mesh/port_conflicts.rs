@@ -8,7 +8,7 @@ use tracing::{debug, error};
 use crate::{
     daemon::{port_holders, tasks},
     model::{NodeId, spec::Protocol},
-    node::View,
+    node::NodeSnapshot,
     topology::{Pool, PublishedPort, TopologyView},
 };
 
@@ -49,16 +49,17 @@ impl PortConflicts {
 
     /// Finds the programs that listen on newly published ports, which is logged once, and checks whether known ones
     /// still do. `pools`: the published ports with their backends. `member_ports`: the ports of Fizz's own traffic
-    /// between nodes. `runtime_ports`: see [`runtime_ports`]. `ignores_loopback`: whether to ignore programs that
-    /// listen at a loopback address only.
+    /// between nodes. `runtime_published_ports`: see [`runtime_published_ports`]. `ignores_loopback`: whether to ignore
+    /// programs that listen at a loopback address only.
     pub(super) async fn update(
         &mut self,
         pools: &BTreeMap<PublishedPort, Pool>,
         member_ports: &BTreeSet<(Protocol, u16)>,
-        runtime_ports: &BTreeSet<(Protocol, u16)>,
+        runtime_published_ports: &BTreeSet<(Protocol, u16)>,
         ignores_loopback: bool,
     ) {
-        let is_runtime = |port: &PublishedPort| runtime_ports.contains(&(port.protocol, port.port));
+        let is_runtime =
+            |port: &PublishedPort| runtime_published_ports.contains(&(port.protocol, port.port));
         let new_ports =
             pools.keys().filter(|port| !self.checked_ports.contains(*port)).cloned().collect();
         self.checked_ports = pools.keys().cloned().collect();
@@ -76,7 +77,7 @@ impl PortConflicts {
             // The runtime does not listen again for a container that was replaced.
             !holder.is_runtime
                 && holder.stopped_at.get_or_insert_with(Instant::now).elapsed()
-                    < port_holders::RESERVATION_TIME
+                    < port_holders::PORT_RESTART_GRACE
         });
         for (port, program) in find_holders(new_ports, member_ports, ignores_loopback).await {
             let (number, protocol) = (port.port, port.protocol.name());
@@ -98,8 +99,8 @@ impl PortConflicts {
 
 /// The ports that the runtime publishes on this node for containers that are not in the mesh although their project
 /// uses it now. Each container keeps its ports until it is replaced.
-pub(super) fn runtime_ports(
-    view: &View,
+pub(super) fn runtime_published_ports(
+    view: &NodeSnapshot,
     topology: &TopologyView<'_>,
     me: NodeId,
 ) -> BTreeSet<(Protocol, u16)> {
@@ -152,10 +153,10 @@ mod tests {
             let host_ip = Some(Ipv4Addr::LOCALHOST.into());
             let published = PublishedPort { protocol: Protocol::Tcp, port, host_ip };
             let pools = [(published.clone(), Pool::default())].into();
-            let runtime_ports: BTreeSet<_> =
+            let runtime_published_ports: BTreeSet<_> =
                 is_runtime.then_some((Protocol::Tcp, port)).into_iter().collect();
             let mut conflicts = PortConflicts::default();
-            conflicts.update(&pools, &BTreeSet::new(), &runtime_ports, true).await;
+            conflicts.update(&pools, &BTreeSet::new(), &runtime_published_ports, true).await;
             assert!(conflicts.contains(&published), "the program listens until it ends");
             assert_eq!(conflicts.programs().is_empty(), is_runtime);
             drop(listener);

@@ -15,8 +15,8 @@ use crate::{
     daemon::{config::ClusterSettings, own_address},
     model::NodeId,
     network::{Namespace, host::AddressChanges},
-    node::{Underlay, View},
-    topology::{AddressPlan, Mesh},
+    node::{NodeSnapshot, Underlay},
+    topology::{AddressLayout, Mesh},
 };
 
 /// The interval of checking the peers: short while a new or moved peer has not answered yet, and long otherwise.
@@ -33,19 +33,19 @@ const ADDRESS_DEBOUNCE: Duration = Duration::from_millis(200);
 /// Observes the underlay, and remembers what was reported.
 pub(super) struct UnderlayWatch {
     settings: ClusterSettings,
-    plan: AddressPlan,
+    plan: AddressLayout,
     peers: PeerStates,
     address_changes: Option<AddressChanges>,
     /// Whether the addresses have changed, and no call of [`Self::addresses_changed`] has returned since.
     has_pending_change: bool,
     peer_report: Option<PeerReport>,
-    last_reported: Option<Underlay>,
+    last_published_status: Option<Underlay>,
     /// Whether the mesh's device gave no status at the last check.
     has_lost_device: bool,
 }
 
 impl UnderlayWatch {
-    pub(super) fn new(host: &Namespace, settings: ClusterSettings, plan: AddressPlan) -> Self {
+    pub(super) fn new(host: &Namespace, settings: ClusterSettings, plan: AddressLayout) -> Self {
         let address_changes = AddressChanges::new(host)
             .inspect_err(|error| warn!(%error, "changes of addresses are noticed later"));
         Self {
@@ -55,7 +55,7 @@ impl UnderlayWatch {
             address_changes: address_changes.ok(),
             has_pending_change: false,
             peer_report: None,
-            last_reported: None,
+            last_published_status: None,
             has_lost_device: false,
         }
     }
@@ -91,7 +91,7 @@ impl UnderlayWatch {
         device: &MeshDevice,
         programs: &Mutex<IngressPrograms>,
         mesh: &Mesh,
-        view: &View,
+        view: &NodeSnapshot,
         unreachable: &BTreeSet<NodeId>,
     ) -> Option<Underlay> {
         let key = device.public_key();
@@ -124,10 +124,10 @@ impl UnderlayWatch {
             ingress_degraded: programs.lock().await.degraded().map(shorten_reason),
         };
         self.peer_report = Some(report);
-        if self.last_reported.as_ref() == Some(&underlay) {
+        if self.last_published_status.as_ref() == Some(&underlay) {
             return None;
         }
-        self.last_reported = Some(underlay.clone());
+        self.last_published_status = Some(underlay.clone());
         Some(underlay)
     }
 }

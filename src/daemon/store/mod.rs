@@ -5,7 +5,8 @@
 //!
 //! An *incarnation* is one run of the node, from a start to the next stop or restart. The *view* is the snapshot of the
 //! node's state that the API and other tasks read. The *vault* encrypts the cluster's secrets with its *identity*, a
-//! private key of the age encryption format.
+//! private key of the age encryption format. An *epoch* is a generation of the cluster's key. A *writer id* names one
+//! node's copy of the replicated state; it changes if that copy is restored from a backup.
 
 mod error;
 mod tables;

@@ -180,7 +180,7 @@ impl Backup<'_> {
     /// Whether containers can write to the data. A pause for a standby copy (the volume's periodic copy to another
     /// node) does not count, so this waits for its end.
     async fn has_unpaused_writers(&self) -> Result<bool, BackupError> {
-        let _guard = self.context.daemon.volumes.lock_pauses().await;
+        let _guard = self.context.daemon.volumes.acquire_pause_mutex().await;
         Ok(!self.writers(None).await?.iter().all(ObservedContainer::is_paused))
     }
 
@@ -190,7 +190,7 @@ impl Backup<'_> {
         parent: Option<&str>,
         flushed: WallTime,
     ) -> Result<Summary, BackupError> {
-        let guard = self.context.daemon.volumes.lock_pauses().await;
+        let guard = self.context.daemon.volumes.acquire_pause_mutex().await;
         let writers = self.writers(None).await?.into_iter().filter(|writer| !writer.is_paused());
         let ids: Vec<_> = writers.map(|writer| writer.runtime_id).collect();
         let started = Instant::now();

@@ -67,7 +67,7 @@ impl Data {
             let has_run = match container.state {
                 RuntimeState::Running { .. } => true,
                 RuntimeState::Exited { finished_at, .. } => since.is_some_and(|t| t <= finished_at),
-                RuntimeState::Created | RuntimeState::Broken => false,
+                RuntimeState::Created | RuntimeState::PartlyRemoved => false,
             };
             if !has_run {
                 continue;

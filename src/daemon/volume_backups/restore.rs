@@ -20,7 +20,7 @@ use crate::{
     api::wire::VolumeRestored,
     daemon::tasks,
     model::spec::VolumeSpec,
-    node::{BackupSource, Request, VolumeRequest, former_owner_copy_name},
+    node::{BackupSource, Request, VolumeRequest, leftover_data_name},
     runtime::{is_mount_point, labels},
     storage::restic::{Restic, Snapshot, written_files},
 };
@@ -47,7 +47,7 @@ pub(super) async fn restore(
     let snapshot = select(&snapshots, from, id)?;
     // The lock keeps the data from being sent to another node meanwhile, for a move or a periodic copy.
     let _lock = context.daemon.volumes.lock(target.as_str()).await;
-    let suffix = former_owner_copy_name("", context.clock.now().wall);
+    let suffix = leftover_data_name("", context.clock.now().wall);
     let restore = Restore { context, restic, snapshot, target, suffix };
     restore.refuse_if_in_use().await?;
     let existing = Data::find(&*context.runtime, target).await?;

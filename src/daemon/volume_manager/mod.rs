@@ -1,5 +1,5 @@
 //! Copies volumes and bind-mounted paths to other nodes, and puts received copies in place. This node's state machine
-//! decides on these tasks ([`View::volume_tasks`]), and gets their results.
+//! decides on these tasks ([`NodeSnapshot::volume_tasks`]), and gets their results.
 //!
 //! The state machine *lists* the tasks that it wants in each view (snapshot of its state). A task is retried until it
 //! is *unlisted*: missing from the latest view.
@@ -19,9 +19,9 @@ use tracing::{info, warn};
 
 use super::{clock::Clock, members::MemberContext, pauses::Pauses, tasks::Tasks};
 use crate::{
-    api::Backend,
+    api::DaemonHandle,
     model::WallTime,
-    node::{Request, View, VolumeAction, VolumeRequest, VolumeTask, former_owner_copy_name},
+    node::{NodeSnapshot, Request, VolumeAction, VolumeRequest, VolumeTask, leftover_data_name},
     runtime::Runtime,
     storage::LockedVolume,
 };
@@ -43,7 +43,7 @@ const REFRESH_RETRY_DELAY_MAX: Duration = Duration::from_secs(10 * 60);
 pub(super) struct VolumeManager {
     /// The volumes of this node, and requests to its state machine and to other nodes.
     daemon: MemberContext,
-    views: watch::Receiver<Arc<View>>,
+    views: watch::Receiver<Arc<NodeSnapshot>>,
     clock: Clock,
     copy_permits: Semaphore,
     cleanup_permits: Semaphore,
@@ -54,7 +54,7 @@ pub(super) struct VolumeManager {
 impl VolumeManager {
     pub(super) fn new(
         daemon: MemberContext,
-        backend: &Backend,
+        backend: &DaemonHandle,
         data_dir: &Path,
         clock: Clock,
     ) -> Self {
@@ -168,7 +168,7 @@ impl VolumeManager {
             }
             VolumeAction::SetAside { since } => {
                 self.for_each_volume(task, |volume| async move {
-                    let kept = former_owner_copy_name(volume.name(), since);
+                    let kept = leftover_data_name(volume.name(), since);
                     info!(
                         volume = volume.name(),
                         kept, "another node owns this data now: it is set aside"
@@ -191,7 +191,7 @@ impl VolumeManager {
         task: &VolumeTask,
         change: impl Fn(LockedVolume<'a>) -> Change,
     ) -> Option<Result<WallTime, String>> {
-        for name in &task.with_files {
+        for name in &task.volumes_with_files {
             let volume = self.daemon.volumes.lock(name).await;
             let view = self.view();
             if !view.volume_tasks.contains(task) {
@@ -204,7 +204,7 @@ impl VolumeManager {
         Some(Ok(self.clock.now().wall))
     }
 
-    fn view(&self) -> Arc<View> {
+    fn view(&self) -> Arc<NodeSnapshot> {
         Arc::clone(&self.views.borrow())
     }
 

@@ -57,10 +57,12 @@ impl VolumeManager {
             let is_last = progress.pass == PRECOPY_PASSES_MAX;
             match outcome {
                 Outcome::Partial(why) if is_last => return Err(why),
-                Outcome::Complete | Outcome::Vanished if is_last || has_converged => {
+                Outcome::Complete | Outcome::SourceFilesVanished if is_last || has_converged => {
                     return Ok((sources, duration));
                 }
-                Outcome::Complete | Outcome::Vanished | Outcome::Partial(_) => previous = duration,
+                Outcome::Complete | Outcome::SourceFilesVanished | Outcome::Partial(_) => {
+                    previous = duration
+                }
             }
         }
     }
@@ -83,14 +85,14 @@ impl VolumeManager {
         let pass = OutgoingPass { to, began, is_last: true, sent_bytes: &sent_bytes };
         match self.send(sources, &pass).await? {
             Outcome::Complete => Ok(began),
-            Outcome::Vanished => Err("another program changes the files".to_owned()),
+            Outcome::SourceFilesVanished => Err("another program changes the files".to_owned()),
             Outcome::Partial(why) => Err(why),
         }
     }
 
     async fn open_sources(&self, task: &VolumeTask) -> Result<Vec<Source>, String> {
         let mut sources = vec![];
-        for volume in &task.with_files {
+        for volume in &task.volumes_with_files {
             let opened = self.daemon.volumes.lock(volume).await.open_source().await;
             let (path, facts) =
                 opened.map_err(self.daemon.prefix_with_node_name(self.view().me))?;

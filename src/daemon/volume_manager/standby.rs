@@ -36,7 +36,7 @@ impl VolumeManager {
                     "a pass takes {duration}, and containers are paused for {PAUSE_MAX} at most"
                 ));
             }
-            Ok((sources, self.daemon.volumes.lock_pauses().await))
+            Ok((sources, self.daemon.volumes.acquire_pause_mutex().await))
         };
         let (sources, _guard) = match unlisted.run_until_cancelled(precopy).await? {
             Ok(precopied) => precopied,

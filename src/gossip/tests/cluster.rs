@@ -207,7 +207,7 @@ impl TestCluster {
         let sender = member.id;
         for output in outputs {
             match output {
-                Output::Send(receiver, packet) | Output::SendDurable(receiver, packet) => {
+                Output::Send(receiver, packet) | Output::SendAfterPersist(receiver, packet) => {
                     assert!(packet.encode().is_ok(), "{packet:?}");
                     self.sent_packets.push(packet.clone());
                     if !(self.is_lost)(&packet) {
@@ -220,9 +220,9 @@ impl TestCluster {
                     self.handle(index, Input::MembersChanged(nodes.collect()));
                 }
                 Output::MemberChanged(..)
-                | Output::InSync
-                | Output::CaughtUp(_)
-                | Output::Ready => {}
+                | Output::StateMatchesPeer
+                | Output::ReceivedAllFrom(_)
+                | Output::InitialSyncDone => {}
                 Output::Fetch(peer) => self.fetch(index, peer, false),
                 Output::Rejoin(peer) => self.fetch(index, peer, true),
                 Output::RestoredFromBackup => {

@@ -10,7 +10,7 @@ mod encoding_versions;
 
 use proptest::prelude::*;
 
-use super::{BroadcastPayload, Packet, RingRange, fragment};
+use super::{BroadcastPayload, Packet, RelayRange, fragment};
 use crate::swim::{Incarnation, MemberClaim, MembershipUpdate};
 use crate::{
     model::NodeId,
@@ -233,7 +233,7 @@ proptest! {
         let payload = BroadcastPayload { updates: vec![update; updates], announcements: vec![dot; announcements], writes };
         let mut joined = BroadcastPayload::default();
         for fragment in fragment(payload.clone()) {
-            let range = RingRange { start: u32::MAX, length: u32::MAX };
+            let range = RelayRange { start: u32::MAX, length: u32::MAX };
             prop_assert!(Packet::Broadcast(range, fragment.clone()).encode().is_ok());
             joined.updates.extend(fragment.updates);
             joined.announcements.extend(fragment.announcements);

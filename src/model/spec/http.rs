@@ -35,7 +35,7 @@ pub struct HttpRoute {
     pub dns_hook: Option<ServiceName>,
     /// `from`: the third-party proxy, such as Traefik, whose labels the route was derived from. `None`: the user has
     /// written the route.
-    pub source: Option<LabelSource>,
+    pub source: Option<ThirdPartyProxy>,
 }
 
 impl HttpRoute {
@@ -70,7 +70,7 @@ impl HttpRoute {
     #[must_use]
     pub fn conflicts_with(&self, other: &Self) -> bool {
         let shares_scheme = (self.tls.forwards_http() && other.tls.forwards_http())
-            || (self.tls.forwards_https() && other.tls.forwards_https());
+            || (self.tls.serves_https() && other.tls.serves_https());
         (&self.host, &self.path) == (&other.host, &other.path) && shares_scheme
     }
 }
@@ -145,7 +145,7 @@ impl RouteTls {
 
     /// Whether requests by HTTPS are forwarded to the service.
     #[must_use]
-    pub fn forwards_https(self) -> bool {
+    pub fn serves_https(self) -> bool {
         self != Self::Off
     }
 }
@@ -164,7 +164,7 @@ pub enum BackendProtocol {
 
 /// A proxy whose labels or variables Fizz reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LabelSource {
+pub enum ThirdPartyProxy {
     /// Traefik's Docker and Swarm providers.
     Traefik,
     /// nginx-proxy and its ACME companion.
@@ -173,7 +173,7 @@ pub enum LabelSource {
     Caddy,
 }
 
-impl LabelSource {
+impl ThirdPartyProxy {
     /// The value of `from` in a route.
     #[must_use]
     pub const fn as_str(self) -> &'static str {

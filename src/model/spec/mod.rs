@@ -27,7 +27,7 @@ pub use deploy::{
 };
 pub use file_server::{FileProtocol, FileServer};
 pub use health::{HealthSpec, HealthTest};
-pub use http::{BackendProtocol, HeaderEdits, HttpRoute, LabelSource, PathMatch, RouteTls};
+pub use http::{BackendProtocol, HeaderEdits, HttpRoute, PathMatch, RouteTls, ThirdPartyProxy};
 pub use limits::{
     BlkioSpec, ByteRate, DeviceRequest, DeviceSpec, IoRate, IoWeight, ResourceLimits, Ulimit,
 };
@@ -45,7 +45,7 @@ pub use volume_backup::{
 };
 pub use x_fizz::{
     Affinity, ConcurrencyPolicy, CronSpec, HttpCheck, IngressSpec, JobSpec, MissedRunPolicy,
-    PartitionMode, ProjectFizzSettings, ServiceFizzSettings, StandbySpec, TcpCheck,
+    NetworkPartitionMode, ProjectFizzSettings, ServiceFizzSettings, StandbyCopySpec, TcpCheck,
     VolumeFizzSettings,
 };
 
@@ -109,7 +109,7 @@ impl ServiceSpec {
 
     /// For an init container: the name of its service.
     #[must_use]
-    pub fn parent_service(&self) -> Option<&str> {
+    pub fn init_container_of(&self) -> Option<&str> {
         self.container.labels.get(INIT_SERVICE_LABEL).map(String::as_str)
     }
 

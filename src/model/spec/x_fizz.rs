@@ -11,7 +11,7 @@ use crate::model::{Millis, Schedule, ServiceName, TimeZone};
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ProjectFizzSettings {
     /// The default behaviour of its services during a network partition.
-    pub partition: Option<PartitionMode>,
+    pub partition: Option<NetworkPartitionMode>,
 }
 
 /// `x-fizz` of a service.
@@ -24,7 +24,7 @@ pub struct ServiceFizzSettings {
     /// Its affinities to other services: `placement.affinity` and `placement.anti_affinity`.
     pub affinities: Vec<Affinity>,
     /// Its behaviour during a network partition.
-    pub partition: Option<PartitionMode>,
+    pub partition: Option<NetworkPartitionMode>,
     /// The settings of its published ports.
     pub ingress: Option<IngressSpec>,
     /// `http`: the requests that the HTTP proxy of every node routes to it.
@@ -54,12 +54,12 @@ pub struct VolumeFizzSettings {
     /// Its backups.
     pub backup: Option<BackupSpec>,
     /// Its standby copies.
-    pub standby: Option<StandbySpec>,
+    pub standby: Option<StandbyCopySpec>,
 }
 
 /// `x-fizz.standby` of a volume: copies on other nodes, with which its services continue if its node dies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StandbySpec {
+pub struct StandbyCopySpec {
     /// The number of other nodes that keep a copy.
     pub copies: u8,
     /// The time from one copy to the next.
@@ -77,7 +77,7 @@ pub struct Affinity {
 
 /// The behaviour of a service during a network partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PartitionMode {
+pub enum NetworkPartitionMode {
     /// Both sides run it, so that there can be more replicas than wanted.
     Available,
     /// No replica runs twice. A side without a quorum stops it.

@@ -15,14 +15,14 @@ use ipnet::IpNet;
 use crate::{
     model::NodeId,
     network::dns,
-    topology::{self, AddressPlan, Isolation, Pool, PublishedPort, zone::NetworkName},
+    topology::{self, AddressLayout, Isolation, Pool, PublishedPort, zone::NetworkName},
 };
 
 /// The input of the rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rules {
     /// The address ranges of the cluster.
-    pub plan: AddressPlan,
+    pub plan: AddressLayout,
     /// This node.
     pub me: NodeId,
     /// The prefix of the names of the containers' links. No other link has it.

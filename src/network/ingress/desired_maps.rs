@@ -21,14 +21,14 @@ use super::{
 };
 use crate::{
     model::{NodeId, spec::Protocol},
-    topology::{self, AddressPlan, Pool, PublishedPort},
+    topology::{self, AddressLayout, Pool, PublishedPort},
 };
 
 /// The desired ingress configuration of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DesiredIngress {
     /// The address ranges of the cluster.
-    pub plan: AddressPlan,
+    pub plan: AddressLayout,
     /// This node.
     pub me: NodeId,
     /// The cookie of the host's network namespace.

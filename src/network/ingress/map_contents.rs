@@ -199,7 +199,7 @@ mod tests {
     use super::*;
     use crate::{
         model::{ClusterId, ContainerId, NodeId, spec::Protocol},
-        topology::{AddressPlan, Backend},
+        topology::{AddressLayout, Backend},
     };
 
     const LOCAL_NODE: NodeId = NodeId(1);
@@ -233,7 +233,7 @@ mod tests {
         proptest::collection::btree_map(port, pool, 0..6)
     }
 
-    fn desired(plan: AddressPlan, pools: BTreeMap<PublishedPort, Pool>) -> DesiredIngress {
+    fn desired(plan: AddressLayout, pools: BTreeMap<PublishedPort, Pool>) -> DesiredIngress {
         DesiredIngress {
             plan,
             me: LOCAL_NODE,
@@ -255,7 +255,7 @@ mod tests {
         fn incremental_writes_give_the_complete_map(
             configurations in proptest::collection::vec(pools(), 1..8),
         ) {
-            let plan = AddressPlan::new(ClusterId(7), "10.100.0.0/16".parse().unwrap(), 24).unwrap();
+            let plan = AddressLayout::new(ClusterId(7), "10.100.0.0/16".parse().unwrap(), 24).unwrap();
             let mut contents = MapContents::from_previous_process(DesiredMaps::default());
             let mut port_bitmap = BTreeMap::new();
             for pools in configurations {

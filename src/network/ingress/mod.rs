@@ -80,7 +80,7 @@ pub enum BackendHealth {
     /// It refused a connection.
     Refused,
     /// It did not answer a connection in time.
-    Silent,
+    TimedOut,
 }
 
 impl BackendHealth {
@@ -88,7 +88,7 @@ impl BackendHealth {
         match number {
             layout::HEALTHY => Self::Healthy,
             layout::REFUSED => Self::Refused,
-            _ => Self::Silent,
+            _ => Self::TimedOut,
         }
     }
 }

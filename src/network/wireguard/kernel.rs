@@ -45,7 +45,7 @@ pub(super) async fn create_device(host: &Namespace, name: &str) -> Result<bool, 
 }
 
 async fn ensure(handle: &Handle, name: &str) -> Result<bool, LinkError> {
-    if links::find_owned(handle, name, LinkKind::Wireguard).await?.is_some() {
+    if links::find_fizz_link(handle, name, LinkKind::Wireguard).await?.is_some() {
         return Ok(false);
     }
     match handle.link().add(LinkWireguard::new(name).build()).execute().await {

@@ -82,7 +82,7 @@ impl Device {
             Self::Userspace(_) => LinkKind::Tun,
         };
         host.with_netlink(&operation, async |handle| {
-            let link = links::find_owned(handle, name, kind).await?;
+            let link = links::find_fizz_link(handle, name, kind).await?;
             let link = link.ok_or(rtnetlink::Error::RequestFailed)?;
             Ok(links::set_mtu(handle, &link, self.mtu(desired.mtu)).await?)
         })
@@ -92,7 +92,7 @@ impl Device {
         let changes = diff::device_changes(&status, desired);
         self.apply(host, name, &changes, &operation).await?;
         host.with_netlink(&operation, async |handle| {
-            let link = links::find_owned(handle, name, kind).await?;
+            let link = links::find_fizz_link(handle, name, kind).await?;
             let link = link.ok_or(rtnetlink::Error::RequestFailed)?;
             links::set_addresses(handle, link.index, &addresses(desired.mesh)).await?;
             links::set_up(handle, &link).await?;

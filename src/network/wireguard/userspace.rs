@@ -87,7 +87,7 @@ impl Userspace {
         let refused = |error| NetworkError::Refused { operation: operation.clone(), error };
         let link = host
             .with_netlink(&operation, async |handle| {
-                links::find_owned(handle, name, LinkKind::Tun).await
+                links::find_fizz_link(handle, name, LinkKind::Tun).await
             })
             .await?;
         if self.read_status(name).await.is_ok() && link.is_some() {

@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeSet, net::Ipv4Addr, ops::Range, sync::Arc};
 
-use super::{Agent, local_container::LocalContainer};
+use super::{ContainerAgent, local_container::LocalContainer};
 use crate::{
     gossip::Input,
     model::{
@@ -29,7 +29,7 @@ const ASSIGNABLE_PORTS: Range<u16> = 20_000..32_768;
 /// What a container without an address waits for.
 const NO_ADDRESS: &str = "an address of the overlay";
 
-impl Agent {
+impl ContainerAgent {
     /// Makes sure that this node has an address block, and that its containers have addresses from its blocks.
     pub(in crate::node) fn update_addresses(&mut self, store: &mut Store, now: Now) {
         if !store.cluster.may_write() || store.state.has_left(store.me) {
@@ -80,7 +80,7 @@ impl Agent {
     /// container of this node has an address from them.
     fn release_unused_addresses(&self, store: &mut Store, now: Now) {
         let Some(allocator) = &store.host.address_allocator else { return };
-        let is_first = store.cluster.is_first_in_ring();
+        let is_first = store.cluster.has_lowest_live_id();
         let is_unused =
             |allocation: &IpAllocation| store.state.container(allocation.container).is_none();
         let unused: Vec<IpAllocation> = store
@@ -123,7 +123,7 @@ impl Agent {
         for (id, old) in to_reassign {
             if self.assign_address(store, id, now) {
                 let address = self.containers.get(&id).and_then(|container| container.address);
-                store.outbox.extend(
+                store.pending_output.extend(
                     address.map(|address| Effect::ReattachOverlay { container: id, address }),
                 );
                 if let Some(old) = old {
@@ -140,7 +140,7 @@ impl Agent {
 
     /// Attaches each running container at its recorded address. That address may be new, if the daemon ended or the
     /// runtime was unavailable before the container was attached to it.
-    pub(super) fn reattach_running_containers(&self, store: &mut Store) {
+    pub(super) fn reattach_to_overlay_network(&self, store: &mut Store) {
         let is_up = |id: &ContainerId| {
             store.state.container(*id).is_some_and(|container| container.state.is_up())
         };
@@ -148,7 +148,7 @@ impl Agent {
         let effects = running.filter_map(|(id, local_container)| {
             Some(Effect::ReattachOverlay { container: *id, address: local_container.address? })
         });
-        store.outbox.extend(effects);
+        store.pending_output.extend(effects);
     }
 
     /// Assigns an overlay address to a container that needs one before it is created. Returns whether the container can
@@ -233,19 +233,19 @@ pub(in crate::node) fn ingress_health_changed(
         return false;
     };
     let (state, reason) = match health {
-        IngressHealth::Open => ("open", None),
+        IngressHealth::Healthy => ("open", None),
         IngressHealth::Refused => ("refused", Some("it refused a connection")),
-        IngressHealth::Silent => ("silent", Some("it left a connection unanswered")),
+        IngressHealth::TimedOut => ("silent", Some("it left a connection unanswered")),
     };
-    if let Some(subject) = store.subject(id) {
-        store.outbox.notify(
+    if let Some(subject) = store.event_subject(id) {
+        store.pending_output.notify(
             "ingress.state",
             subject,
             Some(state.to_owned()),
             reason.map(Into::into),
         );
     }
-    health == IngressHealth::Silent
+    health == IngressHealth::TimedOut
         && node != store.me
         && store.handle_gossip(Input::ProbeNow(node), now)
 }
@@ -268,7 +268,7 @@ fn set_ipv6_allocation(
 
 /// Updates this node's record after a change of the underlay, the physical network that carries the mesh.
 pub(in crate::node) fn underlay_changed(store: &mut Store, underlay: Underlay) {
-    store.host.initial_record.address = underlay.address;
+    store.host.startup_record.address = underlay.address;
     if let Some(allocator) = &mut store.host.address_allocator {
         allocator.underlay_changed(underlay);
     }

@@ -2,19 +2,21 @@
 //! state, and returns *effects*: the calls to the runtime that the daemon is to make.
 //!
 //! A *slot* is the number of a replica, as in `web-1`. A *template* is one version of a service's definition and image,
-//! like a pod template.
+//! like a pod template. A *gate* holds back the start of containers until its conditions are met.
 
 use std::sync::Arc;
 
-use super::{Agent, local_container::Operation, volume_gate::save_job_that_follows_its_data};
+use super::{
+    ContainerAgent, local_container::Operation, volume_gate::save_completion_before_data_moves,
+};
 use crate::{
     model::{ContainerId, ContainerState, ServiceKey, Slot},
     node::{Activity, Effect, Now, projects::definition, store::Store},
     reconcile::{StartReason, Step, TemplateVersion},
-    state::{Change, ContainerRecord, Intent, ServiceRecord, Template},
+    state::{Change, ContainerRecord, DesiredState, ServiceRecord, Template},
 };
 
-impl Agent {
+impl ContainerAgent {
     /// Applies a step: writes the records that it changes, and starts its operation on the container.
     pub(super) fn apply_step(&mut self, store: &mut Store, key: &ServiceKey, step: Step, now: Now) {
         match step {
@@ -28,7 +30,7 @@ impl Agent {
                 self.stop_container(store, container);
             }
             Step::Remove { container, volumes } => {
-                save_job_that_follows_its_data(store, container, now);
+                save_completion_before_data_moves(store, container, now);
                 self.remove_container(store, container, volumes);
             }
             Step::Wait(container, reason) => self.report_wait(store, container, reason),
@@ -57,8 +59,8 @@ impl Agent {
             let is_same_replica = container.slot == slot && container.matches_template(template);
             is_same_replica && container.one_off.is_none() && container.liveness_failed
         });
-        record.restart_attempts = replaced
-            .map(|container| container.restart_attempts.saturating_add(1))
+        record.consecutive_restarts = replaced
+            .map(|container| container.consecutive_restarts.saturating_add(1))
             .max()
             .unwrap_or(0);
         (record.slot, record.name) = (slot, name);
@@ -133,10 +135,10 @@ impl Agent {
 /// would count it as serving, and might stop their replicas, too. A withdrawn container starts again if the service
 /// still needs it.
 fn mark_stopping(store: &mut Store, key: &ServiceKey, container: ContainerId, now: Now) {
-    let intent = store.state.services().get(key).map(|service| service.intent);
+    let desired_state = store.state.services().get(key).map(|service| service.desired_state);
     // The record of a container that has failed its liveness checks says already that it has ended.
     let is_up = store.state.container(container).is_some_and(|container| container.state.is_up());
-    if intent == Some(Intent::Run) && is_up {
+    if desired_state == Some(DesiredState::Run) && is_up {
         store.update_container_record(container, now, ContainerRecord::withdraw);
     }
 }
@@ -153,8 +155,8 @@ pub(super) fn new_container_record(
     ContainerRecord {
         desired_image: template.image.clone(),
         state_since: now.wall,
-        applied_restarts: service.restart_requests,
-        applied_starts: service.start_requests.into(),
+        handled_restart_requests: service.restart_requests,
+        handled_start_requests: service.start_requests.into(),
         ..ContainerRecord::pending(id, store.me, key.clone(), template.hash, now.wall)
     }
 }
@@ -164,9 +166,9 @@ pub(super) fn mark_starts_applied(store: &mut Store, id: ContainerId, restarts: 
     let Some(record) = store.state.container(id) else { return };
     let Some(service) = store.state.services().get(&record.service).cloned() else { return };
     store.update_container_record(id, now, |record| {
-        record.applied_starts = service.start_requests.into();
+        record.handled_start_requests = service.start_requests.into();
         if restarts {
-            record.applied_restarts = service.restart_requests;
+            record.handled_restart_requests = service.restart_requests;
         }
     });
 }

@@ -1,12 +1,15 @@
 //! Reconcile batches: the services of a project that are reconciled in one step of the event loop, and the plan for
 //! them. A small project is one batch. A *pass* reconciles all batches of a project once.
+//!
+//! A *slot* is the number of a replica, as in `web-1`. A *singleton* is a service that must never run twice. A *gate*
+//! holds back the start of containers until its conditions are met.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Bound,
 };
 
-use super::Agent;
+use super::ContainerAgent;
 use crate::{
     model::{ProjectName, ServiceKey, ServiceName},
     node::{
@@ -24,7 +27,7 @@ use crate::{
 pub(super) struct Batch {
     pub(in crate::node) services: BTreeSet<ServiceName>,
     /// The services of the batch with all services that their plan depends on. Empty if the batch is the whole project.
-    related_services: BTreeSet<ServiceName>,
+    services_needed_to_plan: BTreeSet<ServiceName>,
     /// The number of its services and their containers.
     pub(super) size: usize,
     /// Whether this is the project's first batch.
@@ -40,7 +43,7 @@ impl Batch {
     }
 }
 
-impl Agent {
+impl ContainerAgent {
     /// This node's next actions on the containers of a batch, and the status of its services.
     pub(super) fn plan_batch(
         &self,
@@ -61,17 +64,17 @@ impl Agent {
         // The dependents stop before the services of the batch.
         let dependents = batch.services.iter().flat_map(|service| parsed.dependents_of(service));
         let context: BTreeSet<ServiceName> =
-            batch.related_services.iter().chain(dependents).cloned().collect();
+            batch.services_needed_to_plan.iter().chain(dependents).cloned().collect();
         let previous_placements = store.projects.take_placements(name);
         // The placements (the node of each replica) of all services are known after the first complete pass.
-        pass.is_stale |= previous_placements.is_none();
+        pass.must_repeat |= previous_placements.is_none();
         let mut placements = previous_placements.unwrap_or_default();
         // If the placements of these services change, other batches were reconciled with the old ones.
-        pass.is_stale |= place_services(
+        pass.must_repeat |= place_services(
             store,
             name,
             (&batch.services, is_first),
-            &batch.related_services,
+            &batch.services_needed_to_plan,
             &mut placements,
             now,
         );
@@ -130,7 +133,7 @@ impl Agent {
         }
         let project = Project { me: store.me, services: service_views };
         let mut plan = reconcile::plan(&project, |service| services.contains(service));
-        self.gate_by_volumes(store, name, services, &mut plan.steps, now);
+        self.hold_back_for_volumes(store, name, services, &mut plan.steps, now);
         plan
     }
 
@@ -146,7 +149,8 @@ impl Agent {
         ContainerView {
             record,
             time_in_state,
-            busy: local_container.is_some_and(|container| container.is_busy(now.monotonic)),
+            operation_pending: local_container
+                .is_some_and(|container| container.is_busy(now.monotonic)),
             backing_off: local_container
                 .is_some_and(|container| container.is_backing_off(now.monotonic)),
             alive: if is_own {
@@ -156,7 +160,7 @@ impl Agent {
             },
             is_job: store.projects.is_job_container(record),
             waits_for_attach: local_container.is_some_and(|container| container.waits_for_attach),
-            lease_held: local_container.is_some_and(|container| container.lease_held),
+            has_kept_quorum: local_container.is_some_and(|container| container.has_kept_quorum),
             shared_namespaces: local_container.map_or(
                 SharedNamespaces::Unchanged,
                 |local_container| {
@@ -187,9 +191,9 @@ pub(super) fn next_batch(
     }
     let (size, is_first) = (size.max(1), after.is_none());
     let parsed = store.projects.get(project).filter(|_| !is_first || !is_last);
-    let related_services =
+    let services_needed_to_plan =
         parsed.map(|parsed| parsed.with_related_services(&services)).unwrap_or_default();
-    Batch { services, related_services, size, is_first, is_last }
+    Batch { services, services_needed_to_plan, size, is_first, is_last }
 }
 
 /// Reports the services whose status has changed.
@@ -199,6 +203,7 @@ pub(super) fn report_services(
     batch: &Batch,
     plan: &Plan,
 ) {
-    let api_events = store.last_reported.services_reconciled(project, &batch.services, plan);
-    store.outbox.report(api_events);
+    let api_events =
+        store.last_published_status.services_reconciled(project, &batch.services, plan);
+    store.pending_output.report(api_events);
 }

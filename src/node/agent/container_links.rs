@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::{
-    Agent,
+    ContainerAgent,
     local_container::{LocalContainer, NetworkConnection},
 };
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
     state::ContainerRecord,
 };
 
-impl Agent {
+impl ContainerAgent {
     /// The state of the containers whose namespaces a container shares. An owner that Fizz does not manage counts as
     /// unchanged, because nothing is known about it.
     pub(super) fn shared_namespaces_of(
@@ -23,7 +23,7 @@ impl Agent {
         local_container: &LocalContainer,
         service: &ServiceKey,
     ) -> SharedNamespaces {
-        if local_container.network_connection == NetworkConnection::Lost {
+        if local_container.network_connection == NetworkConnection::ReconnectFailed {
             return SharedNamespaces::Gone;
         }
         let may_be_external = |spec| reconcile::joins_external_namespace(spec);

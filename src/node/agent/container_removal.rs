@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Agent,
+    ContainerAgent,
     local_container::{Operation, RemovalRequest},
 };
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
     node::{Now, Refusal, Response, store::Store},
 };
 
-impl Agent {
+impl ContainerAgent {
     /// Accepts the removal of a container of this node, if the container does not run or `force` is set.
     ///
     /// The request is accepted even while the container is being created or started. A short job can end before its

@@ -1,19 +1,21 @@
 //! Health checks of this node's containers: starts their *monitors*, which schedule the checks and count failures, and
 //! applies the results.
+//!
+//! A *template* is one version of a service's definition and image.
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Agent, local_container::REPLACEMENT_BACKOFF_MIN};
+use super::{ContainerAgent, local_container::REPLACEMENT_BACKOFF_MIN};
 use crate::{
     health::{HealthCheck, Monitor, Verdict},
     model::{
         ContainerEvent, ContainerId, ContainerState, Millis, MonotonicTime, ProjectName,
         ServiceName,
     },
-    node::{Now, ProbeResult, store::Store},
+    node::{HealthCheckResult, Now, store::Store},
 };
 
-impl Agent {
+impl ContainerAgent {
     /// The health check of a container, from its service's spec and its image.
     pub(super) fn health_check_of(&self, store: &Store, id: ContainerId) -> Option<HealthCheck> {
         let record = store.state.container(id)?;
@@ -26,7 +28,7 @@ impl Agent {
     pub(super) fn start_monitoring(&mut self, store: &Store, id: ContainerId, now: Now) {
         let check = self.health_check_of(store, id);
         let Some(local_container) = self.containers.get_mut(&id) else { return };
-        local_container.monitor = check.map(|check| Monitor::new(check, now.monotonic));
+        local_container.health_monitor = check.map(|check| Monitor::new(check, now.monotonic));
     }
 
     /// Replaces the health monitor of a running container if its service's or image's health check has changed. The
@@ -55,11 +57,11 @@ impl Agent {
         else {
             return;
         };
-        if local_container.monitor.as_ref().map(Monitor::check) != check.as_ref() {
+        if local_container.health_monitor.as_ref().map(Monitor::check) != check.as_ref() {
             let resumed = |check| Monitor::resumed(check, is_starting, run_time, now.monotonic);
-            local_container.monitor = check.map(resumed);
+            local_container.health_monitor = check.map(resumed);
         }
-        if local_container.monitor.is_none() && had_health_check {
+        if local_container.health_monitor.is_none() && had_health_check {
             store.update_container_record(id, now, |record| record.has_health_check = false);
             store.transition(id, ContainerEvent::HealthCheckRemoved, None, now);
         }
@@ -93,7 +95,7 @@ impl Agent {
         &mut self,
         store: &mut Store,
         id: ContainerId,
-        result: Option<ProbeResult>,
+        result: Option<HealthCheckResult>,
         now: Now,
     ) {
         let Some(local_container) = self.containers.get_mut(&id) else { return };
@@ -101,13 +103,13 @@ impl Agent {
         local_container.is_probing = false;
         // The result does not count if the check started for an earlier run or by an earlier definition.
         let Some(monitor) =
-            local_container.monitor.as_mut().filter(|monitor| monitor.due().is_none())
+            local_container.health_monitor.as_mut().filter(|monitor| monitor.due().is_none())
         else {
             return;
         };
         // A failure does not count if the container was paused or asked to stop in the meantime.
         let result = result.filter(|result| result.passed || is_checkable);
-        let Some(ProbeResult { passed, output }) = result else {
+        let Some(HealthCheckResult { passed, output }) = result else {
             monitor.skip_check(now.monotonic);
             return;
         };
@@ -131,9 +133,14 @@ impl Agent {
             }
             Verdict::LivenessFailed => self.liveness_failed(store, id, &reason, now),
         }
-        if let Some(subject) = store.subject(id) {
+        if let Some(subject) = store.event_subject(id) {
             let state = if passed { "passed" } else { "failed" };
-            store.outbox.notify("container.health", subject, Some(state.to_owned()), Some(output));
+            store.pending_output.notify(
+                "container.health",
+                subject,
+                Some(state.to_owned()),
+                Some(output),
+            );
         }
     }
 
@@ -141,9 +148,9 @@ impl Agent {
     fn liveness_failed(&mut self, store: &mut Store, id: ContainerId, reason: &Arc<str>, now: Now) {
         store.transition(id, ContainerEvent::LivenessFailed, Some(reason.clone()), now);
         store.update_container_record(id, now, |record| record.liveness_failed = true);
-        let attempts = store.state.container(id).map_or(0, |record| record.restart_attempts);
+        let attempts = store.state.container(id).map_or(0, |record| record.consecutive_restarts);
         if let Some(local_container) = self.containers.get_mut(&id) {
-            local_container.monitor = None;
+            local_container.health_monitor = None;
             local_container.back_off(Some(REPLACEMENT_BACKOFF_MIN), attempts, now.monotonic);
         }
     }

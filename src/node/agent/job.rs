@@ -1,14 +1,16 @@
 //! Jobs, services that run to completion: their completed runs, and the timeout (`x-fizz.job.timeout`) of runs.
+//!
+//! A *template* is one version of a service's definition and image.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Agent, local_container::LocalContainer};
+use super::{ContainerAgent, local_container::LocalContainer};
 use crate::{
     model::{ContainerId, Millis, ProjectName, ScheduledTime, ServiceKey, ServiceName, Slot},
     node::{Now, store::Store},
 };
 
-impl Agent {
+impl ContainerAgent {
     /// Sets the deadline of a job's run from the job's timeout. `run_time` is the time since the run started.
     pub(super) fn set_run_deadline(
         &mut self,
@@ -69,12 +71,12 @@ pub(super) fn save_completed_job_slots(store: &mut Store, containers: &[Containe
         let is_global =
             store.projects.spec_of(&key).is_none_or(|service| service.deploy.mode.is_global());
         let last_run = slots.iter().filter_map(|slot| ScheduledTime::from_slot(*slot)).max();
-        store.update_service_status(&key, now, |record| match record.scheduled_after {
+        store.update_service_status(&key, now, |record| match record.cron_runs_after {
             Some(after) => {
-                record.scheduled_after = Some(last_run.map_or(after, |time| time.max(after)))
+                record.cron_runs_after = Some(last_run.map_or(after, |time| time.max(after)))
             }
             None if is_global => {}
-            None => record.completed_slots.extend(slots),
+            None => record.completed_job_slots.extend(slots),
         });
     }
 }

@@ -45,7 +45,7 @@ pub(super) enum NetworkConnection {
     /// The container was disconnected from a network, and must be connected again.
     Detached,
     /// The runtime could not connect the container again, so it must be replaced.
-    Lost,
+    ReconnectFailed,
 }
 
 /// A client's request to remove a container.
@@ -82,7 +82,7 @@ pub(super) struct LocalContainer {
     /// but the clock was set back.
     pub(super) contradicting_report: Option<WallTime>,
     /// The schedule and the failure count of its health checks.
-    pub(super) monitor: Option<Monitor>,
+    pub(super) health_monitor: Option<Monitor>,
     /// Whether a health check is in progress, perhaps for a previous monitor.
     pub(super) is_probing: bool,
     /// The health check that its image defines.
@@ -109,7 +109,7 @@ pub(super) struct LocalContainer {
     pub(super) waits_for_attach: bool,
     /// For a singleton, a service that must never run twice: whether this node has held the quorum (contact with a
     /// majority of the nodes) without a gap since the container last ran.
-    pub(super) lease_held: bool,
+    pub(super) has_kept_quorum: bool,
     /// For a singleton: when this node lost the quorum, so that the container must stop.
     pub(super) lease_lost_at: Option<MonotonicTime>,
 }
@@ -157,7 +157,8 @@ impl LocalContainer {
 
     /// When the next check, retry or deadline is due.
     pub(super) fn due(&self) -> Option<MonotonicTime> {
-        let monitor = self.monitor.as_ref().filter(|_| self.is_checkable() && !self.is_probing);
+        let monitor =
+            self.health_monitor.as_ref().filter(|_| self.is_checkable() && !self.is_probing);
         let check = monitor.and_then(Monitor::due);
         let run_deadline = self.run_deadline.map(|(deadline, _)| deadline);
         [check, self.backoff_until, self.operation_backoff_until, run_deadline]

@@ -104,7 +104,7 @@ impl LocalContainers {
         let mut checks = vec![];
         for (&container, local_container) in &mut self.containers {
             let may_check = local_container.is_checkable() && !local_container.is_probing;
-            let Some(monitor) = &mut local_container.monitor else { continue };
+            let Some(monitor) = &mut local_container.health_monitor else { continue };
             if !may_check || monitor.due().is_none_or(|due| now < due) {
                 continue;
             }

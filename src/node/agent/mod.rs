@@ -2,7 +2,8 @@
 //! records what the runtime and the health checks report.
 //!
 //! A *step* is an action on a container, such as a start. The [`Store`] has the replicated state. A *teardown* removes
-//! the networks and volumes of a deleted project.
+//! the networks and volumes of a deleted project. A *gate* holds back the start of containers until its conditions are
+//! met.
 
 pub(super) mod addresses;
 mod apply_steps;
@@ -34,7 +35,7 @@ use teardown::Teardowns;
 
 /// The controller of this node's containers. Its state is not stored, as the runtime reports it again after a restart.
 #[derive(Debug, Default)]
-pub(super) struct Agent {
+pub(super) struct ContainerAgent {
     containers: LocalContainers,
     teardowns: Teardowns,
     /// Whether this node is in contact with a majority of the nodes. Only then may it run singletons, services that
@@ -42,7 +43,7 @@ pub(super) struct Agent {
     quorum: Quorum,
 }
 
-impl Agent {
+impl ContainerAgent {
     /// The agent of a node that has just started.
     pub(super) fn new(store: &Store) -> Self {
         let mut agent = Self::default();
@@ -82,7 +83,7 @@ impl Agent {
 
     /// Starts the health checks that are due.
     pub(super) fn start_checks(&mut self, store: &mut Store, now: Now) {
-        store.outbox.extend(self.containers.start_checks(&store.state, now.monotonic));
+        store.pending_output.extend(self.containers.start_checks(&store.state, now.monotonic));
     }
 
     /// Ends the back-off of failed operations, as their cause may be gone.
@@ -130,10 +131,10 @@ pub(super) fn enqueue_affected_projects(store: &mut Store, event: &Event) {
         | Event::NodeInventory(_)
         | Event::Datagram(..)
         | Event::Persisted(_)
-        | Event::Fetched(..)
+        | Event::WritesFetched(..)
         | Event::FetchEnded(..)
         | Event::KeyUnwrapped(..)
-        | Event::LockKey(..)
+        | Event::SecretsLockKeyReceived(..)
         | Event::Underlay(_)
         | Event::ProbeMembers(_)
         | Event::IngressHealth(..)

@@ -4,17 +4,17 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Agent,
+    ContainerAgent,
     addresses::uses_overlay_networks,
     local_container::{LocalContainer, NetworkConnection, Operation},
 };
 use crate::{
     model::{ContainerId, ObservedContainer, ProjectName, RuntimeState, ServiceName},
     node::{Effect, Now, store::Store},
-    state::Intent,
+    state::DesiredState,
 };
 
-impl Agent {
+impl ContainerAgent {
     /// Records whether a running container is connected to all networks that it was created with.
     pub(super) fn update_network_connection(
         &mut self,
@@ -28,7 +28,9 @@ impl Agent {
         local_container.network_connection = match (is_detached, local_container.network_connection)
         {
             // It was stopped because it must be replaced. It is not started again.
-            (false, NetworkConnection::Lost) if !is_running => NetworkConnection::Lost,
+            (false, NetworkConnection::ReconnectFailed) if !is_running => {
+                NetworkConnection::ReconnectFailed
+            }
             // An ended container is connected to its networks when it starts.
             (false, _) => NetworkConnection::Connected,
             (true, NetworkConnection::Connected) => NetworkConnection::Detached,
@@ -51,7 +53,8 @@ impl Agent {
         };
         let detached = store.containers.of_services(project, services).filter(|container| {
             let service = store.state.services().get(&container.service);
-            let is_wanted = service.is_some_and(|service| service.intent == Intent::Run);
+            let is_wanted =
+                service.is_some_and(|service| service.desired_state == DesiredState::Run);
             container.node == store.me
                 && is_wanted
                 && self.containers.get(&container.id).is_some_and(may_reconnect)

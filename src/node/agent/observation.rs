@@ -1,6 +1,8 @@
 //! Applies the runtime's reports about containers to their records in the replicated state.
 //!
 //! A container is *withdrawn* if its node stops it while its service should run, as in an update or a drain.
+//!
+//! A *slot* is the number of a replica, as in `web-1`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,7 +10,7 @@ use std::{
 };
 
 use super::{
-    Agent,
+    ContainerAgent,
     addresses::note_missing_overlay_address,
     local_container::{BACKOFF_RESET_TIME, NetworkConnection, Operation},
 };
@@ -22,7 +24,7 @@ use crate::{
         Effect, EventSubject, Failure, Now, Observation, deployments::lookup::removal_of,
         store::Store,
     },
-    state::{Change, ContainerRecord, Intent},
+    state::{Change, ContainerRecord, DesiredState},
 };
 
 /// The end of a process, as reported by the runtime.
@@ -33,7 +35,7 @@ struct ProcessExit {
     at: WallTime,
 }
 
-impl Agent {
+impl ContainerAgent {
     /// Applies a complete listing of this node's containers. The listing may be outdated for a single container, so a
     /// missing container is inspected before it counts as removed.
     pub(in crate::node) fn containers_listed(
@@ -46,7 +48,7 @@ impl Agent {
         let runtime_is_back = store.host.runtime.containers_listed();
         if runtime_is_back {
             let state = Some("up".to_owned());
-            store.outbox.notify("runtime.state", EventSubject::Node, state, None);
+            store.pending_output.notify("runtime.state", EventSubject::Node, state, None);
         }
         let listed: BTreeSet<ContainerId> =
             list.iter().map(|container| container.container).collect();
@@ -66,7 +68,7 @@ impl Agent {
             fail_unattached_one_offs(store, now);
         }
         if runtime_is_back {
-            self.reattach_running_containers(store);
+            self.reattach_to_overlay_network(store);
         }
         let missing = store
             .state
@@ -75,7 +77,7 @@ impl Agent {
         let inspections = missing.filter_map(|container| {
             Some(Effect::Inspect(container.id, container.runtime_id.clone()?))
         });
-        store.outbox.extend(inspections);
+        store.pending_output.extend(inspections);
     }
 
     /// Applies the observation of one container.
@@ -170,12 +172,13 @@ impl Agent {
     /// Handles a container that could not be created or started, or whose `post_start` hook failed.
     fn start_failed(&mut self, store: &mut Store, id: ContainerId, failure: &Failure, now: Now) {
         let Some(record) = store.state.container(id) else { return };
-        let (attempts, first_delay) = (record.restart_attempts, restart_delay_of(store, record));
+        let (attempts, first_delay) =
+            (record.consecutive_restarts, restart_delay_of(store, record));
         let spec = store.projects.spec_of_template(&record.service, record.template_hash);
         let restart_condition =
             spec.map_or(RestartCondition::Never, |service| service.deploy.restart.condition);
         let Some(local_container) = self.containers.get_mut(&id) else { return };
-        local_container.monitor = None;
+        local_container.health_monitor = None;
         if failure.is_transient {
             local_container.delay_retry(now.monotonic);
             store.update_container_record(id, now, |record| {
@@ -232,7 +235,7 @@ impl Agent {
                         let exit = ProcessExit { code, oom_killed, at: finished_at };
                         self.container_ended(store, id, exit, now);
                     }
-                    RuntimeState::Broken => {
+                    RuntimeState::PartlyRemoved => {
                         let exit = ProcessExit { code: -1, oom_killed: false, at: now.wall };
                         self.container_ended(store, id, exit, now);
                     }
@@ -255,7 +258,11 @@ impl Agent {
         if record.runtime_id.is_some() && !is_busy {
             store.transition(id, ContainerEvent::Failed, Some("it was removed".into()), now);
             // Its network connection and files still exist.
-            store.outbox.push(Effect::Remove { container: id, runtime_id: None, volumes: false });
+            store.pending_output.push(Effect::Remove {
+                container: id,
+                runtime_id: None,
+                volumes: false,
+            });
             self.delete_container_record(store, id, now);
         }
     }
@@ -282,10 +289,11 @@ impl Agent {
         if is_contradicting && container.contradicting_report != Some(started_at) {
             container.contradicting_report = Some(started_at);
             let inspect = |runtime_id| Effect::Inspect(id, runtime_id);
-            return store.outbox.extend(record.runtime_id.clone().map(inspect));
+            return store.pending_output.extend(record.runtime_id.clone().map(inspect));
         }
         (container.paused, container.contradicting_report) = (paused, None);
-        if let Some(monitor) = container.monitor.as_mut().filter(|_| paused && container.is_probing)
+        if let Some(monitor) =
+            container.health_monitor.as_mut().filter(|_| paused && container.is_probing)
         {
             // The check in progress may time out because of the pause, even after its end.
             monitor.skip_check(now.monotonic);
@@ -336,7 +344,8 @@ impl Agent {
     /// Handles the report that a container has exited.
     fn container_ended(&mut self, store: &mut Store, id: ContainerId, exit: ProcessExit, now: Now) {
         let Some(record) = store.state.container(id).cloned() else { return };
-        let intent = store.state.services().get(&record.service).map(|service| service.intent);
+        let desired_state =
+            store.state.services().get(&record.service).map(|service| service.desired_state);
         let first_delay = restart_delay_of(store, &record);
         let spec = store.projects.spec_of_template(&record.service, record.template_hash);
         let restart_condition =
@@ -350,12 +359,12 @@ impl Agent {
         if is_contradicting && container.contradicting_report != Some(exit.at) {
             container.contradicting_report = Some(exit.at);
             let inspect = |runtime_id| Effect::Inspect(id, runtime_id);
-            return store.outbox.extend(record.runtime_id.clone().map(inspect));
+            return store.pending_output.extend(record.runtime_id.clone().map(inspect));
         }
         // All attempts of a job count, however long each of them ran.
         let ran_for = now.monotonic - container.alive_since;
         let was_stable = container.alive && BACKOFF_RESET_TIME <= ran_for && !is_job;
-        (container.alive, container.monitor, container.run_deadline) = (false, None, None);
+        (container.alive, container.health_monitor, container.run_deadline) = (false, None, None);
         container.ended_at = exit.at;
         let exceeded_timeout = container.exceeded_timeout.take();
         // An exit before the start of this run belongs to the previous run.
@@ -368,9 +377,9 @@ impl Agent {
         let stopped_by_node = container.stop_requested || record.is_terminating();
         let is_expected = stopped_by_node
             || record.stopped_on_request
-            || intent.is_none_or(|intent| intent != Intent::Run);
+            || desired_state.is_none_or(|desired_state| desired_state != DesiredState::Run);
         let is_expected = is_expected && exceeded_timeout.is_none();
-        let attempts = if was_stable { 0 } else { record.restart_attempts };
+        let attempts = if was_stable { 0 } else { record.consecutive_restarts };
         let (event, reason) = match (exceeded_timeout, exit.code) {
             (Some(limit), _) => (ContainerEvent::Failed, format!("timed out after {limit}")),
             _ if exit.oom_killed => (ContainerEvent::Failed, "killed for want of memory".into()),
@@ -385,9 +394,10 @@ impl Agent {
         }
         // This node stopped the container to replace or restart it. The container is withdrawn, so that it starts again
         // if it is still needed, and does not count as completed.
-        let must_withdraw = is_expected && stopped_by_node && intent == Some(Intent::Run);
+        let must_withdraw =
+            is_expected && stopped_by_node && desired_state == Some(DesiredState::Run);
         store.update_container_record(id, now, |record| {
-            (record.exit_code, record.restart_attempts) = (Some(exit.code), attempts);
+            (record.exit_code, record.consecutive_restarts) = (Some(exit.code), attempts);
             // A job that was asked to stop has not completed, even if it exits with status 0.
             record.stopped_on_request |= is_job && is_expected && exit.code == 0;
             if must_withdraw {
@@ -408,7 +418,9 @@ impl Agent {
         now: Now,
     ) -> bool {
         if !self.containers.may_adopt(observed.container) {
-            store.outbox.push(Effect::Inspect(observed.container, observed.runtime_id.clone()));
+            store
+                .pending_output
+                .push(Effect::Inspect(observed.container, observed.runtime_id.clone()));
             return false;
         }
         let name =
@@ -422,8 +434,10 @@ impl Agent {
             image: Some(observed.image.clone()),
             runtime_id: Some(observed.runtime_id.clone()),
             state_since: WallTime(0),
-            applied_restarts: service_record.as_ref().map_or(0, |service| service.restart_requests),
-            applied_starts: service_record
+            handled_restart_requests: service_record
+                .as_ref()
+                .map_or(0, |service| service.restart_requests),
+            handled_start_requests: service_record
                 .as_ref()
                 .map_or(0, |service| service.start_requests)
                 .into(),
@@ -457,12 +471,14 @@ impl Agent {
         }
         match result {
             Err(failure) if !failure.is_transient => {
-                local_container.network_connection = NetworkConnection::Lost;
+                local_container.network_connection = NetworkConnection::ReconnectFailed;
                 store.update_container_record(id, now, |record| {
                     record.reason = Some(failure.reason)
                 });
             }
-            Ok(()) if was_observed => local_container.network_connection = NetworkConnection::Lost,
+            Ok(()) if was_observed => {
+                local_container.network_connection = NetworkConnection::ReconnectFailed
+            }
             Ok(()) | Err(_) => local_container.delay_retry(now.monotonic),
         }
     }

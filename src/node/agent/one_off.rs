@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Agent, apply_steps::new_container_record};
+use super::{ContainerAgent, apply_steps::new_container_record};
 use crate::{
     model::{ContainerId, ContainerName, ContainerState, ServiceKey},
     node::{
@@ -15,10 +15,10 @@ use crate::{
         projects::definition,
         store::Store,
     },
-    state::{Change, Intent, OneOff},
+    state::{Change, DesiredState, OneOff},
 };
 
-impl Agent {
+impl ContainerAgent {
     /// Writes the record of a container for `fizz run`. If another node must run it, the refusal names that node.
     pub(in crate::node) fn run_one_off(
         &mut self,
@@ -100,7 +100,7 @@ fn start_dependencies(store: &mut Store, key: &ServiceKey, now: Now) -> Result<(
     refuse_to_start(store, &key.project, &dependencies)?;
     for key in dependencies {
         store.update_service(&key, now, |record| {
-            record.intent = Intent::Run;
+            record.desired_state = DesiredState::Run;
             record.start_requests += 1;
         });
     }

@@ -1,23 +1,25 @@
-//! Starts operations on this node's containers: launch (create and start), start, reconnect, stop and remove. A
-//! container has at most one at a time. The node returns each as an [`Effect`], which the daemon carries out.
+//! Starts operations on this node's containers: launch (create and start), start, reconnect to networks, stop and
+//! remove. A container has at most one at a time. The node returns each as an [`Effect`], which the daemon carries out.
 //!
 //! A container's *template* is the version of its service's definition and image that it is created from.
+//!
+//! A *slot* is the number of a replica, as in `web-1`.
 
 use super::{
-    Agent,
+    ContainerAgent,
     local_container::{LocalContainer, Operation},
 };
 use crate::{
     model::{ContainerId, ContainerState, Millis, spec::PullPolicy},
     node::{Activity, Effect, Launch, Now, deployments::lookup::removal_of, store::Store},
-    scheduler::built_image_resource,
-    state::{ContainerRecord, Intent, ServiceRecord},
+    scheduler::local_image_key,
+    state::{ContainerRecord, DesiredState, ServiceRecord},
 };
 
 /// The time for connection draining if the Compose file does not set one.
 const DRAIN_DEFAULT: Millis = Millis::from_secs(10);
 
-impl Agent {
+impl ContainerAgent {
     /// Resets the record of an ended container for its next run. `by_policy` is set if the restart policy restarts it.
     pub(super) fn begin_run(
         &mut self,
@@ -34,13 +36,14 @@ impl Agent {
             record.state = ContainerState::Pending;
             (record.state_since, record.reason, record.exit_code) = (now.wall, None, None);
             record.restart_count = record.restart_count.saturating_add(1);
-            record.restart_attempts =
-                if by_policy { record.restart_attempts.saturating_add(1) } else { 0 };
-            (record.applied_restarts, record.applied_starts) = (restarts, starts.into());
+            record.consecutive_restarts =
+                if by_policy { record.consecutive_restarts.saturating_add(1) } else { 0 };
+            (record.handled_restart_requests, record.handled_start_requests) =
+                (restarts, starts.into());
             (record.liveness_failed, record.stopped_on_request) = (false, false);
         });
         if let Some(local_container) = self.containers.get_mut(&id) {
-            (local_container.backoff_until, local_container.monitor) = (None, None);
+            (local_container.backoff_until, local_container.health_monitor) = (None, None);
         }
         store.notify_container_state(id, ContainerState::Pending, None);
     }
@@ -102,7 +105,7 @@ impl Agent {
             .collect();
         let replaced = same_name_containers.iter().find(|other| other.runtime_id.is_some());
         let parsed = store.projects.get(&record.service.project)?;
-        let has_image_id = record.desired_image.as_ref().and_then(built_image_resource).is_some();
+        let has_image_id = record.desired_image.as_ref().and_then(local_image_key).is_some();
         let is_built = has_image_id && parsed.has_local_image(&record.service.service);
         Some(Launch {
             container: id,
@@ -171,7 +174,7 @@ impl Agent {
         let local_container: &mut LocalContainer = self.containers.entry(id);
         local_container.operation = Some(operation);
         local_container.stop_requested = operation == Operation::Stop;
-        store.outbox.push(effect);
+        store.pending_output.push(effect);
         match operation {
             Operation::Stop => self.operation_progressed(store, id, Activity::Stopping),
             Operation::Remove => self.operation_progressed(store, id, Activity::Removing),
@@ -184,17 +187,19 @@ impl Agent {
 /// The time for connection draining, if a healthy container stops while its service continues.
 fn drain_time(store: &Store, container: ContainerId) -> Option<Millis> {
     let record = store.state.container(container)?;
-    let intent = store.state.services().get(&record.service).map(|service| service.intent);
+    let desired_state =
+        store.state.services().get(&record.service).map(|service| service.desired_state);
     let spec = store.projects.spec_of_template(&record.service, record.template_hash)?;
     let drain =
         spec.x_fizz.ingress.as_ref().and_then(|ingress| ingress.drain).unwrap_or(DRAIN_DEFAULT);
     // The container is already marked as stopping, so `is_serving` would be false. Its health decides instead.
-    (intent == Some(Intent::Run) && record.is_healthy()).then_some(drain)
+    (desired_state == Some(DesiredState::Run) && record.is_healthy()).then_some(drain)
 }
 
-/// Whether a user's request stops a container. The request's `--timeout` is not for later stops, such as by a drain.
+/// Whether a user's request stops a container. The request's `--timeout` is not for later stops, such as by a node
+/// drain.
 fn is_stop_requested(service: &ServiceRecord, container: &ContainerRecord) -> bool {
-    service.intent != Intent::Run
-        || container.applied_restarts < service.restart_requests
+    service.desired_state != DesiredState::Run
+        || container.handled_restart_requests < service.restart_requests
         || !container.matches_template(&service.template)
 }

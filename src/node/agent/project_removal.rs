@@ -1,8 +1,10 @@
 //! Removes what a deleted project has left on this node, and then its records in the replicated state.
 //!
 //! The *coordinator* is the node that writes a project's cluster-wide results. Every node computes which one that is.
+//!
+//! An *effect* is I/O that the daemon is to carry out.
 
-use super::{Agent, teardown::NextStep};
+use super::{ContainerAgent, teardown::NextStep};
 use crate::{
     model::{ProjectName, ServiceKey},
     node::{
@@ -12,7 +14,7 @@ use crate::{
     state::Change,
 };
 
-impl Agent {
+impl ContainerAgent {
     /// Handles the end of a teardown: a project's networks and volumes were removed, or could not be.
     pub(in crate::node) fn teardown_finished(
         &mut self,
@@ -27,7 +29,7 @@ impl Agent {
             }
             Err(failure) => {
                 let subject = EventSubject::Project(project.clone());
-                store.outbox.notify("resource.failed", subject, None, Some(failure.reason));
+                store.pending_output.notify("resource.failed", subject, None, Some(failure.reason));
             }
             Ok(()) => {}
         }
@@ -72,7 +74,7 @@ impl Agent {
             NextStep::DeleteDeployment => self.delete_deployment_if_torn_down(store, name, now),
             NextStep::TearDown => {
                 let (project, volumes, images) = (name.clone(), removal.volumes, removal.images);
-                store.outbox.push(Effect::TearDown { project, volumes, images });
+                store.pending_output.push(Effect::TearDown { project, volumes, images });
             }
         }
     }
@@ -109,7 +111,7 @@ fn delete_deployment_record(store: &mut Store, name: &ProjectName, now: Now) {
     store.write_batch(changes, now);
     drop_unused_secrets(store, now);
     store.projects.remove(name);
-    store.host.advertised_resources.recompute(&store.projects);
+    store.host.advertised_inventory.recompute(&store.projects);
     store.work_queue.schedule_at(name, None);
-    store.last_reported.forget_services_of(name);
+    store.last_published_status.forget_services_of(name);
 }

@@ -8,7 +8,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
-    Agent,
+    ContainerAgent,
     apply_steps::mark_starts_applied,
     batch::{Batch, next_batch, report_services},
     local_container::LocalContainer,
@@ -20,13 +20,13 @@ use crate::{
         Activity, EventSubject, Now, RuntimeStatus,
         deployments::{cron::next_cron_check, init::roll_back_init_containers, lookup::removal_of},
         placement::{
-            container_sync::next_container_sync_check, rebalance::drop_finished_moves,
+            container_sync::next_node_report_deadline, rebalance::drop_finished_replica_moves,
             services::is_coordinator,
         },
         store::{Store, cluster_containers::ClusterContainers, work_queue::Pass},
     },
     reconcile::{self, Plan, RolloutOutcome, Step},
-    state::{ClusterState, ContainerRecord, Intent, Rollout, Stage},
+    state::{ClusterState, ContainerRecord, DesiredState, Rollout, Stage},
 };
 
 /// The maximum number of rounds of planning and applying steps in one reconcile pass. The first round records new
@@ -45,7 +45,7 @@ const ITEMS_PER_MILLI: usize = 20;
 /// The maximum number of services and containers that are reconciled after one event. The others follow after the next.
 const BATCH_MAX: usize = 64;
 
-impl Agent {
+impl ContainerAgent {
     /// Reconciles the enqueued projects, up to `BATCH_MAX` services and containers.
     pub(in crate::node) fn reconcile_projects(&mut self, store: &mut Store, now: Now) {
         store.refresh_node_cache();
@@ -91,7 +91,7 @@ impl Agent {
             self.remove_undecodable_deployment(store, project, now);
             self.remove_undeclared_containers(store, project, now);
         }
-        if pass.is_stale {
+        if pass.must_repeat {
             store.work_queue.enqueue(project);
         }
         let pause = pass_interval(store, project);
@@ -120,12 +120,13 @@ impl Agent {
         let (plan, held_back, all_applied) = self.apply_steps(store, project, batch, pass, now);
         report_services(store, project, batch, &plan);
         let wake = plan.wake.map(|millis| now.monotonic + millis.max(Millis(1)));
-        let settled_at = store.cluster.settling_until(now.monotonic).filter(|_| held_back);
+        let settled_at =
+            store.cluster.partition_recovery_until(now.monotonic).filter(|_| held_back);
         pass.wake = pass.wake.into_iter().chain(wake).chain(settled_at).min();
         let mut deleted_services = vec![];
         if batch.is_last {
             let cron_check = next_cron_check(store, project, now);
-            let sync_check = next_container_sync_check(store, project, now);
+            let sync_check = next_node_report_deadline(store, project, now);
             store.work_queue.schedule_at(
                 project,
                 pass.wake.into_iter().chain(cron_check).chain(sync_check).min(),
@@ -162,7 +163,7 @@ impl Agent {
         now: Now,
     ) -> (Plan, bool, bool) {
         let mut plan = self.plan_batch(store, project, batch, (&mut *pass, true), now);
-        let is_settling = store.cluster.settling_until(now.monotonic).is_some();
+        let is_settling = store.cluster.partition_recovery_until(now.monotonic).is_some();
         let (mut held_back, mut budget) = (false, STEPS_MAX);
         for _ in 0..ROUNDS_MAX {
             let steps = std::mem::take(&mut plan.steps);
@@ -216,7 +217,8 @@ impl Agent {
             let is_starting =
                 container.state == ContainerState::Running && container.has_health_check;
             let has_verdict = |local_container: &LocalContainer| {
-                is_starting || local_container.monitor.as_ref().is_none_or(Monitor::has_verdict)
+                is_starting
+                    || local_container.health_monitor.as_ref().is_none_or(Monitor::has_verdict)
             };
             let is_running = |local_container: &LocalContainer| {
                 local_container.alive
@@ -298,9 +300,9 @@ fn pass_interval(store: &Store, project: &ProjectName) -> Millis {
 /// Whether the project's coordinator has anything to write. Usually it has not, and computing the coordinator needs a
 /// search through all nodes.
 fn has_cluster_changes(store: &Store, project: &ProjectName) -> bool {
-    let has_moves =
-        || store.state.services_of(project).any(|(_, service)| !service.requested_nodes.is_empty());
-    removal_of(store, project).is_some() || has_moves()
+    let has_replica_moves =
+        || store.state.services_of(project).any(|(_, service)| !service.target_nodes.is_empty());
+    removal_of(store, project).is_some() || has_replica_moves()
 }
 
 /// Makes the writes that only the project's coordinator may make.
@@ -324,15 +326,15 @@ fn write_cluster_changes(
         store.reparse_project(project);
     }
     remove_services_changed_during_removal(store, project, now);
-    drop_finished_moves(store, project, now);
+    drop_finished_replica_moves(store, project, now);
 }
 
 /// The services whose records must be deleted, once none of them has any container. They are deleted together,
 /// because services refer to each other, and a project with a reference to a missing service cannot be decoded.
 fn services_to_delete(store: &Store, project: &ProjectName) -> Vec<ServiceName> {
     let services = store.state.services_of(project);
-    let deleted =
-        services.filter(|(_, service)| matches!(service.intent, Intent::DeleteService { .. }));
+    let deleted = services
+        .filter(|(_, service)| matches!(service.desired_state, DesiredState::DeleteService { .. }));
     let deleted: BTreeSet<ServiceName> = deleted.map(|(key, _)| key.service.clone()).collect();
     let exists = |container: &Arc<ContainerRecord>| {
         container.node == store.me || store.cluster.is_alive(container.node)
@@ -346,12 +348,13 @@ fn services_to_delete(store: &Store, project: &ProjectName) -> Vec<ServiceName> 
 fn remove_services_changed_during_removal(store: &mut Store, project: &ProjectName, now: Now) {
     let Some(removal) = removal_of(store, project).cloned() else { return };
     let changed = store.state.services_of(project);
-    let changed =
-        changed.filter(|(_, service)| !matches!(service.intent, Intent::DeleteService { .. }));
+    let changed = changed.filter(|(_, service)| {
+        !matches!(service.desired_state, DesiredState::DeleteService { .. })
+    });
     let changed: Vec<ServiceKey> = changed.map(|(key, _)| key.clone()).collect();
     for key in changed {
         store.update_service_status(&key, now, |record| {
-            record.intent = Intent::DeleteService { volumes: removal.volumes };
+            record.desired_state = DesiredState::DeleteService { volumes: removal.volumes };
             record.grace = removal.grace;
         });
     }
@@ -381,7 +384,7 @@ fn write_rollout_outcome(store: &mut Store, key: &ServiceKey, outcome: RolloutOu
     if is_rollback {
         roll_back_init_containers(store, key, now);
     }
-    store.outbox.notify(
+    store.pending_output.notify(
         "service.rollout",
         EventSubject::Service(key.clone()),
         Some(state.to_owned()),

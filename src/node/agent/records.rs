@@ -1,15 +1,17 @@
 //! Deletes the records of containers from the replicated state.
+//!
+//! A *slot* is the number of a replica, as in `web-1`.
 
 use std::sync::Arc;
 
-use super::{Agent, addresses::release_addresses_of, job::save_completed_job_slots};
+use super::{ContainerAgent, addresses::release_addresses_of, job::save_completed_job_slots};
 use crate::{
     model::{ContainerId, ProjectName},
     node::{Now, placement::services::is_coordinator, store::Store},
     state::{Change, ContainerRecord},
 };
 
-impl Agent {
+impl ContainerAgent {
     /// Deletes the records of removed containers that waited for the removal of their project's networks and volumes.
     pub(super) fn delete_removed_container_records(
         &mut self,
@@ -33,14 +35,14 @@ impl Agent {
 
     /// Deletes the record of a removed container.
     pub(super) fn delete_container_record(&mut self, store: &mut Store, id: ContainerId, now: Now) {
-        let subject = store.subject(id);
+        let subject = store.event_subject(id);
         if store.state.container(id).is_some() {
             store.write(Change::Container(id, None), now);
         }
         self.release_address(store, id, now);
         self.containers.remove(&id);
         if let Some(subject) = subject {
-            store.outbox.notify("container.removed", subject, None, None);
+            store.pending_output.notify("container.removed", subject, None, None);
         }
     }
 

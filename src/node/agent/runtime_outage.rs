@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use super::Agent;
+use super::ContainerAgent;
 use crate::{
     model::{ContainerEvent, ContainerId, ServiceKey, WallTime},
     node::{EventSubject, Now, RuntimeStatus, store::Store},
 };
 
-impl Agent {
+impl ContainerAgent {
     /// After a timeout, marks this node as without a runtime and its containers as failed, so that they fail over to
     /// other nodes. Containers that still run are removed once the runtime answers again. Containers that only this
     /// node may run are not affected, and neither are singletons, services that must never run twice.
@@ -28,7 +28,7 @@ impl Agent {
         for id in failed {
             if let Some(local_container) = self.containers.get_mut(&id) {
                 // If the runtime reports it again, it counts as newly started.
-                (local_container.alive, local_container.monitor) = (false, None);
+                (local_container.alive, local_container.health_monitor) = (false, None);
                 local_container.started_at = WallTime(0);
             }
             store.transition(id, ContainerEvent::Failed, Some(reason.clone()), now);
@@ -41,7 +41,7 @@ impl Agent {
 pub(in crate::node) fn runtime_lost(store: &mut Store, reason: Arc<str>, now: Now) {
     if store.host.runtime.lost(&reason, now.monotonic) {
         let state = Some("down".to_owned());
-        store.outbox.notify("runtime.state", EventSubject::Node, state, Some(reason));
+        store.pending_output.notify("runtime.state", EventSubject::Node, state, Some(reason));
     }
 }
 
@@ -49,7 +49,7 @@ pub(in crate::node) fn runtime_lost(store: &mut Store, reason: Arc<str>, now: No
 /// neither global nor a singleton.
 fn may_fail_over(store: &Store, key: &ServiceKey) -> bool {
     let rules = store.projects.rules_of(key);
-    // The replicated record is used instead of `store.host.advertised_resources`, which is incomplete after a restart
+    // The replicated record is used instead of `store.host.advertised_inventory`, which is incomplete after a restart
     // until the runtime has listed its resources.
     let advertised = store.state.nodes().get(&store.me).map(|node| &node.local_resources);
     let is_local =

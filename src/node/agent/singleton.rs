@@ -6,17 +6,21 @@
 //! lost quorum and stop the old container. Between connected nodes, the old container stops before the new one starts.
 //!
 //! The *gate* is the set of conditions that a singleton's container must meet to start.
+//!
+//! A *template* is one version of a service's definition and image. A *standby copy* is a copy of a local volume on
+//! another node, for failover.
 
 use std::sync::Arc;
 
-use super::{Agent, local_container::Operation};
+use super::{ContainerAgent, local_container::Operation};
 use crate::{
     gossip::Input,
     model::{ContainerId, Millis, NodeId, NodeState, ProjectName, ServiceKey},
     node::{
         Effect, EventSubject, Now,
         cluster::quorum::{
-            self, FAILOVER_DELAY, LEASE, PROBE_INTERVAL, PROPAGATION_TIME, QuorumChange, STOP_GRACE,
+            self, FAILOVER_DELAY, GOSSIP_PROPAGATION_TIME, LEASE, PROBE_INTERVAL, QuorumChange,
+            STOP_GRACE,
         },
         store::Store,
         volumes::standby_specs::takes_part_in_volume_failover,
@@ -27,7 +31,7 @@ use crate::{
 /// The condition that a container waits for on a node that is not part of a quorum.
 const WAITS_FOR_QUORUM: &str = "more than half of the nodes to answer, as it must not run twice";
 
-impl Agent {
+impl ContainerAgent {
     /// Tracks the quorum, sends the pings for it, and stops singletons once it is lost.
     pub(in crate::node) fn check_quorum(&mut self, store: &mut Store, now: Now) {
         let singleton_containers: Vec<ContainerId> = store
@@ -49,14 +53,14 @@ impl Agent {
         for id in &singleton_containers {
             let Some(local_container) = self.containers.get_mut(id) else { continue };
             if change == QuorumChange::Lost || self.quorum.is_lost(now.monotonic) {
-                local_container.lease_held = false;
+                local_container.has_kept_quorum = false;
                 // A container that is being started counts, too.
                 let is_running = local_container.alive || local_container.operation.is_some();
                 local_container.lease_lost_at =
                     local_container.lease_lost_at.or(is_running.then_some(now.monotonic));
             } else if has_quorum && local_container.alive && local_container.lease_lost_at.is_none()
             {
-                local_container.lease_held = true;
+                local_container.has_kept_quorum = true;
             }
         }
         if change != QuorumChange::Unchanged {
@@ -108,11 +112,11 @@ impl Agent {
             return Some(SingletonGate::default());
         }
         let mut gate =
-            SingletonGate { record_age_min: PROPAGATION_TIME, ..SingletonGate::default() };
+            SingletonGate { record_age_min: GOSSIP_PROPAGATION_TIME, ..SingletonGate::default() };
         gate.is_quorum_lost = self.quorum.is_lost(now.monotonic);
         let start_delay = self.quorum.start_delay(now.monotonic);
         if start_delay != Some(Millis(0)) {
-            gate.blocks_all = Some(WAITS_FOR_QUORUM.into());
+            gate.all_starts_wait_for = Some(WAITS_FOR_QUORUM.into());
             // An ack may open the gate without any change of the replicated state.
             gate.wake = self.quorum.is_tracking().then(|| start_delay.unwrap_or(PROBE_INTERVAL));
             return Some(gate);
@@ -132,7 +136,7 @@ impl Agent {
     }
 
     /// Whether this node is part of a quorum, and every node outside it has had the time to stop its singletons.
-    pub(in crate::node) fn has_exclusive_quorum(&self, store: &Store, now: Now) -> bool {
+    pub(in crate::node) fn is_minority_fenced(&self, store: &Store, now: Now) -> bool {
         store.cluster.started_at().is_some_and(|started_at| started_at + LEASE <= now.monotonic)
             && self.quorum.start_delay(now.monotonic) == Some(Millis(0))
             && other_members(store).all(|node| self.replacement_blocker(store, node, now).is_none())
@@ -156,7 +160,10 @@ impl Agent {
                 (remaining != Millis(0)).then(|| (reason.into(), Some(remaining)))
             }
             Some(
-                NodeState::Unreachable | NodeState::Joining | NodeState::Left | NodeState::Failed,
+                NodeState::Unreachable
+                | NodeState::Joining
+                | NodeState::Left
+                | NodeState::JoinFailed,
             )
             | None => Some((format!("{name} to answer, or to be dead").into(), None)),
         }
@@ -233,7 +240,7 @@ fn other_members(store: &Store) -> impl Iterator<Item = NodeId> + '_ {
 }
 
 fn notify_quorum(store: &mut Store, state: &str) {
-    store.outbox.notify("node.quorum", EventSubject::Node, Some(state.to_owned()), None);
+    store.pending_output.notify("node.quorum", EventSubject::Node, Some(state.to_owned()), None);
 }
 
 /// Kills a container, even if another operation is under way for it.
@@ -241,5 +248,5 @@ fn kill_singleton(store: &mut Store, container: ContainerId) {
     let Some(record) = store.state.container(container) else { return };
     let Some(runtime_id) = record.runtime_id.clone() else { return };
     let signal = "SIGKILL".to_owned();
-    store.outbox.push(Effect::Signal { container, runtime_id, signal });
+    store.pending_output.push(Effect::Signal { container, runtime_id, signal });
 }

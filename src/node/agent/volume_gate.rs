@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Agent, job::save_completed_job_slots};
+use super::{ContainerAgent, job::save_completed_job_slots};
 use crate::{
     model::{ContainerId, ProjectName, ServiceName, WallTime},
     node::{
@@ -21,11 +21,11 @@ use crate::{
     state::VolumeRecord,
 };
 
-impl Agent {
+impl ContainerAgent {
     /// Replaces the planned steps (actions on containers) of those `services` that may not use their data on this node.
     /// Their containers stop and none starts. They are removed only once the data has moved away: after a failed move
     /// they start again.
-    pub(super) fn gate_by_volumes(
+    pub(super) fn hold_back_for_volumes(
         &self,
         store: &Store,
         project: &ProjectName,
@@ -70,7 +70,7 @@ impl Agent {
 
     /// The last start on this node of a container whose service uses a volume, or must share a node with one that does.
     /// `None` if one of them is running or has an operation in progress.
-    pub(in crate::node) fn last_start_if_stopped(
+    pub(in crate::node) fn last_start_if_all_stopped(
         &self,
         store: &Store,
         volume: &str,
@@ -95,7 +95,11 @@ pub(super) fn has_moved_away(store: &Store, record: &VolumeRecord) -> bool {
 
 /// Records that a job has completed, if its container is removed because its data has moved away. Otherwise the job
 /// would run again on the new owner.
-pub(super) fn save_job_that_follows_its_data(store: &mut Store, container: ContainerId, now: Now) {
+pub(super) fn save_completion_before_data_moves(
+    store: &mut Store,
+    container: ContainerId,
+    now: Now,
+) {
     let Some(record) = store.state.container(container) else { return };
     if store.state.volumes().next().is_none() || !store.projects.is_job_container(record) {
         return;

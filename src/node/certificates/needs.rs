@@ -7,6 +7,9 @@
 //!
 //! A *claim* is a lease on an order, stored in the certificate's record. A *managed* certificate is one that the
 //! cluster orders and renews. A *DNS hook* is a user's job that publishes the TXT record of a DNS-01 challenge.
+//!
+//! Certificates are `Own` (added by a user), `Managed` (obtained and renewed by the cluster), or an `Authority` (a
+//! private CA that a user has added).
 
 use std::{
     cmp::Reverse,
@@ -15,7 +18,7 @@ use std::{
 
 use crate::{
     model::{HostName, Millis, NodeId, NodeState, ServiceKey, WallTime},
-    node::{ClusterView, View},
+    node::{ClusterView, NodeSnapshot},
     scheduler,
     state::{CertificateId, CertificateKind, CertificateRecord, ClusterState, SecretPath},
     topology::deployed_routes,
@@ -32,7 +35,7 @@ pub(super) const RETRY_AFTER_MAX: Millis = Millis::from_secs(7 * 24 * 3600);
 
 /// A host name that the HTTP proxy's routes serve by HTTPS.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CertificateNeed {
+pub struct HttpsHost {
     /// The services of these routes.
     pub services: BTreeSet<ServiceKey>,
     /// Where its certificate comes from.
@@ -149,15 +152,15 @@ pub(super) fn is_order_due(
         })
 }
 
-impl View {
+impl NodeSnapshot {
     /// The hosts that routes serve by HTTPS.
     #[must_use]
-    pub fn certificate_needs(&self, now: WallTime) -> BTreeMap<HostName, CertificateNeed> {
+    pub fn certificate_needs(&self, now: WallTime) -> BTreeMap<HostName, HttpsHost> {
         let mut hosts: BTreeMap<HostName, (BTreeSet<ServiceKey>, Option<ServiceKey>)> =
             BTreeMap::new();
         for deployed in deployed_routes(&self.projects) {
             let route = deployed.route;
-            let Some(host) = route.host.as_ref().filter(|_| route.tls.forwards_https()) else {
+            let Some(host) = route.host.as_ref().filter(|_| route.tls.serves_https()) else {
                 continue;
             };
             let (services, dns_hook) = hosts.entry(host.clone()).or_default();
@@ -167,7 +170,7 @@ impl View {
             services.insert(deployed.service);
         }
         let added = added_certificates(&self.state, now);
-        let mut needs: BTreeMap<HostName, CertificateNeed> = BTreeMap::new();
+        let mut needs: BTreeMap<HostName, HttpsHost> = BTreeMap::new();
         // Wildcards come first, as `*` sorts before the characters of labels.
         for (host, (services, dns_hook)) in hosts {
             let parent = host.as_str().split_once('.').map_or("", |(_, parent)| parent);
@@ -177,13 +180,12 @@ impl View {
                 wildcard,
             ) {
                 (own @ CertificateSource::Covered(_), _) => own,
-                (
-                    _,
-                    Some((name, CertificateNeed { source: CertificateSource::Ordered(_), .. })),
-                ) => CertificateSource::Covered(CertificateId::managed(name)),
+                (_, Some((name, HttpsHost { source: CertificateSource::Ordered(_), .. }))) => {
+                    CertificateSource::Covered(CertificateId::managed(name))
+                }
                 (source, _) => source,
             };
-            needs.insert(host, CertificateNeed { services, source });
+            needs.insert(host, HttpsHost { services, source });
         }
         needs
     }
@@ -201,7 +203,7 @@ impl View {
             // A host whose route is gone may still get requests by a wildcard's route.
             let covering = || needs.iter().find(|(host, _)| host.covers(key.name.as_str()));
             match needs.get_key_value(&key.name).or_else(covering) {
-                Some((_, CertificateNeed { source: CertificateSource::Covered(other), .. })) => {
+                Some((_, HttpsHost { source: CertificateSource::Covered(other), .. })) => {
                     !is_valid(other)
                 }
                 Some((host, _)) => *host == key.name || !is_valid(&CertificateId::managed(host)),

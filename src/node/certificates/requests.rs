@@ -5,6 +5,9 @@
 //! and a failure are *derived writes*, which lose against concurrent ordinary writes, such as a newly issued
 //! certificate or a user's change. A *managed* certificate is one that the cluster orders and renews. Private keys
 //! arrive *sealed*: already encrypted.
+//!
+//! Certificates are `Own` (added by a user), `Managed` (obtained and renewed by the cluster), or an `Authority` (a
+//! private CA that a user has added).
 
 use std::sync::Arc;
 
@@ -13,7 +16,7 @@ use crate::{
     model::{HostName, Millis, WallTime},
     node::{
         CertificateRequest, Now, OrderError, Refusal, Response,
-        secrets::wrapping::{check_unlocked, wrap_secret},
+        secrets::wrapping::{require_secrets_lock_key, wrap_secret},
         store::Store,
     },
     state::{
@@ -55,7 +58,7 @@ pub(in crate::node) fn change_certificate(
             store.write_batch(vec![Change::Certificate(key, None), secret], now);
         }
         CertificateRequest::Renew(host) => {
-            check_unlocked(store)?;
+            require_secrets_lock_key(store)?;
             let changes = renewals(store, |name| *name == host, true, now.wall);
             store.write_batch(changes, now);
         }
@@ -99,7 +102,7 @@ fn certificate(store: &Store, key: &CertificateId) -> Result<CertificateRecord, 
 /// The change that stores a secret, encrypted again with the cluster's keys. Fails if this node lacks the key of
 /// `fizz secret lock`.
 fn secret_change(store: &Store, path: SecretPath, sealed: SealedSecret) -> Result<Change, Refusal> {
-    check_unlocked(store)?;
+    require_secrets_lock_key(store)?;
     let wrapped = wrap_secret(store, &path, sealed);
     Ok(Change::Secret(path, Some(Arc::new(wrapped))))
 }
@@ -143,7 +146,7 @@ fn renewals(
 }
 
 fn claim_order(store: &mut Store, host: &HostName, now: Now) -> Result<(), Refusal> {
-    check_unlocked(store)?;
+    require_secrets_lock_key(store)?;
     let key = CertificateId::managed(host);
     let current = certificate(store, &key).ok();
     if !is_order_due(current.as_ref(), store.me, now.wall) {
@@ -151,7 +154,7 @@ fn claim_order(store: &mut Store, host: &HostName, now: Now) -> Result<(), Refus
     }
     let attempt = Some(OrderAttempt { node: store.me, started: now.wall, tls_alpn: None });
     let record = CertificateRecord { attempt, ..current.unwrap_or_default() };
-    store.write_derived(Change::Certificate(key, Some(Arc::new(record))), now);
+    store.write_low_priority(Change::Certificate(key, Some(Arc::new(record))), now);
     Ok(())
 }
 
@@ -168,7 +171,7 @@ fn update_order(
         return Err(Refusal::Conflict(format!("this node has no claim to the order for {host}")));
     };
     record.attempt = change(attempt, &mut record.failure);
-    store.write_derived(Change::Certificate(key, Some(Arc::new(record))), now);
+    store.write_low_priority(Change::Certificate(key, Some(Arc::new(record))), now);
     Ok(())
 }
 
@@ -187,7 +190,7 @@ fn reschedule_renewal(
         issued.filter(|issued| issued.not_after == not_after && now.wall < issued.renew_at)
     {
         issued.renew_at = renew_at.min(not_after);
-        store.write_derived(Change::Certificate(key, Some(Arc::new(record))), now);
+        store.write_low_priority(Change::Certificate(key, Some(Arc::new(record))), now);
     }
     Ok(())
 }

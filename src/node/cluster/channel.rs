@@ -1,11 +1,13 @@
 //! The encrypted channel to the other members (nodes) of the cluster. It seals (encrypts) and opens (decrypts) gossip
 //! packets, and stores each member's address and key epoch. An *epoch* is a generation of the key that all nodes of the
 //! cluster share.
+//!
+//! A node's *incarnation* grows with each start of its daemon.
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use crate::{
-    gossip::{Epoch, Keyring, KnownSender, Packet, PacketOpener, PacketSealer, RejectReason},
+    gossip::{AuthorizedSender, Epoch, Keyring, Packet, PacketOpener, PacketSealer, RejectReason},
     model::{MonotonicTime, NodeId},
     node::{LastContact, Traffic},
     state::NodeRecord,
@@ -21,7 +23,7 @@ pub(super) struct Channel {
     sealer: PacketSealer,
     opener: PacketOpener,
     /// The members whose packets this node accepts, sorted by id.
-    pub(super) peers: Vec<KnownSender>,
+    pub(super) peers: Vec<AuthorizedSender>,
     /// The source address of each member's last packet.
     pub(in crate::node) endpoints: BTreeMap<NodeId, SocketAddr>,
     /// When each member's last packet arrived, and which addresses have replayed its datagrams.
@@ -48,7 +50,7 @@ impl Channel {
     /// Accepts packets from a node with a record in the replicated state, and rejects them from one without.
     pub(super) fn update_peer(&mut self, id: NodeId, record: Option<&NodeRecord>) {
         let position = self.peers.binary_search_by_key(&id, |peer| peer.id);
-        let peer = record.map(|node| KnownSender { id, epoch: Epoch(node.key_epoch) });
+        let peer = record.map(|node| AuthorizedSender { id, epoch: Epoch(node.key_epoch) });
         match (position, peer) {
             (Ok(index), Some(peer)) => self.peers[index] = peer,
             (Err(index), Some(peer)) => self.peers.insert(index, peer),

@@ -3,6 +3,9 @@
 //! All members (nodes) share one key, which is rotated. An *epoch* is a generation of it. To pass a key on, a node
 //! *wraps* (encrypts) it with a member's public key, and stores the result in the replicated state. The cluster's keys
 //! wrap secrets, too.
+//!
+//! A *dot* is the unique id of a write to the replicated state. An *effect* is I/O that the daemon is to carry out. The
+//! *ring* is the members that are not dead, sorted by id.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -97,7 +100,7 @@ impl Cluster {
     /// The effects that wrap the newest key for nodes that joined during its rotation: they received the old key, and
     /// the new one was not wrapped for them. Of the members that are not dead and have the new key, the one with the
     /// lowest id does this.
-    pub(in crate::node) fn wrap_missing_keys(&self, state: &ClusterState) -> Vec<Effect> {
+    pub(in crate::node) fn share_missing_keys(&self, state: &ClusterState) -> Vec<Effect> {
         let Some(member) = &self.0 else { return vec![] };
         let newest = member.channel.keys.newest();
         let lacks = |node: &NodeRecord| Epoch(node.key_epoch) < newest;
@@ -118,7 +121,7 @@ impl Cluster {
     }
 
     /// Whether this node has the key of each rotation that a member made before it last acknowledged writes.
-    pub(in crate::node) fn has_acknowledged_rotations(&self, state: &ClusterState) -> bool {
+    pub(in crate::node) fn has_all_rotated_keys(&self, state: &ClusterState) -> bool {
         let Some(member) = &self.0 else { return true };
         let newest = member.channel.keys.newest();
         let is_known = |(id, node): (&NodeId, &Arc<NodeRecord>)| {

@@ -3,6 +3,10 @@
 //! that with the other members.
 //!
 //! [`Gossip`] is the protocol; [`Channel`] encrypts and decrypts its packets.
+//!
+//! A *dot* is the unique id of a write to the replicated state. A *writer id* names one node's copy of the replicated
+//! state; it changes if that copy is restored from a backup. A *version vector* has the number of the last write seen
+//! from each writer. A *tombstone* marks a deleted record.
 
 mod channel;
 pub(super) mod keys;
@@ -16,14 +20,14 @@ use std::{
 
 use super::{ClusterView, Effect, Event, Fetch, LastContact, MemberStatus, Refusal};
 use crate::{
-    gossip::{Epoch, Gossip, Input, Keyring, KnownSender, Output, Packet},
+    gossip::{AuthorizedSender, Epoch, Gossip, Input, Keyring, Output, Packet},
     model::{CLOCK_ERROR_MAX, Millis, MonotonicTime, NodeId, NodeState, Now, PublicKey, WallTime},
     state::{ClusterState, Digest, VersionVector, WriterId},
     swim::{self, Incarnation, Swim},
-    topology::AddressPlan,
+    topology::AddressLayout,
 };
 use channel::Channel;
-use quorum::PROPAGATION_TIME;
+use quorum::GOSSIP_PROPAGATION_TIME;
 
 /// The maximum time that this node waits for the state of a member that was dead and is alive again.
 const CATCH_UP_MAX: Millis = Millis::from_secs(15);
@@ -49,7 +53,7 @@ pub struct ClusterConfig {
 #[derive(Clone, Debug)]
 pub struct MeshConfig {
     /// The address ranges of the containers' overlay network.
-    pub plan: AddressPlan,
+    pub plan: AddressLayout,
     /// The public key of the node's WireGuard device.
     pub key: PublicKey,
     /// The endpoints at which the device may be reached, the most likely first.
@@ -159,7 +163,7 @@ impl Cluster {
     }
 
     /// Whether this node is the first in the ring, and so does the work that only one member must do.
-    pub(super) fn is_first_in_ring(&self) -> bool {
+    pub(super) fn has_lowest_live_id(&self) -> bool {
         self.ring_position() == Some(0)
     }
 }
@@ -266,7 +270,7 @@ impl Cluster {
     }
 
     /// The time of day according to the other members' clocks, or to this node's clock if theirs are not known.
-    pub(super) fn cluster_time(&self, now: Now) -> WallTime {
+    pub(super) fn skew_corrected_time(&self, now: Now) -> WallTime {
         match self.clock_error_ms() {
             Some(error) => WallTime(now.wall.0.saturating_add_signed(error.saturating_neg())),
             None => now.wall,
@@ -303,7 +307,7 @@ impl Cluster {
         let (me, mut departed) = (member.me, vec![]);
         for &id in nodes.iter().filter(|node| **node != me) {
             let record = state.nodes().get(&id);
-            let admitted = state.admitted_node(id);
+            let admitted = state.joined_node(id);
             member.channel.update_peer(id, admitted.map(|node| &**node));
             if !record.is_some_and(|node| node.is_member())
                 && let Some((state, _)) = member.member_states.remove(&id)
@@ -354,10 +358,10 @@ impl Cluster {
 
     /// Notes that this node has received a member's whole state. The other members of its side of a partition hardly
     /// have more, but this node may learn a little later that they are alive. So it waits for all of them only
-    /// [`PROPAGATION_TIME`] longer. Returns whether this shortens the wait.
+    /// [`GOSSIP_PROPAGATION_TIME`] longer. Returns whether this shortens the wait.
     pub(super) fn note_caught_up_with(&mut self, id: NodeId, now: MonotonicTime) -> bool {
         let Some(member) = &mut self.0 else { return false };
-        let settled_at = now + PROPAGATION_TIME;
+        let settled_at = now + GOSSIP_PROPAGATION_TIME;
         if member.revived_members.get(&id).is_none_or(|until| *until <= settled_at) {
             return false;
         }
@@ -368,13 +372,13 @@ impl Cluster {
     /// Until when this node creates no containers, because dead members are alive again. After a partition, the
     /// services, containers and members of the other side become known in any order, and this node must not create
     /// containers that already run there.
-    pub(super) fn settling_until(&self, now: MonotonicTime) -> Option<MonotonicTime> {
+    pub(super) fn partition_recovery_until(&self, now: MonotonicTime) -> Option<MonotonicTime> {
         let waits = self.0.as_ref()?.revived_members.values().copied();
         waits.filter(|until| now < *until).max()
     }
 
     /// Whether a member was dead and is alive again, and its state may not have arrived yet.
-    pub(super) fn is_catching_up_with(&self, id: NodeId, now: MonotonicTime) -> bool {
+    pub(super) fn awaits_state_of(&self, id: NodeId, now: MonotonicTime) -> bool {
         let until = self.0.as_ref().and_then(|member| member.revived_members.get(&id));
         until.is_some_and(|until| now < *until)
     }
@@ -387,8 +391,8 @@ impl Cluster {
     ) -> BTreeMap<WriterId, Arc<VersionVector>> {
         let Some(member) = &self.0 else { return BTreeMap::new() };
         let other_members = state.nodes().iter();
-        let other_members =
-            other_members.filter(|(id, node)| **id != member.me && !node.is_backup_placeholder());
+        let other_members = other_members
+            .filter(|(id, node)| **id != member.me && !node.is_placeholder_from_backup());
         let version_vector =
             |id| member.gossip.acknowledged_vector(id).cloned().unwrap_or_default();
         other_members.map(|(id, node)| (node.writer, version_vector(*id))).collect()
@@ -398,8 +402,8 @@ impl Cluster {
     pub(super) fn departures_known_to_all(&self, state: &ClusterState) -> Vec<NodeId> {
         let Some(member) = &self.0 else { return vec![] };
         let other_members = state.nodes().iter();
-        let other_members =
-            other_members.filter(|(id, node)| **id != member.me && !node.is_backup_placeholder());
+        let other_members = other_members
+            .filter(|(id, node)| **id != member.me && !node.is_placeholder_from_backup());
         let other_members = other_members.map(|(id, _)| *id);
         let (departed, remaining): (Vec<NodeId>, Vec<NodeId>) =
             other_members.partition(|node| state.has_left(*node));
@@ -428,7 +432,8 @@ impl Cluster {
                 LastContact { last_acked_ping: membership.last_acked_ping(*id), ..contact.clone() },
             )
         };
-        let epoch = |peer: &KnownSender| Some((peer.id, member.channel.shared_epoch(peer.id)?));
+        let epoch =
+            |peer: &AuthorizedSender| Some((peer.id, member.channel.shared_epoch(peer.id)?));
         Some(ClusterView {
             members: member.member_states.iter().map(member_status).collect(),
             keys: member.channel.keys.clone(),

@@ -33,7 +33,7 @@ pub(in crate::node) const FAILOVER_DELAY: Millis = Millis(LEASE.0 + STOP_MAX.0 +
 
 /// The time until connected members have received each other's writes. A container's record must be this old before the
 /// container starts, and a node that regains the quorum waits for this time before it starts any.
-pub(in crate::node) const PROPAGATION_TIME: Millis = Millis::from_secs(3);
+pub(in crate::node) const GOSSIP_PROPAGATION_TIME: Millis = Millis::from_secs(3);
 
 /// The minimum remaining time of the lease for a container to start, as the start itself takes time.
 const REMAINING_MIN: Millis = Millis(LEASE.0 / 2);
@@ -134,7 +134,7 @@ impl Quorum {
     /// The time until a singleton may start on this node. `None`: the lease must be renewed first.
     pub(in crate::node) fn start_delay(&self, now: MonotonicTime) -> Option<Millis> {
         let lease = self.0.as_ref()?;
-        let delay = (lease.held_since? + PROPAGATION_TIME) - now;
+        let delay = (lease.held_since? + GOSSIP_PROPAGATION_TIME) - now;
         (now + REMAINING_MIN <= lease.expires_at).then_some(delay)
     }
 
@@ -214,7 +214,7 @@ mod tests {
         assert_eq!(quorum.update(2, &[], at(100)), QuorumChange::Unchanged);
         assert_eq!((quorum.start_delay(at(100)), quorum.is_lost(at(111))), (None, false));
         assert_eq!(quorum.update(2, &[at(100)], at(101)), QuorumChange::Gained);
-        assert_eq!(quorum.start_delay(at(101)), Some(PROPAGATION_TIME));
+        assert_eq!(quorum.start_delay(at(101)), Some(GOSSIP_PROPAGATION_TIME));
         assert_eq!(quorum.update(2, &[at(103)], at(104)), QuorumChange::Unchanged);
         assert_eq!(quorum.start_delay(at(104)), Some(Millis(0)));
         assert_eq!(quorum.start_delay(at(110)), None, "too little is left of it");
@@ -222,7 +222,7 @@ mod tests {
         assert_eq!(quorum.update(2, &[at(103)], at(115)), QuorumChange::Lost);
         assert_eq!(quorum.update(2, &[at(103)], at(117)), QuorumChange::Unchanged);
         assert_eq!(quorum.update(2, &[at(118)], at(119)), QuorumChange::Gained);
-        assert_eq!(quorum.start_delay(at(119)), Some(PROPAGATION_TIME));
+        assert_eq!(quorum.start_delay(at(119)), Some(GOSSIP_PROPAGATION_TIME));
     }
 
     #[test]

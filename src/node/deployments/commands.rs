@@ -1,5 +1,7 @@
 //! Users' requests about deployed services: down, start, stop, restart, kill, remove and scale. Most change a service's
 //! desired state: running, stopped, without containers, or deleted. Reconciling carries that out.
+//!
+//! A *slot* is the number of a replica, as in `web-1`. A *template* is one version of a service's definition and image.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,8 +9,8 @@ use std::{
 };
 
 use super::{
-    cron::restart_schedule,
-    init::{keys_with_init_containers, parent_service, start_init_containers},
+    cron::resume_cron_schedule,
+    init::{init_container_of, keys_with_init_containers, start_init_containers},
     lookup::{refuse_during_removal, service_keys},
     ports::{refuse_conflicts, refuse_to_start},
 };
@@ -18,7 +20,7 @@ use crate::{
         DownRequest, Effect, Now, Refusal, RemovedImages, Response, ServiceVerb,
         projects::definition, store::Store,
     },
-    state::{Change, DeploymentRecord, Intent, Removal},
+    state::{Change, DeploymentRecord, DesiredState, Removal},
 };
 
 /// The signals that terminate a process, by name and by number (signal(7)).
@@ -31,7 +33,7 @@ pub(in crate::node) fn down(
     now: Now,
 ) -> Result<Response, Refusal> {
     let keys = keys_with_init_containers(store, &request.project, &request.services)?;
-    let intent = Intent::DeleteService { volumes: request.volumes };
+    let desired_state = DesiredState::DeleteService { volumes: request.volumes };
     let mut changes = vec![];
     if request.services.is_empty() {
         let images = images_to_remove(store, &keys, request.images);
@@ -40,7 +42,7 @@ pub(in crate::node) fn down(
     }
     changes.extend(keys.into_iter().filter_map(|key| {
         let record = store.changed_service_record(&key, |record| {
-            (record.intent, record.grace) = (intent, request.grace);
+            (record.desired_state, record.grace) = (desired_state, request.grace);
         });
         Some(Change::Service(key, Some(record?)))
     }));
@@ -105,42 +107,43 @@ pub(in crate::node) fn apply_verb(
         let names: Vec<ServiceName> = scale.keys().cloned().collect();
         return scale_services(store, project, &names, scale, now);
     }
-    let time = store.cluster.cluster_time(now);
+    let time = store.cluster.skew_corrected_time(now);
     for key in checked_keys(store, &verb, project, services)? {
-        let intent = store.state.services().get(&key).map(|service| service.intent);
-        if matches!(intent, Some(Intent::DeleteService { .. })) {
+        let desired_state = store.state.services().get(&key).map(|service| service.desired_state);
+        if matches!(desired_state, Some(DesiredState::DeleteService { .. })) {
             continue;
         }
         match &verb {
             ServiceVerb::Start => store.update_service(&key, now, |record| {
-                restart_schedule(time, record);
-                record.intent = Intent::Run;
+                resume_cron_schedule(time, record);
+                record.desired_state = DesiredState::Run;
                 record.start_requests += 1;
             }),
             // Removed containers stay removed.
-            ServiceVerb::Stop(_) if matches!(intent, Some(Intent::RemoveContainers { .. })) => {}
+            ServiceVerb::Stop(_)
+                if matches!(desired_state, Some(DesiredState::RemoveContainers { .. })) => {}
             ServiceVerb::Stop(grace) => store.update_service(&key, now, |record| {
-                (record.intent, record.grace) = (Intent::Stop, *grace);
+                (record.desired_state, record.grace) = (DesiredState::Stop, *grace);
             }),
             // The restart of a service does not run its completed init containers again, but continues stopped
             // ones.
             ServiceVerb::Restart { .. }
-                if parent_service(store, &key).is_some() && !services.contains(&key.service) =>
+                if init_container_of(store, &key).is_some() && !services.contains(&key.service) =>
             {
                 store.update_service(&key, now, |record| {
-                    record.intent = Intent::Run;
+                    record.desired_state = DesiredState::Run;
                     record.start_requests += 1;
                 });
             }
             ServiceVerb::Restart { grace, .. } => store.update_service(&key, now, |record| {
-                restart_schedule(time, record);
-                (record.intent, record.grace) = (Intent::Run, *grace);
+                resume_cron_schedule(time, record);
+                (record.desired_state, record.grace) = (DesiredState::Run, *grace);
                 record.restart_requests += 1;
-                record.completed_slots.clear();
+                record.completed_job_slots.clear();
             }),
             ServiceVerb::Remove { force, volumes } => {
                 // An init container is not removed while its service runs.
-                let initialized = parent_service(store, &key).map(str::to_owned);
+                let initialized = init_container_of(store, &key).map(str::to_owned);
                 let is_up = store.containers.of_project(project).any(|container| {
                     let service = &container.service.service;
                     let is_relevant =
@@ -148,10 +151,10 @@ pub(in crate::node) fn apply_verb(
                     is_relevant && container.state.is_up()
                 });
                 if *force || !is_up {
-                    let intent = Intent::RemoveContainers { volumes: *volumes };
+                    let desired_state = DesiredState::RemoveContainers { volumes: *volumes };
                     store.update_service(&key, now, |record| {
-                        record.intent = intent;
-                        record.completed_slots.clear();
+                        record.desired_state = desired_state;
+                        record.completed_job_slots.clear();
                     });
                 }
             }
@@ -200,16 +203,16 @@ fn scale_services(
         }
     }
     refuse_conflicts(store, project, &keys, scale)?;
-    let time = store.cluster.cluster_time(now);
+    let time = store.cluster.skew_corrected_time(now);
     for key in keys {
         let replicas = scale.get(&key.service).copied().unwrap_or(1);
         if replicas != 0 {
             start_init_containers(store, &key, now);
         }
         store.update_service(&key, now, |record| {
-            record.start_requests += u64::from(record.intent != Intent::Run);
-            restart_schedule(time, record);
-            (record.replicas, record.intent) = (replicas, Intent::Run);
+            record.start_requests += u64::from(record.desired_state != DesiredState::Run);
+            resume_cron_schedule(time, record);
+            (record.replicas, record.desired_state) = (replicas, DesiredState::Run);
         });
     }
     Ok(Response::Done)
@@ -236,7 +239,7 @@ fn kill(store: &mut Store, key: &ServiceKey, signal: &str, now: Now) {
                 .update_container_record(container, now, |record| record.stopped_on_request = true);
         }
         let signal = signal.to_owned();
-        store.outbox.push(Effect::Signal { container, runtime_id, signal });
+        store.pending_output.push(Effect::Signal { container, runtime_id, signal });
     }
 }
 
@@ -252,7 +255,7 @@ pub(super) fn restart_services(
         let key = ServiceKey { project: project.clone(), service };
         store.update_service(&key, now, |record| {
             record.restart_requests += 1;
-            record.completed_slots.clear();
+            record.completed_job_slots.clear();
             record.grace = grace;
         });
     }

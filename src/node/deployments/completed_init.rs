@@ -3,24 +3,24 @@
 
 use std::collections::BTreeSet;
 
-use super::decision::Decision;
+use super::decision::ServiceDecision;
 use crate::{
     model::{ServiceKey, ServiceName, Slot, spec::ProjectSpec},
     node::{PlannedAction, store::Store},
 };
 
 /// Marks init containers as completed if all replicas of their service run the planned template already. For a
-/// global service, `placement::inputs::initialized_nodes` determines this for each node.
+/// global service, `placement::inputs::nodes_with_init_done` determines this for each node.
 pub(super) fn skip_completed_init_containers(
     store: &Store,
     project: &ProjectSpec,
-    decisions: &mut [Decision],
+    decisions: &mut [ServiceDecision],
 ) {
     let is_global = |service: &ServiceName| {
         let spec = project.services.get(service);
         spec.is_some_and(|spec| spec.deploy.mode.is_global())
     };
-    let is_up_to_date = |decision: &&Decision| {
+    let is_up_to_date = |decision: &&ServiceDecision| {
         let (record, service) = (&decision.record, decision.plan.service.clone());
         let key = ServiceKey { project: project.name.clone(), service };
         let (up_to_date, others): (Vec<_>, Vec<_>) = store
@@ -48,15 +48,15 @@ pub(super) fn skip_completed_init_containers(
     if up_to_date_services.is_empty() {
         return;
     }
-    for Decision { plan, record } in decisions {
+    for ServiceDecision { plan, record } in decisions {
         let spec = project.services.get(&plan.service);
-        let parent_service = spec.and_then(|spec| spec.parent_service());
-        let is_completed = parent_service.is_some_and(|parent_service| {
-            up_to_date_services.iter().any(|service| service.as_str() == parent_service)
+        let init_container_of = spec.and_then(|spec| spec.init_container_of());
+        let is_completed = init_container_of.is_some_and(|init_container_of| {
+            up_to_date_services.iter().any(|service| service.as_str() == init_container_of)
         });
         if is_completed && matches!(plan.action, PlannedAction::Create | PlannedAction::Replace) {
             if !is_global(&plan.service) {
-                record.completed_slots = (1..=record.replicas).map(Slot).collect();
+                record.completed_job_slots = (1..=record.replicas).map(Slot).collect();
             }
             plan.action = PlannedAction::Update;
         }

@@ -5,7 +5,7 @@ use crate::{
         Millis, MonotonicTime, ProjectName, ScheduledTime, ServiceKey, WallTime, spec::ServiceSpec,
     },
     node::{Now, store::Store},
-    state::{Intent, ServiceRecord},
+    state::{DesiredState, ServiceRecord},
 };
 
 /// The maximum time between two checks of the clock, as somebody may change it.
@@ -18,10 +18,10 @@ pub(in crate::node) fn next_cron_check(
     now: Now,
 ) -> Option<MonotonicTime> {
     let parsed = store.projects.get(project)?;
-    let time = store.cluster.cluster_time(now);
+    let time = store.cluster.skew_corrected_time(now);
     let delays = store.state.services_of(project).filter_map(|(key, record)| {
         let cron = parsed.spec.services.get(&key.service)?.x_fizz.cron.as_ref()?;
-        let is_enabled = record.intent == Intent::Run && record.replicas != 0;
+        let is_enabled = record.desired_state == DesiredState::Run && record.replicas != 0;
         let next_run = cron
             .schedule
             .next_after(&cron.time_zone, ScheduledTime::from_time(time))
@@ -33,7 +33,7 @@ pub(in crate::node) fn next_cron_check(
 
 /// The time after which a service that is deployed now runs on its schedule; `None` without a schedule. An enabled
 /// service with an unchanged schedule keeps its value, so that it misses no run.
-pub(in crate::node) fn scheduled_after(
+pub(in crate::node) fn cron_runs_after(
     store: &Store,
     key: &ServiceKey,
     spec: &ServiceSpec,
@@ -41,17 +41,21 @@ pub(in crate::node) fn scheduled_after(
 ) -> Option<ScheduledTime> {
     let cron = spec.x_fizz.cron.as_ref()?;
     let current = store.state.services().get(key);
-    let enabled = current.filter(|service| service.intent == Intent::Run && service.replicas != 0);
+    let enabled = current
+        .filter(|service| service.desired_state == DesiredState::Run && service.replicas != 0);
     let is_same_schedule =
         store.projects.spec_of(key).and_then(|service| service.x_fizz.cron.as_ref()) == Some(cron);
     let unchanged =
-        enabled.and_then(|service| service.scheduled_after).filter(|_| is_same_schedule);
-    Some(unchanged.unwrap_or_else(|| ScheduledTime::from_time(store.cluster.cluster_time(now))))
+        enabled.and_then(|service| service.cron_runs_after).filter(|_| is_same_schedule);
+    Some(
+        unchanged
+            .unwrap_or_else(|| ScheduledTime::from_time(store.cluster.skew_corrected_time(now))),
+    )
 }
 
 /// Makes a suspended service follow its schedule from `time` on, so that it does not catch up on earlier runs.
-pub(super) fn restart_schedule(time: WallTime, record: &mut ServiceRecord) {
-    if record.intent != Intent::Run || record.replicas == 0 {
-        record.scheduled_after = record.scheduled_after.map(|_| ScheduledTime::from_time(time));
+pub(super) fn resume_cron_schedule(time: WallTime, record: &mut ServiceRecord) {
+    if record.desired_state != DesiredState::Run || record.replicas == 0 {
+        record.cron_runs_after = record.cron_runs_after.map(|_| ScheduledTime::from_time(time));
     }
 }

@@ -1,7 +1,7 @@
 //! The nodes that services must run on, because of local data (volumes and bind-mounted host paths) or a locally built
 //! image.
 //!
-//! A *colocation group* is a set of services that must share a node. A service's *requested nodes* tell the scheduler
+//! A *colocation group* is a set of services that must share a node. A service's *target nodes* tell the scheduler
 //! where to place each slot (replica number). A node *advertises* its data and built images in its record in the
 //! replicated state.
 
@@ -11,30 +11,29 @@ use std::{
     sync::Arc,
 };
 
-use super::decision::Decision;
+use super::decision::ServiceDecision;
 use crate::{
     model::{NodeId, ServiceKey, ServiceName, Slot, spec::PullPolicy},
     node::{
-        DataLocation, DeployRequest, Now, RequiredNode, placement::services::place_planned,
-        projects::parsed_project::ParsedProject, store::Store,
+        DataLocation, DeployRequest, NodeBoundService, Now,
+        placement::services::simulate_placement, projects::parsed_project::ParsedProject,
+        store::Store,
     },
-    scheduler::{
-        self, Count, PlacementGroup, PlacementRequest, PlacementRules, built_image_resource,
-    },
+    scheduler::{self, Count, PlacementGroup, PlacementRequest, PlacementRules, local_image_key},
     state::ServiceRecord,
 };
 
 /// The services of a planned deployment that can run on one node only, with that node. Empty without a cluster.
-pub(in crate::node) fn required_nodes(
+pub(in crate::node) fn node_bound_services(
     store: &Store,
     parsed: &ParsedProject,
     selected: &BTreeSet<ServiceName>,
     request: &DeployRequest,
-) -> Vec<RequiredNode> {
+) -> Vec<NodeBoundService> {
     if !store.cluster.is_joined() {
         return vec![];
     }
-    let mut required_nodes = vec![];
+    let mut node_bound_services = vec![];
     for group in planned_colocation_groups(store, parsed).iter() {
         let rules = |service: &ServiceName| parsed.rules.get(service);
         let has_data = |service: &ServiceName| {
@@ -75,10 +74,15 @@ pub(in crate::node) fn required_nodes(
                 }
             };
             let starts_on = starts_on.filter(|_| is_replicated);
-            required_nodes.push(RequiredNode { service: service.clone(), data, image, starts_on });
+            node_bound_services.push(NodeBoundService {
+                service: service.clone(),
+                data,
+                image,
+                starts_on,
+            });
         }
     }
-    required_nodes
+    node_bound_services
 }
 
 /// The groups of services in a planned deployment that must share a node. Services with the same data path are in
@@ -102,8 +106,8 @@ pub(super) fn planned_colocation_groups<'a>(
 /// Whether the data of a path belongs to one node: a node advertises it, or the path is not on a network file
 /// system.
 fn is_node_local(store: &Store, path: &str) -> bool {
-    !store.host.advertised_resources.is_shared(path)
-        || store.node_cache.nodes_with_resource(path).next().is_some()
+    !store.host.advertised_inventory.is_shared(path)
+        || store.node_cache.nodes_with_data_or_image(path).next().is_some()
 }
 
 /// The node for the data of a colocation group, and whether the data is new there. This is the node that has the
@@ -119,7 +123,7 @@ fn data_node(
         .filter_map(|service| parsed.rules.get(service))
         .flat_map(PlacementRules::local_volumes_and_paths);
     let advertised =
-        local_data.flat_map(|resource| store.node_cache.nodes_with_resource(resource)).next();
+        local_data.flat_map(|resource| store.node_cache.nodes_with_data_or_image(resource)).next();
     let current = store.projects.get(&parsed.spec.name);
     // A node with an older Fizz release does not advertise the data of its containers.
     let keeps_data = |service: &ServiceName| {
@@ -146,7 +150,7 @@ fn volumes_without_image(
 ) -> Option<DataLocation> {
     let nodes: Vec<NodeId> = rules
         .local_volumes_and_paths()
-        .flat_map(|resource| store.node_cache.nodes_with_resource(resource))
+        .flat_map(|resource| store.node_cache.nodes_with_data_or_image(resource))
         .collect();
     let node = nodes.first().copied().filter(|_| !nodes.contains(&image))?;
     Some(DataLocation {
@@ -164,8 +168,9 @@ fn image_node(
     rules: &PlacementRules,
     request: &DeployRequest,
 ) -> Option<NodeId> {
-    let nodes =
-        || rules.image().into_iter().flat_map(|text| store.node_cache.nodes_with_resource(text));
+    let nodes = || {
+        rules.image().into_iter().flat_map(|text| store.node_cache.nodes_with_data_or_image(text))
+    };
     let will_have_image = || match rules.image() {
         Some(_) => request.images.contains_key(service),
         None => request.dry_run && store.node_cache.has_runtime(store.me),
@@ -177,7 +182,7 @@ fn image_node(
 /// Whether another node has a service's built image, too.
 fn is_image_on_others(store: &Store, rules: &PlacementRules) -> bool {
     let is_other = |node: NodeId| node != store.me;
-    rules.image().is_some_and(|text| store.node_cache.nodes_with_resource(text).any(is_other))
+    rules.image().is_some_and(|text| store.node_cache.nodes_with_data_or_image(text).any(is_other))
 }
 
 /// The node on which a new colocation group starts: this node if it is suitable, or the one that the scheduler chooses.
@@ -187,13 +192,13 @@ fn first_node(store: &Store, parsed: &ParsedProject, group: &[ServiceName]) -> O
     let project = &parsed.spec.name;
     let has_conflict = !store
         .host
-        .advertised_resources
+        .advertised_inventory
         .conflicting_ports_and_names(group.iter().filter_map(|service| parsed.rules.get(service)))
         .is_empty();
     let key =
         |service: &ServiceName| ServiceKey { project: project.clone(), service: service.clone() };
     let keys: Vec<ServiceKey> = group.iter().map(key).collect();
-    let requested_nodes = BTreeMap::new();
+    let target_nodes = BTreeMap::new();
     let requests = keys.iter().filter_map(|service| {
         let rules = parsed.rules.get(&service.service)?;
         let count = Count::Slots(1);
@@ -202,8 +207,8 @@ fn first_node(store: &Store, parsed: &ParsedProject, group: &[ServiceName]) -> O
             rules,
             count,
             slots_to_place: None,
-            holders: &[],
-            requested_nodes: &requested_nodes,
+            containers: &[],
+            target_nodes: &target_nodes,
         })
     });
     let group = PlacementGroup { requests: requests.collect(), colocated: 1 < group.len() };
@@ -225,12 +230,12 @@ fn first_node(store: &Store, parsed: &ParsedProject, group: &[ServiceName]) -> O
     assigned.filter(|node| !has_conflict || *node != store.me)
 }
 
-/// Chooses the nodes of services with new volumes, and records them in `requested_nodes`. Otherwise nodes that disagree
+/// Chooses the nodes of services with new volumes, and records them in `target_nodes`. Otherwise nodes that disagree
 /// about which nodes are alive could place such a service differently, and create its volume twice.
 pub(super) fn choose_nodes_for_new_volumes(
     store: &Store,
     parsed: &ParsedProject,
-    decisions: &mut [Decision],
+    decisions: &mut [ServiceDecision],
     external_volumes: &BTreeSet<String>,
     now: Now,
 ) {
@@ -244,7 +249,7 @@ pub(super) fn choose_nodes_for_new_volumes(
     let mut records: BTreeMap<ServiceName, &mut ServiceRecord> = decisions
         .iter_mut()
         // A service with a cron schedule has a new slot for each run.
-        .filter(|decision| decision.record.scheduled_after.is_none())
+        .filter(|decision| decision.record.cron_runs_after.is_none())
         .map(|decision| (decision.plan.service.clone(), &mut decision.record))
         .collect();
     let has_volumes = |service: &ServiceName| {
@@ -258,7 +263,7 @@ pub(super) fn choose_nodes_for_new_volumes(
         store.containers.of_service(&key(service)).next().is_some()
             || data.any(|resource| {
                 external_volumes.contains(resource)
-                    || store.node_cache.nodes_with_resource(resource).next().is_some()
+                    || store.node_cache.nodes_with_data_or_image(resource).next().is_some()
             })
     };
     for group in planned_colocation_groups(store, parsed).iter() {
@@ -274,46 +279,51 @@ pub(super) fn choose_nodes_for_new_volumes(
             let record = planned.or_else(|| store.state.services().get(&key).cloned())?;
             Some((key, record))
         });
-        let placement =
-            place_planned(store, parsed, group_records.collect(), store.node_cache.nodes(), now);
+        let placement = simulate_placement(
+            store,
+            parsed,
+            group_records.collect(),
+            store.node_cache.nodes(),
+            now,
+        );
         for assignment in placement.assignments {
             if let Some(record) = records.get_mut(&assignment.service) {
-                record.requested_nodes.entry(assignment.slot).or_insert(assignment.node);
+                record.target_nodes.entry(assignment.slot).or_insert(assignment.node);
             }
         }
     }
 }
 
-/// Advertises the new data and the built images of this node, and records the required nodes in the services'
-/// requested nodes.
-pub(super) fn apply_required_nodes(
+/// Advertises the new data and the built images of this node, and records the node of each of these services as the
+/// target node of its replicas.
+pub(super) fn set_target_nodes(
     store: &mut Store,
-    required_nodes: &[RequiredNode],
-    decisions: &mut [Decision],
+    node_bound_services: &[NodeBoundService],
+    decisions: &mut [ServiceDecision],
     request: &DeployRequest,
     now: Now,
 ) {
-    let built = required_nodes.iter().filter(|node| node.image.is_some());
-    let images = built.filter_map(|node| built_image_resource(request.images.get(&node.service)?));
+    let built = node_bound_services.iter().filter(|node| node.image.is_some());
+    let images = built.filter_map(|node| local_image_key(request.images.get(&node.service)?));
     images
         .collect::<BTreeSet<_>>()
         .into_iter()
-        .for_each(|image| store.host.advertised_resources.add_path_or_image(image));
-    for RequiredNode { service, data, starts_on, .. } in required_nodes {
+        .for_each(|image| store.host.advertised_inventory.add_path_or_image(image));
+    for NodeBoundService { service, data, starts_on, .. } in node_bound_services {
         let new_data = data.iter().filter(|location| location.is_new && location.node == store.me);
         let paths: Vec<String> =
             new_data.flat_map(|location| location.paths.iter().cloned()).collect();
-        paths.into_iter().for_each(|path| store.host.advertised_resources.add_path_or_image(path));
+        paths.into_iter().for_each(|path| store.host.advertised_inventory.add_path_or_image(path));
         let Some(node) = *starts_on else { continue };
         let decision = decisions.iter_mut().find(|decision| decision.plan.service == *service);
         // A scheduled service has a new slot for each run.
-        let decision = decision.filter(|decision| decision.record.scheduled_after.is_none());
-        if let Some(Decision { record, .. }) = decision {
-            record.requested_nodes.extend((1..=record.replicas).map(|number| (Slot(number), node)));
+        let decision = decision.filter(|decision| decision.record.cron_runs_after.is_none());
+        if let Some(ServiceDecision { record, .. }) = decision {
+            record.target_nodes.extend((1..=record.replicas).map(|number| (Slot(number), node)));
         }
     }
     let external = request.external_volumes.iter().cloned();
-    external.for_each(|volume| store.host.advertised_resources.add_external_volume(volume));
+    external.for_each(|volume| store.host.advertised_inventory.add_external_volume(volume));
     // The record is written before the deployment, so that the other nodes place its services correctly.
     store.write_own_record(now);
 }

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::{
     commands::restart_services,
-    init::{is_init_container_of, parent_service},
+    init::{init_container_of, is_init_container_of},
 };
 use crate::{
     compose::diff,
@@ -26,13 +26,13 @@ use crate::{
     },
     reconcile,
     state::{
-        Change, DeploymentRecord, Intent, RevisionKey, RevisionRecord, Rollout, ServiceRecord,
-        Template,
+        Change, DeploymentRecord, DesiredState, RevisionKey, RevisionRecord, Rollout,
+        ServiceRecord, Template,
     },
 };
 
 /// The planned change of one service, and its new record.
-pub(in crate::node) struct Decision {
+pub(in crate::node) struct ServiceDecision {
     pub(in crate::node) plan: PlannedService,
     pub(in crate::node) record: ServiceRecord,
 }
@@ -71,7 +71,7 @@ pub(super) fn next_rollout(
     has_canary: bool,
 ) -> (Option<Arc<Template>>, Rollout) {
     let is_job = spec.deploy.mode.is_job();
-    let is_ready = store.last_reported.is_ready(key);
+    let is_ready = store.last_published_status.is_ready(key);
     let (previous, rollout) =
         reconcile::begin_rollout(current, template, has_canary && !is_job, is_ready);
     // A job has no previous template to roll back to. The runs of a service with a cron schedule keep the template that
@@ -85,22 +85,22 @@ pub(super) fn next_rollout(
 pub(in crate::node) fn orphans(
     store: &Store,
     project: &ProjectSpec,
-    inactive: &[ServiceName],
+    disabled_by_profile: &[ServiceName],
     remove: bool,
 ) -> (Vec<ServiceName>, Vec<ServiceKey>) {
     let services = store.state.services_of(&project.name);
     let orphans = services.filter(|(key, record)| {
         !(project.services.contains_key(&key.service)
-            || matches!(record.intent, Intent::DeleteService { .. })
-            || inactive.contains(&key.service)
-            || is_init_container_of(store, key, inactive))
+            || matches!(record.desired_state, DesiredState::DeleteService { .. })
+            || disabled_by_profile.contains(&key.service)
+            || is_init_container_of(store, key, disabled_by_profile))
     });
     let orphans: Vec<ServiceKey> = orphans.map(|(key, _)| key.clone()).collect();
     if remove {
         (vec![], orphans)
     } else {
         let orphans =
-            orphans.into_iter().filter(|service| parent_service(store, service).is_none());
+            orphans.into_iter().filter(|service| init_container_of(store, service).is_none());
         (orphans.map(|key| key.service).collect(), vec![])
     }
 }
@@ -111,7 +111,7 @@ pub(in crate::node) fn apply(
     store: &mut Store,
     name: &ProjectName,
     deployment: NewDeployment<'_>,
-    mut decisions: Vec<Decision>,
+    mut decisions: Vec<ServiceDecision>,
     removed: &[ServiceKey],
     now: Now,
 ) {
@@ -120,11 +120,11 @@ pub(in crate::node) fn apply(
         store.state.deployments().get(name).map(|deployment| deployment.model.parse());
     let model_before: Value = model_before.and_then(Result::ok).unwrap_or_default();
     let is_same_model = model_before == model;
-    let mut snapshot = |template: &Template| match &template.referenced_definitions {
+    let mut snapshot = |template: &Template| match &template.saved_top_level_entries {
         None if is_same_model => template.clone(),
-        Some(_) | None => definition::snapshot_references(template, &model_before, &mut model),
+        Some(_) | None => definition::save_top_level_entries(template, &model_before, &mut model),
     };
-    for Decision { record, .. } in &mut decisions {
+    for ServiceDecision { record, .. } in &mut decisions {
         record.previous = record.previous.as_deref().map(|template| Arc::new(snapshot(template)));
     }
     let applied: BTreeSet<ServiceName> =
@@ -139,8 +139,8 @@ pub(in crate::node) fn apply(
             ..(**service).clone()
         };
         if removed.contains(key) {
-            (record.intent, record.grace) =
-                (Intent::DeleteService { volumes: false }, deployment.grace);
+            (record.desired_state, record.grace) =
+                (DesiredState::DeleteService { volumes: false }, deployment.grace);
         }
         (record != **service).then(|| Change::Service(key.clone(), Some(Arc::new(record))))
     });
@@ -157,7 +157,7 @@ pub(in crate::node) fn apply(
     let mut changes = vec![Change::Deployment(name.clone(), Some(Arc::new(record)))];
     changes.extend(deployment.secrets.iter().cloned().chain(other_changes));
     let mut replaced = BTreeSet::new();
-    for Decision { plan, record } in decisions {
+    for ServiceDecision { plan, record } in decisions {
         if plan.action == PlannedAction::Replace {
             replaced.insert(plan.service.clone());
         }
@@ -194,8 +194,9 @@ pub(super) fn record_revision(
 ) {
     let Some(deployment) = store.state.deployments().get(name) else { return };
     let services = store.state.services_of(name);
-    let services =
-        services.filter(|(_, service)| !matches!(service.intent, Intent::DeleteService { .. }));
+    let services = services.filter(|(_, service)| {
+        !matches!(service.desired_state, DesiredState::DeleteService { .. })
+    });
     let record = RevisionRecord {
         created: now.wall,
         created_by: store.me,

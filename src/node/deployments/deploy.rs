@@ -12,9 +12,9 @@ use std::{
 
 use super::{
     completed_init::skip_completed_init_containers,
-    cron::scheduled_after,
-    data_location::{apply_required_nodes, choose_nodes_for_new_volumes, required_nodes},
-    decision::{Decision, NewDeployment, apply, next_rollout, orphans},
+    cron::cron_runs_after,
+    data_location::{choose_nodes_for_new_volumes, node_bound_services, set_target_nodes},
+    decision::{NewDeployment, ServiceDecision, apply, next_rollout, orphans},
     http_routes::route_errors,
     init::{self, obsolete_init_containers},
     lookup::refuse_during_removal,
@@ -29,15 +29,15 @@ use crate::{
         spec::{ProjectSpec, ServiceSpec},
     },
     node::{
-        DeployRequest, DeploymentPlan, FieldError, Now, ParsedModel, Refusal, Response,
+        DeployRequest, DeploymentPlan, FieldError, Now, ParsedCompose, Refusal, Response,
         cluster_images::cluster_image_errors,
         preflight,
-        projects::{definition, parsed_model::Definition},
-        secrets::mounts::{has_named_secret, secret_changes, secret_errors},
+        projects::{definition, parsed_compose::Definition},
+        secrets::mounts::{has_external_secret, secret_changes, secret_errors},
         store::Store,
-        volumes::{backups::backup_errors, standby_specs::standby_errors},
+        volumes::{backups::backup_errors, standby_specs::standby_copy_errors},
     },
-    state::{Intent, SealedSecret, SecretPath, ServiceRecord, Stage, Template},
+    state::{DesiredState, SealedSecret, SecretPath, ServiceRecord, Stage, Template},
 };
 
 /// The most Compose files of other folders that a deployment keeps.
@@ -58,13 +58,13 @@ pub(in crate::node) fn deploy(
     request: &DeployRequest,
     now: Now,
 ) -> Result<Response, Refusal> {
-    let parsed_model = match &request.parsed_model {
-        Some(parsed_model) => Arc::clone(parsed_model),
-        None => Arc::new(ParsedModel::parse(&request.model)?),
+    let parsed_compose = match &request.parsed_compose {
+        Some(parsed_compose) => Arc::clone(parsed_compose),
+        None => Arc::new(ParsedCompose::parse(&request.model)?),
     };
-    let ParsedModel { project, definitions, .. } = &*parsed_model;
+    let ParsedCompose { project, definitions, .. } = &*parsed_compose;
     if let Some(taken) = &request.taken_ports_and_names {
-        store.host.advertised_resources.update_taken_ports_and_names(taken, &store.projects);
+        store.host.advertised_inventory.update_taken_ports_and_names(taken, &store.projects);
     }
     let name = project.name.clone();
     let current = store.state.deployments().get(&name).cloned();
@@ -89,9 +89,10 @@ pub(in crate::node) fn deploy(
         decisions.push(decide(store, &model, service, definition, request, overlay, now)?);
     }
     skip_completed_init_containers(store, project, &mut decisions);
-    let parsed = parsed_model.parsed_project(&images_of(&decisions), overlay);
-    let required_nodes = required_nodes(store, &parsed, &selected, request);
-    let (orphans, mut removed) = orphans(store, project, &request.inactive, request.remove_orphans);
+    let parsed = parsed_compose.parsed_project(&images_of(&decisions), overlay);
+    let node_bound_services = node_bound_services(store, &parsed, &selected, request);
+    let (orphans, mut removed) =
+        orphans(store, project, &request.disabled_by_profile, request.remove_orphans);
     removed.extend(obsolete_init_containers(store, project, &selected));
     let (networks, volumes) = new_networks_and_volumes(store, project);
     let mut planned = DeploymentPlan {
@@ -102,7 +103,7 @@ pub(in crate::node) fn deploy(
         volumes,
         orphans,
         overlay,
-        required_nodes,
+        node_bound_services,
         errors,
         unplaced: vec![],
     };
@@ -111,9 +112,9 @@ pub(in crate::node) fn deploy(
     } else {
         let volumes = &request.external_volumes;
         choose_nodes_for_new_volumes(store, &parsed, &mut decisions, volumes, now);
-        apply_required_nodes(store, &planned.required_nodes, &mut decisions, request, now);
+        set_target_nodes(store, &planned.node_bound_services, &mut decisions, request, now);
         let deployment = NewDeployment {
-            model: &parsed_model.model_without_services,
+            model: &parsed_compose.model_without_services,
             spec: Some(project),
             parsed: Some(parsed).filter(|_| applies_all),
             working_dir: &request.working_dir,
@@ -164,10 +165,11 @@ fn deployment_errors(
     errors.extend(secret_errors(store, project, selected));
     errors.extend(route_errors(store, project, selected));
     let deployed = store.projects.iter().map(|(_, parsed)| &*parsed.spec);
-    let has_secret = |name: &str| has_named_secret(&store.state, &project.name, name);
+    let has_secret = |name: &str| has_external_secret(&store.state, &project.name, name);
     errors.extend(backup_errors(&store.state, project, deployed, has_secret));
     errors.extend(cluster_image_errors(store, request));
-    errors.extend(standby_errors(store, project));
+    // Standby copies are copies of local volumes on other nodes, for failover.
+    errors.extend(standby_copy_errors(store, project));
     errors
 }
 
@@ -192,7 +194,7 @@ fn decide(
     request: &DeployRequest,
     overlay: bool,
     now: Now,
-) -> Result<Decision, Refusal> {
+) -> Result<ServiceDecision, Refusal> {
     let project = model.project;
     let key = ServiceKey { project: project.name.clone(), service: service.clone() };
     let Some(spec) = project.services.get(service) else {
@@ -226,29 +228,31 @@ fn decide(
         base_hash: unchanged.map_or(base, |service| service.template.base_hash),
         hash,
         image,
-        referenced_definitions: None,
+        saved_top_level_entries: None,
     };
     let is_running = is_running(current, &template);
-    let intent = intent_of(project, spec, request, current, &template);
+    let desired_state = desired_state_of(project, spec, request, current, &template);
     let start_requests = current.map_or(0, |service| service.start_requests);
-    let is_deleted =
-        |service: &&Arc<ServiceRecord>| matches!(service.intent, Intent::DeleteService { .. });
+    let is_deleted = |service: &&Arc<ServiceRecord>| {
+        matches!(service.desired_state, DesiredState::DeleteService { .. })
+    };
     let previous_record = current.filter(|service| !is_deleted(service)).map(AsRef::as_ref);
     let has_canary = spec.x_fizz.canary.is_some();
     let (previous, rollout) =
         next_rollout(store, &key, spec, previous_record, &template, has_canary);
-    let completed_slots = previous_record
+    let completed_job_slots = previous_record
         .filter(|service| service.template.is_same(&template))
-        .map(|service| service.completed_slots.clone());
+        .map(|service| service.completed_job_slots.clone());
     let mut record = ServiceRecord {
         template,
         previous,
         rollout,
-        requested_nodes: current.map(|service| service.requested_nodes.clone()).unwrap_or_default(),
-        scheduled_after: scheduled_after(store, &key, spec, now),
-        completed_slots: completed_slots.unwrap_or_default(),
+        // The node that each replica is to be placed on, if a rebalance or its data has chosen one.
+        target_nodes: current.map(|service| service.target_nodes.clone()).unwrap_or_default(),
+        cron_runs_after: cron_runs_after(store, &key, spec, now),
+        completed_job_slots: completed_job_slots.unwrap_or_default(),
         replicas,
-        intent,
+        desired_state,
         restart_requests: current.map_or(0, |service| service.restart_requests),
         start_requests: start_requests + u64::from(!(request.no_start && is_running)),
         grace: request.grace,
@@ -257,7 +261,7 @@ fn decide(
     store.reset_rollout_if_empty(&key, &mut record);
     record.renew_volumes &= record.rollout.stage != Stage::Done;
     let plan = planned_service(store, &key, current.map(AsRef::as_ref), &record);
-    Ok(Decision { plan, record })
+    Ok(ServiceDecision { plan, record })
 }
 
 /// The digest or id of the image that a service is pinned to: the requested image, or the previous one if the
@@ -299,7 +303,7 @@ fn base_hash(
             template_hash_with(store, project, service, definition, request, &[]).to_string(),
         );
         // A job must also run again for a new build of a service, and an init container for any new image.
-        if service.has_build || spec.parent_service().is_some() {
+        if service.has_build || spec.init_container_of().is_some() {
             let key = ServiceKey { project: project.name.clone(), service: service.name.clone() };
             dependent_hashes
                 .extend(pinned_image(store, &key, service, request).map(|image| image.to_string()));
@@ -341,31 +345,36 @@ fn template_hash_with(
 }
 
 /// The desired state of a service after a request.
-fn intent_of(
+fn desired_state_of(
     project: &ProjectSpec,
     spec: &ServiceSpec,
     request: &DeployRequest,
     current: Option<&Arc<ServiceRecord>>,
     template: &Template,
-) -> Intent {
+) -> DesiredState {
     if let Some(current) = current.filter(|_| request.only_secrets) {
-        return current.intent;
+        return current.desired_state;
     }
     if init::is_unneeded_init_container(project, spec, request, current) {
-        return Intent::RemoveContainers { volumes: false };
+        return DesiredState::RemoveContainers { volumes: false };
     }
     // A request with `no_start` does not stop containers that are up to date.
-    if request.no_start && !is_running(current, template) { Intent::Stop } else { Intent::Run }
+    if request.no_start && !is_running(current, template) {
+        DesiredState::Stop
+    } else {
+        DesiredState::Run
+    }
 }
 
 /// Whether a service should run already, with this template.
 fn is_running(current: Option<&Arc<ServiceRecord>>, template: &Template) -> bool {
-    current
-        .is_some_and(|service| service.intent == Intent::Run && service.template.is_same(template))
+    current.is_some_and(|service| {
+        service.desired_state == DesiredState::Run && service.template.is_same(template)
+    })
 }
 
 /// The images that services are pinned to.
-fn images_of(decisions: &[Decision]) -> BTreeMap<&ServiceName, &ImageId> {
+fn images_of(decisions: &[ServiceDecision]) -> BTreeMap<&ServiceName, &ImageId> {
     decisions
         .iter()
         .filter_map(|decision| {

@@ -2,6 +2,8 @@
 //!
 //! Each is stored as a service of its own. A *template* is one version of a service's definition and image, like a pod
 //! template. A *revision* is an entry of a deployment's history. A *slot* is the number of a replica.
+//!
+//! A *model* is a project's merged Compose files, as JSON.
 
 use std::{collections::BTreeSet, slice, sync::Arc};
 
@@ -14,12 +16,15 @@ use crate::{
         spec::{ProjectSpec, ServiceSpec},
     },
     node::{DeployRequest, Now, Refusal, projects::definition, store::Store},
-    state::{Intent, RevisionRecord, ServiceRecord, Stage, Template},
+    state::{DesiredState, RevisionRecord, ServiceRecord, Stage, Template},
 };
 
 /// The service that an init container belongs to; `None` if `key` is no init container.
-pub(in crate::node) fn parent_service<'a>(store: &'a Store, key: &ServiceKey) -> Option<&'a str> {
-    store.projects.spec_of(key)?.parent_service()
+pub(in crate::node) fn init_container_of<'a>(
+    store: &'a Store,
+    key: &ServiceKey,
+) -> Option<&'a str> {
+    store.projects.spec_of(key)?.init_container_of()
 }
 
 /// The named services of a project with their init containers, or all services if none is named.
@@ -52,7 +57,7 @@ pub(super) fn is_init_container_of(
     key: &ServiceKey,
     services: &[ServiceName],
 ) -> bool {
-    let initialized = parent_service(store, key);
+    let initialized = init_container_of(store, key);
     initialized.is_some_and(|name| services.iter().any(|service| service.as_str() == name))
 }
 
@@ -66,7 +71,7 @@ pub(super) fn obsolete_init_containers(
     let obsolete = deployed.filter(|key| {
         let is_applied = |name: &str| applied.iter().any(|service| service.as_str() == name);
         !project.services.contains_key(&key.service)
-            && parent_service(store, key).is_some_and(is_applied)
+            && init_container_of(store, key).is_some_and(is_applied)
     });
     obsolete.cloned().collect()
 }
@@ -90,7 +95,7 @@ pub(in crate::node) fn roll_back_init_containers(store: &mut Store, key: &Servic
     for init_container in init_containers_of(store, &key.project, slice::from_ref(&key.service)) {
         if !init_containers.contains(&init_container.service) {
             store.update_service_status(&init_container, now, |record| {
-                record.intent = Intent::DeleteService { volumes: false };
+                record.desired_state = DesiredState::DeleteService { volumes: false };
             });
             continue;
         }
@@ -102,7 +107,7 @@ pub(in crate::node) fn roll_back_init_containers(store: &mut Store, key: &Servic
             record.template = template;
             // For a global service, the completed nodes are derived from its containers.
             if !is_global {
-                record.completed_slots = (1..=record.replicas).map(Slot).collect();
+                record.completed_job_slots = (1..=record.replicas).map(Slot).collect();
             }
         });
     }
@@ -119,15 +124,18 @@ fn template_from_revision(
     let old_model: Value = revision.model.parse().ok()?;
     let mut current_model: Value =
         store.state.deployments().get(&key.project)?.model.parse().ok()?;
-    Some(definition::snapshot_references(template, &old_model, &mut current_model))
+    Some(definition::save_top_level_entries(template, &old_model, &mut current_model))
 }
 
 /// Starts the stopped and removed init containers of a service.
 pub(super) fn start_init_containers(store: &mut Store, key: &ServiceKey, now: Now) {
     for init_container in init_containers_of(store, &key.project, slice::from_ref(&key.service)) {
         store.update_service(&init_container, now, |record| {
-            if matches!(record.intent, Intent::Stop | Intent::RemoveContainers { .. }) {
-                record.intent = Intent::Run;
+            if matches!(
+                record.desired_state,
+                DesiredState::Stop | DesiredState::RemoveContainers { .. }
+            ) {
+                record.desired_state = DesiredState::Run;
                 record.start_requests += 1;
             }
         });
@@ -143,13 +151,16 @@ pub(super) fn is_unneeded_init_container(
     current: Option<&Arc<ServiceRecord>>,
 ) -> bool {
     let service = spec
-        .parent_service()
+        .init_container_of()
         .and_then(|name| project.services.get(&name.parse::<ServiceName>().ok()?));
     let Some(service) = service else { return false };
     let replicas_in_file = definition::replica_count(service.deploy.mode);
     let replicas = request.scale.get(&service.name).copied().unwrap_or(replicas_in_file);
     let is_removed = |record: &Arc<ServiceRecord>| {
-        matches!(record.intent, Intent::RemoveContainers { .. } | Intent::DeleteService { .. })
+        matches!(
+            record.desired_state,
+            DesiredState::RemoveContainers { .. } | DesiredState::DeleteService { .. }
+        )
     };
     replicas == 0 && current.is_none_or(is_removed) && !request.services.contains(&spec.name)
 }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::{
-    decision::{Decision, NewDeployment, apply},
+    decision::{NewDeployment, ServiceDecision, apply},
     lookup::refuse_during_removal,
     overlay::overlay_unavailable_reason,
     ports::conflicts,
@@ -15,17 +15,17 @@ use super::{
 use crate::{
     model::{ServiceKey, spec::ServiceSpec},
     node::{
-        DeploymentPlan, MigrateRequest, Now, Refusal, Response, preflight, projects::definition,
-        store::Store,
+        DeploymentPlan, MigrateToOverlayRequest, Now, Refusal, Response, preflight,
+        projects::definition, store::Store,
     },
-    state::{Intent, ServiceRecord, Template},
+    state::{DesiredState, ServiceRecord, Template},
 };
 
 /// Changes a deployment's networks to overlay networks. The containers of each service are replaced by a normal
 /// rollout. Stopped services stay stopped, and jobs use the new networks from their next run on.
 pub(in crate::node) fn migrate(
     store: &mut Store,
-    request: &MigrateRequest,
+    request: &MigrateToOverlayRequest,
     now: Now,
 ) -> Result<Response, Refusal> {
     let name = &request.project;
@@ -40,8 +40,9 @@ pub(in crate::node) fn migrate(
         return Err(Refusal::Conflict(reason));
     }
     let services = store.state.services_of(name);
-    let services =
-        services.filter(|(_, service)| !matches!(service.intent, Intent::DeleteService { .. }));
+    let services = services.filter(|(_, service)| {
+        !matches!(service.desired_state, DesiredState::DeleteService { .. })
+    });
     let services: Vec<(ServiceKey, Arc<ServiceRecord>)> =
         services.map(|(key, service)| (key.clone(), Arc::clone(service))).collect();
     let spec = store.projects.get(name).map(|parsed| parsed.spec.clone());
@@ -54,7 +55,7 @@ pub(in crate::node) fn migrate(
         let spec = spec.as_ref()?.services.get(&key.service)?;
         Some(decide_migration(store, key, record, spec, now))
     });
-    let decisions: Vec<Decision> = decisions.collect();
+    let decisions: Vec<ServiceDecision> = decisions.collect();
     let planned = DeploymentPlan {
         version_before: version,
         version: version + 1,
@@ -87,7 +88,7 @@ fn decide_migration(
     current: &ServiceRecord,
     spec: &ServiceSpec,
     now: Now,
-) -> Decision {
+) -> ServiceDecision {
     let is_job = spec.deploy.mode.is_job();
     let template = &current.template;
     let hash = match is_job {
@@ -96,7 +97,7 @@ fn decide_migration(
     };
     let template = Template { hash, ..template.clone() };
     let mut decision = decide_rollback(store, key, &template, spec, now);
-    decision.record.intent = current.intent;
+    decision.record.desired_state = current.desired_state;
     decision.record.start_requests = current.start_requests;
     decision
 }

@@ -9,12 +9,12 @@ use std::{
     sync::Arc,
 };
 
-use super::{data_location::planned_colocation_groups, decision::Decision};
+use super::{data_location::planned_colocation_groups, decision::ServiceDecision};
 use crate::{
     model::{ProjectName, ServiceKey, ServiceName, Slot},
     node::{
         DeploymentPlan, FieldError, Now, PlannedAction,
-        placement::services::place_planned,
+        placement::services::simulate_placement,
         projects::{definition, parsed_project::ParsedProject},
         store::Store,
     },
@@ -26,23 +26,25 @@ use crate::{
 pub(super) fn check_placement(
     store: &Store,
     next: &ParsedProject,
-    decisions: &[Decision],
+    decisions: &[ServiceDecision],
     plan: &mut DeploymentPlan,
     now: Now,
 ) {
     plan.errors.extend(replica_name_conflicts(store, next, decisions));
     let mut node_table = store.node_cache.nodes().clone();
     let local_node = node_table.get(store.me).cloned();
-    if let Some(mut node) = local_node.filter(|_| store.host.advertised_resources.is_complete()) {
+    if let Some(mut node) =
+        local_node.filter(|_| store.host.advertised_inventory.has_runtime_report())
+    {
         // The node's record may be older than the last listing of its resources.
         let taken =
-            store.host.advertised_resources.conflicting_ports_and_names(next.rules.values());
+            store.host.advertised_inventory.conflicting_ports_and_names(next.rules.values());
         node.local_resources.retain(|resource| TakenPortOrName::parse(resource).is_none());
         node.local_resources.extend(taken);
         node_table.set(store.me, Some(node));
     }
     let project = &next.spec.name;
-    let decided: BTreeMap<&ServiceName, &Decision> =
+    let decided: BTreeMap<&ServiceName, &ServiceDecision> =
         decisions.iter().map(|decision| (&decision.plan.service, decision)).collect();
     let reported = plan.errors.iter().filter_map(|error| error.path.get(1).cloned());
     let reported: BTreeSet<String> = reported.collect();
@@ -54,7 +56,7 @@ pub(super) fn check_placement(
             let record = record.or_else(current)?;
             Some((key, record))
         });
-        let placement = place_planned(store, next, records.collect(), &node_table, now);
+        let placement = simulate_placement(store, next, records.collect(), &node_table, now);
         for unplaced in permanently_unplaced(&placement, project) {
             let is_job = next
                 .spec
@@ -92,9 +94,9 @@ pub(super) fn check_placement(
 fn replica_name_conflicts(
     store: &Store,
     next: &ParsedProject,
-    decisions: &[Decision],
+    decisions: &[ServiceDecision],
 ) -> Vec<FieldError> {
-    if store.cluster.is_joined() || !store.host.advertised_resources.is_complete() {
+    if store.cluster.is_joined() || !store.host.advertised_inventory.has_runtime_report() {
         return vec![];
     }
     let project = &next.spec.name;
@@ -104,7 +106,7 @@ fn replica_name_conflicts(
         let key = ServiceKey { project: project.clone(), service: service.clone() };
         let slots = (1..=decision.record.replicas).map(Slot);
         let mut names = slots.filter_map(|slot| definition::container_name(&key, slot, spec).ok());
-        let name = names.find(|name| store.host.advertised_resources.is_taken(&TakenPortOrName::Name(name.clone())))?;
+        let name = names.find(|name| store.host.advertised_inventory.is_taken(&TakenPortOrName::Name(name.clone())))?;
         let message = format!(
             "the name `{name}` is taken by a container that is not Fizz's; remove that, with `docker compose down` \
              if it is of this project, or choose another project name with `-p`"
@@ -120,19 +122,21 @@ fn permanently_unplaced<'a>(
     placement: &'a Placement,
     project: &ProjectName,
 ) -> Vec<&'a UnplacedSlot> {
-    let is_direct = |slot: &&UnplacedSlot| {
-        let is_indirect = |rejection: &Rejection| matches!(rejection, Rejection::Colocated(..));
+    let has_own_rejection = |slot: &&UnplacedSlot| {
+        let is_due_to_colocation =
+            |rejection: &Rejection| matches!(rejection, Rejection::Colocated(..));
         slot.rejections.is_empty()
-            || slot.rejections.iter().any(|(_, rejection)| !is_indirect(rejection))
+            || slot.rejections.iter().any(|(_, rejection)| !is_due_to_colocation(rejection))
     };
-    let has_direct = placement.unplaced.iter().any(|slot| is_direct(&slot));
+    let any_has_own_rejection = placement.unplaced.iter().any(|slot| has_own_rejection(&slot));
     let is_permanent = |slot: &&UnplacedSlot| {
         !slot
             .rejections
             .iter()
             .any(|(_, rejection)| rejection.is_temporary() || is_of_project(rejection, project))
     };
-    let unplaced = placement.unplaced.iter().filter(|slot| is_direct(slot) || !has_direct);
+    let unplaced =
+        placement.unplaced.iter().filter(|slot| has_own_rejection(slot) || !any_has_own_rejection);
     let mut permanent: Vec<&UnplacedSlot> = unplaced.filter(is_permanent).collect();
     permanent.dedup_by(|a, b| a.service == b.service);
     permanent

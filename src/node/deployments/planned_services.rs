@@ -1,10 +1,10 @@
 //! The planned change of each service of a deployment, which users can read before they apply it.
 
-use super::{decision::Decision, init::parent_service};
+use super::{decision::ServiceDecision, init::init_container_of};
 use crate::{
     model::ServiceKey,
     node::{PlannedAction, PlannedService, store::Store},
-    state::{ClusterState, Intent, ServiceRecord},
+    state::{ClusterState, DesiredState, ServiceRecord},
 };
 
 /// The planned change of one service. `current` is its current record in the replicated state, and `record` the new
@@ -16,7 +16,8 @@ pub(super) fn planned_service(
     current: Option<&ServiceRecord>,
     record: &ServiceRecord,
 ) -> PlannedService {
-    let current = current.filter(|service| !matches!(service.intent, Intent::DeleteService { .. }));
+    let current = current
+        .filter(|service| !matches!(service.desired_state, DesiredState::DeleteService { .. }));
     let image_changes = record.template.image.as_ref().is_some_and(|wanted| {
         let mut containers = store.containers.of_service(key);
         containers.any(|container| !container.is_for_image(wanted))
@@ -34,7 +35,7 @@ pub(super) fn planned_service(
         Some(current) if current.template.hash != record.template.hash || image_changes => {
             PlannedAction::Replace
         }
-        Some(current) if current.intent != record.intent => PlannedAction::Start,
+        Some(current) if current.desired_state != record.desired_state => PlannedAction::Start,
         Some(current) if current.replicas != record.replicas => PlannedAction::Scale,
         Some(_) if !planned.changes().is_empty() => PlannedAction::Update,
         Some(_) => PlannedAction::Keep,
@@ -46,11 +47,11 @@ pub(super) fn planned_service(
 /// removal of their service implies theirs.
 pub(super) fn planned_services(
     store: &Store,
-    decisions: &[Decision],
+    decisions: &[ServiceDecision],
     removed: &[ServiceKey],
 ) -> Vec<PlannedService> {
     let applied = decisions.iter().map(|decision| decision.plan.clone());
-    let removed = removed.iter().filter(|service| parent_service(store, service).is_none());
+    let removed = removed.iter().filter(|service| init_container_of(store, service).is_none());
     applied.chain(removed.map(|key| planned_removal(key, &store.state))).collect()
 }
 

@@ -11,7 +11,7 @@ use crate::{
     },
     node::{FieldError, Refusal, preflight, projects::definition, store::Store},
     scheduler::addresses_overlap,
-    state::Intent,
+    state::DesiredState,
 };
 
 /// A port that all nodes publish, and the service that owns it.
@@ -46,7 +46,7 @@ pub(in crate::node) fn refuse_to_start(
 ) -> Result<(), Refusal> {
     let existing = |key: &ServiceKey| {
         let record = store.state.services().get(key)?;
-        let is_kept = !matches!(record.intent, Intent::DeleteService { .. });
+        let is_kept = !matches!(record.desired_state, DesiredState::DeleteService { .. });
         is_kept.then(|| (key.clone(), record.replicas))
     };
     let (keys, replicas): (Vec<ServiceKey>, Vec<u32>) = keys.iter().filter_map(existing).unzip();
@@ -63,14 +63,17 @@ pub(super) fn refuse_conflicts(
 ) -> Result<(), Refusal> {
     let Some(parsed) = store.projects.get(project) else { return Ok(()) };
     // A stopped service does not use its port.
-    let stopped =
-        store.state.services_of(project).filter(|(_, record)| record.intent != Intent::Run);
+    let stopped = store
+        .state
+        .services_of(project)
+        .filter(|(_, record)| record.desired_state != DesiredState::Run);
     let mut replicas: BTreeMap<ServiceName, u32> =
         stopped.map(|(key, _)| (key.service.clone(), 0)).collect();
     replicas.extend(scale.iter().map(|(service, count)| (service.clone(), *count)));
     let has_no_replicas = |key: &&ServiceKey| {
         let record = store.state.services().get(key);
-        record.is_some_and(|record| record.replicas == 0 || record.intent != Intent::Run)
+        record
+            .is_some_and(|record| record.replicas == 0 || record.desired_state != DesiredState::Run)
     };
     let starting: BTreeSet<ServiceName> =
         keys.iter().filter(has_no_replicas).map(|key| key.service.clone()).collect();
@@ -141,8 +144,10 @@ fn name_conflicts(
         return vec![];
     }
     let is_other = |service: &ServiceKey| {
-        let intent = store.state.services().get(service).map(|service| service.intent);
-        service.project != project.name && matches!(intent, Some(Intent::Run | Intent::Stop))
+        let desired_state =
+            store.state.services().get(service).map(|service| service.desired_state);
+        service.project != project.name
+            && matches!(desired_state, Some(DesiredState::Run | DesiredState::Stop))
     };
     let services =
         selected.difference(scaled_to_zero).filter_map(|service| project.services.get(service));
@@ -192,8 +197,9 @@ fn owner_of(
     published.iter().filter(|port| conflicts_with(port.port, wanted)).find_map(|port| {
         let key = ServiceKey { project: port.project.clone(), service: port.service.clone() };
         let record = store.state.services().get(&key);
-        let is_running =
-            record.is_some_and(|service| service.intent == Intent::Run && service.replicas != 0);
+        let is_running = record.is_some_and(|service| {
+            service.desired_state == DesiredState::Run && service.replicas != 0
+        });
         // All services of the project itself will run after the deployment.
         let is_owner = if key.project == service.project { key != *service } else { is_running };
         is_owner.then_some(key)
@@ -240,12 +246,12 @@ mod tests {
         let mut problems = Problems::default();
         let project = decode::project(&to_tree(&model), &mut problems);
         let project = project.unwrap_or_else(|| panic!("{problems}"));
-        let initial_record = NodeRecord::without_machine_facts(
+        let startup_record = NodeRecord::without_machine_facts(
             "here".parse().unwrap(),
             NodeState::Alive,
             WallTime(0),
         );
-        let store = Store::new(NodeId(1), initial_record, ClusterState::new(WriterId(1)), 1);
+        let store = Store::new(NodeId(1), startup_record, ClusterState::new(WriterId(1)), 1);
         let selected: BTreeSet<ServiceName> = project.services.keys().cloned().collect();
         for (scale, errors) in [
             (vec![], 0),

@@ -1,7 +1,8 @@
 //! Users' control of rollouts: pause, resume, promote, abort, and roll back to an earlier version.
 //!
 //! A *template* is one version of a service's definition and image, like a pod template. A *revision* is an entry of a
-//! deployment's history, with the templates of that version.
+//! deployment's history, with the templates of that version. A *slot* is the number of a replica, as in `web-1`. A
+//! *model* is a project's merged Compose files, as JSON.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,8 +13,8 @@ use serde_json::Value;
 
 use super::{
     completed_init::skip_completed_init_containers,
-    cron::scheduled_after,
-    decision::{Decision, NewDeployment, apply, next_rollout, orphans},
+    cron::cron_runs_after,
+    decision::{NewDeployment, ServiceDecision, apply, next_rollout, orphans},
     init::{obsolete_init_containers, roll_back_init_containers},
     lookup::{refuse_during_removal, service_keys},
     planned_services::{planned_service, planned_services},
@@ -27,7 +28,7 @@ use crate::{
     },
     reconcile,
     state::{
-        ClusterState, DeploymentRecord, Intent, RevisionKey, RevisionRecord, Rollout,
+        ClusterState, DeploymentRecord, DesiredState, RevisionKey, RevisionRecord, Rollout,
         ServiceRecord, Stage, Template,
     },
 };
@@ -117,7 +118,7 @@ pub(in crate::node) fn roll_back(
         });
         if let Some(spec) = target_spec.services.get(service).filter(|_| is_selected) {
             let key = ServiceKey { project: name.clone(), service: service.clone() };
-            let template = definition::snapshot_references(template, &target_model, &mut model);
+            let template = definition::save_top_level_entries(template, &target_model, &mut model);
             decisions.push(decide_rollback(store, &key, &template, spec, now));
         }
     }
@@ -178,18 +179,18 @@ pub(super) fn decide_rollback(
     template: &Template,
     spec: &ServiceSpec,
     now: Now,
-) -> Decision {
+) -> ServiceDecision {
     let current = store.state.services().get(key).map(AsRef::as_ref);
     let (previous, rollout) = next_rollout(store, key, spec, current, template, false);
     let new_record = ServiceRecord {
         template: template.clone(),
         previous,
         rollout,
-        requested_nodes: BTreeMap::new(),
-        scheduled_after: scheduled_after(store, key, spec, now),
-        completed_slots: BTreeSet::new(),
+        target_nodes: BTreeMap::new(),
+        cron_runs_after: cron_runs_after(store, key, spec, now),
+        completed_job_slots: BTreeSet::new(),
         replicas: definition::replica_count(spec.deploy.mode),
-        intent: Intent::Run,
+        desired_state: DesiredState::Run,
         restart_requests: 0,
         start_requests: 1,
         grace: None,
@@ -198,9 +199,9 @@ pub(super) fn decide_rollback(
     let mut record = match current {
         None => new_record,
         Some(current) => ServiceRecord {
-            requested_nodes: current.requested_nodes.clone(),
-            completed_slots: match current.template.is_same(template) {
-                true => current.completed_slots.clone(),
+            target_nodes: current.target_nodes.clone(),
+            completed_job_slots: match current.template.is_same(template) {
+                true => current.completed_job_slots.clone(),
                 false => BTreeSet::new(),
             },
             replicas: current.replicas,
@@ -211,7 +212,7 @@ pub(super) fn decide_rollback(
     };
     store.reset_rollout_if_empty(key, &mut record);
     let plan = planned_service(store, key, current, &record);
-    Decision { plan, record }
+    ServiceDecision { plan, record }
 }
 
 /// Whether two templates differ in their definitions, or are pinned to different images.
@@ -245,6 +246,7 @@ pub fn rollback_target(
     let name = &request.project;
     let keys = service_keys(state, name, request.service.as_slice())?;
     let is_requested = |key: &RevisionKey| {
+        // `content` is a hash of the revision, of which the request may give a prefix.
         request.version.is_none_or(|number| number == key.version)
             && request
                 .content

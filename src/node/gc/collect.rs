@@ -3,13 +3,15 @@
 //!
 //! The *ring* is the list of members that are not dead, sorted by id. Its first member does the work that only one must
 //! do. Where any member may do it, each waits longer than the one before it in the ring.
+//!
+//! To *wrap* a secret is to encrypt it a second time, with the cluster's key.
 
 use std::sync::Arc;
 
-use super::{GarbageCollector, exposed_key::is_key_exposed_to};
+use super::{GarbageCollector, compromised_key::is_key_exposed_to};
 use crate::{
     model::{Millis, NodeId, NodeState, WallTime},
-    node::{Now, agent::Agent, store::Store},
+    node::{Now, agent::ContainerAgent, store::Store},
     state::{Change, Dot, NodeRecord},
 };
 
@@ -22,7 +24,12 @@ const ABSENCE_MAX: Millis = Millis::from_secs(30 * 24 * 3_600);
 
 impl GarbageCollector {
     /// Runs the garbage collection if it is due.
-    pub(in crate::node) fn run_gc(&mut self, store: &mut Store, agent: &mut Agent, now: Now) {
+    pub(in crate::node) fn run_gc(
+        &mut self,
+        store: &mut Store,
+        agent: &mut ContainerAgent,
+        now: Now,
+    ) {
         if !store.cluster.has_synced() || !self.timers.is_due(now.monotonic) {
             return;
         }
@@ -30,8 +37,8 @@ impl GarbageCollector {
         self.rewrap_secrets(store, now);
         collect_tombstones(store);
         delete_left_nodes(store, now);
-        store.outbox.extend(store.cluster.wrap_missing_keys(&store.state));
-        self.rotate_exposed_key(store, now);
+        store.pending_output.extend(store.cluster.share_missing_keys(&store.state));
+        self.rotate_compromised_key(store, now);
         self.rewrite_orphaned_writes(store, now);
         self.delete_containers_of_unknown_nodes(store, agent, now);
         self.delete_services_without_deployment(store, now);
@@ -59,10 +66,10 @@ impl GarbageCollector {
     fn delete_containers_of_unknown_nodes(
         &mut self,
         store: &mut Store,
-        agent: &mut Agent,
+        agent: &mut ContainerAgent,
         now: Now,
     ) {
-        if !store.cluster.is_first_in_ring() {
+        if !store.cluster.has_lowest_live_id() {
             return;
         }
         let nodes = store.state.nodes();
@@ -78,7 +85,7 @@ impl GarbageCollector {
     /// Deletes the services of removed projects. They exist if a node has changed them before it
     /// received the removal. The services of a new project may arrive before its deployment, so this waits for a while.
     fn delete_services_without_deployment(&mut self, store: &mut Store, now: Now) {
-        if !store.cluster.is_first_in_ring() {
+        if !store.cluster.has_lowest_live_id() {
             return;
         }
         let deployments = store.state.deployments();
@@ -100,13 +107,16 @@ impl GarbageCollector {
         {
             return;
         }
-        let cluster_time = store.cluster.cluster_time(now);
+        let skew_corrected_time = store.cluster.skew_corrected_time(now);
         for id in absent {
             let Some(record) = store.state.nodes().get(&id) else { continue };
-            if let Some(state) = recorded_absence(record, cluster_time) {
-                let record =
-                    NodeRecord { state, state_since: cluster_time, ..NodeRecord::clone(record) };
-                store.write_derived(Change::Node(id, Some(Arc::new(record))), now);
+            if let Some(state) = recorded_absence(record, skew_corrected_time) {
+                let record = NodeRecord {
+                    state,
+                    state_since: skew_corrected_time,
+                    ..NodeRecord::clone(record)
+                };
+                store.write_low_priority(Change::Node(id, Some(Arc::new(record))), now);
             }
         }
     }
@@ -124,7 +134,7 @@ fn collect_tombstones(store: &mut Store) {
     if store.state.node_tombstones().all(is_known_to_all) {
         let update = store.state_mut().collect_tombstones(&acknowledged);
         if !update.is_empty() {
-            store.outbox.persist(update);
+            store.pending_output.persist(update);
         }
     }
 }
@@ -132,19 +142,18 @@ fn collect_tombstones(store: &mut Store) {
 /// Deletes a departed member's record once all members know that it left, and the cluster uses a key that it never had.
 /// Also deletes the expired records of nodes that are known only from a restored backup.
 fn delete_left_nodes(store: &mut Store, now: Now) {
-    if !store.cluster.is_first_in_ring() {
+    if !store.cluster.has_lowest_live_id() {
         return;
     }
-    let cluster_time = store.cluster.cluster_time(now);
+    let skew_corrected_time = store.cluster.skew_corrected_time(now);
     let is_expired = |node: &NodeRecord| {
-        node.is_backup_placeholder()
-            && node.state_since.0.saturating_add(BACKUP_RECORD_MAX.0) <= cluster_time.0
+        node.is_placeholder_from_backup()
+            && node.state_since.0.saturating_add(BACKUP_RECORD_MAX.0) <= skew_corrected_time.0
     };
     let expired =
         store.state.nodes().iter().filter(|(_, node)| is_expired(node)).map(|(id, _)| *id);
     let mut departed = store.cluster.departures_known_to_all(&store.state);
-    let is_rotation_done =
-        !departed.is_empty() && store.cluster.has_acknowledged_rotations(&store.state);
+    let is_rotation_done = !departed.is_empty() && store.cluster.has_all_rotated_keys(&store.state);
     departed.retain(|id| {
         is_rotation_done && !is_key_exposed_to(&store.state, store.cluster.key_epoch(), *id)
     });
@@ -155,12 +164,12 @@ fn delete_left_nodes(store: &mut Store, now: Now) {
 }
 
 /// The new state for the record of an absent node, if it must change.
-fn recorded_absence(record: &NodeRecord, cluster_time: WallTime) -> Option<NodeState> {
-    let is_expired = record.state_since.0.saturating_add(ABSENCE_MAX.0) <= cluster_time.0;
+fn recorded_absence(record: &NodeRecord, skew_corrected_time: WallTime) -> Option<NodeState> {
+    let is_expired = record.state_since.0.saturating_add(ABSENCE_MAX.0) <= skew_corrected_time.0;
     match record.state {
         NodeState::Alive => Some(NodeState::Unreachable),
         NodeState::Unreachable => is_expired.then_some(NodeState::Dead),
-        NodeState::Joining => is_expired.then_some(NodeState::Failed),
-        NodeState::Dead | NodeState::Left | NodeState::Failed => None,
+        NodeState::Joining => is_expired.then_some(NodeState::JoinFailed),
+        NodeState::Dead | NodeState::Left | NodeState::JoinFailed => None,
     }
 }

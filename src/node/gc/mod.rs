@@ -1,7 +1,9 @@
 //! Garbage collection of the replicated state.
+//!
+//! To *wrap* a secret is to encrypt it a second time, with the cluster's key.
 
 mod collect;
-mod exposed_key;
+mod compromised_key;
 mod rewrap;
 mod timers;
 

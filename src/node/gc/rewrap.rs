@@ -28,7 +28,7 @@ impl GarbageCollector {
         let ring_position = store.cluster.ring_position().unwrap_or_default();
         let is_overdue =
             self.timers.stale_secrets.has_expired(has_stale, ring_position, now.monotonic);
-        if !is_overdue && !store.cluster.is_first_in_ring() {
+        if !is_overdue && !store.cluster.has_lowest_live_id() {
             return;
         }
         let Some(keys) = wrapping_keys(store) else { return };
@@ -46,6 +46,6 @@ impl GarbageCollector {
         });
         let changes: Vec<Change> =
             wrapped.map(|(path, wrapped)| Change::Secret(path, Some(Arc::new(wrapped)))).collect();
-        changes.into_iter().for_each(|change| store.write_derived(change, now));
+        changes.into_iter().for_each(|change| store.write_low_priority(change, now));
     }
 }

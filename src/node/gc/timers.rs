@@ -25,12 +25,12 @@ pub(super) struct GcTimers {
     pub(super) ownerless_containers: GracePeriods<ContainerId>,
     /// For services of removed projects.
     pub(super) undeployed_services: GracePeriods<ServiceKey>,
-    /// For absent members that keep the cluster at an older version of the replicated state's encoding.
+    /// For offline members that keep the cluster at an older version of the replicated state's encoding.
     pub(super) absent_members: GracePeriod,
     /// For secrets that the first member in the ring does not encrypt again with the newest key.
     pub(super) stale_secrets: GracePeriod,
     /// For a cluster key that a removed node has.
-    pub(super) exposed_key: GracePeriod,
+    pub(super) compromised_key: GracePeriod,
 }
 
 /// The grace period of a condition that may still end by itself. It has the time when the condition was first seen.

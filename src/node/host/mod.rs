@@ -1,6 +1,6 @@
 //! This machine as the node advertises it to the other nodes.
 
-pub(super) mod advertised_resources;
+pub(super) mod advertised_inventory;
 pub(super) mod container_runtime;
 pub(super) mod overlay;
 
@@ -8,7 +8,7 @@ use crate::{
     model::{NodeId, NodeState},
     state::{ClusterState, NodeRecord},
 };
-use advertised_resources::AdvertisedResources;
+use advertised_inventory::AdvertisedInventory;
 use container_runtime::ContainerRuntime;
 use overlay::AddressAllocator;
 
@@ -17,9 +17,9 @@ use overlay::AddressAllocator;
 pub(super) struct Host {
     /// The record as measured at the start, with the current address, and the id that its writes carry. What changes
     /// later is in the other fields.
-    pub(super) initial_record: NodeRecord,
+    pub(super) startup_record: NodeRecord,
     pub(super) runtime: ContainerRuntime,
-    pub(super) advertised_resources: AdvertisedResources,
+    pub(super) advertised_inventory: AdvertisedInventory,
     /// Allocates the addresses of this node's containers, if the node is in the WireGuard mesh.
     pub(super) address_allocator: Option<AddressAllocator>,
 }
@@ -28,9 +28,9 @@ impl Host {
     pub(super) fn new(me: NodeId, measured: NodeRecord, state: &ClusterState) -> Self {
         let resources = measured.local_resources.clone();
         Self {
-            advertised_resources: AdvertisedResources::new(me, state, resources),
+            advertised_inventory: AdvertisedInventory::new(me, state, resources),
             runtime: ContainerRuntime::new(measured.runtime.clone()),
-            initial_record: NodeRecord { state: NodeState::Alive, ..measured },
+            startup_record: NodeRecord { state: NodeState::Alive, ..measured },
             address_allocator: None,
         }
     }

@@ -16,7 +16,7 @@ use crate::{
     model::{ContainerId, Millis, MonotonicTime, NodeId, Now, Random},
     node::{MeshConfig, Underlay},
     state::{ClusterState, IpAllocation, MeshRecord},
-    topology::{self, AddressPlan, Blocks, assign_blocks, mesh_nodes},
+    topology::{self, AddressLayout, Blocks, assign_blocks, mesh_nodes},
 };
 
 /// The time between the claim of a block and its first use: a few rounds of gossip.
@@ -26,7 +26,7 @@ pub(in crate::node) const CLAIM_DELAY: Millis = Millis(1_000);
 #[derive(Debug)]
 pub(in crate::node) struct AddressAllocator {
     me: NodeId,
-    plan: AddressPlan,
+    plan: AddressLayout,
     /// This node's mesh record, with its claims.
     mesh: MeshRecord,
     blocks: Blocks,
@@ -77,7 +77,7 @@ impl AddressAllocator {
     }
 
     /// The address ranges of the overlay.
-    pub(in crate::node) fn plan(&self) -> AddressPlan {
+    pub(in crate::node) fn plan(&self) -> AddressLayout {
         self.plan
     }
 

@@ -1,5 +1,7 @@
 //! Whether a node has reported its containers since its last start or failure. Until then, the records of its
 //! containers in the replicated state may still say that they run.
+//!
+//! A *dot* is the unique id of a write to the replicated state.
 
 use crate::{
     model::{Millis, MonotonicTime, NodeId, ProjectName},
@@ -19,11 +21,11 @@ pub(super) fn has_synced(store: &Store, id: NodeId, now: MonotonicTime) -> bool 
     let has_reported = nodes.get(&id).is_some_and(|node| node.runtime.is_some());
     let is_received =
         nodes.dot(&id).is_some_and(|last_write| store.state.version_vector().contains(last_write));
-    has_reported && is_received && !store.cluster.is_catching_up_with(id, now)
+    has_reported && is_received && !store.cluster.awaits_state_of(id, now)
 }
 
 /// When to reconcile a project again because some of its containers' nodes have yet to report them.
-pub(in crate::node) fn next_container_sync_check(
+pub(in crate::node) fn next_node_report_deadline(
     store: &Store,
     project: &ProjectName,
     now: Now,

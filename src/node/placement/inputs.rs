@@ -1,8 +1,7 @@
 //! What the placement of a service depends on besides its rules: its containers, its runs and its data.
 //!
-//! A *slot* is the number of a replica, and a *holder* is an existing container of a slot. A *template* is one version
-//! of a service's definition and image, like a pod template. A replica is *frozen* if a rollout may not update it yet
-//! and its image was built locally.
+//! A *slot* is the number of a replica. A *template* is one version of a service's definition and image, like a pod
+//! template. A replica is *frozen* if a rollout may not update it yet and its image was built locally.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,29 +11,31 @@ use std::{
 use super::container_sync::has_synced;
 use crate::{
     model::{
-        ContainerState, NodeId, ProjectName, ServiceKey, ServiceName, Slot, spec::PartitionMode,
+        ContainerState, NodeId, ProjectName, ServiceKey, ServiceName, Slot,
+        spec::NetworkPartitionMode,
     },
     node::{Now, projects::parsed_project::ParsedProject, store::Store},
     reconcile::{self, Assignment, JobRuns},
     scheduler::{
-        Count, PlacementGroup, PlacementRequest, RANK_STOPPED_MAX, SlotHolder, built_image_resource,
+        Count, ExistingContainer, PlacementGroup, PlacementRequest, STOPPED_KEEP_PRIORITY_MAX,
+        local_image_key,
     },
-    state::{ContainerRecord, Intent, ServiceRecord, Stage, Template, VolumeRecord},
+    state::{ContainerRecord, DesiredState, ServiceRecord, Stage, Template, VolumeRecord},
 };
 
 /// A service to place, with the containers that occupy its slots.
 pub(super) struct PlacementInput {
     pub(super) key: ServiceKey,
     record: Arc<ServiceRecord>,
-    holders: Vec<SlotHolder>,
+    containers: Vec<ExistingContainer>,
     /// The nodes that were requested for slots, except slots that may not change yet.
-    requested_nodes: BTreeMap<Slot, NodeId>,
+    target_nodes: BTreeMap<Slot, NodeId>,
     /// A job's pending and finished replicas.
     runs: Option<JobRuns>,
     /// A job's slots to place.
     slots_to_place: Option<Vec<Slot>>,
     /// For an init container of a global service: the nodes that need none.
-    pub(super) initialized_nodes: BTreeSet<NodeId>,
+    pub(super) nodes_with_init_done: BTreeSet<NodeId>,
 }
 
 impl PlacementInput {
@@ -42,18 +43,17 @@ impl PlacementInput {
     pub(super) fn planned(
         key: ServiceKey,
         record: Arc<ServiceRecord>,
-        holders: Vec<SlotHolder>,
+        containers: Vec<ExistingContainer>,
     ) -> Self {
-        let (requested_nodes, initialized_nodes) =
-            (record.requested_nodes.clone(), BTreeSet::new());
+        let (target_nodes, nodes_with_init_done) = (record.target_nodes.clone(), BTreeSet::new());
         Self {
             key,
             record,
-            holders,
-            requested_nodes,
+            containers,
+            target_nodes,
             runs: None,
             slots_to_place: None,
-            initialized_nodes,
+            nodes_with_init_done,
         }
     }
 
@@ -80,13 +80,13 @@ impl FrozenReplicas<'_> {
 
 /// For an init container of a global service: the nodes on which it need not run, because the service's current version
 /// has already run there. This happens after a rollback.
-pub(super) fn initialized_nodes(
+pub(super) fn nodes_with_init_done(
     store: &Store,
     key: &ServiceKey,
     init_container: &ServiceRecord,
 ) -> BTreeSet<NodeId> {
     let spec = store.projects.spec_of(key).filter(|spec| spec.deploy.mode.is_global());
-    let service = spec.and_then(|spec| spec.parent_service()?.parse().ok());
+    let service = spec.and_then(|spec| spec.init_container_of()?.parse().ok());
     let service = service.map(|service| ServiceKey { project: key.project.clone(), service });
     let Some((service, record)) =
         service.and_then(|key| Some((key.clone(), store.state.services().get(&key)?)))
@@ -114,8 +114,8 @@ pub(super) fn job_runs(
 ) -> Option<JobRuns> {
     let spec = store.projects.spec_of(key).filter(|service| service.deploy.mode.is_job())?;
     let containers = store.containers.of_service(key);
-    let cluster_time = store.cluster.cluster_time(now);
-    reconcile::job_runs(service, spec, containers.map(AsRef::as_ref), cluster_time)
+    let skew_corrected_time = store.cluster.skew_corrected_time(now);
+    reconcile::job_runs(service, spec, containers.map(AsRef::as_ref), skew_corrected_time)
 }
 
 pub(super) fn placement_inputs(
@@ -128,30 +128,31 @@ pub(super) fn placement_inputs(
     let inputs = group.iter().filter_map(|service| {
         let key = ServiceKey { project: project.clone(), service: service.clone() };
         let record = store.state.services().get(&key)?.clone();
-        let mut holders = slot_holders(store, &key, &record, now);
+        let mut containers = existing_containers(store, &key, &record, now);
         // A container does not keep its replica on a node that has lost the data.
-        holders.retain(|holder| volumes.iter().all(|volume| volume.owner == holder.node));
-        let mut requested_nodes = record.requested_nodes.clone();
+        containers.retain(|existing| volumes.iter().all(|volume| volume.owner == existing.node));
+        let mut target_nodes = record.target_nodes.clone();
         if let Some(frozen) = frozen_replicas(store, &key, &record, now) {
             // A replica that may not change yet can be recreated only on a node that has its image.
-            requested_nodes.retain(|slot, _| !frozen.contains(*slot));
-            for holder in holders.iter_mut().filter(|holder| frozen.contains(holder.slot)) {
-                let record = store.state.container(holder.id);
-                holder.is_current |=
+            target_nodes.retain(|slot, _| !frozen.contains(*slot));
+            for existing in containers.iter_mut().filter(|existing| frozen.contains(existing.slot))
+            {
+                let record = store.state.container(existing.id);
+                existing.is_current |=
                     record.is_some_and(|container| container.matches_template(frozen.template));
             }
         }
         let runs = job_runs(store, &key, &record, now);
         let slots_to_place = runs.as_ref().map(|runs| job_slots(store, &key, runs));
-        let initialized_nodes = initialized_nodes(store, &key, &record);
+        let nodes_with_init_done = nodes_with_init_done(store, &key, &record);
         Some(PlacementInput {
             key,
             record,
-            holders,
-            requested_nodes,
+            containers,
+            target_nodes,
             runs,
             slots_to_place,
-            initialized_nodes,
+            nodes_with_init_done,
         })
     });
     inputs.collect()
@@ -170,21 +171,21 @@ fn job_slots(store: &Store, key: &ServiceKey, runs: &JobRuns) -> Vec<Slot> {
 }
 
 /// The containers that currently occupy the slots of a service.
-pub(super) fn slot_holders(
+pub(super) fn existing_containers(
     store: &Store,
     key: &ServiceKey,
     service: &ServiceRecord,
     now: Now,
-) -> Vec<SlotHolder> {
+) -> Vec<ExistingContainer> {
     let containers = store.containers.of_service(key);
     let containers =
         containers.filter(|container| container.one_off.is_none() && !container.liveness_failed);
-    let slot_holder = |container: &Arc<ContainerRecord>| {
-        slot_holder(container, service, has_synced(store, container.node, now.monotonic))
+    let existing_container = |container: &Arc<ContainerRecord>| {
+        existing_container(container, service, has_synced(store, container.node, now.monotonic))
     };
     match store.projects.is_singleton(key) {
-        true => singleton_holders(&containers.collect::<Vec<_>>(), slot_holder),
-        false => containers.map(slot_holder).collect(),
+        true => singleton_containers(&containers.collect::<Vec<_>>(), existing_container),
+        false => containers.map(existing_container).collect(),
     }
 }
 
@@ -196,7 +197,7 @@ pub(super) fn frozen_replicas<'a>(
     now: Now,
 ) -> Option<FrozenReplicas<'a>> {
     let template = record.previous.as_deref()?;
-    template.image.as_ref().and_then(built_image_resource)?;
+    template.image.as_ref().and_then(local_image_key)?;
     let spec = store.projects.spec_of(key)?;
     let is_pending = |job: &ServiceName| {
         let job = ServiceKey { project: key.project.clone(), service: job.clone() };
@@ -237,7 +238,7 @@ pub(in crate::node) fn binding_volumes<'a>(
         let spec = parsed.spec.services.get(service).filter(|spec| !spec.deploy.mode.is_global());
         let Some(rules) = spec.and(parsed.rules.get(service)) else { continue };
         let binds = |record: &&Arc<VolumeRecord>| {
-            rules.partition() != Some(PartitionMode::Available)
+            rules.on_network_partition() != Some(NetworkPartitionMode::Available)
                 || parsed.has_standby(service)
                 || is_owner_alive(store, record)
         };
@@ -252,13 +253,13 @@ pub(in crate::node) fn is_owner_alive(store: &Store, record: &VolumeRecord) -> b
     record.owner == store.me || store.cluster.is_alive(record.owner)
 }
 
-/// The slot holders of a singleton, a service that must never run twice. If the records say that several of its
+/// The containers of a singleton, a service that must never run twice. If the records say that several of its
 /// containers run, only the last to start counts as running. The records of the others date from before their node was
 /// partitioned or its daemon was killed.
-fn singleton_holders(
+fn singleton_containers(
     records: &[&Arc<ContainerRecord>],
-    slot_holder: impl Fn(&Arc<ContainerRecord>) -> SlotHolder,
-) -> Vec<SlotHolder> {
+    existing_container: impl Fn(&Arc<ContainerRecord>) -> ExistingContainer,
+) -> Vec<ExistingContainer> {
     let start_time = |container: &ContainerRecord| {
         container.state.is_up().then_some((container.state_since, container.id))
     };
@@ -266,12 +267,16 @@ fn singleton_holders(
         let same_slot = records.iter().filter(|other| other.slot == container.slot);
         same_slot.filter_map(|other| start_time(other)).max() == start_time(container)
     };
-    let ranked_holder = |container: &&Arc<ContainerRecord>| {
-        let holder = slot_holder(container);
-        let rank = if is_last(container) { holder.rank } else { holder.rank.min(RANK_STOPPED_MAX) };
-        SlotHolder { rank, ..holder }
+    let ranked_container = |container: &&Arc<ContainerRecord>| {
+        let existing = existing_container(container);
+        let keep_priority = if is_last(container) {
+            existing.keep_priority
+        } else {
+            existing.keep_priority.min(STOPPED_KEEP_PRIORITY_MAX)
+        };
+        ExistingContainer { keep_priority, ..existing }
     };
-    records.iter().map(ranked_holder).collect()
+    records.iter().map(ranked_container).collect()
 }
 
 /// The request to the scheduler for a group of services.
@@ -290,26 +295,28 @@ fn placement_request<'a>(
     parsed: &'a ParsedProject,
     input: &'a PlacementInput,
 ) -> Option<PlacementRequest<'a>> {
-    let PlacementInput { key, record, holders, requested_nodes, slots_to_place, .. } = input;
+    let PlacementInput { key, record, containers, target_nodes, slots_to_place, .. } = input;
     let spec = parsed.spec.services.get(&key.service)?;
-    let count = match record.intent {
-        Intent::Run | Intent::Stop if spec.deploy.mode.is_global() => Count::OnePerNode,
-        Intent::Run | Intent::Stop => Count::Slots(record.replicas),
-        Intent::RemoveContainers { .. } | Intent::DeleteService { .. } => Count::Slots(0),
+    let count = match record.desired_state {
+        DesiredState::Run | DesiredState::Stop if spec.deploy.mode.is_global() => Count::OnePerNode,
+        DesiredState::Run | DesiredState::Stop => Count::Slots(record.replicas),
+        DesiredState::RemoveContainers { .. } | DesiredState::DeleteService { .. } => {
+            Count::Slots(0)
+        }
     };
     let rules = parsed.rules.get(&key.service)?;
     let slots_to_place = slots_to_place.as_deref();
-    Some(PlacementRequest { service: key, rules, count, slots_to_place, holders, requested_nodes })
+    Some(PlacementRequest { service: key, rules, count, slots_to_place, containers, target_nodes })
 }
 
-/// A container as the holder of its slot. Among the containers of a slot, a working one ranks above one whose node was
+/// A container as the scheduler sees it. Among the containers of a slot, a working one ranks above one whose node was
 /// unreachable and has not reported its containers since.
-fn slot_holder(
+fn existing_container(
     container: &ContainerRecord,
     service: &ServiceRecord,
     has_synced: bool,
-) -> SlotHolder {
-    let state_rank = match container.state {
+) -> ExistingContainer {
+    let state_priority = match container.state {
         ContainerState::Pending if container.runtime_id.is_none() => 0,
         // Its node stops or has stopped it, although the service runs.
         _ if container.is_withdrawn() => 1,
@@ -318,19 +325,19 @@ fn slot_holder(
         ContainerState::Unhealthy => 4,
         ContainerState::Running | ContainerState::Healthy => 5,
     };
-    // Of two containers in the same state, the up-to-date one has the higher rank.
+    // Of two containers in the same state, the up-to-date one has the higher priority.
     let is_current = container.template_hash == service.template.hash;
-    let rank = match state_rank {
+    let keep_priority = match state_priority {
         0 => 0,
-        _ => 2 * state_rank + u8::from(is_current),
+        _ => 2 * state_priority + u8::from(is_current),
     };
     let is_current = is_current
         && container.matches_template(&service.template)
         && container.runtime_id.is_some();
-    SlotHolder {
+    ExistingContainer {
         slot: container.slot,
         node: container.node,
-        rank,
+        keep_priority,
         is_current,
         created: container.created,
         id: container.id,

@@ -1,7 +1,7 @@
 //! `fizz rebalance`: moves replicas to nodes that have fewer than their share, which is in proportion to their CPUs.
 //!
-//! A move is stored in the service's record, as the requested node of a *slot* (replica number). A *colocation group*
-//! is a set of services that must share a node.
+//! A move is stored in the service's record, as the target node of a *slot* (replica number). A *colocation group* is a
+//! set of services that must share a node.
 
 use super::{
     inputs::{PlacementInput, placement_group, placement_inputs},
@@ -30,7 +30,7 @@ pub(in crate::node) fn rebalance(store: &mut Store, dry_run: bool, now: Now) -> 
     if !dry_run {
         for relocation in &moves {
             store.update_service(&relocation.service, now, |record| {
-                record.requested_nodes.insert(relocation.slot, relocation.to);
+                record.target_nodes.insert(relocation.slot, relocation.to);
             });
         }
     }
@@ -39,9 +39,13 @@ pub(in crate::node) fn rebalance(store: &mut Store, dry_run: bool, now: Now) -> 
 
 /// Drops requested moves that are finished or impossible, so that a replica does not move again when its old node
 /// returns.
-pub(in crate::node) fn drop_finished_moves(store: &mut Store, project: &ProjectName, now: Now) {
+pub(in crate::node) fn drop_finished_replica_moves(
+    store: &mut Store,
+    project: &ProjectName,
+    now: Now,
+) {
     let moves = store.state.services_of(project).flat_map(|(key, service)| {
-        service.requested_nodes.iter().map(move |(slot, to)| (key.clone(), *slot, *to))
+        service.target_nodes.iter().map(move |(slot, to)| (key.clone(), *slot, *to))
     });
     let is_finished = |(key, slot, to): &(ServiceKey, Slot, NodeId)| {
         let replicas = || {
@@ -54,7 +58,7 @@ pub(in crate::node) fn drop_finished_moves(store: &mut Store, project: &ProjectN
     let finished: Vec<_> = moves.filter(is_finished).collect();
     for (key, slot, _) in finished {
         store.update_service_status(&key, now, |record| {
-            record.requested_nodes.remove(&slot);
+            record.target_nodes.remove(&slot);
         });
     }
 }

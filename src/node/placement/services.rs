@@ -11,7 +11,7 @@ use std::{
     sync::Arc,
 };
 
-use super::inputs::{PlacementInput, placement_group, placement_inputs, slot_holders};
+use super::inputs::{PlacementInput, existing_containers, placement_group, placement_inputs};
 use crate::{
     model::{NodeId, ProjectName, ServiceKey, ServiceName, Slot},
     node::{
@@ -86,7 +86,7 @@ pub(in crate::node) fn colocation_groups<'a>(
     parsed: &'a ParsedProject,
 ) -> Cow<'a, [Vec<ServiceName>]> {
     parsed.colocation_groups(|path, services| {
-        store.node_cache.nodes_with_resource(path).next().is_some()
+        store.node_cache.nodes_with_data_or_image(path).next().is_some()
             && store.containers.are_on_one_node(project, services)
     })
 }
@@ -142,7 +142,7 @@ fn schedule(
     let mut placement =
         scheduler::place(request_group, store.node_cache.nodes(), store.containers.usage());
     let finished_inputs = inputs.iter().filter(|input| {
-        !input.finished_replicas().is_empty() || !input.initialized_nodes.is_empty()
+        !input.finished_replicas().is_empty() || !input.nodes_with_init_done.is_empty()
     });
     let finished_inputs: BTreeMap<&ServiceName, &PlacementInput> =
         finished_inputs.map(|input| (&input.key.service, input)).collect();
@@ -157,7 +157,7 @@ fn schedule(
         };
         finished_inputs.get(service).is_some_and(|input| {
             input.finished_replicas().iter().any(is_same_replica)
-                || node.is_some_and(|node| input.initialized_nodes.contains(&node))
+                || node.is_some_and(|node| input.nodes_with_init_done.contains(&node))
         })
     };
     placement.assignments.retain(|assignment| {
@@ -168,7 +168,7 @@ fn schedule(
 }
 
 /// The placement of a colocation group, or of one service, as it will be after a planned deployment.
-pub(in crate::node) fn place_planned(
+pub(in crate::node) fn simulate_placement(
     store: &Store,
     next: &ParsedProject,
     services: Vec<(ServiceKey, Arc<ServiceRecord>)>,
@@ -179,14 +179,14 @@ pub(in crate::node) fn place_planned(
         (rules.resource_claim().ports.clone(), rules.resource_claim().name.clone())
     };
     let inputs = services.into_iter().map(|(key, record)| {
-        let mut holders = slot_holders(store, &key, &record, now);
+        let mut containers = existing_containers(store, &key, &record, now);
         let rules_before = store.projects.rules_of(&key);
         let rules_after = next.rules.get(&key.service);
         if rules_before.map(exclusive_resources) != rules_after.map(exclusive_resources) {
             // An older container has precedence for ports and names, but not for those that are new to it.
-            holders.iter_mut().for_each(|holder| holder.created = now.wall);
+            containers.iter_mut().for_each(|existing| existing.created = now.wall);
         }
-        PlacementInput::planned(key, record, holders)
+        PlacementInput::planned(key, record, containers)
     });
     let inputs: Vec<PlacementInput> = inputs.collect();
     scheduler::place(
@@ -281,7 +281,7 @@ pub(in crate::node) fn place_one_off(store: &Store, key: &ServiceKey, now: Now) 
     let mut resources =
         group_rules.flat_map(|rules| rules.local_volumes_and_paths().chain(rules.image()));
     let data_node = resources.find_map(|resource| {
-        let nodes = || store.node_cache.nodes_with_resource(resource);
+        let nodes = || store.node_cache.nodes_with_data_or_image(resource);
         if nodes().any(|node| node == store.me) { None } else { nodes().next() }
     });
     if data_node.is_some() {

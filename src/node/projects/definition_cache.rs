@@ -1,5 +1,6 @@
-//! A cache of a deployment's decoded service definitions. Each definition is decoded once, even if other fields of the
-//! service's record change often. Those of a large deployment are decoded over several steps of the event loop.
+//! A cache of a deployed Compose project's decoded service definitions. Each definition is decoded once, even if other
+//! fields of the service's record change often. Those of a large deployment are decoded over several steps of the event
+//! loop.
 //!
 //! A *definition* is a service's part of the Compose *model*, as JSON. Decoding turns it into a typed *spec*. A
 //! *template* is one version of a definition with its image.
@@ -61,15 +62,16 @@ impl DefinitionCache {
         Ok(Self { model: model.clone(), project_without_services, services: BTreeMap::new() })
     }
 
-    /// Adds the specs of the deployed services that `is_applied` selects. They were decoded for the request already.
+    /// Adds the specs of the deployed services that `is_in_request` selects. They were decoded for the request already.
     pub(super) fn add_specs(
         &mut self,
         state: &ClusterState,
         name: &ProjectName,
         project: &ProjectSpec,
-        is_applied: impl Fn(&ServiceName) -> bool,
+        is_in_request: impl Fn(&ServiceName) -> bool,
     ) {
-        for (key, record) in state.services_of(name).filter(|(key, _)| is_applied(&key.service)) {
+        for (key, record) in state.services_of(name).filter(|(key, _)| is_in_request(&key.service))
+        {
             if let Some(spec) = project.services.get(&key.service) {
                 self.add(&key.service, &record.template.definition, Some(spec.clone()));
             }

@@ -2,11 +2,11 @@
 //! replica) from the last reconcile pass.
 //!
 //! A *spec* is a decoded Compose definition. A *template* is one version of a service's definition and image, like a
-//! pod template. A *step* is the handling of one event.
+//! pod template. A *step* is the handling of one event. A *model* is a project's merged Compose files, as JSON.
 
 pub(super) mod definition;
 mod definition_cache;
-pub(super) mod parsed_model;
+pub(super) mod parsed_compose;
 pub(super) mod parsed_project;
 pub(super) mod placements;
 
@@ -36,7 +36,7 @@ pub(super) struct Projects {
     /// The decoded definitions of each project.
     definitions: BTreeMap<ProjectName, DefinitionCache>,
     /// The projects that have changed since they were last decoded.
-    dirty: BTreeSet<ProjectName>,
+    awaiting_decode: BTreeSet<ProjectName>,
     /// The parsed projects of deployments that this node has just applied, as computed for the plan. These projects are
     /// dirty, and no other node has written to them since.
     planned: BTreeMap<ProjectName, ParsedProject>,
@@ -64,7 +64,7 @@ impl Projects {
     pub(super) fn mark_dirty(&mut self, projects: impl IntoIterator<Item = ProjectName>) {
         for project in projects {
             self.planned.remove(&project);
-            self.dirty.insert(project);
+            self.awaiting_decode.insert(project);
         }
     }
 
@@ -72,27 +72,27 @@ impl Projects {
     /// is marked as dirty, and the next decoding reuses this result.
     pub(super) fn set_planned(&mut self, name: &ProjectName, planned: ParsedProject) {
         self.planned.insert(name.clone(), planned);
-        self.dirty.insert(name.clone());
+        self.awaiting_decode.insert(name.clone());
     }
 
     /// Whether a project has changed since it was last decoded.
     pub(super) fn is_dirty(&self, project: &ProjectName) -> bool {
-        self.dirty.contains(project)
+        self.awaiting_decode.contains(project)
     }
 
     /// The projects that have changed since they were last decoded.
-    pub(super) fn dirty(&self) -> impl Iterator<Item = &ProjectName> {
-        self.dirty.iter()
+    pub(super) fn awaiting_decode(&self) -> impl Iterator<Item = &ProjectName> {
+        self.awaiting_decode.iter()
     }
 
     /// Marks a project as decoded, with all changes so far.
     pub(super) fn mark_clean(&mut self, project: &ProjectName) {
-        self.dirty.remove(project);
+        self.awaiting_decode.remove(project);
     }
 
     /// Takes the projects that must be decoded. The caller decodes them.
     pub(super) fn take_dirty(&mut self) -> BTreeSet<ProjectName> {
-        std::mem::take(&mut self.dirty)
+        std::mem::take(&mut self.awaiting_decode)
     }
 
     /// Decodes at most `budget` definitions of a deployment, and subtracts their number from it. Once all are decoded,
@@ -194,10 +194,7 @@ impl Projects {
     /// Whether a service needs a resource: the data at a path, a volume, or an image.
     pub(super) fn is_needed(&self, resource: &str) -> bool {
         let needs = |rules: &PlacementRules| {
-            rules
-                .local_volumes_and_paths()
-                .chain(rules.image())
-                .any(|affinity| affinity == resource)
+            rules.local_volumes_and_paths().chain(rules.image()).any(|needed| needed == resource)
         };
         self.rules().any(needs)
     }
@@ -216,7 +213,7 @@ impl Projects {
             rules
                 .local_volumes_and_paths()
                 .chain(rules.image())
-                .any(|affinity| resources.contains(affinity))
+                .any(|needed| resources.contains(needed))
                 || (has_devices && !rules.resource_claim().devices.is_empty())
                 || taken_ports_and_names
                     .iter()
@@ -375,7 +372,7 @@ impl Projects {
     }
 
     /// All parsed projects that have placements, with their placements.
-    pub(super) fn placed(
+    pub(super) fn with_placements(
         &self,
     ) -> impl Iterator<Item = (&ProjectName, &ParsedProject, &Placements)> {
         self.placements

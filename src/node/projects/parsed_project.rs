@@ -1,7 +1,9 @@
-//! A parsed deployment with its placement rules. It is computed once after each change of the deployment.
+//! A parsed *deployment* (a deployed Compose project) with its placement rules. It is computed once after each change
+//! of the deployment.
 //!
 //! A *template* is one version of a service's definition and image, like a pod template. During a rollout a service has
 //! two. A *spec* is a decoded Compose definition. A *data path* is the host path of a bind mount with a service's data.
+//! A *model* is a project's merged Compose files, as JSON.
 
 use std::{
     borrow::Cow,
@@ -13,15 +15,15 @@ use super::{definition, definition_cache::DefinitionCache};
 use crate::{
     model::{
         ClusterImage, ImageId, ProjectName, ServiceKey, ServiceName, TemplateHash,
-        spec::{NetworkMode, PartitionMode, ProjectSpec, ServiceSpec},
+        spec::{NetworkMode, NetworkPartitionMode, ProjectSpec, ServiceSpec},
     },
     reconcile,
     scheduler::{self, PlacementRules, ServiceRelations},
     state::{ClusterState, DeploymentRecord, Template},
 };
 
-/// A parsed deployment with its placement rules. A request computes it for its plan, and the node keeps the same one
-/// once the plan is applied.
+/// A parsed deployment with its placement rules. A deploy request computes it to plan its changes, and the node keeps
+/// the same one once the plan is applied.
 #[derive(Clone, Debug)]
 pub(in crate::node) struct ParsedProject {
     /// The specs of the deployment.
@@ -50,7 +52,7 @@ pub(in crate::node) struct ParsedProject {
 #[derive(Clone, Debug)]
 struct OtherTemplate {
     definition: Arc<str>,
-    referenced_definitions: Option<Arc<str>>,
+    saved_top_level_entries: Option<Arc<str>>,
     /// A project with only this service, made from the template.
     project: Arc<ProjectSpec>,
 }
@@ -204,7 +206,8 @@ impl ParsedProject {
 
     fn is_singleton_with(&self, service: &ServiceName, rules: &PlacementRules) -> bool {
         let is_global = |spec: &Arc<ServiceSpec>| spec.deploy.mode.is_global();
-        (rules.partition() == Some(PartitionMode::Singleton) || self.has_standby(service))
+        (rules.on_network_partition() == Some(NetworkPartitionMode::Singleton)
+            || self.has_standby(service))
             && !self.spec.services.get(service).is_some_and(is_global)
     }
 
@@ -215,7 +218,7 @@ impl ParsedProject {
         let has_all_services = inputs.templates.keys().eq(self.spec.services.keys());
         let is_planned = inputs.previous.is_empty()
             && inputs.overlay == self.inputs.overlay
-            && inputs.templates.values().all(|template| template.referenced_definitions.is_none());
+            && inputs.templates.values().all(|template| template.saved_top_level_entries.is_none());
         (has_all_services && is_planned).then(|| Self { inputs, ..self })
     }
 
@@ -237,7 +240,7 @@ impl ParsedProject {
                 continue;
             }
             if let Some(spec) = self.spec.services.get(&service) {
-                pending.extend(reconcile::related_services(spec));
+                pending.extend(reconcile::services_needed_to_plan(spec));
                 related.insert(service);
             }
         }
@@ -324,7 +327,7 @@ fn other_templates(
 ) -> BTreeMap<(ServiceName, TemplateHash), OtherTemplate> {
     let templates = state.services_of(name).flat_map(|(key, service)| {
         let current =
-            Some(&service.template).filter(|template| template.referenced_definitions.is_some());
+            Some(&service.template).filter(|template| template.saved_top_level_entries.is_some());
         service
             .previous
             .as_deref()
@@ -339,7 +342,7 @@ fn other_templates(
         let key = (service.clone(), template.hash);
         let is_unchanged = |other: &&OtherTemplate| {
             other.definition == template.definition
-                && other.referenced_definitions == template.referenced_definitions
+                && other.saved_top_level_entries == template.saved_top_level_entries
         };
         if let Some(unchanged) =
             reusable.and_then(|templates| templates.get(&key)).filter(is_unchanged)
@@ -348,7 +351,7 @@ fn other_templates(
             continue;
         }
         let Some(spec) = definitions.spec(service, template) else { continue };
-        let project_without_services = match &template.referenced_definitions {
+        let project_without_services = match &template.saved_top_level_entries {
             None => Some(&**definitions.project_without_services()),
             Some(referenced) => {
                 let decode = || {
@@ -360,9 +363,9 @@ fn other_templates(
         let Some(project_without_services) = project_without_services else { continue };
         let services = [(service.clone(), spec.clone())].into();
         let project = Arc::new(ProjectSpec { services, ..project_without_services.clone() });
-        let (definition, referenced_definitions) =
-            (template.definition.clone(), template.referenced_definitions.clone());
-        other_templates.insert(key, OtherTemplate { definition, referenced_definitions, project });
+        let (definition, saved_top_level_entries) =
+            (template.definition.clone(), template.saved_top_level_entries.clone());
+        other_templates.insert(key, OtherTemplate { definition, saved_top_level_entries, project });
     }
     other_templates
 }
@@ -421,16 +424,16 @@ fn rules(
 ) -> Option<PlacementRules> {
     let spec = project.services.get(service)?;
     let rules = PlacementRules::from_spec_and_relations(spec, project, relations)
-        .with_image(image.and_then(scheduler::built_image_resource))
+        .with_image(image.and_then(scheduler::local_image_key))
         .with_architectures(
-            &image.and_then(ClusterImage::of_pin).unwrap_or_default().architectures,
+            &image.and_then(ClusterImage::from_image_id).unwrap_or_default().architectures,
         );
     Some(if overlay { rules.with_overlay(spec) } else { rules })
 }
 
 /// Whether only some nodes can run an image: those that have it, or those of its architecture.
 fn limits_placement(image: &ImageId, is_local: bool) -> bool {
-    is_local || ClusterImage::is_claimed_by(image)
+    is_local || ClusterImage::has_id_prefix(image)
 }
 
 /// The services whose image the project builds or never pulls, except those whose image is in a registry or in the
@@ -449,7 +452,7 @@ fn local_image_services<'a>(
     let services = services.map(|service| &service.name);
     services
         .filter(|service| {
-            pinned_image(service).is_none_or(|id| scheduler::built_image_resource(id).is_some())
+            pinned_image(service).is_none_or(|id| scheduler::local_image_key(id).is_some())
         })
         .cloned()
         .collect()
@@ -481,7 +484,7 @@ fn colocation_groups(
     let mut first_users: BTreeMap<SharedResource<'_>, usize> = BTreeMap::new();
     // A global service and its init containers have separate volumes on each node.
     let is_global_init = |service: &ServiceSpec| {
-        service.parent_service().is_some() && service.deploy.mode.is_global()
+        service.init_container_of().is_some() && service.deploy.mode.is_global()
     };
     let services = project.services.iter().enumerate();
     for (index, (name, service)) in services.filter(|(_, (_, service))| !is_global_init(service)) {
@@ -495,7 +498,7 @@ fn colocation_groups(
     let init_containers =
         project.services.values().enumerate().filter(|(_, service)| is_global_init(service));
     for (index, init_container) in init_containers {
-        let service = init_container.parent_service().and_then(|name| name.parse().ok());
+        let service = init_container.init_container_of().and_then(|name| name.parse().ok());
         let service =
             service.and_then(|service| first_users.get(&SharedResource::Namespaces(service)));
         // A global service that must share a node with others runs only there, so its init containers do, too.

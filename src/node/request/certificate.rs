@@ -13,7 +13,8 @@ use crate::{
 pub enum CertificateRequest {
     /// Store a user's certificate or authority, with its encrypted chain and key.
     Add(CertificateId, CertificateInfo, SealedSecret),
-    /// Remove a certificate with its key. A managed one is ordered again if a route needs it.
+    /// Remove a certificate with its key. One that the cluster has obtained itself is ordered again if an HTTP route
+    /// needs it.
     Remove(CertificateId),
     /// Order a host's certificate now, even if it is not due or its last order has failed.
     Renew(HostName),

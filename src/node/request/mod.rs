@@ -1,4 +1,4 @@
-//! The requests of users and tools to a node.
+//! The requests to a node, from users and from the daemon's own tasks.
 
 pub(super) mod certificate;
 pub(super) mod project;
@@ -10,13 +10,14 @@ use std::{collections::BTreeMap, net::SocketAddr};
 use zeroize::Zeroizing;
 
 use super::{
-    CertificateRequest, DeployRequest, DownRequest, MigrateRequest, RollbackRequest, RolloutVerb,
-    RotateSecretRequest, RunRequest, ServiceVerb, UpgradeRequest, VolumeRequest,
+    CertificateRequest, DeployRequest, DownRequest, MigrateToOverlayRequest, RollbackRequest,
+    RolloutVerb, RotateSecretRequest, RunRequest, ServiceVerb, UpgradeRequest, VolumeRequest,
 };
 use crate::{
     gossip::{Epoch, Key},
     model::{
-        ContainerId, GrantName, LockId, NodeId, NodeName, ProjectName, ServiceKey, ServiceName,
+        ContainerId, GrantName, NodeId, NodeName, ProjectName, SecretsLockId, ServiceKey,
+        ServiceName,
     },
     state::{Admission, Availability, GrantRecord, SealedSecret, SecretPath, WriterId},
 };
@@ -25,7 +26,7 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestId(pub u64);
 
-/// A request of a user or a tool. Reads need no request: see [`crate::node::View`].
+/// A request of a user or a tool. Reads need no request: see [`crate::node::NodeSnapshot`].
 #[derive(Clone, Debug)]
 pub enum Request {
     /// Deploy a project.
@@ -34,12 +35,12 @@ pub enum Request {
     Down(DownRequest),
     /// Start, stop, restart, kill, remove or scale services. An empty list means all services of the project.
     Services(ProjectName, Vec<ServiceName>, ServiceVerb),
-    /// Pause, resume, promote or abort rollouts. An empty list means all services of the project.
+    /// Pause, resume or abort rollouts, or promote their canaries. An empty list means all services of the project.
     Rollout(ProjectName, Vec<ServiceName>, RolloutVerb),
     /// Roll back a deployment.
     Rollback(Box<RollbackRequest>),
     /// Change a deployment's networks to overlay networks, which span the nodes.
-    Migrate(MigrateRequest),
+    Migrate(MigrateToOverlayRequest),
     /// Explain the placement of a service's replicas.
     Explain(ServiceKey),
     /// Move replicas to nodes that have fewer than their share, such as new ones.
@@ -63,7 +64,7 @@ pub enum Request {
         volumes: bool,
     },
     /// Accept a node's request to join the cluster.
-    Admit(Box<AdmitRequest>),
+    Admit(Box<AdmitNodeRequest>),
     /// Admit a node again whose data directory was restored from a backup. Its writes have this new id.
     Readmit(NodeId, WriterId),
     /// Remove a node from the cluster.
@@ -84,7 +85,7 @@ pub enum Request {
     /// Lock the cluster's secrets with a new key that is on no disk, as Swarm's autolock does, or remove the lock.
     LockSecrets(Box<LockRequest>),
     /// Give this node the key of the lock on the cluster's secrets, which was combined from users' Shamir shares.
-    UnlockSecrets(LockId, Key),
+    UnlockSecrets(SecretsLockId, Key),
     /// Set labels of this node. `None` removes a label.
     SetLabels(BTreeMap<String, Option<String>>),
     /// Report that a volume was removed from this node.
@@ -219,7 +220,7 @@ impl Request {
 
 /// The admission of a node to the cluster.
 #[derive(Clone, Debug)]
-pub struct AdmitRequest {
+pub struct AdmitNodeRequest {
     /// The node's id.
     pub node: NodeId,
     /// The node's name.

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::{
     model::{ContainerName, ImageId, Millis, ProjectName, ServiceName, spec::ServiceSpec},
-    node::ParsedModel,
+    node::ParsedCompose,
     scheduler::TakenPortOrName,
     state::{SealedSecret, SecretPath, Stage},
 };
@@ -17,11 +17,11 @@ use crate::{
 /// The deployment of a Compose model, with the options of `fizz up`.
 #[derive(Clone, Debug, Default)]
 pub struct DeployRequest {
-    /// The merged and normalized Compose files, as `fizz config` prints them. Ignored if there is a `parsed_model`.
+    /// The merged and normalized Compose files, as `fizz config` prints them. Ignored if there is a `parsed_compose`.
     pub model: Value,
     /// The model, parsed in advance, as parsing a large one takes longer than the event loop may block. The caller
     /// keeps a copy until the response, as dropping it takes long, too.
-    pub parsed_model: Option<Arc<ParsedModel>>,
+    pub parsed_compose: Option<Arc<ParsedCompose>>,
     /// The project's secrets, encrypted, by their key in the Compose file.
     pub secrets: BTreeMap<String, SealedSecret>,
     /// The credentials of registries, by host.
@@ -44,7 +44,7 @@ pub struct DeployRequest {
     /// Remove services that the model does not have.
     pub remove_orphans: bool,
     /// Services that the model does not have because their profiles are inactive. They are no orphans.
-    pub inactive: Vec<ServiceName>,
+    pub disabled_by_profile: Vec<ServiceName>,
     /// Create the containers without starting them.
     pub no_start: bool,
     /// The number of replicas, by service.
@@ -73,7 +73,7 @@ impl DeployRequest {
     #[must_use]
     pub(in crate::node) fn recreate_nonce(&self, service: &ServiceSpec) -> Option<u64> {
         // An init container runs again with its service.
-        let service_name = service.parent_service().unwrap_or(service.name.as_str());
+        let service_name = service.init_container_of().unwrap_or(service.name.as_str());
         let is_named = self.services.is_empty()
             || self.services.iter().any(|service| service.as_str() == service_name);
         if is_named { self.force_recreate } else { self.always_recreate_deps }
@@ -209,7 +209,7 @@ pub struct RollbackRequest {
 
 /// The deployment whose networks are to become overlay networks, which span the nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MigrateRequest {
+pub struct MigrateToOverlayRequest {
     /// The project's name.
     pub project: ProjectName,
     /// Refuse if the deployment is no longer at this version.

@@ -38,15 +38,15 @@ impl VolumeRequest {
     }
 }
 
-/// Work on local data. The node lists its tasks in its snapshot for readers, the [`View`](crate::node::View). The
-/// daemon runs each of them once while it is listed, and ends a copy that is no longer listed. A task may be repeated
-/// after a restart.
+/// Work on local data. The node lists its tasks in its snapshot for readers, the
+/// [`NodeSnapshot`](crate::node::NodeSnapshot). The daemon runs each of them once while it is listed, and ends a copy
+/// that is no longer listed. A task may be repeated after a restart.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct VolumeTask {
     /// The volumes that the task is for, sorted.
     pub group: Vec<String>,
     /// Those of them that have files of their own, unlike a path below another one.
-    pub with_files: Vec<String>,
+    pub volumes_with_files: Vec<String>,
     /// What to do.
     pub action: VolumeAction,
 }
@@ -88,7 +88,7 @@ pub enum VolumeAction {
         /// The time of the copy.
         copy: WallTime,
     },
-    /// Rename data that another node owns now to its [`former_owner_copy_name`].
+    /// Rename data that another node owns now to its [`leftover_data_name`].
     SetAside {
         /// When the other node got it.
         since: WallTime,
@@ -102,6 +102,6 @@ pub enum VolumeAction {
 
 /// The name or path under which a former owner keeps its data: `shop_data.before-20260102T132300Z`.
 #[must_use]
-pub fn former_owner_copy_name(volume: &str, since: WallTime) -> String {
+pub fn leftover_data_name(volume: &str, since: WallTime) -> String {
     format!("{volume}.before-{}", since.utc().strftime("%Y%m%dT%H%M%SZ"))
 }

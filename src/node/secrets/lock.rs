@@ -3,14 +3,17 @@
 //! While secrets are *locked*, decrypting them also needs the lock's key, which is on no disk. The lock's record in the
 //! replicated state is encrypted with that key, and holds the private key (an *identity* of age-encryption.org) that
 //! decrypts the secrets. That record is encrypted with the cluster's key, too.
+//!
+//! An *effect* is I/O that the daemon is to carry out. The *vault* holds the private key that decrypts secrets. To
+//! *wrap* a secret is to encrypt it a second time, with the cluster's key.
 
 use std::collections::BTreeSet;
 
 use crate::{
     gossip::{Key, Keyring},
-    model::LockId,
-    node::{Effect, OpenVault},
-    secrets::{LockContent, LockKeys, VaultError, WrappingKeys, lock_records, wrapping_of},
+    model::SecretsLockId,
+    node::{Effect, SetSecretsKey},
+    secrets::{LockContent, LockKeys, VaultError, WrappingKeys, secrets_lock_records, wrapping_of},
     state::ClusterState,
 };
 
@@ -19,9 +22,9 @@ use crate::{
 pub(in crate::node) struct SecretsLock {
     keys: LockKeys,
     /// The locks whose keys are being fetched.
-    fetching: BTreeSet<LockId>,
+    fetching: BTreeSet<SecretsLockId>,
     /// The newest lock whose age identity was passed to the daemon.
-    applied: Option<LockId>,
+    applied: Option<SecretsLockId>,
 }
 
 impl SecretsLock {
@@ -31,23 +34,23 @@ impl SecretsLock {
     }
 
     /// Adds the key of a lock, without a check.
-    pub(in crate::node) fn add_key(&mut self, lock: LockId, key: Key) {
+    pub(in crate::node) fn add_key(&mut self, lock: SecretsLockId, key: Key) {
         self.keys.add(lock, key);
     }
 
     /// Adds the key of a lock if it opens the lock's record.
     pub(in crate::node) fn accept_key(
         &mut self,
-        lock: LockId,
+        lock: SecretsLockId,
         key: Key,
         cluster: &Keyring,
         state: &ClusterState,
     ) -> Result<(), String> {
-        let record = lock_records(state).find(|(id, _)| *id == lock);
+        let record = secrets_lock_records(state).find(|(id, _)| *id == lock);
         let (_, record) = record.ok_or("this lock was replaced by a newer one")?;
         let mut keys = self.keys.clone();
         keys.add(lock, key);
-        LockContent::open(WrappingKeys { cluster, locks: &keys }, record)
+        LockContent::decrypt(WrappingKeys { cluster, locks: &keys }, record)
             .map_err(|error| error.to_string())?;
         self.keys = keys;
         Ok(())
@@ -55,16 +58,16 @@ impl SecretsLock {
 
     /// Applies the lock records of the replicated state: opens those that this node has keys for, and fetches the other
     /// keys.
-    pub(in crate::node) fn apply_lock_records(
+    pub(in crate::node) fn apply_secrets_lock_records(
         &mut self,
         cluster: &Keyring,
         state: &ClusterState,
     ) -> Vec<Effect> {
         let mut effects = vec![];
         let mut newest = None;
-        for (lock, record) in lock_records(state) {
+        for (lock, record) in secrets_lock_records(state) {
             let is_locked = wrapping_of(record).is_some_and(|wrapping| wrapping.lock.is_some());
-            let opened = LockContent::open(WrappingKeys { cluster, locks: &self.keys }, record);
+            let opened = LockContent::decrypt(WrappingKeys { cluster, locks: &self.keys }, record);
             // Any other error means that this node does not have the record's cluster key yet. A later call opens the
             // record.
             if matches!(opened, Err(VaultError::Locked)) && self.fetching.insert(lock) {
@@ -80,7 +83,7 @@ impl SecretsLock {
         if let Some(content) = content.filter(|_| self.applied < Some(lock)) {
             self.applied = Some(lock);
             let identity = content.identity();
-            effects.push(Effect::OpenVault(OpenVault { identity, is_locked }));
+            effects.push(Effect::SetSecretsKey(SetSecretsKey { identity, is_locked }));
         }
         effects
     }

@@ -2,16 +2,19 @@
 //!
 //! While secrets are locked, the key that decrypts them is on no disk. A node that starts fetches it from another node.
 //! If no node has it, users must enter enough Shamir shares of it.
+//!
+//! To *wrap* a secret is to encrypt it a second time, with the cluster's key. The *identity* is the private key that
+//! decrypts secrets.
 
 use std::sync::Arc;
 
-use super::wrapping::check_unlocked;
+use super::wrapping::require_secrets_lock_key;
 use crate::{
-    model::LockId,
+    model::SecretsLockId,
     node::{
         LockRequest, Now, Refusal, Response, gc::GarbageCollector, is_key_replicated, store::Store,
     },
-    secrets::{LockContent, WrappingKeys, lock_records, next_lock_id},
+    secrets::{LockContent, WrappingKeys, next_lock_id, secrets_lock_records},
     state::{Change, EncodingVersion, Feature, SecretPath},
 };
 
@@ -28,7 +31,7 @@ pub(in crate::node) fn lock_secrets(
 ) -> Result<Response, Refusal> {
     let conflict = |error: &dyn std::fmt::Display| Refusal::Conflict(error.to_string());
     store.state.supports(LOCKED_SECRETS).map_err(|error| conflict(&error))?;
-    check_unlocked(store)?;
+    require_secrets_lock_key(store)?;
     let cluster_keys = store.cluster.keys().ok_or_else(|| {
         conflict(&"this node is in no cluster: make one with `fizz init`, also for one node")
     })?;
@@ -38,13 +41,14 @@ pub(in crate::node) fn lock_secrets(
               try again once another node is alive, or remove dead ones with `fizz node rm`",
         ));
     }
-    let earlier_locks: Vec<LockId> = lock_records(&store.state).map(|(lock, _)| lock).collect();
+    let earlier_locks: Vec<SecretsLockId> =
+        secrets_lock_records(&store.state).map(|(lock, _)| lock).collect();
     let lock = next_lock_id(earlier_locks.last().copied(), &request.key);
     let content = LockContent::new(&request.identity, store.secrets_lock.keys());
     let mut keys = store.secrets_lock.keys().clone();
     keys.add(lock, request.key.clone());
     let wrapping = WrappingKeys { cluster: cluster_keys, locks: &keys };
-    let record = content.seal(wrapping, request.is_locked.then_some(lock));
+    let record = content.encrypt(wrapping, request.is_locked.then_some(lock));
     let record = record.map_err(|error| conflict(&error))?;
     store.secrets_lock.add_key(lock, request.key.clone());
     // The new record contains the keys of these locks, so their own records are deleted.
@@ -53,7 +57,7 @@ pub(in crate::node) fn lock_secrets(
         replaced.map(|lock| Change::Secret(SecretPath::Lock(lock), None)).collect();
     changes.push(Change::Secret(SecretPath::Lock(lock), Some(Arc::new(record))));
     store.write_batch(changes, now);
-    store.apply_lock_records();
+    store.apply_secrets_lock_records();
     gc.rewrap_secrets(store, now);
     Ok(Response::SecretsLocked(lock))
 }

@@ -4,8 +4,9 @@
 //! ([`SECRET_VERSION`]). So a service that is rolled back gets the earlier value, and replicas that a rollout has not
 //! updated yet keep theirs.
 //!
-//! A *named secret* is one that `fizz secret create` stores. Compose files refer to it as `external`. A *sealed* value
-//! is an encrypted one. A *template* is one version of a service's definition and image, like a pod template.
+//! An *external secret* is one that `fizz secret create` stores. Compose files refer to it as `external`. A *sealed*
+//! value is an encrypted one. A *template* is one version of a service's definition and image, like a pod template. To
+//! *wrap* a secret is to encrypt it a second time, with the cluster's key.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +15,7 @@ use std::{
 
 use serde_json::Value;
 
-use super::wrapping::{check_unlocked, wrap_secret};
+use super::wrapping::{require_secrets_lock_key, wrap_secret};
 use crate::{
     compose::{decode::SECRET_VERSION, suggest},
     model::{
@@ -22,11 +23,11 @@ use crate::{
         spec::{ProjectSpec, SecretSpec},
     },
     node::{
-        DeployRequest, FieldError, NAMED_SECRETS, Now, ParsedModel, Refusal, projects::definition,
-        store::Store,
+        DeployRequest, EXTERNAL_SECRETS, FieldError, Now, ParsedCompose, Refusal,
+        projects::definition, store::Store,
     },
     state::{
-        Change, ClusterState, Intent, MountedSecret, SealedSecret, SecretPath, ServiceRecord,
+        Change, ClusterState, DesiredState, MountedSecret, SealedSecret, SecretPath, ServiceRecord,
         Template,
     },
 };
@@ -46,7 +47,7 @@ pub(in crate::node) fn secret_changes(
         .flat_map(|(path, sealed)| with_earlier_value(store, &path, sealed))
         .collect();
     if !changes.is_empty() {
-        check_unlocked(store)?;
+        require_secrets_lock_key(store)?;
     }
     Ok(changes)
 }
@@ -63,7 +64,7 @@ pub(super) fn with_earlier_value(
     if current.is_some_and(|current| current.version() == sealed.version()) {
         return vec![];
     }
-    let keeps_earlier = store.state.supports(NAMED_SECRETS).is_ok();
+    let keeps_earlier = store.state.supports(EXTERNAL_SECRETS).is_ok();
     let earlier =
         current.zip(path.mounted_secret()).filter(|_| keeps_earlier).map(|(current, secret)| {
             let path = SecretPath::PastVersion(secret, current.version());
@@ -85,7 +86,7 @@ pub(in crate::node) fn drop_unused_secrets(store: &mut Store, now: Now) {
     store.write_batch(unused, now);
 }
 
-/// Errors for services that mount a named secret which does not exist or is not available to them.
+/// Errors for services that mount an external secret which does not exist or is not available to them.
 pub(in crate::node) fn secret_errors(
     store: &Store,
     project: &ProjectSpec,
@@ -94,7 +95,7 @@ pub(in crate::node) fn secret_errors(
     let mut errors: Vec<FieldError> = vec![];
     for (service, source, secret) in external_mounts(project, selected) {
         let name = secret.name.as_str();
-        let error = match named_secret(&store.state, &project.name, name) {
+        let error = match external_secret(&store.state, &project.name, name) {
             None => FieldError::new(&["secrets", source], no_secret(store, name)),
             Some((scope, _)) if !scope.allows(&service) => mount_error(
                 &service,
@@ -109,8 +110,8 @@ pub(in crate::node) fn secret_errors(
     errors
 }
 
-/// Errors for the services of an earlier version that mount a named secret which was removed since. Its earlier values
-/// were removed with it.
+/// Errors for the services of an earlier version that mount an external secret which was removed since. Its earlier
+/// values were removed with it.
 pub(in crate::node) fn lost_secret_errors(
     state: &ClusterState,
     project: &ProjectSpec,
@@ -123,7 +124,7 @@ pub(in crate::node) fn lost_secret_errors(
     errors.collect()
 }
 
-/// The named secrets that the selected services mount: the service, the secret's key in the project, and its spec.
+/// The external secrets that the selected services mount: the service, the secret's key in the project, and its spec.
 fn external_mounts<'a>(
     project: &'a ProjectSpec,
     selected: &'a BTreeSet<ServiceName>,
@@ -142,10 +143,10 @@ fn mount_error(service: &ServiceKey, reason: String) -> FieldError {
 }
 
 fn no_secret(store: &Store, name: &str) -> String {
-    if let Err(error) = store.state.supports(NAMED_SECRETS) {
+    if let Err(error) = store.state.supports(EXTERNAL_SECRETS) {
         return error.to_string();
     }
-    let names = named_secrets(&store.state).map(|(_, name)| name.as_str());
+    let names = external_secrets(&store.state).map(|(_, name)| name.as_str());
     let suggestion = suggest::did_you_mean(name, names);
     format!(
         "there is no secret `{name}`{suggestion}; make it with `fizz secret create {name} < FILE`"
@@ -162,7 +163,7 @@ pub fn secret_of_container<'a>(
 ) -> Result<(SecretPath, &'a Arc<SealedSecret>), String> {
     let mounted = if secret.external {
         let name = &secret.name;
-        let Some((scope, name)) = named_secret(state, &service.project, name) else {
+        let Some((scope, name)) = external_secret(state, &service.project, name) else {
             return Err(format!(
                 "there is no secret `{name}` any more: make it with `fizz secret create`"
             ));
@@ -170,7 +171,7 @@ pub fn secret_of_container<'a>(
         if !scope.allows(service) {
             return Err(format!("the secret `{name}` is for {scope} alone"));
         }
-        MountedSecret::Named(scope.clone(), name.clone())
+        MountedSecret::External(scope.clone(), name.clone())
     } else {
         MountedSecret::Project(service.project.clone(), key.to_owned())
     };
@@ -189,33 +190,33 @@ pub fn secret_of_container<'a>(
     Ok((current, sealed.ok_or_else(missing)?))
 }
 
-/// The named secret that a project refers to by `name`. If several are available in the project, the one with the
+/// The external secret that a project refers to by `name`. If several are available in the project, the one with the
 /// narrowest scope (service, project, cluster) wins.
-pub(super) fn named_secret<'a>(
+pub(super) fn external_secret<'a>(
     state: &'a ClusterState,
     project: &ProjectName,
     name: &str,
 ) -> Option<(&'a SecretScope, &'a SecretName)> {
-    named_secrets(state)
+    external_secrets(state)
         .filter(|(scope, secret_name)| {
             secret_name.as_str() == name && scope.is_available_in(project)
         })
         .max()
 }
 
-/// Whether there is a named secret that a project can refer to by `name`.
-pub(in crate::node) fn has_named_secret(
+/// Whether there is an external secret that a project can refer to by `name`.
+pub(in crate::node) fn has_external_secret(
     state: &ClusterState,
     project: &ProjectName,
     name: &str,
 ) -> bool {
-    named_secret(state, project, name).is_some()
+    external_secret(state, project, name).is_some()
 }
 
-/// All named secrets.
-pub fn named_secrets(state: &ClusterState) -> impl Iterator<Item = (&SecretScope, &SecretName)> {
+/// All external secrets.
+pub fn external_secrets(state: &ClusterState) -> impl Iterator<Item = (&SecretScope, &SecretName)> {
     state.secrets().iter().filter_map(|(path, _)| match path {
-        SecretPath::Named(scope, name) => Some((scope, name)),
+        SecretPath::External(scope, name) => Some((scope, name)),
         SecretPath::Project(..)
         | SecretPath::Registry(_)
         | SecretPath::Token(_)
@@ -235,15 +236,16 @@ pub fn pin_secret_versions(
     model: &mut Value,
     request_secrets: &BTreeMap<String, SealedSecret>,
 ) {
-    let keeps_earlier = state.supports(NAMED_SECRETS).is_ok();
+    let keeps_earlier = state.supports(EXTERNAL_SECRETS).is_ok();
     let secrets = model.get_mut("secrets").and_then(Value::as_object_mut);
     for (key, secret) in secrets.into_iter().flatten() {
         let Some(secret) = secret.as_object_mut() else { continue };
         secret.remove(SECRET_VERSION);
         let stored = |path| state.secrets().get(&path).map(AsRef::as_ref);
         let sealed = match external_name(key, secret) {
-            Some(name) => named_secret(state, project, name)
-                .and_then(|(scope, name)| stored(SecretPath::Named(scope.clone(), name.clone()))),
+            Some(name) => external_secret(state, project, name).and_then(|(scope, name)| {
+                stored(SecretPath::External(scope.clone(), name.clone()))
+            }),
             None => request_secrets
                 .get(key)
                 .or_else(|| stored(SecretPath::Project(project.clone(), key.clone()))),
@@ -254,13 +256,14 @@ pub fn pin_secret_versions(
     }
 }
 
-/// The name of the named secret that an entry of a model refers to, if the entry is external.
+/// The name of the external secret that an entry of a model refers to, if the entry is external.
 fn external_name<'a>(key: &'a str, secret: &'a serde_json::Map<String, Value>) -> Option<&'a str> {
     let is_external = secret.get("external").and_then(Value::as_bool).unwrap_or_default();
     is_external.then(|| secret.get("name").and_then(Value::as_str).unwrap_or(key))
 }
 
-/// The services that mount a named secret, by project. While a rollout is in progress, the previous template counts too.
+/// The services that mount an external secret, by project. While a rollout is in progress, the previous template counts
+/// too.
 pub fn services_using_secret(
     state: &ClusterState,
     scope: &SecretScope,
@@ -272,7 +275,7 @@ pub fn services_using_secret(
     })
 }
 
-/// The services that are selected by their record and by the keys that their project has for a named secret.
+/// The services that are selected by their record and by the keys that their project has for an external secret.
 fn services_with_secret(
     state: &ClusterState,
     scope: &SecretScope,
@@ -281,7 +284,7 @@ fn services_with_secret(
 ) -> BTreeMap<ProjectName, BTreeSet<ServiceName>> {
     let deployments = state.deployments().iter().filter(|(_, record)| record.removal.is_none());
     let services_by_project = deployments.filter_map(|(project, deployment)| {
-        let is_available = named_secret(state, project, name.as_str()) == Some((scope, name));
+        let is_available = external_secret(state, project, name.as_str()) == Some((scope, name));
         // Most models do not contain the name, and need not be parsed.
         if !is_available || !deployment.model.contains(name.as_str()) {
             return None;
@@ -289,7 +292,8 @@ fn services_with_secret(
         let model: Value = deployment.model.parse().ok()?;
         let keys = keys_of(&model, name);
         let services = state.services_of(project).filter(|(_, record)| {
-            !matches!(record.intent, Intent::DeleteService { .. }) && is_selected(record, &keys)
+            !matches!(record.desired_state, DesiredState::DeleteService { .. })
+                && is_selected(record, &keys)
         });
         let services: BTreeSet<_> = services.map(|(key, _)| key.service.clone()).collect();
         (!services.is_empty()).then(|| (project.clone(), services))
@@ -304,7 +308,7 @@ fn mounts_secret(template: &Template, keys: &BTreeSet<String>) -> bool {
         .any(|(section, key)| section == "secrets" && keys.contains(key))
 }
 
-/// The keys of a model's entries that refer to a named secret.
+/// The keys of a model's entries that refer to an external secret.
 fn keys_of(model: &Value, name: &SecretName) -> BTreeSet<String> {
     let secrets = model.get("secrets").and_then(Value::as_object).into_iter().flatten();
     let keys = secrets.filter(|(key, secret)| {
@@ -313,8 +317,8 @@ fn keys_of(model: &Value, name: &SecretName) -> BTreeSet<String> {
     keys.map(|(key, _)| key.clone()).collect()
 }
 
-/// The requests that deploy the new value of a named secret to each project that mounts it. It is an error if a stored
-/// model cannot be parsed, or if a request would change more than the secret.
+/// The requests that deploy the new value of an external secret to each project that mounts it. It is an error if a
+/// stored model cannot be parsed, or if a request would change more than the secret.
 pub fn deployments_for_rotation(
     state: &ClusterState,
     scope: &SecretScope,
@@ -335,15 +339,16 @@ pub fn deployments_for_rotation(
             model["secrets"][key][SECRET_VERSION] = version.to_string().into();
         }
         let records = state.services_of(&project);
-        let records =
-            records.filter(|(_, record)| !matches!(record.intent, Intent::DeleteService { .. }));
+        let records = records.filter(|(_, record)| {
+            !matches!(record.desired_state, DesiredState::DeleteService { .. })
+        });
         let definitions = records.map(|(key, record)| {
             let definition = record.template.definition.parse().unwrap_or_default();
             (key.service.to_string(), definition)
         });
         model["services"] = Value::Object(definitions.collect());
-        let request = |parsed_model| DeployRequest {
-            parsed_model: Some(Arc::new(parsed_model)),
+        let request = |parsed_compose| DeployRequest {
+            parsed_compose: Some(Arc::new(parsed_compose)),
             working_dir: deployment.working_dir.clone(),
             files: deployment.files.clone(),
             services: services.into_iter().collect(),
@@ -352,7 +357,7 @@ pub fn deployments_for_rotation(
             if_version: Some(deployment.version),
             ..DeployRequest::default()
         };
-        Some(ParsedModel::parse(&model).map(request))
+        Some(ParsedCompose::parse(&model).map(request))
     });
     requests.collect()
 }
@@ -369,7 +374,7 @@ fn refuse_other_changes(
     for (service, record) in
         state.services_of(project).filter(|(key, _)| services.contains(&key.service))
     {
-        let own = record.template.referenced_definitions.as_deref();
+        let own = record.template.saved_top_level_entries.as_deref();
         let own: Sections =
             own.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
         let mut own =
@@ -390,7 +395,7 @@ fn refuse_other_changes(
 fn is_in_use(state: &ClusterState, version: &str) -> bool {
     let contains = |json: &str| json.contains(version);
     let has_version =
-        |template: &Template| template.referenced_definitions.as_deref().is_some_and(contains);
+        |template: &Template| template.saved_top_level_entries.as_deref().is_some_and(contains);
     state.deployments().iter().any(|(_, deployment)| contains(&deployment.model))
         || state.services().iter().any(|(_, service)| {
             has_version(&service.template) || service.previous.as_deref().is_some_and(has_version)

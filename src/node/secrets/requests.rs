@@ -6,13 +6,13 @@
 use std::sync::Arc;
 
 use super::{
-    mounts::{drop_unused_secrets, named_secret, with_earlier_value},
-    wrapping::{check_unlocked, is_wrapped_by_keys, wrap_secret},
+    mounts::{drop_unused_secrets, external_secret, with_earlier_value},
+    wrapping::{is_wrapped_by_keys, require_secrets_lock_key, wrap_secret},
 };
 use crate::{
     model::{ProjectName, SecretName, SecretScope, ServiceName, spec::BackupCredential},
     node::{
-        BackupSource, DeployRequest, DeploymentPlan, NAMED_SECRETS, Now, Refusal, Response,
+        BackupSource, DeployRequest, DeploymentPlan, EXTERNAL_SECRETS, Now, Refusal, Response,
         RotateSecretRequest, deployments::deploy::deploy, preflight, services_using_secret,
         store::Store, volumes::backups::backup_using_secret,
     },
@@ -27,7 +27,7 @@ pub(in crate::node) fn put_secret(
     now: Now,
 ) -> Result<Response, Refusal> {
     if sealed.is_some() && is_wrapped_by_keys(&path) {
-        check_unlocked(store)?;
+        require_secrets_lock_key(store)?;
     }
     // The node may have been removed while the daemon encrypted the key for it.
     if let SecretPath::ClusterKey(_, node) = path
@@ -35,10 +35,10 @@ pub(in crate::node) fn put_secret(
     {
         return Err(Refusal::NotFound { what: "node", name: node.to_string() });
     }
-    if let SecretPath::Named(scope, name) = &path {
+    if let SecretPath::External(scope, name) = &path {
         store
             .state
-            .supports(NAMED_SECRETS)
+            .supports(EXTERNAL_SECRETS)
             .map_err(|error| Refusal::Conflict(error.to_string()))?;
         let services_by_project = services_using_secret(&store.state, scope, name);
         if let Some((project, services)) =
@@ -84,7 +84,7 @@ pub(in crate::node) fn rotate_secret(
         let reason = "the secret was removed meanwhile: make it with `fizz secret create`";
         return Err(Refusal::Conflict(reason.to_owned()));
     }
-    if let SecretPath::Named(scope, name) = &request.secret
+    if let SecretPath::External(scope, name) = &request.secret
         && let Some(source) =
             backup_using(store, scope, name, |credential| credential == BackupCredential::Password)
     {
@@ -93,7 +93,7 @@ pub(in crate::node) fn rotate_secret(
              with `restic key add`, store it as a new secret, and name that one in `x-fizz.backup`"
         )));
     }
-    check_unlocked(store)?;
+    require_secrets_lock_key(store)?;
     let mut plans = vec![];
     for deployment in &request.deployments {
         plans.push(deploy_project(
@@ -118,7 +118,7 @@ pub(in crate::node) fn rotate_secret(
     Ok(Response::SecretRotated(plans))
 }
 
-/// The data whose backup needs a named secret for a selected credential, if there is any.
+/// The data whose backup needs an external secret for a selected credential, if there is any.
 fn backup_using(
     store: &Store,
     scope: &SecretScope,
@@ -126,7 +126,7 @@ fn backup_using(
     is_selected: fn(BackupCredential) -> bool,
 ) -> Option<BackupSource> {
     let mut projects = store.projects.iter().filter(|(project, _)| {
-        named_secret(&store.state, project, name.as_str()) == Some((scope, name))
+        external_secret(&store.state, project, name.as_str()) == Some((scope, name))
     });
     projects.find_map(|(_, parsed)| backup_using_secret(&parsed.spec, name.as_str(), is_selected))
 }
@@ -137,7 +137,7 @@ fn deploy_project(
     request: &DeployRequest,
     now: Now,
 ) -> Result<(ProjectName, DeploymentPlan), Refusal> {
-    let project = request.parsed_model.as_ref().map(|parsed| parsed.project.name.clone());
+    let project = request.parsed_compose.as_ref().map(|parsed| parsed.project.name.clone());
     match (project, deploy(store, request, now)?) {
         (Some(project), Response::Planned(plan)) => Ok((project, *plan)),
         (_, other) => Err(Refusal::Conflict(format!("this is no plan: {other:?}"))),

@@ -4,6 +4,8 @@
 //! all members (nodes) share, whose generations are *epochs*, and the key of `fizz secret lock` (the *lock*), if there
 //! is one. It must be renewed, because removed nodes may know an older key, and users may still hold the Shamir shares
 //! of an older lock.
+//!
+//! The *vault* holds the private key that decrypts secrets.
 
 use crate::{
     node::{Refusal, is_key_replicated, store::Store},
@@ -11,9 +13,9 @@ use crate::{
     state::{EncodingVersion, Feature, SealedSecret, SecretPath},
 };
 
-/// The version of the replicated state's encoding that introduced named secrets (`fizz secret create`), earlier values
-/// of secrets, and wrapping.
-pub const NAMED_SECRETS: Feature = Feature {
+/// The version of the replicated state's encoding that introduced external secrets (`fizz secret create`), earlier
+/// values of secrets, and wrapping.
+pub const EXTERNAL_SECRETS: Feature = Feature {
     name: "secrets outside projects",
     encoding_version: EncodingVersion(3),
     first_release: "0.2",
@@ -26,7 +28,7 @@ pub(in crate::node) fn wrap_secret(
     path: &SecretPath,
     sealed: SealedSecret,
 ) -> SealedSecret {
-    let keys = store.cluster.keys().filter(|_| store.state.supports(NAMED_SECRETS).is_ok());
+    let keys = store.cluster.keys().filter(|_| store.state.supports(EXTERNAL_SECRETS).is_ok());
     let Some(cluster) = keys.filter(|_| is_wrapped_by_keys(path)) else { return sealed };
     let locks = store.secrets_lock.keys();
     secrets::rewrap(WrappingKeys { cluster, locks }, locks.current_lock(), sealed)
@@ -37,7 +39,7 @@ pub(in crate::node) fn wrap_secret(
 pub(in crate::node) fn wrapping_keys(store: &Store) -> Option<WrappingKeys<'_>> {
     let (cluster, locks) = (store.cluster.keys()?, store.secrets_lock.keys());
     let can_wrap = !locks.is_locked()
-        && store.state.supports(NAMED_SECRETS).is_ok()
+        && store.state.supports(EXTERNAL_SECRETS).is_ok()
         && is_key_replicated(&store.state, store.me, cluster.newest());
     can_wrap.then_some(WrappingKeys { cluster, locks })
 }
@@ -60,7 +62,7 @@ pub(in crate::node) fn stale_secrets(
 }
 
 /// Refuses to write a secret while this node lacks the key of the current lock.
-pub(in crate::node) fn check_unlocked(store: &Store) -> Result<(), Refusal> {
+pub(in crate::node) fn require_secrets_lock_key(store: &Store) -> Result<(), Refusal> {
     if store.secrets_lock.keys().is_locked() {
         return Err(Refusal::Conflict(VaultError::Locked.to_string()));
     }
@@ -85,7 +87,7 @@ pub(super) fn is_wrapped_by_keys(path: &SecretPath) -> bool {
         SecretPath::Project(..)
         | SecretPath::Registry(_)
         | SecretPath::Token(_)
-        | SecretPath::Named(..)
+        | SecretPath::External(..)
         | SecretPath::PastVersion(..)
         | SecretPath::Lock(_)
         | SecretPath::Certificate(_)

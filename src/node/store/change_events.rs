@@ -1,4 +1,7 @@
 //! API events about deployments, services and nodes. Every node reports each change once, with the same text.
+//!
+//! A *template* is one version of a service's definition and image. A *grant* is the stored permissions of an access
+//! token.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -198,7 +201,7 @@ impl ReportedState {
     ) -> Option<ApiEvent> {
         let is_outdated = before.zip(after).is_some_and(|(before, after)| {
             !before.template.is_same(&after.template)
-                || before.intent != after.intent
+                || before.desired_state != after.desired_state
                 || before.replicas < after.replicas
                 || (before.start_requests, before.restart_requests)
                     != (after.start_requests, after.restart_requests)

@@ -21,8 +21,12 @@ impl Store {
     pub(in crate::node) fn decode_due_projects(&mut self, now: Now) -> bool {
         let is_rate_limited =
             |name: &ProjectName| self.work_queue.rate_limited_until(name, now.monotonic).is_some();
-        let due: Vec<ProjectName> =
-            self.projects.dirty().filter(|project| !is_rate_limited(project)).cloned().collect();
+        let due: Vec<ProjectName> = self
+            .projects
+            .awaiting_decode()
+            .filter(|project| !is_rate_limited(project))
+            .cloned()
+            .collect();
         let mut budget = DEFINITIONS_MAX;
         for name in due {
             if budget == 0 {
@@ -60,13 +64,13 @@ impl Store {
         match &decoding {
             Decoding::Partial => return decoding,
             Decoding::Unchanged => {}
-            Decoding::Changed => self.host.advertised_resources.recompute(&self.projects),
+            Decoding::Changed => self.host.advertised_inventory.recompute(&self.projects),
             Decoding::Unreadable(refusal) => {
                 let reason: Arc<str> = format!("this fizz cannot read it: {refusal}").into();
                 for (key, _) in self.state.services_of(name) {
-                    self.last_reported.service_unreadable(key, &reason);
+                    self.last_published_status.service_unreadable(key, &reason);
                 }
-                self.host.advertised_resources.recompute(&self.projects);
+                self.host.advertised_inventory.recompute(&self.projects);
             }
         }
         self.update_resource_claims(name);

@@ -1,5 +1,7 @@
 //! Gossip with the other members (nodes) of the cluster: passes datagrams and events to the protocol, and carries out
 //! its outputs.
+//!
+//! A *grant* is the stored permissions of an access token.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -38,10 +40,10 @@ impl Store {
         while let Some(output) = outputs.pop_front() {
             match output {
                 Output::Send(to, packet) => {
-                    self.outbox.extend(self.cluster.send(to, &packet, false, &self.state));
+                    self.pending_output.extend(self.cluster.send(to, &packet, false, &self.state));
                 }
-                Output::SendDurable(to, packet) => {
-                    self.outbox.extend(self.cluster.send(to, &packet, true, &self.state));
+                Output::SendAfterPersist(to, packet) => {
+                    self.pending_output.extend(self.cluster.send(to, &packet, true, &self.state));
                 }
                 Output::StateChanged(update) => {
                     needs_reconcile = true;
@@ -54,25 +56,25 @@ impl Store {
                     self.notify_node_state(id, state);
                 }
                 Output::Fetch(from) => {
-                    self.outbox.extend(self.cluster.fetch(from, None, &self.state));
+                    self.pending_output.extend(self.cluster.fetch(from, None, &self.state));
                 }
                 Output::Rejoin(from) => {
                     let writer = Some(self.state.writer_id());
-                    self.outbox.extend(self.cluster.fetch(from, writer, &self.state));
+                    self.pending_output.extend(self.cluster.fetch(from, writer, &self.state));
                 }
                 Output::RestoredFromBackup => {
                     needs_reconcile = true;
                     self.continue_as_new_writer();
                 }
-                Output::InSync => self.cluster.note_in_sync(now.monotonic),
-                Output::CaughtUp(id) => {
+                Output::StateMatchesPeer => self.cluster.note_in_sync(now.monotonic),
+                Output::ReceivedAllFrom(id) => {
                     if self.cluster.note_caught_up_with(id, now.monotonic) {
                         needs_reconcile = true;
                         // No project could get new containers until now.
                         self.work_queue.enqueue_all();
                     }
                 }
-                Output::Ready => needs_reconcile = true,
+                Output::InitialSyncDone => needs_reconcile = true,
             }
         }
         needs_reconcile
@@ -80,7 +82,7 @@ impl Store {
 
     /// Updates the membership, if this node has written records of nodes.
     pub(in crate::node) fn update_members(&mut self, now: Now) {
-        let nodes = self.outbox.take_written_nodes();
+        let nodes = self.pending_output.take_written_nodes();
         if nodes.is_empty() {
             return;
         }
@@ -115,18 +117,22 @@ impl Store {
                 | ChangedRecord::Certificate(_) => {}
             }
         }
-        self.outbox.report(self.last_reported.state_updated(&update, &self.state, self.me));
-        self.outbox.persist(update);
+        self.pending_output.report(self.last_published_status.state_updated(
+            &update,
+            &self.state,
+            self.me,
+        ));
+        self.pending_output.persist(update);
         projects.iter().for_each(|project| self.work_queue.enqueue(project));
         self.projects.mark_dirty(projects);
         for id in containers {
             self.remote_container_changed(id, now);
         }
         for key in keys {
-            self.outbox.extend(self.cluster.unwrap_key(key, &self.state));
+            self.pending_output.extend(self.cluster.unwrap_key(key, &self.state));
         }
         if have_locks_changed {
-            self.apply_lock_records();
+            self.apply_secrets_lock_records();
         }
         self.node_cache.mark_dirty(nodes.iter().copied());
         if nodes.is_empty() { vec![] } else { self.members_changed(nodes, now) }
@@ -146,7 +152,7 @@ impl Store {
             }
             None => {
                 if let Some(record) = before {
-                    self.outbox.notify(
+                    self.pending_output.notify(
                         "container.removed",
                         EventSubject::container(&record),
                         None,
@@ -189,16 +195,16 @@ impl Store {
             | SecretPath::Project(..)
             | SecretPath::Registry(_)
             | SecretPath::Token(_)
-            | SecretPath::Named(..)
+            | SecretPath::External(..)
             | SecretPath::PastVersion(..)
             | SecretPath::Lock(_)
             | SecretPath::Certificate(_)
             | SecretPath::AcmeAccount => None,
         });
         for epoch in epochs {
-            self.outbox.extend(self.cluster.unwrap_key(epoch, &self.state));
+            self.pending_output.extend(self.cluster.unwrap_key(epoch, &self.state));
         }
-        self.apply_lock_records();
+        self.apply_secrets_lock_records();
     }
 
     /// Gives this node a new writer id, which its writes to the replicated state carry, because its data directory was
@@ -207,11 +213,11 @@ impl Store {
     fn continue_as_new_writer(&mut self) {
         let writer = WriterId(self.random.next_u64());
         let update = self.state_mut().take_new_writer_id(writer);
-        self.outbox.persist(update);
-        self.host.initial_record.writer = writer;
+        self.pending_output.persist(update);
+        self.host.startup_record.writer = writer;
         let reason = "this node's data directory was set back, as from a backup: it fetches the \
                    cluster's state again";
-        self.outbox.notify("node.set_back", EventSubject::Node, None, Some(reason.into()));
+        self.pending_output.notify("node.set_back", EventSubject::Node, None, Some(reason.into()));
     }
 
     /// Tells the other members that this node leaves, and ends its membership.
@@ -219,14 +225,15 @@ impl Store {
         self.handle_gossip(Input::Leave, now);
         self.cluster = Cluster::default();
         self.mark_all_nodes_dirty();
-        self.outbox.push(Effect::LeftCluster);
+        self.pending_output.push(Effect::LeftCluster);
     }
 
     /// Applies the records of `fizz secret lock`: fetches missing lock keys, and gives the daemon the private key that
     /// decrypts secrets.
-    pub(in crate::node) fn apply_lock_records(&mut self) {
+    pub(in crate::node) fn apply_secrets_lock_records(&mut self) {
         if let Some(cluster_keys) = self.cluster.keys() {
-            self.outbox.extend(self.secrets_lock.apply_lock_records(cluster_keys, &self.state));
+            self.pending_output
+                .extend(self.secrets_lock.apply_secrets_lock_records(cluster_keys, &self.state));
         }
     }
 }

@@ -13,7 +13,7 @@ impl Store {
     /// Handles a new listing of this machine's resources.
     pub(in crate::node) fn inventory_listed(&mut self, resources: NodeInventory) {
         let in_use = self.paths_in_use();
-        self.host.advertised_resources.update(resources, in_use, &self.projects);
+        self.host.advertised_inventory.update(resources, in_use, &self.projects);
     }
 
     /// Advertises the data paths of a container that is about to start on this node.
@@ -23,7 +23,7 @@ impl Store {
         paths
             .into_iter()
             .flatten()
-            .for_each(|path| self.host.advertised_resources.add_path_or_image(path));
+            .for_each(|path| self.host.advertised_inventory.add_path_or_image(path));
     }
 
     /// The data paths of this node's containers.
@@ -31,18 +31,18 @@ impl Store {
         let containers = self.state.containers();
         let containers = containers
             .filter(|container| container.node == self.me && container.runtime_id.is_some());
-        let revisions: BTreeSet<(&ServiceKey, TemplateHash)> =
+        let templates: BTreeSet<(&ServiceKey, TemplateHash)> =
             containers.map(|container| (&container.service, container.template_hash)).collect();
         let paths =
             |(key, template_hash)| self.projects.data_paths(key, template_hash, &self.state);
-        revisions.into_iter().filter_map(paths).flatten().collect()
+        templates.into_iter().filter_map(paths).flatten().collect()
     }
 
     /// Writes this node's record if other programs use different ports and names than before. This happens before
     /// anything is placed.
     pub(in crate::node) fn advertise_taken_ports_and_names(&mut self, now: Now) {
         let record = self.state.nodes().get(&self.me).map(AsRef::as_ref);
-        if self.host.advertised_resources.has_unadvertised_ports_or_names(record) {
+        if self.host.advertised_inventory.has_unadvertised_ports_or_names(record) {
             self.write_own_record(now);
         }
     }

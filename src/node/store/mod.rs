@@ -1,10 +1,10 @@
 //! This node's replica of the cluster's state: how it is written and replicated, and the indexes that follow from it.
 //!
 //! Every write, local or by gossip, updates the indexes, enqueues the projects that it affects, and adds its effects to
-//! the outbox. The store knows nothing of the controllers that use it.
+//! the pending output. The store knows nothing of the controllers that use it.
 //!
-//! A *step* is the handling of one event. The *outbox* collects the step's writes and *effects*, the actions that the
-//! daemon is to carry out. A *member* is a node of the cluster.
+//! A *step* is the handling of one event. The *pending output* collects the step's writes and *effects*, the actions
+//! that the daemon is to carry out. A *member* is a node of the cluster.
 
 pub(super) mod change_events;
 pub(super) mod cluster_containers;
@@ -13,7 +13,7 @@ pub(super) mod gossip;
 mod local_resources;
 pub(super) mod node_cache;
 mod node_info;
-pub(super) mod outbox;
+pub(super) mod pending_output;
 mod own_record;
 mod resource_conflicts;
 pub(super) mod services;
@@ -38,7 +38,7 @@ use crate::{
 use change_events::ReportedState;
 use cluster_containers::ClusterContainers;
 use node_cache::NodeCache;
-use outbox::Outbox;
+use pending_output::PendingOutput;
 use work_queue::WorkQueue;
 
 /// What all controllers of a node read, and where they write to.
@@ -57,8 +57,8 @@ pub(super) struct Store {
     pub(super) node_cache: NodeCache,
     // Pending work, and the output of the current step.
     pub(super) work_queue: WorkQueue,
-    pub(super) last_reported: ReportedState,
-    pub(super) outbox: Outbox,
+    pub(super) last_published_status: ReportedState,
+    pub(super) pending_output: PendingOutput,
 }
 
 impl Store {
@@ -68,7 +68,7 @@ impl Store {
             me,
             host: Host::new(me, measured, &state),
             random: Random::new(seed),
-            last_reported: ReportedState::from_state(&state),
+            last_published_status: ReportedState::from_state(&state),
             state: Arc::new(state),
             cluster: Cluster::default(),
             secrets_lock: SecretsLock::default(),
@@ -76,7 +76,7 @@ impl Store {
             containers: ClusterContainers::default(),
             node_cache: NodeCache::default(),
             work_queue: WorkQueue::default(),
-            outbox: Outbox::default(),
+            pending_output: PendingOutput::default(),
         };
         let names: Vec<ProjectName> =
             store.state.deployments().iter().map(|(name, _)| name.clone()).collect();
@@ -94,7 +94,8 @@ impl Store {
     /// Starts to replicate the state with the members of a cluster.
     pub(super) fn join(&mut self, config: ClusterConfig, now: Now) {
         let seed = self.random.next_u64();
-        self.host.initial_record.incarnation = config.incarnation;
+        // The incarnation grows with each start of the daemon.
+        self.host.startup_record.incarnation = config.incarnation;
         if let Some(mesh) = config.mesh.clone() {
             let mesh_record = self.state.nodes().get(&self.me).and_then(|node| node.mesh.clone());
             self.host.address_allocator = Some(AddressAllocator::new(self.me, mesh, mesh_record));
@@ -117,7 +118,7 @@ impl Store {
     pub(super) fn gossip_writes(&mut self, now: Now) {
         self.enqueue_projects_waiting_for_resources();
         self.update_members(now);
-        let writes = self.outbox.take_writes_to_gossip();
+        let writes = self.pending_output.take_writes_to_gossip();
         if !writes.is_empty() {
             self.handle_gossip(Input::Wrote(writes), now);
         }
@@ -125,16 +126,16 @@ impl Store {
 
     /// Returns the effects of this step, the writes first.
     pub(super) fn flush(&mut self) -> Vec<Effect> {
-        if let Some(batch) = self.outbox.write_batch_seq() {
+        if let Some(batch) = self.pending_output.write_batch_seq() {
             if !self.cluster.is_joined() {
                 // Without other members, tombstones are not needed.
                 let update = self.state_mut().collect_tombstones(&BTreeMap::new());
                 if !update.is_empty() {
-                    self.outbox.persist(update);
+                    self.pending_output.persist(update);
                 }
             }
             self.cluster.add_pending_batch(batch, &self.state);
         }
-        self.outbox.flush()
+        self.pending_output.flush()
     }
 }

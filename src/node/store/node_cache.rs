@@ -65,11 +65,11 @@ impl NodeCache {
     }
 
     /// The nodes that have a resource: a volume, the data at a path, or an image.
-    pub(in crate::node) fn nodes_with_resource(
+    pub(in crate::node) fn nodes_with_data_or_image(
         &self,
         resource: &str,
     ) -> impl Iterator<Item = NodeId> {
-        self.nodes.nodes_with_resource(resource).map(|node| node.id)
+        self.nodes.nodes_with_data_or_image(resource).map(|node| node.id)
     }
 
     /// Whether a node has a container runtime.
@@ -128,7 +128,7 @@ fn schedulability(
 ) -> Schedulability {
     match membership_state {
         Some(NodeState::Alive) => match availability {
-            Availability::Open => Schedulability::Schedulable,
+            Availability::Schedulable => Schedulability::Schedulable,
             Availability::Cordoned => Schedulability::Cordoned,
             Availability::Draining => Schedulability::Draining,
         },
@@ -136,8 +136,7 @@ fn schedulability(
             Schedulability::Draining
         }
         Some(NodeState::Unreachable) => Schedulability::Unreachable,
-        Some(NodeState::Dead | NodeState::Joining | NodeState::Left | NodeState::Failed) | None => {
-            Schedulability::Dead
-        }
+        Some(NodeState::Dead | NodeState::Joining | NodeState::Left | NodeState::JoinFailed)
+        | None => Schedulability::Dead,
     }
 }

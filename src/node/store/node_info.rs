@@ -49,7 +49,7 @@ impl Store {
         }
         let local_node = || match record {
             Some(record) => node_cache::node_info(id, record, membership_state),
-            None => node_cache::node_info(id, &self.measured_record(), membership_state),
+            None => node_cache::node_info(id, &self.record_from_host_facts(), membership_state),
         };
         is_me.then(|| NodeInfo { schedulability: Schedulability::Schedulable, ..local_node() })
     }

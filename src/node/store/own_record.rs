@@ -1,5 +1,7 @@
 //! This node's own record in the replicated state: the properties of its machine, its local resources (such as volumes,
 //! built images and devices), and its settings.
+//!
+//! A *dot* is the unique id of a write to the replicated state. A node's *admission* records who let it join, and how.
 
 use std::sync::Arc;
 
@@ -19,10 +21,10 @@ const DEVICES: Feature =
 impl Store {
     /// This node's record with only what it measures itself: without settings, WireGuard mesh data and the epoch
     /// (generation) of the cluster's key.
-    pub(super) fn measured_record(&self) -> NodeRecord {
+    pub(super) fn record_from_host_facts(&self) -> NodeRecord {
         let (local_resources, runtime) =
-            (self.host.advertised_resources.for_record(None), self.host.runtime.advertised());
-        NodeRecord { local_resources, runtime, ..self.host.initial_record.clone() }
+            (self.host.advertised_inventory.for_record(None), self.host.runtime.advertised());
+        NodeRecord { local_resources, runtime, ..self.host.startup_record.clone() }
     }
 
     /// Writes this node's own record if it has changed, or if another node wrote it last.
@@ -32,7 +34,7 @@ impl Store {
             return;
         }
         let state_since = current
-            .filter(|node| node.state == self.host.initial_record.state)
+            .filter(|node| node.state == self.host.startup_record.state)
             .map_or(now.wall, |node| node.state_since);
         let mesh = current.and_then(|node| node.mesh.as_ref());
         let mut record = NodeRecord {
@@ -40,9 +42,9 @@ impl Store {
             writer: self.state.writer_id(),
             key_epoch: self.cluster.key_epoch().0,
             mesh: self.host.address_allocator.as_ref().map(|allocator| allocator.record(mesh)),
-            local_resources: self.host.advertised_resources.for_record(current),
+            local_resources: self.host.advertised_inventory.for_record(current),
             runtime: self.host.runtime.advertised(),
-            ..self.host.initial_record.clone()
+            ..self.host.startup_record.clone()
         };
         if self.state.supports(DEVICES).is_err() {
             record.local_resources.retain(|resource| !NodeDevices::is_resource(resource));
@@ -59,7 +61,7 @@ impl Store {
             let state = Some(record.state.to_string());
             self.write(Change::Node(self.me, Some(Arc::new(record))), now);
             if has_new_state {
-                self.outbox.notify("node.state", EventSubject::Node, state, None);
+                self.pending_output.notify("node.state", EventSubject::Node, state, None);
             }
         }
     }

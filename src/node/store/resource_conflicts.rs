@@ -49,7 +49,7 @@ impl Store {
         if changed.is_empty() {
             return;
         }
-        for (name, parsed, placements) in self.projects.placed() {
+        for (name, parsed, placements) in self.projects.with_placements() {
             let claims = || parsed.rules.values().map(|rules| rules.resource_claim());
             let shares_port_or_name =
                 claims().any(|claim| changed.iter().any(|other| claim.shares_port_or_name(other)));

@@ -57,7 +57,7 @@ impl Store {
         change: impl FnOnce(&mut ServiceRecord),
     ) {
         if let Some(record) = self.changed_service_record(key, change) {
-            self.write_derived(Change::Service(key.clone(), Some(record)), now);
+            self.write_low_priority(Change::Service(key.clone(), Some(record)), now);
         }
     }
 
@@ -77,8 +77,8 @@ impl Store {
     pub(in crate::node) fn delete_service_records(&mut self, keys: Vec<ServiceKey>, now: Now) {
         self.write_batch(keys.iter().map(|key| Change::Service(key.clone(), None)).collect(), now);
         for key in keys {
-            self.last_reported.forget_service(&key);
-            self.outbox.notify("service.removed", EventSubject::Service(key), None, None);
+            self.last_published_status.forget_service(&key);
+            self.pending_output.notify("service.removed", EventSubject::Service(key), None, None);
         }
     }
 }

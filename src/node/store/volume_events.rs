@@ -2,6 +2,8 @@
 //!
 //! A volume's *owner* is the node that has its data. A *standby copy* is a regularly updated copy of a volume on
 //! another node, for a failover.
+//!
+//! To *install* a received copy is to make it the live data.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -50,7 +52,7 @@ fn describe_change(
     state: &ClusterState,
 ) -> Option<(&'static str, String)> {
     let name = |id: NodeId| state.node_name(id);
-    if let Some((copy, previous)) = after.restored_from.zip(after.previous_owner)
+    if let Some((copy, previous)) = after.failover_copy_time.zip(after.previous_owner)
         && before.is_none_or(|before| before.since != after.since)
     {
         let age = Millis::from_secs(after.since.0.saturating_sub(copy.0) / 1000);
@@ -59,8 +61,8 @@ fn describe_change(
             format!("{previous} is gone: {owner} continues with its copy, which is {age} old");
         return Some(("failed_over", reason));
     }
-    if let Some(failure) = &after.standby_failure
-        && before.is_none_or(|before| before.standby_failure.is_none())
+    if let Some(failure) = &after.standby_copy_failure
+        && before.is_none_or(|before| before.standby_copy_failure.is_none())
     {
         return Some(("standby_failed", failure.to_string()));
     }

@@ -31,7 +31,7 @@ pub(in crate::node) struct Pass {
     /// When the next pass is due, according to the services reconciled so far.
     pub(in crate::node) wake: Option<MonotonicTime>,
     /// Whether another pass must follow, as the project has changed since this one began.
-    pub(in crate::node) is_stale: bool,
+    pub(in crate::node) must_repeat: bool,
 }
 
 impl WorkQueue {
@@ -131,7 +131,7 @@ impl WorkQueue {
             }
         }
         for (name, pass) in &mut self.unfinished {
-            pass.is_stale |= !projects.insert(name.clone());
+            pass.must_repeat |= !projects.insert(name.clone());
         }
         let mut projects: Vec<ProjectName> = projects.into_iter().collect();
         if let Some(front) = self.front.take() {
@@ -196,11 +196,11 @@ mod tests {
         assert_eq!(queue.next_due(), Some(MonotonicTime(0)));
         assert_eq!(queue.take_due(MonotonicTime(1), all), [name("a")]);
         let pass = queue.start_pass(&name("a"));
-        assert!(!pass.is_stale);
+        assert!(!pass.must_repeat);
         queue.suspend_pass(&name("a"), pass);
         queue.enqueue(&name("a"));
         queue.take_due(MonotonicTime(1), all);
-        assert!(queue.start_pass(&name("a")).is_stale);
+        assert!(queue.start_pass(&name("a")).must_repeat);
         assert_eq!(queue.next_due(), None);
     }
 

@@ -1,4 +1,7 @@
 //! This node's writes to the replicated state, and the API events that report them.
+//!
+//! A *grant* is the stored permissions of an access token. A *revision* is a stored version of a deployed project, for
+//! rollbacks.
 
 use std::sync::Arc;
 
@@ -33,9 +36,9 @@ impl Store {
 
     /// Writes a change that a node has computed by itself, such as a status. A concurrent write for a user's request
     /// wins over it.
-    pub(in crate::node) fn write_derived(&mut self, change: Change, now: Now) {
+    pub(in crate::node) fn write_low_priority(&mut self, change: Change, now: Now) {
         let api_events = self.prepare_write(std::slice::from_ref(&change));
-        let update = self.state_mut().write_derived(change, now.wall);
+        let update = self.state_mut().write_low_priority(change, now.wall);
         self.finish_write(update, api_events, now);
     }
 
@@ -45,12 +48,12 @@ impl Store {
         for change in changes {
             match change {
                 Change::Node(id, _) => {
-                    self.outbox.note_node_written(*id);
+                    self.pending_output.note_node_written(*id);
                     self.node_cache.mark_dirty([*id]);
                 }
                 Change::Service(key, new_record) => {
                     let current = self.state.services().get(key).map(AsRef::as_ref);
-                    api_events.extend(self.last_reported.service_written(
+                    api_events.extend(self.last_published_status.service_written(
                         key,
                         current,
                         new_record.as_deref(),
@@ -81,12 +84,16 @@ impl Store {
                 self.update_cluster_container(id, now.monotonic);
             }
         }
-        self.outbox.report(self.last_reported.state_updated(&update, &self.state, self.me));
-        self.outbox.report(api_events);
+        self.pending_output.report(self.last_published_status.state_updated(
+            &update,
+            &self.state,
+            self.me,
+        ));
+        self.pending_output.report(api_events);
         if self.cluster.is_joined() {
-            self.outbox.queue_for_gossip(update.writes());
+            self.pending_output.queue_for_gossip(update.writes());
         }
-        self.outbox.persist(update);
+        self.pending_output.persist(update);
     }
 
     /// Writes a container's record if `change` changes anything.
@@ -141,13 +148,13 @@ impl Store {
         let subject = EventSubject::container(record);
         let exit_code = record.exit_code.filter(|_| state.has_ended());
         let api_event = ApiEvent::container_state(subject, state, reason, exit_code);
-        self.outbox.report([api_event]);
+        self.pending_output.report([api_event]);
     }
 
     /// Publishes what is being done with a container now: pulling, starting, waiting.
     pub(in crate::node) fn notify_activity(&mut self, id: ContainerId, activity: Activity) {
-        if let Some(subject) = self.subject(id) {
-            self.outbox.report([ApiEvent::container_activity(subject, activity)]);
+        if let Some(subject) = self.event_subject(id) {
+            self.pending_output.report([ApiEvent::container_activity(subject, activity)]);
         }
     }
 
@@ -155,7 +162,7 @@ impl Store {
     pub(in crate::node) fn notify_node_state(&mut self, node: NodeId, state: NodeState) {
         let name = self.state.nodes().get(&node).map(|node| node.name.clone());
         let Some(name) = name else { return };
-        self.outbox.notify(
+        self.pending_output.notify(
             "node.state",
             EventSubject::Peer(node, name),
             Some(state.to_string()),
@@ -164,7 +171,7 @@ impl Store {
     }
 
     /// A container as the subject of an API event.
-    pub(in crate::node) fn subject(&self, id: ContainerId) -> Option<EventSubject> {
+    pub(in crate::node) fn event_subject(&self, id: ContainerId) -> Option<EventSubject> {
         self.state.container(id).map(|container| EventSubject::container(container))
     }
 }

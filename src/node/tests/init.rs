@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::harness::Harness;
 use crate::{
     model::ContainerState as S,
-    node::{DeployRequest, ParsedModel, PlannedAction, Refusal, RolloutVerb, ServiceVerb},
+    node::{DeployRequest, ParsedCompose, PlannedAction, Refusal, RolloutVerb, ServiceVerb},
 };
 
 const FIRST: &str = "web-pre_start-0";
@@ -346,7 +346,7 @@ fn invalid_init_containers_are_refused_in_an_unchecked_model_too() {
     let mut services = web("web", &["a"]);
     services["web"]["pre_start"][0]["per_replica"] = json!(true);
     let model = json!({"name": "shop", "services": services, "networks": {"default": {}}});
-    let refused = ParsedModel::parse(&model).unwrap_err();
+    let refused = ParsedCompose::parse(&model).unwrap_err();
     let Refusal::Invalid(problems) = refused else { panic!("{refused:?}") };
     assert_eq!(problems.len(), 1, "{problems:?}");
     assert!(problems[0].starts_with("services.web.pre_start[0].per_replica: cannot be honoured"));

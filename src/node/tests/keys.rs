@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::harness::sealed;
 use crate::{
     gossip::{
-        BroadcastPayload, Epoch, Key, Keyring, KnownSender, Packet, PacketOpener, PacketSealer,
-        RingRange,
+        AuthorizedSender, BroadcastPayload, Epoch, Key, Keyring, Packet, PacketOpener,
+        PacketSealer, RelayRange,
     },
     model::{MonotonicTime, NodeId, NodeState, WallTime},
     node::{ClusterConfig, Effect, Event, Node, NodeInventory, Now},
@@ -52,7 +52,7 @@ fn a_node_restored_from_a_backup_gets_the_current_key() {
         ClusterConfig { keys: keyring(2..=5), incarnation: 2, config: Config::lan(), mesh: None };
     let mut node = Node::new(ME, record("here", 1, 2), state, 1).with_cluster(config, now);
     let mut opener = PacketOpener::new(OTHER);
-    let known_senders = [KnownSender { id: ME, epoch: Epoch(4) }];
+    let known_senders = [AuthorizedSender { id: ME, epoch: Epoch(4) }];
     let mut opened = 0;
     while now.monotonic < MonotonicTime(4_000) {
         for effect in node.handle(Event::Tick, now) {
@@ -76,7 +76,7 @@ fn a_member_with_an_old_key_is_notified_of_changes_without_their_content() {
     let update = sender_state.write(change, now.wall);
     let writes = update.writes().iter().map(|write| encode_write(write).unwrap()).collect();
     let payload = BroadcastPayload { writes, ..BroadcastPayload::default() };
-    let packet = Packet::Broadcast(RingRange::empty(), payload).encode().unwrap();
+    let packet = Packet::Broadcast(RelayRange::empty(), payload).encode().unwrap();
     let receive_with_key = |epoch| {
         let mut state = ClusterState::new(WriterId(1));
         for (id, record) in [(ME, record("here", 1, 2)), (OTHER, record("there", 2, 1))] {

@@ -17,15 +17,15 @@ use crate::{
         Change, ClusterState, ContainerRecord, IpAllocation, MeshRecord, NodeRecord, WriterId,
     },
     swim::Config,
-    topology::AddressPlan,
+    topology::AddressLayout,
 };
 
 const ME: NodeId = NodeId(7);
 const WEB: ContainerId = ContainerId(1);
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 100, 1, 2);
 
-fn plan() -> AddressPlan {
-    AddressPlan::new(ClusterId(7), "10.100.0.0/16".parse().unwrap(), 24).unwrap()
+fn plan() -> AddressLayout {
+    AddressLayout::new(ClusterId(7), "10.100.0.0/16".parse().unwrap(), 24).unwrap()
 }
 
 /// A node that is alone in its cluster, with a container that has an address of the node's block.
@@ -39,7 +39,7 @@ fn node(now: &mut Now) -> Node {
         ingress_degraded: None,
         claims: BTreeMap::from([("10.100.1.0/24".parse().unwrap(), WallTime(0))]),
     };
-    let initial_record = NodeRecord {
+    let startup_record = NodeRecord {
         writer: WriterId(1),
         mesh: Some(mesh),
         ..NodeRecord::without_machine_facts("here".parse().unwrap(), NodeState::Alive, WallTime(0))
@@ -53,7 +53,7 @@ fn node(now: &mut Now) -> Node {
     };
     let mut state = ClusterState::new(WriterId(1));
     for change in [
-        Change::Node(ME, Some(Arc::new(initial_record.clone()))),
+        Change::Node(ME, Some(Arc::new(startup_record.clone()))),
         Change::Container(WEB, Some(Arc::new(container))),
         Change::IpAllocation(IpAllocation::new(ADDRESS, WEB), Some(Arc::new(()))),
     ] {
@@ -70,7 +70,7 @@ fn node(now: &mut Now) -> Node {
             degraded: false,
         }),
     };
-    let mut node = Node::new(ME, initial_record, state, 1).with_cluster(config, *now);
+    let mut node = Node::new(ME, startup_record, state, 1).with_cluster(config, *now);
     for _ in 0..500 {
         now.monotonic.0 += 10;
         node.handle(Event::Tick, *now);

@@ -43,13 +43,13 @@ fn up(harness: &mut Harness, services: Value, value: &str) {
     deploy(harness, services, secret, add_value).unwrap();
 }
 
-/// Deploys `web` with the named secret `db`.
-fn up_with_named_secret(harness: &mut Harness) -> Result<(), Refusal> {
+/// Deploys `web` with the external secret `db`.
+fn up_with_external_secret(harness: &mut Harness) -> Result<(), Refusal> {
     deploy(harness, web("web"), json!({"name": "db", "external": true}), |_| ())
 }
 
 fn secret_path(scope: &str) -> SecretPath {
-    SecretPath::Named(scope.parse().unwrap(), "db".parse().unwrap())
+    SecretPath::External(scope.parse().unwrap(), "db".parse().unwrap())
 }
 
 fn create_secret(harness: &mut Harness, scope: &str, value: &str) {
@@ -119,9 +119,9 @@ fn values_without_a_kept_version_are_dropped_and_all_are_removed_with_the_projec
 }
 
 #[test]
-fn a_named_secret_must_exist_and_be_available_to_the_service() {
+fn an_external_secret_must_exist_and_be_available_to_the_service() {
     let mut harness = Harness::new();
-    let refusal = |harness: &mut Harness| up_with_named_secret(harness).unwrap_err().to_string();
+    let refusal = |harness: &mut Harness| up_with_external_secret(harness).unwrap_err().to_string();
     assert_eq!(
         refusal(&mut harness),
         "secrets.password: there is no secret `db`; make it with `fizz secret create db < FILE`"
@@ -136,12 +136,12 @@ fn a_named_secret_must_exist_and_be_available_to_the_service() {
     create_secret(&mut harness, "blog", "one");
     assert!(refusal(&mut harness).starts_with("secrets.password: there is no secret `db`"));
     create_secret(&mut harness, "shop", "two");
-    up_with_named_secret(&mut harness).unwrap();
+    up_with_external_secret(&mut harness).unwrap();
     assert_eq!(harness.secrets("shop-web-1"), ["two"]);
 }
 
 #[test]
-fn a_value_in_the_request_does_not_replace_a_named_secret() {
+fn a_value_in_the_request_does_not_replace_an_external_secret() {
     let mut harness = Harness::new();
     create_secret(&mut harness, "*", "one");
     let external = json!({"name": "db", "external": true});
@@ -156,7 +156,7 @@ fn a_value_in_the_request_does_not_replace_a_named_secret() {
 fn a_rotation_replaces_the_containers_with_the_secret_and_can_be_rolled_back() {
     let mut harness = Harness::new();
     create_secret(&mut harness, "*", "one");
-    up_with_named_secret(&mut harness).unwrap();
+    up_with_external_secret(&mut harness).unwrap();
     let before = harness.runtime_ids();
     let Response::SecretRotated(plans) = rotate_secret(&mut harness, "two", true).unwrap() else {
         panic!("no plans")
@@ -168,7 +168,7 @@ fn a_rotation_replaces_the_containers_with_the_secret_and_can_be_rolled_back() {
     assert_eq!(harness.secrets("shop-web-1"), ["two"]);
     let rotated = harness.runtime_ids();
     assert_ne!(rotated, before);
-    up_with_named_secret(&mut harness).unwrap();
+    up_with_external_secret(&mut harness).unwrap();
     assert_eq!(harness.runtime_ids(), rotated, "the file has not changed");
 
     harness.roll_back(None, Some(1)).unwrap();
@@ -179,7 +179,7 @@ fn a_rotation_replaces_the_containers_with_the_secret_and_can_be_rolled_back() {
 fn an_aborted_rotation_restores_the_old_value() {
     let mut harness = Harness::new();
     create_secret(&mut harness, "*", "one");
-    up_with_named_secret(&mut harness).unwrap();
+    up_with_external_secret(&mut harness).unwrap();
     harness.set_healthy("web", false);
     rotate_secret(&mut harness, "two", false).unwrap();
     harness.control_rollout(RolloutVerb::Abort);
@@ -194,7 +194,7 @@ fn an_aborted_rotation_restores_the_old_value() {
 fn a_rotation_starts_no_stopped_service_and_keeps_the_number_of_replicas() {
     let mut harness = Harness::new();
     create_secret(&mut harness, "*", "one");
-    up_with_named_secret(&mut harness).unwrap();
+    up_with_external_secret(&mut harness).unwrap();
     let scale = ServiceVerb::Scale([("web".parse().unwrap(), 3)].into());
     harness.apply_verb(&["web"], scale);
     rotate_secret(&mut harness, "two", false).unwrap();
@@ -213,7 +213,7 @@ fn a_rotation_starts_no_stopped_service_and_keeps_the_number_of_replicas() {
 fn a_secret_in_use_cannot_be_removed_and_an_unused_one_is_removed_with_its_history() {
     let mut harness = Harness::new();
     create_secret(&mut harness, "*", "one");
-    up_with_named_secret(&mut harness).unwrap();
+    up_with_external_secret(&mut harness).unwrap();
     rotate_secret(&mut harness, "two", false).unwrap();
     let refused =
         harness.request(Request::PutSecret(secret_path("*"), None)).unwrap_err().to_string();
@@ -229,7 +229,7 @@ fn a_secret_in_use_cannot_be_removed_and_an_unused_one_is_removed_with_its_histo
 fn a_secret_cannot_be_removed_while_replicas_of_the_previous_template_mount_it() {
     let mut harness = Harness::new();
     create_secret(&mut harness, "*", "one");
-    up_with_named_secret(&mut harness).unwrap();
+    up_with_external_secret(&mut harness).unwrap();
     harness.set_healthy("web", false);
     harness.up(json!({"web": {"image": "web"}}));
     let refused =
@@ -266,7 +266,7 @@ fn a_rotation_does_not_deploy_what_was_rolled_back() {
 fn a_rollback_to_a_version_whose_secret_was_removed_is_refused() {
     let mut harness = Harness::new();
     create_secret(&mut harness, "*", "one");
-    up_with_named_secret(&mut harness).unwrap();
+    up_with_external_secret(&mut harness).unwrap();
     harness.up(json!({"web": {"image": "web"}}));
     harness.advance(60_000);
     harness.request(Request::PutSecret(secret_path("*"), None)).unwrap();
@@ -277,10 +277,10 @@ fn a_rollback_to_a_version_whose_secret_was_removed_is_refused() {
 }
 
 #[test]
-fn earlier_values_of_a_named_secret_are_removed_with_the_last_project_that_had_them() {
+fn earlier_values_of_an_external_secret_are_removed_with_the_last_project_that_had_them() {
     let mut harness = Harness::new();
     create_secret(&mut harness, "*", "one");
-    up_with_named_secret(&mut harness).unwrap();
+    up_with_external_secret(&mut harness).unwrap();
     rotate_secret(&mut harness, "two", false).unwrap();
     harness.down();
     harness.advance(2_000);
@@ -306,7 +306,7 @@ fn the_password_of_backups_is_not_rotated() {
 #[test]
 fn a_past_version_belongs_to_its_secret() {
     let project = MountedSecret::Project("shop".parse().unwrap(), "db".to_owned());
-    let named = MountedSecret::Named(SecretScope::Cluster, "db".parse().unwrap());
+    let named = MountedSecret::External(SecretScope::Cluster, "db".parse().unwrap());
     let past_version =
         |secret: &MountedSecret| SecretPath::PastVersion(secret.clone(), sealed("one").version());
     assert_eq!(past_version(&project).mounted_secret(), Some(project.clone()));

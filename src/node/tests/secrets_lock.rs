@@ -7,12 +7,12 @@ use zeroize::Zeroizing;
 use super::harness::sealed;
 use crate::{
     gossip::{Epoch, Key, Keyring},
-    model::{LockId, MonotonicTime, NodeId, NodeState, WallTime},
+    model::{MonotonicTime, NodeId, NodeState, SecretsLockId, WallTime},
     node::{
-        ClusterConfig, Effect, Event, LockRequest, Node, Now, OpenVault, Refusal, Request,
-        RequestId, Response,
+        ClusterConfig, Effect, Event, LockRequest, Node, Now, Refusal, Request, RequestId,
+        Response, SetSecretsKey,
     },
-    secrets::{current_lock, lock_records},
+    secrets::{current_lock, secrets_lock_records},
     state::{
         Change, ClusterState, EncodingVersion, NodeRecord, SealedSecret, SecretPath, WriterId,
     },
@@ -42,7 +42,10 @@ fn path() -> SecretPath {
 }
 
 fn open_vault(is_locked: bool) -> Effect {
-    Effect::OpenVault(OpenVault { identity: Zeroizing::new(IDENTITY.to_owned()), is_locked })
+    Effect::SetSecretsKey(SetSecretsKey {
+        identity: Zeroizing::new(IDENTITY.to_owned()),
+        is_locked,
+    })
 }
 
 fn lock_request(key: u8, is_locked: bool) -> Request {
@@ -94,7 +97,7 @@ impl Daemon {
         self.request(Request::PutSecret(path(), Some(sealed(text)))).0
     }
 
-    fn lock(&mut self, key: u8, is_locked: bool) -> (LockId, Vec<Effect>) {
+    fn lock(&mut self, key: u8, is_locked: bool) -> (SecretsLockId, Vec<Effect>) {
         let (response, effects) = self.request(lock_request(key, is_locked));
         let Ok(Response::SecretsLocked(lock)) = response else { panic!("{response:?}") };
         (lock, effects)
@@ -110,7 +113,7 @@ impl Daemon {
     }
 }
 
-fn fetched_locks(effects: &[Effect]) -> Vec<LockId> {
+fn fetched_locks(effects: &[Effect]) -> Vec<SecretsLockId> {
     let lock = |effect: &Effect| {
         if let Effect::FetchLockKey(lock) = effect { Some(*lock) } else { None }
     };
@@ -135,7 +138,9 @@ fn a_restarted_node_opens_locked_secrets_only_once_it_has_the_key() {
 
     let (response, _) = restarted.request(Request::UnlockSecrets(lock, Key::new([8; 32])));
     assert!(response.is_err() && restarted.secret().is_err(), "{response:?}");
-    let effects = restarted.node.handle(Event::LockKey(lock, Key::new([7; 32])), restarted.now);
+    let effects = restarted
+        .node
+        .handle(Event::SecretsLockKeyReceived(lock, Key::new([7; 32])), restarted.now);
     assert!(effects.contains(&open_vault(true)), "{effects:?}");
     assert_eq!(restarted.secret(), Ok(sealed("one")));
     restarted.put_secret("two").unwrap();
@@ -149,7 +154,8 @@ fn a_new_lock_replaces_the_previous_one_and_its_key_opens_all_secrets() {
     first.put_secret("one").unwrap();
     let (old, _) = first.lock(7, true);
     let (new, _) = first.lock(9, true);
-    let epochs: Vec<LockId> = lock_records(first.node.state()).map(|(lock, _)| lock).collect();
+    let epochs: Vec<SecretsLockId> =
+        secrets_lock_records(first.node.state()).map(|(lock, _)| lock).collect();
     assert_eq!(epochs, [new]);
     first.run(20);
     let (mut restarted, _) = first.restarted();

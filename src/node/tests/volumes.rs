@@ -7,7 +7,7 @@ use serde_json::json;
 use super::harness::Harness;
 use crate::{
     model::{NodeId, NodeState, WallTime},
-    node::{Event, NodeInventory, Request, host::advertised_resources::paths_and_images},
+    node::{Event, NodeInventory, Request, host::advertised_inventory::paths_and_images},
     state::{Change, ClusterState, NodeRecord, WriterId},
 };
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crate::{
     model::{NodeId, NodeName, NodeState},
-    node::{Refusal, View},
+    node::{NodeSnapshot, Refusal},
     state::{ClusterState, NodeRecord, NodeUpgrade, UpgradeRecord, UpgradeStage},
 };
 
@@ -116,7 +116,7 @@ pub(super) fn participants(
     Ok(order.into_iter().map(|(.., id)| id).collect())
 }
 
-impl View {
+impl NodeSnapshot {
     /// The next step of an upgrade, as far as this node knows.
     #[must_use]
     pub fn upgrade_step(&self, upgrade: &UpgradeRecord) -> UpgradeStep {
@@ -126,7 +126,7 @@ impl View {
     /// Whether a member is alive and its container runtime answers. `None` if the node is not a member.
     #[must_use]
     pub fn readiness(&self, node: NodeId) -> Option<UpgradeReadiness> {
-        self.state.admitted_node(node)?;
+        self.state.joined_node(node)?;
         let member = self.cluster.as_ref().and_then(|cluster| cluster.members.get(&node));
         let is_alive =
             node == self.me || member.is_some_and(|member| member.state == NodeState::Alive);

@@ -7,8 +7,8 @@ use super::order::participants;
 use crate::{
     model::{NodeId, WallTime},
     node::{
-        Now, Refusal, Response, UpgradeBlocker, UpgradeRequest, UpgradeStart, UpgradeStep,
-        UpgradeVerb, View, store::Store,
+        NodeSnapshot, Now, Refusal, Response, UpgradeBlocker, UpgradeRequest, UpgradeStart,
+        UpgradeStep, UpgradeVerb, store::Store,
     },
     state::{
         Change, ClusterState, EncodingVersion, Feature, NodeUpgrade, UpgradeRecord, UpgradeStage,
@@ -26,7 +26,7 @@ const UPGRADES: Feature = Feature {
 pub(in crate::node) fn upgrade(
     store: &mut Store,
     request: UpgradeRequest,
-    view: &View,
+    view: &NodeSnapshot,
     now: Now,
 ) -> Result<Response, Refusal> {
     match request {
@@ -42,7 +42,7 @@ pub(in crate::node) fn upgrade(
 fn start_upgrade(
     store: &mut Store,
     start: UpgradeStart,
-    view: &View,
+    view: &NodeSnapshot,
     now: Now,
 ) -> Result<Response, Refusal> {
     let current = store.state.upgrade();
@@ -75,7 +75,7 @@ fn start_upgrade(
 fn control_upgrade(
     store: &mut Store,
     verb: UpgradeVerb,
-    view: &View,
+    view: &NodeSnapshot,
     now: Now,
 ) -> Result<Response, Refusal> {
     let no_upgrade = || Refusal::Conflict("no upgrade of the cluster is under way".to_owned());
@@ -116,7 +116,7 @@ fn report_upgrade(store: &mut Store, started: WallTime, progress: NodeUpgrade, n
         return;
     };
     *own_progress = progress;
-    store.write_derived(Change::Upgrade(Some(Arc::new(upgrade))), now);
+    store.write_low_priority(Change::Upgrade(Some(Arc::new(upgrade))), now);
 }
 
 fn write_upgrade(store: &mut Store, upgrade: UpgradeRecord, now: Now) {

@@ -10,7 +10,7 @@ use crate::{
             BackupCredential, BackupSpec, MountKind, ProjectSpec, ServiceSpec, is_node_local_volume,
         },
     },
-    node::{FieldError, View},
+    node::{FieldError, NodeSnapshot},
     state::{ClusterState, EncodingVersion, Feature},
 };
 
@@ -61,8 +61,8 @@ impl BackupSource {
 
     /// Whether the data is being moved to another node.
     #[must_use]
-    pub fn is_moving(&self, view: &View) -> bool {
-        view.state.volume(self.as_str()).is_some_and(|record| !record.is_settled())
+    pub fn is_moving(&self, view: &NodeSnapshot) -> bool {
+        view.state.volume(self.as_str()).is_some_and(|record| !record.has_stable_owner())
     }
 
     /// The nodes that have the data, including dead ones. That is the node that the volume's record names as its owner,
@@ -70,7 +70,7 @@ impl BackupSource {
     /// nodes that advertise the data count, too. So a node with an outdated copy does not count while the services run
     /// elsewhere.
     #[must_use]
-    pub fn holders(&self, view: &View) -> BTreeSet<NodeId> {
+    pub fn holders(&self, view: &NodeSnapshot) -> BTreeSet<NodeId> {
         let owner = view.state.volume(self.as_str()).map(|record| record.owner);
         if let Some(owner) = owner.filter(|owner| !view.state.has_left(*owner)) {
             return [owner].into();
@@ -130,7 +130,7 @@ pub struct ConfiguredBackup<'a> {
 
 impl<'a> ConfiguredBackup<'a> {
     /// The backups of all deployments.
-    pub fn all(view: &'a View) -> impl Iterator<Item = Self> {
+    pub fn all(view: &'a NodeSnapshot) -> impl Iterator<Item = Self> {
         let is_removed = |name: &ProjectName| {
             view.state.deployments().get(name).is_none_or(|record| record.removal.is_some())
         };
@@ -184,7 +184,7 @@ pub(in crate::node) fn backup_errors<'a>(
     state: &ClusterState,
     project: &'a ProjectSpec,
     deployed: impl Iterator<Item = &'a ProjectSpec>,
-    has_named_secret: impl Fn(&str) -> bool,
+    has_external_secret: impl Fn(&str) -> bool,
 ) -> Vec<FieldError> {
     let backups: Vec<_> = ConfiguredBackup::of_project(project).collect();
     if backups.is_empty() {
@@ -202,7 +202,7 @@ pub(in crate::node) fn backup_errors<'a>(
         });
         let missing_secret = (backup.spec.secrets.values())
             .filter_map(|key| project.secrets.get(key))
-            .find(|secret| secret.external && !has_named_secret(&secret.name));
+            .find(|secret| secret.external && !has_external_secret(&secret.name));
         let message = if let Err(error) = state.supports(VOLUME_BACKUPS) {
             error.to_string()
         } else if let Some(other) = other {

@@ -1,6 +1,8 @@
 //! Volume groups: volumes, writable bind mounts and services that must be on one node, and so move together.
 //!
 //! A volume's record in the replicated state names its *owner*, the node whose copy counts.
+//!
+//! A *slot* is the number of a replica, as in `web-1`. To *install* a received copy is to make it the live data.
 
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
@@ -8,7 +10,7 @@ use crate::{
     model::{NodeId, ProjectName, ServiceKey, ServiceName},
     node::{
         Now,
-        placement::services::{colocation_groups, place_planned},
+        placement::services::{colocation_groups, simulate_placement},
         store::Store,
     },
     scheduler::{PlacementRules, RuntimeAvailability, Schedulability, data_mounts, is_path},
@@ -37,7 +39,7 @@ impl VolumeGroup {
 /// The group of a volume that a node has.
 pub(in crate::node) fn volume_group(store: &Store, volume: &str, node: NodeId) -> VolumeGroup {
     let is_on_node =
-        |name: &&String| store.node_cache.nodes_with_resource(name).any(|id| id == node);
+        |name: &&String| store.node_cache.nodes_with_data_or_image(name).any(|id| id == node);
     let mut candidates = vec![];
     for (project, parsed) in store.projects.iter() {
         for services in colocation_groups(store, project, parsed).iter() {
@@ -129,7 +131,8 @@ pub(super) fn records_for(
         if let Some(service) = global_user_of(store, volume) {
             return Err(format!("`{volume}` belongs to {service}, which has its own on each node"));
         }
-        if let Some(other) = store.node_cache.nodes_with_resource(volume).find(|id| *id != store.me)
+        if let Some(other) =
+            store.node_cache.nodes_with_data_or_image(volume).find(|id| *id != store.me)
         {
             return Err(format!(
                 "both {} and {} have data `{volume}`, and Fizz neither merges nor overwrites data: remove or \
@@ -194,7 +197,7 @@ pub(super) fn check_destination(
         let Some(parsed) = store.projects.get(project) else { continue };
         let records = keys(project, services)
             .filter_map(|key| Some((key.clone(), store.state.services().get(&key)?.clone())));
-        let placement = place_planned(store, parsed, records.collect(), &table, now);
+        let placement = simulate_placement(store, parsed, records.collect(), &table, now);
         if let Some(slot) = placement.unplaced.first() {
             let rejection = slot.rejections.iter().find(|(node, _)| *node == to);
             let reason = rejection.map(|(_, rejection)| format!(": {rejection}"));
@@ -237,7 +240,7 @@ pub(super) fn update_volumes(
 
 /// Whether a node advertises data of this name, regardless of its owner.
 pub(super) fn advertises(store: &Store, node: NodeId, name: &str) -> bool {
-    store.state.admitted_node(node).is_some_and(|record| record.local_resources.contains(name))
+    store.state.joined_node(node).is_some_and(|record| record.local_resources.contains(name))
 }
 
 /// The volumes of a group that have files of their own. `None` unless this node owns the group and `name` is its first
@@ -250,15 +253,15 @@ pub(super) fn volumes_with_files(
     if record.owner != store.me || record.group.first() != Some(name) {
         return None;
     }
-    let mut with_files = vec![];
+    let mut volumes_with_files = vec![];
     for volume in &record.group {
         let other = store.state.volume(volume)?;
         if (other.owner, other.copy_to_install) != (record.owner, record.copy_to_install) {
             return None;
         }
-        with_files.extend(other.has_files.then(|| volume.clone()));
+        volumes_with_files.extend(other.has_files.then(|| volume.clone()));
     }
-    Some(with_files)
+    Some(volumes_with_files)
 }
 
 fn keys<'a>(

@@ -4,6 +4,8 @@
 //! one atomic commit on one node. The old owner copies, stops the services, copies the rest and names the new owner.
 //! The new owner *installs* the copy, by renaming it into place, or hands the data back.
 //! `docs/decisions/031-data-has-one-owner.md` has the reasons.
+//!
+//! A *standby copy* is a copy of a local volume on another node, for failover.
 
 use std::sync::Arc;
 
@@ -39,7 +41,7 @@ impl VolumeController {
     ) -> Result<Response, Refusal> {
         store.state.supports(MOVES).map_err(|error| Refusal::Conflict(error.to_string()))?;
         store.refresh_node_cache();
-        if !store.node_cache.nodes_with_resource(volume).any(|node| node == store.me) {
+        if !store.node_cache.nodes_with_data_or_image(volume).any(|node| node == store.me) {
             return Err(Refusal::NotFound { what: "volume", name: volume.to_owned() });
         }
         let current = store.state.volume(volume).cloned();
@@ -69,7 +71,7 @@ impl VolumeController {
         }
         let group = volume_group(store, volume, store.me);
         let mut records = records_for(store, &group, now)?;
-        if let Some((name, _)) = records.iter().find(|(_, record)| !record.is_settled()) {
+        if let Some((name, _)) = records.iter().find(|(_, record)| !record.has_stable_owner()) {
             let me = store.state.node_name(store.me);
             return Err(format!(
                 "`{name}` is being moved already: wait for that, or cancel it with `fizz volume mv {name} {me}`"
@@ -177,16 +179,16 @@ pub(super) fn install_finished(
     now: Now,
 ) {
     if result.is_ok() {
-        volumes.iter().for_each(|volume| store.host.advertised_resources.add_moved_data(volume));
+        volumes.iter().for_each(|volume| store.host.advertised_inventory.add_moved_data(volume));
     }
     let previous_owner = volumes.first().and_then(|name| store.state.volume(name)?.previous_owner);
     let living = previous_owner.filter(|node| store.cluster.is_alive(*node));
     update_volumes(store, volumes, now, |record| {
-        let is_move = record.restored_from.is_none();
+        let is_move = record.failover_copy_time.is_none();
         if is_move {
             set_phase(record, result.clone().map_or_else(MovePhase::Failed, |()| MovePhase::Done));
         } else {
-            record.standby_failure = result.clone().err();
+            record.standby_copy_failure = result.clone().err();
         }
         // After a failover with a dead previous owner, a failed installation is retried.
         match (&result, if is_move { previous_owner } else { living }) {

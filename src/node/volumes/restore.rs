@@ -49,7 +49,7 @@ fn take_over_restored(store: &mut Store, volume: &str, now: Now) -> Result<Respo
         });
         write_volumes(store, records.collect(), now);
     }
-    store.host.advertised_resources.add_moved_data(volume);
+    store.host.advertised_inventory.add_moved_data(volume);
     store.write_own_record(now);
     Ok(Response::Done)
 }

@@ -18,9 +18,9 @@ use super::{
     standby_specs::{STANDBY, standby_spec_of, standby_specs, takes_part_in_volume_failover},
 };
 use crate::{
-    model::{NodeId, NodeState, WallTime, spec::StandbySpec},
+    model::{NodeId, NodeState, WallTime, spec::StandbyCopySpec},
     node::{
-        Now, VolumeAction, VolumeTask, agent::Agent, placement::inputs::is_owner_alive,
+        Now, VolumeAction, VolumeTask, agent::ContainerAgent, placement::inputs::is_owner_alive,
         store::Store,
     },
     state::{MovePhase, Term, VolumeRecord},
@@ -34,14 +34,14 @@ impl VolumeController {
     pub(in crate::node) fn reconcile_standby_copies(
         &mut self,
         store: &mut Store,
-        agent: &Agent,
+        agent: &ContainerAgent,
         now: Now,
     ) {
         let is_needed =
             standby_specs(store).next().is_some() || takes_part_in_volume_failover(store);
         let is_ready = store.cluster.is_joined()
             && store.host.runtime.is_up()
-            && store.projects.dirty().next().is_none();
+            && store.projects.awaiting_decode().next().is_none();
         if !is_needed || !is_ready || !self.tasks.take_due_standby_check(now.monotonic) {
             return;
         }
@@ -65,10 +65,10 @@ impl VolumeController {
         let unwanted = store
             .state
             .volumes()
-            .filter(|(name, record)| !wanted.contains(*name) && record.is_settled());
+            .filter(|(name, record)| !wanted.contains(*name) && record.has_stable_owner());
         let unwanted: Vec<String> = unwanted.map(|(name, _)| name.clone()).collect();
         update_volumes(store, &unwanted, now, |record| {
-            (record.standby, record.standby_failure) = (Holders::new(), None);
+            (record.standby, record.standby_copy_failure) = (Holders::new(), None);
         });
     }
 }
@@ -98,7 +98,13 @@ fn claim_volume(store: &mut Store, volume: &str, now: Now) {
 }
 
 /// Updates the nodes that keep copies of a *group* of this node: volumes and paths that must be on one node.
-fn choose_holders(store: &mut Store, agent: &Agent, volume: &str, group: &VolumeGroup, now: Now) {
+fn choose_holders(
+    store: &mut Store,
+    agent: &ContainerAgent,
+    volume: &str,
+    group: &VolumeGroup,
+    now: Now,
+) {
     let Some(spec) = standby_spec_of(store, &group.volumes) else { return };
     let non_singleton = group.services().find(|key| !store.projects.is_singleton(key));
     let records = records_for(store, group, now).and_then(|records| match non_singleton {
@@ -108,11 +114,11 @@ fn choose_holders(store: &mut Store, agent: &Agent, volume: &str, group: &Volume
         None => Ok(records),
     });
     let mut records = match records {
-        Ok(records) if records.iter().all(|(_, record)| record.is_settled()) => records,
+        Ok(records) if records.iter().all(|(_, record)| record.has_stable_owner()) => records,
         Ok(_) => return,
         Err(reason) => {
             return update_volumes(store, &[volume.to_owned()], now, |record| {
-                (record.standby, record.standby_failure) =
+                (record.standby, record.standby_copy_failure) =
                     (Holders::new(), Some(reason.as_str().into()));
             });
         }
@@ -121,7 +127,7 @@ fn choose_holders(store: &mut Store, agent: &Agent, volume: &str, group: &Volume
     // A dead holder may have taken over just before it died, without any other node receiving that write. A new term
     // overrules that.
     let has_lost_holder = holders.keys().any(|node| !store.cluster.is_alive(*node))
-        && agent.has_exclusive_quorum(store, now);
+        && agent.is_minority_fenced(store, now);
     let term = has_lost_holder.then(|| next_term(records.iter().map(|(_, record)| record), now));
     holders.retain(|node, _| term.is_none() || store.cluster.is_alive(*node));
     let had_none = holders.is_empty();
@@ -130,7 +136,7 @@ fn choose_holders(store: &mut Store, agent: &Agent, volume: &str, group: &Volume
         (record.standby, record.term) = (holders.clone(), term.unwrap_or(record.term));
         if had_none {
             let last_rejection = last_rejection.as_deref().unwrap_or("there is no other node");
-            record.standby_failure = holders
+            record.standby_copy_failure = holders
                 .is_empty()
                 .then(|| format!("no node can keep a copy: {last_rejection}").into());
         }
@@ -144,7 +150,7 @@ fn adjust_holders(
     store: &Store,
     holders: &mut Holders,
     group: &VolumeGroup,
-    spec: StandbySpec,
+    spec: StandbyCopySpec,
     now: Now,
 ) -> Option<String> {
     let mut last_rejection = None;
@@ -184,14 +190,20 @@ fn adjust_holders(
 
 /// Takes over the group of a volume whose owner is dead, if this node has the newest data and no other node can
 /// still write to it.
-fn take_over(store: &mut Store, agent: &Agent, volume: &str, record: &VolumeRecord, now: Now) {
+fn take_over(
+    store: &mut Store,
+    agent: &ContainerAgent,
+    volume: &str,
+    record: &VolumeRecord,
+    now: Now,
+) {
     let records = record
         .group
         .iter()
         .map(|name| store.state.volume(name).filter(|other| other.owner == record.owner));
     let Some(records) = records.collect::<Option<Vec<_>>>() else { return };
-    if !agent.has_exclusive_quorum(store, now)
-        || store.cluster.settling_until(now.monotonic).is_some()
+    if !agent.is_minority_fenced(store, now)
+        || store.cluster.partition_recovery_until(now.monotonic).is_some()
     {
         return;
     }
@@ -222,18 +234,18 @@ fn take_over(store: &mut Store, agent: &Agent, volume: &str, record: &VolumeReco
         let mut taken = VolumeRecord {
             term,
             standby: holders.clone(),
-            standby_failure: None,
+            standby_copy_failure: None,
             ..(**record).clone()
         };
         if let Some(last_move) = taken
             .last_move
             .as_mut()
-            .filter(|_| !record.is_settled() && record.restored_from.is_none())
+            .filter(|_| !record.has_stable_owner() && record.failover_copy_time.is_none())
         {
             last_move.phase = failure.clone();
         }
         taken.hand_over(store.me, copy, now.wall);
-        VolumeRecord { restored_from: copy, ..taken }
+        VolumeRecord { failover_copy_time: copy, ..taken }
     });
     write_volumes(store, record.group.iter().cloned().zip(taken).collect(), now);
 }
@@ -244,15 +256,16 @@ pub(super) fn refresh_tasks(
     volume: &String,
     record: &VolumeRecord,
 ) -> Vec<VolumeTask> {
-    let is_due = record.owner == store.me && record.is_settled() && !record.standby.is_empty();
+    let is_due =
+        record.owner == store.me && record.has_stable_owner() && !record.standby.is_empty();
     let Some(spec) = standby_spec_of(store, &record.group).filter(|_| is_due) else {
         return vec![];
     };
-    let Some(with_files) = volumes_with_files(store, volume, record) else { return vec![] };
+    let Some(volumes_with_files) = volumes_with_files(store, volume, record) else { return vec![] };
     let services: Vec<_> = volume_group(store, volume, store.me).services().collect();
     let task = |(to, previous): (&NodeId, &Option<WallTime>)| VolumeTask {
         group: record.group.clone(),
-        with_files: with_files.clone(),
+        volumes_with_files: volumes_with_files.clone(),
         action: VolumeAction::Refresh {
             to: *to,
             previous: *previous,
@@ -275,7 +288,7 @@ pub(super) fn refresh_finished(
         store.state.members().map(|(id, _)| id).filter(|id| store.cluster.is_alive(*id)).collect();
     update_volumes(store, volumes, now, |record| match result {
         Ok(time) => record_copy(record, to, *time, &living),
-        Err(reason) => record.standby_failure = Some(reason.as_str().into()),
+        Err(reason) => record.standby_copy_failure = Some(reason.as_str().into()),
     });
 }
 
@@ -286,7 +299,7 @@ fn record_copy(record: &mut VolumeRecord, to: NodeId, time: WallTime, living: &B
     let previous = record.standby.insert(to, Some(time)).flatten();
     let mut holders = record.standby.iter().filter(|(node, _)| living.contains(node));
     if !holders.any(|(_, copy)| copy.is_none() || *copy < previous) {
-        record.standby_failure = None;
+        record.standby_copy_failure = None;
     }
 }
 
@@ -332,12 +345,12 @@ mod tests {
         let (working, failing) = (NodeId(1), NodeId(2));
         let mut record = VolumeRecord {
             standby: [(working, Some(WallTime(20))), (failing, Some(WallTime(10)))].into(),
-            standby_failure: Some("no space left".into()),
+            standby_copy_failure: Some("no space left".into()),
             ..VolumeRecord::new(NodeId(0), WallTime(0))
         };
         record_copy(&mut record, working, WallTime(30), &[working, failing].into());
-        assert!(record.standby_failure.is_some());
+        assert!(record.standby_copy_failure.is_some());
         record_copy(&mut record, failing, WallTime(31), &[working, failing].into());
-        assert_eq!(record.standby_failure, None);
+        assert_eq!(record.standby_copy_failure, None);
     }
 }

@@ -3,7 +3,7 @@
 //! twice.
 
 use crate::{
-    model::spec::{DeployMode, MountKind, ProjectSpec, StandbySpec, is_node_local_volume},
+    model::spec::{DeployMode, MountKind, ProjectSpec, StandbyCopySpec, is_node_local_volume},
     node::{FieldError, store::Store},
     state::{ClusterState, EncodingVersion, Feature},
 };
@@ -14,7 +14,10 @@ pub(super) const STANDBY: Feature =
     Feature { name: "standby copies", encoding_version: EncodingVersion(6), first_release: "0.2" };
 
 /// Errors for the standby copies of a project that could never be made.
-pub(in crate::node) fn standby_errors(store: &Store, project: &ProjectSpec) -> Vec<FieldError> {
+pub(in crate::node) fn standby_copy_errors(
+    store: &Store,
+    project: &ProjectSpec,
+) -> Vec<FieldError> {
     let volumes = project.volumes.iter().filter(|(_, volume)| volume.x_fizz.standby.is_some());
     let errors = volumes.filter_map(|(key, volume)| {
         let is_volume = |kind: &MountKind| matches!(kind, MountKind::Volume { name: Some(name), .. } if name == key);
@@ -34,7 +37,7 @@ pub(in crate::node) fn standby_errors(store: &Store, project: &ProjectSpec) -> V
 
 /// A warning for the standby copies of a project in a cluster that is too small for a failover.
 #[must_use]
-pub fn standby_warning(state: &ClusterState, project: &ProjectSpec) -> Option<FieldError> {
+pub fn standby_copy_warning(state: &ClusterState, project: &ProjectSpec) -> Option<FieldError> {
     let (key, _) = project.volumes.iter().find(|(_, volume)| volume.x_fizz.standby.is_some())?;
     let consequence = match state.members().count() {
         0 | 1 => "no other node can keep a copy",
@@ -51,7 +54,7 @@ pub fn standby_warning(state: &ClusterState, project: &ProjectSpec) -> Option<Fi
 /// The volumes of all projects that are to have standby copies.
 pub(in crate::node) fn standby_specs(
     store: &Store,
-) -> impl Iterator<Item = (&String, StandbySpec)> {
+) -> impl Iterator<Item = (&String, StandbyCopySpec)> {
     let projects =
         store.projects.with_singletons().iter().filter_map(|name| store.projects.get(name));
     let volumes = projects.flat_map(|parsed| parsed.spec.volumes.values());
@@ -60,17 +63,20 @@ pub(in crate::node) fn standby_specs(
 
 /// The settings for volumes that must be on one node: the most copies and the shortest interval that any of its volumes
 /// has.
-pub(super) fn standby_spec_of(store: &Store, volumes: &[String]) -> Option<StandbySpec> {
+pub(super) fn standby_spec_of(store: &Store, volumes: &[String]) -> Option<StandbyCopySpec> {
     let specs =
         standby_specs(store).filter(|(name, _)| volumes.contains(name)).map(|(_, spec)| spec);
-    specs.reduce(|a, b| StandbySpec { copies: a.copies.max(b.copies), every: a.every.min(b.every) })
+    specs.reduce(|a, b| StandbyCopySpec {
+        copies: a.copies.max(b.copies),
+        every: a.every.min(b.every),
+    })
 }
 
 /// Whether this node may have to take over a volume or overrule another node's takeover, so that it must know whether
 /// it is part of a quorum.
 pub(in crate::node) fn takes_part_in_volume_failover(store: &Store) -> bool {
     store.state.volumes().any(|(_, record)| {
-        let may_take_back = record.previous_owner == Some(store.me) && !record.is_settled();
+        let may_take_back = record.previous_owner == Some(store.me) && !record.has_stable_owner();
         // An owner without standby copies counts, too: if it lost track of its quorum after a takeover, its containers
         // would wait for the dead node a second time.
         let has_standby =
@@ -89,7 +95,7 @@ mod tests {
     use super::*;
     use crate::{
         model::{NodeId, NodeState, WallTime},
-        node::ParsedModel,
+        node::ParsedCompose,
         state::{Change, NodeRecord, WriterId},
     };
 
@@ -106,7 +112,7 @@ mod tests {
                     .is_empty()
             );
         }
-        let warning = standby_warning(&state, &ParsedModel::parse(&model).unwrap().project)?;
+        let warning = standby_copy_warning(&state, &ParsedCompose::parse(&model).unwrap().project)?;
         assert_eq!(warning.path, ["volumes", "data", "x-fizz", "standby"]);
         Some(warning.message)
     }

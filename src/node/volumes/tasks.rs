@@ -14,7 +14,7 @@ use super::{
 use crate::{
     model::{NodeId, WallTime},
     node::{
-        Now, Refusal, Response, VolumeAction, VolumeRequest, VolumeTask, agent::Agent,
+        Now, Refusal, Response, VolumeAction, VolumeRequest, VolumeTask, agent::ContainerAgent,
         placement::inputs::is_owner_alive, store::Store,
     },
     scheduler::is_path,
@@ -26,7 +26,7 @@ impl VolumeController {
     pub(in crate::node) fn handle_volume_request(
         &mut self,
         store: &mut Store,
-        agent: &Agent,
+        agent: &ContainerAgent,
         request: VolumeRequest,
         now: Now,
     ) -> Result<Response, Refusal> {
@@ -44,7 +44,7 @@ impl VolumeController {
         Ok(Response::Done)
     }
 
-    fn is_wanted(&mut self, store: &mut Store, agent: &Agent, task: &VolumeTask) -> bool {
+    fn is_wanted(&mut self, store: &mut Store, agent: &ContainerAgent, task: &VolumeTask) -> bool {
         store.refresh_node_cache();
         self.update_volume_tasks(store, agent);
         self.tasks.current().contains(task)
@@ -64,7 +64,7 @@ impl VolumeController {
     }
 
     /// Computes this node's tasks.
-    pub(in crate::node) fn update_volume_tasks(&mut self, store: &Store, agent: &Agent) {
+    pub(in crate::node) fn update_volume_tasks(&mut self, store: &Store, agent: &ContainerAgent) {
         let mut tasks = vec![];
         for (name, record) in store.state.volumes().filter(|_| store.host.runtime.is_up()) {
             tasks.extend(group_task(store, agent, name, record));
@@ -84,6 +84,7 @@ fn volume_task_finished(
     let volumes = &task.group;
     match (task.action, result) {
         (VolumeAction::Precopy { to, .. }, Ok(_)) => precopy_finished(store, volumes, to, now),
+        // The last pass is the final copy, with the services stopped.
         (VolumeAction::LastPass { to, .. }, Ok(copy)) => {
             last_pass_finished(store, volumes, to, copy, now);
         }
@@ -98,7 +99,7 @@ fn volume_task_finished(
         }
         (VolumeAction::SetAside { .. }, Ok(_)) => {
             for volume in volumes {
-                store.host.advertised_resources.volume_removed(volume, &store.projects);
+                store.host.advertised_inventory.volume_removed(volume, &store.projects);
             }
         }
         // The daemon tries these again.
@@ -113,11 +114,11 @@ fn is_obsolete(store: &Store, name: &str, record: &VolumeRecord) -> bool {
     if is_gone(record.owner) {
         let has_copy =
             |(node, copy): (&NodeId, &Option<WallTime>)| copy.is_some() && !is_gone(*node);
-        return store.cluster.is_first_in_ring() && !record.standby.iter().any(has_copy);
+        return store.cluster.has_lowest_live_id() && !record.standby.iter().any(has_copy);
     }
-    let is_known =
-        store.host.advertised_resources.is_complete() && store.projects.dirty().next().is_none();
-    if record.owner != store.me || !record.is_settled() || !is_known {
+    let is_known = store.host.advertised_inventory.has_runtime_report()
+        && store.projects.awaiting_decode().next().is_none();
+    if record.owner != store.me || !record.has_stable_owner() || !is_known {
         return false;
     }
     let is_advertised = || store.state.nodes().iter().any(|(id, _)| advertises(store, *id, name));
@@ -127,23 +128,23 @@ fn is_obsolete(store: &Store, name: &str, record: &VolumeRecord) -> bool {
 /// The task that moves or installs a group of this node.
 fn group_task(
     store: &Store,
-    agent: &Agent,
+    agent: &ContainerAgent,
     name: &String,
     record: &VolumeRecord,
 ) -> Option<VolumeTask> {
-    let with_files = volumes_with_files(store, name, record)?;
+    let volumes_with_files = volumes_with_files(store, name, record)?;
     let action = match (record.copy_to_install, record.outgoing_move()) {
         (Some(copy), _) => VolumeAction::Install { copy },
         (None, Some(moving)) if moving.phase == MovePhase::Precopy => {
             VolumeAction::Precopy { to: moving.to, started: moving.started }
         }
         (None, Some(moving)) => {
-            let last_start = agent.last_start_if_stopped(store, name)?;
+            let last_start = agent.last_start_if_all_stopped(store, name)?;
             VolumeAction::LastPass { to: moving.to, started: moving.started, last_start }
         }
         (None, None) => return None,
     };
-    Some(VolumeTask { group: record.group.clone(), with_files, action })
+    Some(VolumeTask { group: record.group.clone(), volumes_with_files, action })
 }
 
 /// The task that removes what this node no longer needs of a volume. Nothing is touched while the owner is dead.
@@ -163,7 +164,8 @@ fn cleanup_task(store: &Store, name: &str, record: &VolumeRecord) -> Option<Volu
         VolumeAction::DiscardCopies { last_move }
     };
     // A path below another one is renamed with that. A volume without files must still be removed.
-    let with_files = (record.has_files || !is_path(name)).then(|| name.to_owned());
-    let (group, with_files) = (vec![name.to_owned()], with_files.into_iter().collect());
-    Some(VolumeTask { group, with_files, action })
+    let volumes_with_files = (record.has_files || !is_path(name)).then(|| name.to_owned());
+    let (group, volumes_with_files) =
+        (vec![name.to_owned()], volumes_with_files.into_iter().collect());
+    Some(VolumeTask { group, volumes_with_files, action })
 }

@@ -83,11 +83,11 @@ impl Connection {
             stream.write_all(&proxy_header(client.0, client.1)).await?;
         }
         let connection = match endpoint.protocol {
-            BackendProtocol::Http => Self::http1(transport::erase(stream), usage).await,
-            BackendProtocol::H2c => Self::http2(transport::erase(stream)).await,
+            BackendProtocol::Http => Self::http1(transport::boxed(stream), usage).await,
+            BackendProtocol::H2c => Self::http2(transport::boxed(stream)).await,
             BackendProtocol::Https => {
                 let stream = tls.connect(endpoint.address.ip().into(), stream).await?;
-                Self::http1(transport::erase(stream), usage).await
+                Self::http1(transport::boxed(stream), usage).await
             }
         };
         connection.map_err(io::Error::other)

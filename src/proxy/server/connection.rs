@@ -68,7 +68,7 @@ async fn handshake(
         let mut start = [0; 4];
         stream.peek(&mut start).await?;
         let protocol = if start == *b"PRI " { Protocol::Http2 } else { Protocol::Http1 };
-        return Ok(Some((transport::erase(stream), protocol)));
+        return Ok(Some((transport::boxed(stream), protocol)));
     }
     let mut stream = Box::pin(server.acceptor.accept(stream)).await?;
     let protocol = match stream.get_ref().1.alpn_protocol() {
@@ -76,7 +76,7 @@ async fn handshake(
         Some(ALPN_HTTP2) => Protocol::Http2,
         Some(_) | None => Protocol::Http1,
     };
-    Ok(Some((transport::erase(stream), protocol)))
+    Ok(Some((transport::boxed(stream), protocol)))
 }
 
 async fn serve_http1(server: &'static Server, downstream: &Arc<Downstream>, io: Io) {
@@ -204,8 +204,8 @@ mod tests {
         let (client, stream) = tokio::io::duplex(4_096);
         spawn(async move {
             match protocol {
-                Protocol::Http1 => serve_http1(server, &downstream, transport::erase(stream)).await,
-                Protocol::Http2 => serve_http2(server, &downstream, transport::erase(stream)).await,
+                Protocol::Http1 => serve_http1(server, &downstream, transport::boxed(stream)).await,
+                Protocol::Http2 => serve_http2(server, &downstream, transport::boxed(stream)).await,
             }
         });
         (server, client)

@@ -76,7 +76,7 @@ impl Router {
     ) -> Result<&Arc<Route>, Error> {
         let find = |path: &str| {
             self.by_host.matches(host).flatten().chain(&self.any_host).find(|route| {
-                (scheme == Scheme::Http || route.tls.forwards_https()) && route.path.matches(path)
+                (scheme == Scheme::Http || route.tls.serves_https()) && route.path.matches(path)
             })
         };
         let route = find(path).ok_or(Error::NoRoute)?;
@@ -100,7 +100,7 @@ impl Router {
 
     /// Whether a route with HTTPS names exactly this host.
     pub(super) fn needs_certificate(&self, host: &str) -> bool {
-        self.by_host.exact(host).into_iter().flatten().any(|route| route.tls.forwards_https())
+        self.by_host.exact(host).into_iter().flatten().any(|route| route.tls.serves_https())
     }
 }
 

@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 pub(super) type Io = TokioIo<Transport>;
 
-pub(super) fn erase(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> Io {
+pub(super) fn boxed(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> Io {
     TokioIo::new(Transport(Box::pin(stream)))
 }
 

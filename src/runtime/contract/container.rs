@@ -24,7 +24,7 @@ pub(in crate::runtime) fn container_from_labels<'a>(
         one_off: label(labels::ONE_OFF) == Some("true"),
         image: ImageId("".into()),
         command: String::new(),
-        state: RuntimeState::Broken,
+        state: RuntimeState::PartlyRemoved,
         created: WallTime::default(),
         addresses: BTreeMap::new(),
         networks: None,

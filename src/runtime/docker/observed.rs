@@ -85,7 +85,7 @@ fn state(state: &ContainerState) -> RuntimeState {
             oom_killed: state.oom_killed.unwrap_or(false),
             finished_at: time(&state.finished_at),
         },
-        Status::DEAD | Status::REMOVING | Status::EMPTY => RuntimeState::Broken,
+        Status::DEAD | Status::REMOVING | Status::EMPTY => RuntimeState::PartlyRemoved,
     }
 }
 

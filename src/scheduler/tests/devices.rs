@@ -55,7 +55,7 @@ fn a_replica_runs_only_where_a_device_is_left_for_it() {
 fn an_update_needs_no_spare_device() {
     let mut harness = cluster(&[2, 0], &json!({"web": service(2, 1)}));
     harness.settle();
-    harness.service("web").holders.iter_mut().for_each(|holder| holder.is_current = false);
+    harness.service("web").containers.iter_mut().for_each(|container| container.is_current = false);
     assert_eq!(harness.nodes_of("web"), [1, 1]);
 }
 
@@ -142,18 +142,18 @@ fn generic_resources_are_never_shared() {
 fn a_container_avoids_its_siblings_devices_and_keeps_those_of_its_predecessor() {
     use DeviceHolderRelation::{Predecessor, Sibling, Unrelated};
     let node = gpus(3);
-    let select = |count: i64, holders: &[(DeviceHolderRelation, bool, usize)]| {
+    let select = |count: i64, containers: &[(DeviceHolderRelation, bool, usize)]| {
         let project = project(&json!({"web": service(1, count)}), &json!({}));
         let spec = project.services.values().next().unwrap();
-        let holder =
+        let container =
             |(relation, is_active, index): &(DeviceHolderRelation, bool, usize)| DeviceHolder {
                 relation: *relation,
                 is_active: *is_active,
                 devices: vec![node.devices[*index].qualified_name()],
             };
-        let holders: Vec<_> = holders.iter().map(holder).collect();
+        let containers: Vec<_> = containers.iter().map(container).collect();
         let request = &spec.container.resources.device_requests[0];
-        let selected = select_devices(request, &node.devices, &holders)?;
+        let selected = select_devices(request, &node.devices, &containers)?;
         Some(selected.iter().map(|device| device.name.as_str()).collect::<String>())
     };
     assert_eq!(select(1, &[(Sibling, true, 0), (Unrelated, true, 1)]).unwrap(), "2");

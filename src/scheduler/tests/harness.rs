@@ -10,9 +10,9 @@ use crate::{
         ContainerId, NodeId, Random, ServiceKey, ServiceName, Slot, WallTime, spec::ProjectSpec,
     },
     scheduler::{
-        Count, NodeExplanation, NodeInfo, NodeTable, PlacedContainer, Placement, PlacementGroup,
-        PlacementRequest, PlacementRules, RuntimeAvailability, Schedulability, SlotHolder, Usage,
-        explain, place, placement_order,
+        Count, ExistingContainer, NodeExplanation, NodeInfo, NodeTable, PlacedContainer, Placement,
+        PlacementGroup, PlacementRequest, PlacementRules, RuntimeAvailability, Schedulability,
+        Usage, explain, place, placement_order,
     },
 };
 
@@ -32,8 +32,8 @@ pub(super) struct Harness {
 pub(super) struct Service {
     pub(super) rules: PlacementRules,
     pub(super) count: Count,
-    pub(super) holders: Vec<SlotHolder>,
-    pub(super) requested_nodes: BTreeMap<Slot, NodeId>,
+    pub(super) containers: Vec<ExistingContainer>,
+    pub(super) target_nodes: BTreeMap<Slot, NodeId>,
 }
 
 pub(super) fn node(id: u128) -> NodeInfo {
@@ -89,10 +89,10 @@ impl Harness {
             };
             let rules = PlacementRules::from_spec(spec, &project);
             let old_service = self.services.remove(&key(name.as_str()));
-            let (holders, requested_nodes) = old_service
-                .map(|service| (service.holders, service.requested_nodes))
+            let (containers, target_nodes) = old_service
+                .map(|service| (service.containers, service.target_nodes))
                 .unwrap_or_default();
-            let service = Service { rules, count, holders, requested_nodes };
+            let service = Service { rules, count, containers, target_nodes };
             self.services.insert(key(name.as_str()), service);
         }
     }
@@ -110,14 +110,14 @@ impl Harness {
     }
 
     pub(super) fn request<'a>(&'a self, key: &'a ServiceKey) -> PlacementRequest<'a> {
-        let Service { rules, count, holders, requested_nodes } = &self.services[key];
+        let Service { rules, count, containers, target_nodes } = &self.services[key];
         PlacementRequest {
             service: key,
             rules,
             count: *count,
             slots_to_place: None,
-            holders,
-            requested_nodes,
+            containers,
+            target_nodes,
         }
     }
 
@@ -195,38 +195,39 @@ impl Harness {
         let assignments: Vec<_> =
             assignments.map(|assignment| (assignment.slot, assignment.node)).collect();
         let resource_claim = service.rules.resource_claim().clone();
-        for holder in &service.holders {
+        for existing in &service.containers {
             let container = PlacedContainer {
                 service: name,
-                slot: holder.slot,
-                created: holder.created,
+                slot: existing.slot,
+                created: existing.created,
                 resource_claim: &resource_claim,
             };
-            self.usage.remove(holder.node, container);
+            self.usage.remove(existing.node, container);
         }
-        let old_holders = std::mem::take(&mut service.holders);
+        let old_containers = std::mem::take(&mut service.containers);
         for (slot, node) in assignments {
             self.created += 1;
-            let kept_holder =
-                old_holders.iter().find(|holder| holder.slot == slot && holder.node == node);
-            let new_holder = SlotHolder {
+            let kept_container = old_containers
+                .iter()
+                .find(|existing| existing.slot == slot && existing.node == node);
+            let new_container = ExistingContainer {
                 slot,
                 node,
-                rank: 2,
+                keep_priority: 2,
                 is_current: true,
                 created: WallTime(self.created),
                 id: ContainerId(self.created.into()),
             };
-            service.holders.push(kept_holder.cloned().unwrap_or(new_holder));
+            service.containers.push(kept_container.cloned().unwrap_or(new_container));
         }
-        for holder in &service.holders {
+        for existing in &service.containers {
             let container = PlacedContainer {
                 service: name,
-                slot: holder.slot,
-                created: holder.created,
+                slot: existing.slot,
+                created: existing.created,
                 resource_claim: &resource_claim,
             };
-            self.usage.add(holder.node, container);
+            self.usage.add(existing.node, container);
         }
     }
 
@@ -234,7 +235,10 @@ impl Harness {
     pub(super) fn assignments(&self) -> BTreeMap<(ServiceName, Slot), NodeId> {
         let all = self.services.iter();
         all.flat_map(|(key, service)| {
-            service.holders.iter().map(|holder| ((key.service.clone(), holder.slot), holder.node))
+            service
+                .containers
+                .iter()
+                .map(|existing| ((key.service.clone(), existing.slot), existing.node))
         })
         .collect()
     }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::harness::{Harness, project};
 use crate::{
     model::{ImageId, NodeId},
-    scheduler::{Schedulability, built_image_resource, data_paths},
+    scheduler::{Schedulability, data_paths, local_image_key},
 };
 
 fn bind(source: &str, read_only: bool) -> Value {
@@ -71,8 +71,8 @@ fn a_volume_with_a_bind_option_counts_as_its_path() {
 #[test]
 fn an_image_is_identified_by_its_id_unless_a_registry_has_it() {
     let id = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
-    assert_eq!(built_image_resource(&ImageId(id.into())).unwrap(), "image:0123456789abcdef");
-    assert_eq!(built_image_resource(&ImageId("redis@sha256:0123".into())), None);
+    assert_eq!(local_image_key(&ImageId(id.into())).unwrap(), "image:0123456789abcdef");
+    assert_eq!(local_image_key(&ImageId("redis@sha256:0123".into())), None);
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn a_built_image_is_required_only_where_a_container_starts() {
         harness.node(2).local_resources.clear();
         harness.node(1).local_resources = ["image:1".to_owned()].into();
         assert!(harness.nodes_of("app").contains(&2), "{mode}: running containers need no image");
-        harness.service("app").holders[0].is_current = false;
+        harness.service("app").containers[0].is_current = false;
         assert_eq!(harness.nodes_of("app"), [1], "{mode}");
         let unplaced_nodes: Vec<_> =
             harness.place("app").unplaced.iter().map(|slot| slot.node).collect();

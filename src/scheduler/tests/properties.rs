@@ -8,7 +8,8 @@ use super::harness::{Harness, node};
 use crate::{
     model::{ContainerId, NodeId, Random, WallTime},
     scheduler::{
-        Count, NodeTable, Placement, PlacementGroup, Schedulability, SlotHolder, place, rebalance,
+        Count, ExistingContainer, NodeTable, Placement, PlacementGroup, Schedulability, place,
+        rebalance,
     },
 };
 
@@ -41,8 +42,8 @@ fn check_rules(harness: &Harness) -> Result<(), TestCaseError> {
     let mut reserved: BTreeMap<NodeId, (u64, u64)> = BTreeMap::new();
     for (key, service) in &harness.services {
         let mut counts: BTreeMap<NodeId, u32> = BTreeMap::new();
-        for holder in &service.holders {
-            let node_info = &harness.nodes[&holder.node];
+        for container in &service.containers {
+            let node_info = &harness.nodes[&container.node];
             prop_assert_ne!(node_info.schedulability, Schedulability::Dead);
             *counts.entry(node_info.id).or_default() += 1;
             let resource_claim = service.rules.resource_claim();
@@ -107,13 +108,13 @@ proptest! {
         let mut harness = random_cluster_with_changes(seed);
         let mut random = Random::new(seed);
         for service in harness.services.values_mut() {
-            // Some slots have two holders.
-            let extra_holders: Vec<_> = service.holders.iter().take(2).cloned().collect();
-            for mut holder in extra_holders {
-                holder.node = NodeId(1 + random.below(8) as u128);
-                holder.id.0 += 1000;
-                holder.rank = random.below(3) as u8;
-                service.holders.push(holder);
+            // Some slots have two containers.
+            let extra_containers: Vec<_> = service.containers.iter().take(2).cloned().collect();
+            for mut container in extra_containers {
+                container.node = NodeId(1 + random.below(8) as u128);
+                container.id.0 += 1000;
+                container.keep_priority = random.below(3) as u8;
+                service.containers.push(container);
             }
         }
         let place_all = |harness: &Harness, node_table: &NodeTable| -> Vec<Placement> {
@@ -121,7 +122,7 @@ proptest! {
         };
         let expected = place_all(&harness, &harness.node_table());
         for service in harness.services.values_mut() {
-            shuffle(&mut service.holders, &mut random);
+            shuffle(&mut service.containers, &mut random);
         }
         let mut nodes: Vec<_> = harness.nodes.values().cloned().collect();
         shuffle(&mut nodes, &mut random);
@@ -142,12 +143,12 @@ proptest! {
             let placement_from_scratch = harness.place(&name);
             let mut random = Random::new(seed);
             let mut partly_placed = harness.clone();
-            let holders = placement_from_scratch.assignments.iter().filter(|_| random.below(2) == 0);
-            partly_placed.service(&name).holders = holders
-                .map(|assignment| SlotHolder {
+            let containers = placement_from_scratch.assignments.iter().filter(|_| random.below(2) == 0);
+            partly_placed.service(&name).containers = containers
+                .map(|assignment| ExistingContainer {
                     slot: assignment.slot,
                     node: assignment.node,
-                    rank: 0,
+                    keep_priority: 0,
                     is_current: true,
                     created: WallTime(1),
                     id: ContainerId(u128::from(assignment.slot.0)),
@@ -209,7 +210,7 @@ proptest! {
         let moves = rebalance(&harness.groups(false), &harness.node_table(), &harness.usage);
         for relocation in &moves {
             let service = harness.services.get_mut(&relocation.service).unwrap();
-            service.requested_nodes.insert(relocation.slot, relocation.to);
+            service.target_nodes.insert(relocation.slot, relocation.to);
         }
         let before = harness.assignments();
         let unplaced_after = harness.settle();

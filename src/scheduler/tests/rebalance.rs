@@ -15,12 +15,12 @@ fn compute_moves(harness: &Harness, colocated: bool) -> Vec<Move> {
 /// Requests the new nodes, and checks that the slots move there.
 fn apply_moves(harness: &mut Harness, moves: &[Move]) {
     for Move { service, slot, to, .. } in moves {
-        harness.services.get_mut(service).unwrap().requested_nodes.insert(*slot, *to);
+        harness.services.get_mut(service).unwrap().target_nodes.insert(*slot, *to);
     }
     assert_eq!(harness.settle(), 0);
     for Move { service, slot, to, .. } in moves {
         assert_eq!(harness.assignments()[&(service.service.clone(), *slot)], *to);
-        harness.services.get_mut(service).unwrap().requested_nodes.clear();
+        harness.services.get_mut(service).unwrap().target_nodes.clear();
     }
 }
 

@@ -8,8 +8,8 @@ use super::harness::{Harness, key, node};
 use crate::{
     model::{ContainerId, NodeId, Slot, WallTime},
     scheduler::{
-        PlacedContainer, PlacementGroup, PlacementReason, PlacementRequest, Schedulability,
-        SlotHolder, place, placement_order,
+        ExistingContainer, PlacedContainer, PlacementGroup, PlacementReason, PlacementRequest,
+        Schedulability, place, placement_order,
     },
 };
 
@@ -109,25 +109,32 @@ fn replicas_that_violate_changed_rules_move() {
     assert_eq!([1, 2, 3].map(|node| harness.container_count(node)), [1, 1, 1]);
 }
 
-fn holder(slot: u32, node: u128, rank: u8, created: u64, id: u128) -> SlotHolder {
+fn existing(slot: u32, node: u128, keep_priority: u8, created: u64, id: u128) -> ExistingContainer {
     let (node, id) = (NodeId(node), ContainerId(id));
-    SlotHolder { slot: Slot(slot), node, rank, is_current: true, created: WallTime(created), id }
+    ExistingContainer {
+        slot: Slot(slot),
+        node,
+        keep_priority,
+        is_current: true,
+        created: WallTime(created),
+        id,
+    }
 }
 
 #[test]
 fn of_two_containers_in_a_slot_the_healthier_then_newer_then_lower_id_stays() {
-    for (holders, kept_node) in [
-        ([holder(1, 1, 1, 5, 5), holder(1, 2, 2, 9, 9)], 2),
-        ([holder(1, 1, 2, 4, 5), holder(1, 2, 2, 5, 9)], 2),
-        ([holder(1, 1, 2, 5, 5), holder(1, 2, 2, 5, 4)], 2),
+    for (containers, kept_node) in [
+        ([existing(1, 1, 1, 5, 5), existing(1, 2, 2, 9, 9)], 2),
+        ([existing(1, 1, 2, 4, 5), existing(1, 2, 2, 5, 9)], 2),
+        ([existing(1, 1, 2, 5, 5), existing(1, 2, 2, 5, 4)], 2),
         // The better one is on a dead node.
-        ([holder(1, 3, 2, 1, 1), holder(1, 2, 0, 9, 9)], 2),
+        ([existing(1, 3, 2, 1, 1), existing(1, 2, 0, 9, 9)], 2),
     ] {
         let mut harness = Harness::with_nodes(3).with_services(&json!({"web": {}}));
         harness.node(3).schedulability = Schedulability::Dead;
-        harness.service("web").holders = holders.to_vec();
+        harness.service("web").containers = containers.to_vec();
         assert_eq!(harness.nodes_of("web"), [kept_node]);
-        harness.service("web").holders.reverse();
+        harness.service("web").containers.reverse();
         assert_eq!(harness.nodes_of("web"), [kept_node]);
     }
 }
@@ -141,7 +148,7 @@ fn of_two_containers_with_local_volumes_the_older_stays() {
     for node in [1, 2] {
         harness.node(node).local_resources = ["shop_data".to_owned()].into();
     }
-    harness.service("db").holders = vec![holder(1, 1, 2, 4, 5), holder(1, 2, 2, 5, 9)];
+    harness.service("db").containers = vec![existing(1, 1, 2, 4, 5), existing(1, 2, 2, 5, 9)];
     assert_eq!(harness.nodes_of("db"), [1]);
 }
 
@@ -153,7 +160,7 @@ fn of_two_containers_with_one_host_port_the_older_stays() {
     for (name, created) in [("a", 9), ("b", 7)] {
         let service = key(name);
         let resource_claim = harness.services[&service].rules.resource_claim().clone();
-        harness.service(name).holders = vec![holder(1, 1, 2, created, created.into())];
+        harness.service(name).containers = vec![existing(1, 1, 2, created, created.into())];
         let created = WallTime(created);
         let container = PlacedContainer {
             service: &service,
@@ -176,13 +183,13 @@ fn on_a_node_that_lost_capacity_only_unstarted_containers_move() {
     let before = harness.assignments();
     harness.settle();
     assert_eq!(harness.assignments(), before);
-    for holder in &mut harness.service("web").holders {
-        holder.rank = 0;
+    for existing in &mut harness.service("web").containers {
+        existing.keep_priority = 0;
     }
     assert_eq!(harness.nodes_of("web"), [2, 2, 2, 2]);
     // The containers run, and a new definition reserves more memory.
     let resources = json!({"reservations": {"memory": "3g"}});
-    harness.service("web").holders.iter_mut().for_each(|holder| holder.rank = 2);
+    harness.service("web").containers.iter_mut().for_each(|existing| existing.keep_priority = 2);
     harness
         .deploy(&json!({"web": {"deploy": {"replicas": 4, "resources": resources}}}), &json!({}));
     assert_eq!(harness.nodes_of("web"), [2, 2]);
@@ -195,7 +202,7 @@ fn a_preferred_node_is_used_if_it_is_eligible() {
     harness.settle();
     let before = harness.nodes_of("web");
     let other = if before[0] == 1 { 2 } else { 1 };
-    harness.service("web").requested_nodes = [(Slot(1), NodeId(other))].into();
+    harness.service("web").target_nodes = [(Slot(1), NodeId(other))].into();
     let placement = harness.place("web");
     assert_eq!(
         (placement.assignments[0].node.0, placement.assignments[0].reason),
@@ -204,7 +211,7 @@ fn a_preferred_node_is_used_if_it_is_eligible() {
     assert_eq!(harness.nodes_of("web")[1..], before[1..]);
     harness.node(other).schedulability = Schedulability::Cordoned;
     assert_eq!(harness.nodes_of("web"), before);
-    harness.service("web").requested_nodes = [(Slot(1), NodeId(99)), (Slot(9), NodeId(1))].into();
+    harness.service("web").target_nodes = [(Slot(1), NodeId(99)), (Slot(9), NodeId(1))].into();
     assert_eq!(harness.nodes_of("web"), before);
 }
 
@@ -215,9 +222,9 @@ fn an_unstarted_container_moves_to_its_volume_and_a_running_one_stays() {
     let volumes = json!({"data": {"name": "shop_data"}});
     harness.deploy(&json!({"db": {"volumes": mount}}), &volumes);
     harness.node(1).local_resources = ["shop_data".to_owned()].into();
-    harness.service("db").holders = vec![holder(1, 2, 0, 1, 1)];
+    harness.service("db").containers = vec![existing(1, 2, 0, 1, 1)];
     assert_eq!(harness.nodes_of("db"), [1]);
-    harness.service("db").holders[0].rank = 1;
+    harness.service("db").containers[0].keep_priority = 1;
     assert_eq!(harness.nodes_of("db"), [2]);
 }
 
@@ -239,17 +246,17 @@ fn colocated_services_are_placed_and_moved_together() {
     assert_eq!(harness.container_count(shared_node.0), 0);
     let shared_node = *harness.assignments().values().next().unwrap();
     assert_eq!(harness.container_count(shared_node.0), 5);
-    // A requested node for one service applies to all.
+    // A target node for one service applies to all.
     let other = harness.nodes.keys().find(|node| **node != shared_node && node.0 == 6).copied();
     let other = other.unwrap_or(NodeId(2));
-    harness.service("db").requested_nodes = [(Slot(1), other)].into();
+    harness.service("db").target_nodes = [(Slot(1), other)].into();
     harness.settle_as(true);
     assert_eq!(harness.container_count(other.0), 5);
     // A constraint of one service applies to all.
     let placement = json!({"constraints": ["node.hostname == n4"]});
     harness.deploy(&json!({"db": {"deploy": {"placement": placement}}}), &json!({}));
     harness.node(4).schedulability = Schedulability::Schedulable;
-    harness.service("db").requested_nodes = BTreeMap::new();
+    harness.service("db").target_nodes = BTreeMap::new();
     assert_eq!(harness.settle_as(true), 0);
     assert_eq!(harness.container_count(4), 5);
 }

@@ -5,6 +5,8 @@
 //!
 //! [`super::records`] documents the fields. A *template* is one version of a service's definition and image, like a pod
 //! template. A *slot* is the number of a replica, as in `web-1`.
+//!
+//! A *grant* is the stored permissions of an access token. A *model* is a project's merged Compose files, as JSON.
 
 mod certificate;
 mod grant;
@@ -20,7 +22,7 @@ use super::{
     codec_error::CodecError,
     lists::{Bytes, List},
     records::{
-        ContainerRecord, DeploymentRecord, Intent, OneOff, Removal, RevisionRecord, Rollout,
+        ContainerRecord, DeploymentRecord, DesiredState, OneOff, Removal, RevisionRecord, Rollout,
         SealedSecret, ServiceRecord, Stage, Template,
     },
 };
@@ -41,11 +43,11 @@ pub(super) struct ServiceEncoding {
     previous: Option<TemplateEncoding>,
     rollout_stage: u8,
     last_failure: Option<(u128, String)>,
-    requested_nodes: List<(u32, u128)>,
-    scheduled_after: Option<u32>,
-    completed_slots: List<u32>,
+    target_nodes: List<(u32, u128)>,
+    cron_runs_after: Option<u32>,
+    completed_job_slots: List<u32>,
     replicas: u32,
-    intent: IntentEncoding,
+    desired_state: DesiredStateEncoding,
     restart_requests: u64,
     start_requests: u64,
     grace: Option<u64>,
@@ -58,7 +60,7 @@ pub(super) struct TemplateEncoding {
     base_hash: u128,
     hash: u128,
     image: Option<String>,
-    referenced_definitions: Option<String>,
+    saved_top_level_entries: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -71,7 +73,7 @@ pub(super) struct RevisionEncoding {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) enum IntentEncoding {
+pub(super) enum DesiredStateEncoding {
     Run,
     Stop,
     RemoveContainers(bool),
@@ -114,9 +116,9 @@ pub(super) struct ContainerEncoding {
     reason: Option<String>,
     exit_code: Option<i64>,
     restart_count: u32,
-    restart_attempts: u32,
-    applied_restarts: u64,
-    applied_starts: u64,
+    consecutive_restarts: u32,
+    handled_restart_requests: u64,
+    handled_start_requests: u64,
     liveness_failed: bool,
     stopped_on_request: bool,
     has_health_check: bool,
@@ -126,11 +128,13 @@ pub(super) struct ContainerEncoding {
 
 impl From<&ServiceRecord> for ServiceEncoding {
     fn from(service: &ServiceRecord) -> Self {
-        let intent = match service.intent {
-            Intent::Run => IntentEncoding::Run,
-            Intent::Stop => IntentEncoding::Stop,
-            Intent::RemoveContainers { volumes } => IntentEncoding::RemoveContainers(volumes),
-            Intent::DeleteService { volumes } => IntentEncoding::DeleteService(volumes),
+        let desired_state = match service.desired_state {
+            DesiredState::Run => DesiredStateEncoding::Run,
+            DesiredState::Stop => DesiredStateEncoding::Stop,
+            DesiredState::RemoveContainers { volumes } => {
+                DesiredStateEncoding::RemoveContainers(volumes)
+            }
+            DesiredState::DeleteService { volumes } => DesiredStateEncoding::DeleteService(volumes),
         };
         Self {
             template: (&service.template).into(),
@@ -147,13 +151,15 @@ impl From<&ServiceRecord> for ServiceEncoding {
                 .last_failure
                 .as_ref()
                 .map(|(hash, reason)| (hash.0, reason.to_string())),
-            requested_nodes: List(
-                service.requested_nodes.iter().map(|(slot, node)| (slot.0, node.0)).collect(),
+            target_nodes: List(
+                service.target_nodes.iter().map(|(slot, node)| (slot.0, node.0)).collect(),
             ),
-            scheduled_after: service.scheduled_after.map(|tick| tick.0),
-            completed_slots: List(service.completed_slots.iter().map(|slot| slot.0).collect()),
+            cron_runs_after: service.cron_runs_after.map(|cron_time| cron_time.0),
+            completed_job_slots: List(
+                service.completed_job_slots.iter().map(|slot| slot.0).collect(),
+            ),
             replicas: service.replicas,
-            intent,
+            desired_state,
             restart_requests: service.restart_requests,
             start_requests: service.start_requests,
             grace: service.grace.map(|grace| grace.0),
@@ -172,11 +178,13 @@ impl ServiceEncoding {
             4 => Stage::RollingBack,
             other => return Err(CodecError::Damaged(format!("rollout stage {other}"))),
         };
-        let intent = match self.intent {
-            IntentEncoding::Run => Intent::Run,
-            IntentEncoding::Stop => Intent::Stop,
-            IntentEncoding::RemoveContainers(volumes) => Intent::RemoveContainers { volumes },
-            IntentEncoding::DeleteService(volumes) => Intent::DeleteService { volumes },
+        let desired_state = match self.desired_state {
+            DesiredStateEncoding::Run => DesiredState::Run,
+            DesiredStateEncoding::Stop => DesiredState::Stop,
+            DesiredStateEncoding::RemoveContainers(volumes) => {
+                DesiredState::RemoveContainers { volumes }
+            }
+            DesiredStateEncoding::DeleteService(volumes) => DesiredState::DeleteService { volumes },
         };
         Ok(ServiceRecord {
             template: self.template.into(),
@@ -187,16 +195,16 @@ impl ServiceEncoding {
                     .last_failure
                     .map(|(hash, reason)| (TemplateHash(hash), reason.into())),
             },
-            requested_nodes: self
-                .requested_nodes
+            target_nodes: self
+                .target_nodes
                 .0
                 .into_iter()
                 .map(|(slot, id)| (Slot(slot), NodeId(id)))
                 .collect(),
-            scheduled_after: self.scheduled_after.map(ScheduledTime),
-            completed_slots: self.completed_slots.0.into_iter().map(Slot).collect(),
+            cron_runs_after: self.cron_runs_after.map(ScheduledTime),
+            completed_job_slots: self.completed_job_slots.0.into_iter().map(Slot).collect(),
             replicas: self.replicas,
-            intent,
+            desired_state,
             restart_requests: self.restart_requests,
             start_requests: self.start_requests,
             grace: self.grace.map(Millis),
@@ -212,8 +220,8 @@ impl From<&Template> for TemplateEncoding {
             base_hash: template.base_hash.0,
             hash: template.hash.0,
             image: template.image.as_ref().map(ToString::to_string),
-            referenced_definitions: template
-                .referenced_definitions
+            saved_top_level_entries: template
+                .saved_top_level_entries
                 .as_ref()
                 .map(ToString::to_string),
         }
@@ -227,7 +235,7 @@ impl From<TemplateEncoding> for Template {
             base_hash: TemplateHash(template.base_hash),
             hash: TemplateHash(template.hash),
             image: template.image.map(|text| ImageId(text.into())),
-            referenced_definitions: template.referenced_definitions.map(Into::into),
+            saved_top_level_entries: template.saved_top_level_entries.map(Into::into),
         }
     }
 }
@@ -356,9 +364,9 @@ impl From<&ContainerRecord> for ContainerEncoding {
             reason: container.reason.as_ref().map(ToString::to_string),
             exit_code: container.exit_code,
             restart_count: container.restart_count,
-            restart_attempts: container.restart_attempts,
-            applied_restarts: container.applied_restarts,
-            applied_starts: container.applied_starts.into(),
+            consecutive_restarts: container.consecutive_restarts,
+            handled_restart_requests: container.handled_restart_requests,
+            handled_start_requests: container.handled_start_requests.into(),
             liveness_failed: container.liveness_failed,
             stopped_on_request: container.stopped_on_request,
             has_health_check: container.has_health_check,
@@ -409,9 +417,9 @@ impl ContainerEncoding {
             reason: self.reason.map(Into::into),
             exit_code: self.exit_code,
             restart_count: self.restart_count,
-            restart_attempts: self.restart_attempts,
-            applied_restarts: self.applied_restarts,
-            applied_starts: self.applied_starts.into(),
+            consecutive_restarts: self.consecutive_restarts,
+            handled_restart_requests: self.handled_restart_requests,
+            handled_start_requests: self.handled_start_requests.into(),
             liveness_failed: self.liveness_failed,
             stopped_on_request: self.stopped_on_request,
             has_health_check: self.has_health_check,

@@ -63,7 +63,7 @@ impl From<&NodeRecord> for NodeEncoding {
             NodeState::Unreachable => 2,
             NodeState::Dead => 3,
             NodeState::Left => 4,
-            NodeState::Failed => 5,
+            NodeState::JoinFailed => 5,
         };
         Self {
             name: node.name.to_string(),
@@ -85,7 +85,7 @@ impl From<&NodeRecord> for NodeEncoding {
             labels: to_pairs(&node.labels),
             user_labels: to_pairs(&node.settings.labels),
             availability: match node.settings.availability {
-                Availability::Open => 0,
+                Availability::Schedulable => 0,
                 Availability::Cordoned => 1,
                 Availability::Draining => 2,
             },
@@ -152,11 +152,11 @@ impl NodeEncoding {
             2 => NodeState::Unreachable,
             3 => NodeState::Dead,
             4 => NodeState::Left,
-            5 => NodeState::Failed,
+            5 => NodeState::JoinFailed,
             other => return Err(CodecError::Damaged(format!("node state {other}"))),
         };
         let availability = match self.availability {
-            0 => Availability::Open,
+            0 => Availability::Schedulable,
             1 => Availability::Cordoned,
             2 => Availability::Draining,
             other => return Err(CodecError::Damaged(format!("availability {other}"))),

@@ -25,8 +25,8 @@ pub(in crate::state) struct VolumeEncoding {
     copy_to_install: Option<u64>,
     last_move: Option<MoveEncoding>,
     standby: List<(u128, Option<u64>)>,
-    standby_failure: Option<String>,
-    restored_from: Option<u64>,
+    standby_copy_failure: Option<String>,
+    failover_copy_time: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -63,8 +63,8 @@ impl From<&VolumeRecord> for VolumeEncoding {
             copy_to_install: volume.copy_to_install.map(|time| time.0),
             last_move: volume.last_move.as_ref().map(encode_move),
             standby: List(standby.collect()),
-            standby_failure: volume.standby_failure.as_ref().map(ToString::to_string),
-            restored_from: volume.restored_from.map(|time| time.0),
+            standby_copy_failure: volume.standby_copy_failure.as_ref().map(ToString::to_string),
+            failover_copy_time: volume.failover_copy_time.map(|time| time.0),
         }
     }
 }
@@ -130,8 +130,8 @@ impl VolumeEncoding {
             copy_to_install: self.copy_to_install.map(WallTime),
             last_move: self.last_move.map(decode_move).transpose()?,
             standby: standby.map(|(node, copy)| (NodeId(node), copy.map(WallTime))).collect(),
-            standby_failure: self.standby_failure.map(Into::into),
-            restored_from: self.restored_from.map(WallTime),
+            standby_copy_failure: self.standby_copy_failure.map(Into::into),
+            failover_copy_time: self.failover_copy_time.map(WallTime),
         })
     }
 }

@@ -20,7 +20,7 @@ use crate::model::{
 /// | [`Self::is_serving`] | yes | yes | yes |
 ///
 /// These methods use the record alone. `reconcile::ContainerView` also considers what the container's own node sees in
-/// the runtime, and `node::View` whether the container's node is reachable.
+/// the runtime, and `node::NodeSnapshot` whether the container's node is reachable.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ContainerRecord {
     /// The container's id.
@@ -58,11 +58,11 @@ pub struct ContainerRecord {
     /// How many times it was restarted.
     pub restart_count: u32,
     /// How many times the restart policy has restarted it since it last stayed up for `restart_policy.window`.
-    pub restart_attempts: u32,
+    pub consecutive_restarts: u32,
     /// The number of its service's restart requests (`fizz restart`) that were applied to it.
-    pub applied_restarts: u64,
+    pub handled_restart_requests: u64,
     /// The start requests (`fizz start`, `fizz up`) that were applied to it.
-    pub applied_starts: AppliedStarts,
+    pub handled_start_requests: AppliedStarts,
     /// Whether its health check failed so many times that it must be replaced.
     pub liveness_failed: bool,
     /// Whether a user stopped it, by a signal or by stopping its job. Then the restart policy does not apply.
@@ -87,7 +87,7 @@ impl ContainerRecord {
     /// does not count as completed, and is restarted if it is still needed.
     #[must_use]
     pub fn is_withdrawn(&self) -> bool {
-        self.applied_starts == AppliedStarts::Withdrawn
+        self.handled_start_requests == AppliedStarts::Withdrawn
     }
 
     /// Whether it was ever started.
@@ -108,13 +108,13 @@ impl ContainerRecord {
     /// Marks it as withdrawn: its node stops it although its service should run. Other nodes stop routing traffic to
     /// it.
     pub fn withdraw(&mut self) {
-        self.applied_starts = AppliedStarts::Withdrawn;
+        self.handled_start_requests = AppliedStarts::Withdrawn;
     }
 
     /// Whether all start requests of its service were applied to it.
     #[must_use]
     pub fn has_handled_start_requests(&self, service: &ServiceRecord) -> bool {
-        service.start_requests <= u64::from(self.applied_starts)
+        service.start_requests <= u64::from(self.handled_start_requests)
     }
 
     /// Whether it runs and is not terminating. If no replica behind a published port is healthy, connections are routed
@@ -164,8 +164,8 @@ impl ContainerRecord {
     pub fn is_failing(&self, time_in_state: Millis, monitor: Millis) -> bool {
         let is_unhealthy = match self.state {
             ContainerState::Failed | ContainerState::Unhealthy => true,
-            ContainerState::Pending => 0 < self.restart_attempts,
-            ContainerState::Running => 0 < self.restart_attempts && time_in_state <= monitor,
+            ContainerState::Pending => 0 < self.consecutive_restarts,
+            ContainerState::Running => 0 < self.consecutive_restarts && time_in_state <= monitor,
             ContainerState::Healthy | ContainerState::Stopped => false,
         };
         !self.stopped_on_request && (is_unhealthy || self.liveness_failed)
@@ -198,9 +198,9 @@ impl ContainerRecord {
             reason: None,
             exit_code: None,
             restart_count: 0,
-            restart_attempts: 0,
-            applied_restarts: 0,
-            applied_starts: AppliedStarts::Withdrawn,
+            consecutive_restarts: 0,
+            handled_restart_requests: 0,
+            handled_start_requests: AppliedStarts::Withdrawn,
             liveness_failed: false,
             stopped_on_request: false,
             has_health_check: false,

@@ -21,6 +21,6 @@ pub use deployment::{DeploymentRecord, Removal, RevisionKey, RevisionRecord};
 pub use grant::GrantRecord;
 pub use node::{Admission, Availability, MeshRecord, NodeRecord, NodeSettings};
 pub use secret::{MountedSecret, SealedSecret, SecretPath};
-pub use service::{Intent, Rollout, ServiceRecord, Stage, Template};
+pub use service::{DesiredState, Rollout, ServiceRecord, Stage, Template};
 pub use upgrade::{NodeUpgrade, UpgradeRecord, UpgradeStage};
 pub use volume::{CopyProgress, MovePhase, Term, VolumeMove, VolumeRecord};

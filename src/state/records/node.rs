@@ -96,7 +96,7 @@ impl NodeRecord {
     /// Whether it is a node of another cluster, from whose backup this cluster was restored. It was never a member of
     /// this one.
     #[must_use]
-    pub fn is_backup_placeholder(&self) -> bool {
+    pub fn is_placeholder_from_backup(&self) -> bool {
         self.state == NodeState::Left && self.writer == WriterId::default()
     }
 
@@ -105,7 +105,7 @@ impl NodeRecord {
     pub fn is_member(&self) -> bool {
         match self.state {
             NodeState::Alive | NodeState::Unreachable | NodeState::Dead => true,
-            NodeState::Joining | NodeState::Left | NodeState::Failed => false,
+            NodeState::Joining | NodeState::Left | NodeState::JoinFailed => false,
         }
     }
 }
@@ -145,7 +145,7 @@ pub struct MeshRecord {
 pub enum Availability {
     /// It accepts new containers.
     #[default]
-    Open,
+    Schedulable,
     /// It accepts no new containers and keeps the others.
     Cordoned,
     /// Its containers must move to other nodes.
@@ -155,7 +155,7 @@ pub enum Availability {
 impl fmt::Display for Availability {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Open => "open",
+            Self::Schedulable => "open",
             Self::Cordoned => "cordoned",
             Self::Draining => "draining",
         })

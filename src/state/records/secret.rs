@@ -1,7 +1,9 @@
 //! The records of secrets.
 
 use super::CertificateId;
-use crate::model::{LockId, NodeId, ProjectName, SecretName, SecretScope, SecretVersion, TokenId};
+use crate::model::{
+    NodeId, ProjectName, SecretName, SecretScope, SecretVersion, SecretsLockId, TokenId,
+};
 
 /// The key of a secret in the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -15,12 +17,12 @@ pub enum SecretPath {
     /// A key of the cluster, by its epoch (generation), encrypted for one node.
     ClusterKey(u32, NodeId),
     /// A secret of `fizz secret create`, by its scope (cluster, project or service) and name.
-    Named(SecretScope, SecretName),
+    External(SecretScope, SecretName),
     /// A past version of a secret, to which a past version of a deployment refers.
     PastVersion(MountedSecret, SecretVersion),
     /// The record of `fizz secret lock`, which encrypts all secrets with a key that is on no disk. A new lock replaces
     /// the previous one.
-    Lock(LockId),
+    Lock(SecretsLockId),
     /// A certificate's chain and its private key, in PEM.
     Certificate(CertificateId),
     /// The cluster's account with an ACME authority.
@@ -33,7 +35,7 @@ pub enum MountedSecret {
     /// A secret of a project, by its key under `secrets:`.
     Project(ProjectName, String),
     /// A secret of `fizz secret create`, by its scope and name.
-    Named(SecretScope, SecretName),
+    External(SecretScope, SecretName),
 }
 
 impl MountedSecret {
@@ -42,7 +44,7 @@ impl MountedSecret {
     pub fn current_path(&self) -> SecretPath {
         match self.clone() {
             Self::Project(project, key) => SecretPath::Project(project, key),
-            Self::Named(scope, name) => SecretPath::Named(scope, name),
+            Self::External(scope, name) => SecretPath::External(scope, name),
         }
     }
 }
@@ -53,7 +55,7 @@ impl SecretPath {
     pub fn mounted_secret(&self) -> Option<MountedSecret> {
         match self.clone() {
             Self::Project(project, key) => Some(MountedSecret::Project(project, key)),
-            Self::Named(scope, name) => Some(MountedSecret::Named(scope, name)),
+            Self::External(scope, name) => Some(MountedSecret::External(scope, name)),
             Self::PastVersion(secret, _) => Some(secret),
             Self::Registry(_)
             | Self::Token(_)
@@ -73,7 +75,7 @@ impl SecretPath {
             | Self::Registry(_)
             | Self::Token(_)
             | Self::ClusterKey(..)
-            | Self::Named(..)
+            | Self::External(..)
             | Self::Lock(_)
             | Self::Certificate(_)
             | Self::AcmeAccount => None,
@@ -89,8 +91,8 @@ impl SecretPath {
             Self::Registry(_)
             | Self::Token(_)
             | Self::ClusterKey(..)
-            | Self::Named(..)
-            | Self::PastVersion(MountedSecret::Named(..), _)
+            | Self::External(..)
+            | Self::PastVersion(MountedSecret::External(..), _)
             | Self::Lock(_)
             | Self::Certificate(_)
             | Self::AcmeAccount => None,

@@ -21,17 +21,17 @@ pub struct ServiceRecord {
     pub rollout: Rollout,
     /// The nodes on which replicas are to be placed, by slot (replica number): after a rebalance, or for new local
     /// data.
-    pub requested_nodes: BTreeMap<Slot, NodeId>,
+    pub target_nodes: BTreeMap<Slot, NodeId>,
     /// For a service with a cron schedule: only scheduled times after this one get a run. A run has its time as its
     /// slot.
-    pub scheduled_after: Option<ScheduledTime>,
+    pub cron_runs_after: Option<ScheduledTime>,
     /// For a job: the completed replicas whose container records were deleted with their nodes. A new template or a
     /// restart clears them.
-    pub completed_slots: BTreeSet<Slot>,
+    pub completed_job_slots: BTreeSet<Slot>,
     /// The number of replicas, from the definition or from `fizz scale`.
     pub replicas: u32,
     /// The desired state of its containers.
-    pub intent: Intent,
+    pub desired_state: DesiredState,
     /// The number of restart requests. A container to which fewer were applied is restarted.
     pub restart_requests: u64,
     /// The number of start requests. An ended container to which fewer were applied is started.
@@ -46,7 +46,7 @@ impl ServiceRecord {
     /// Whether it should have containers, running or stopped.
     #[must_use]
     pub fn wants_containers(&self) -> bool {
-        self.replicas != 0 && matches!(self.intent, Intent::Run | Intent::Stop)
+        self.replicas != 0 && matches!(self.desired_state, DesiredState::Run | DesiredState::Stop)
     }
 
     /// The template with this hash, or the current one.
@@ -80,7 +80,7 @@ pub struct Template {
     pub image: Option<ImageId>,
     /// The networks, volumes, configs and secrets that the definition refers to, as JSON. `None`: they are still those
     /// of the deployment.
-    pub referenced_definitions: Option<Arc<str>>,
+    pub saved_top_level_entries: Option<Arc<str>>,
 }
 
 impl Template {
@@ -118,7 +118,7 @@ pub enum Stage {
 
 /// The desired state of a service's containers, which users set with `fizz up`, `stop`, `rm` and `down`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Intent {
+pub enum DesiredState {
     /// Run the containers.
     Run,
     /// Keep the containers, stopped.

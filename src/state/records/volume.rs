@@ -34,9 +34,9 @@ pub struct VolumeRecord {
     /// The nodes that keep standby copies, each with the time of its last complete one.
     pub standby: BTreeMap<NodeId, Option<WallTime>>,
     /// Why the last attempt to make or install a standby copy has failed, if it has.
-    pub standby_failure: Option<Arc<str>>,
+    pub standby_copy_failure: Option<Arc<str>>,
     /// The time of the standby copy from which the owner has the data, if it has it from one.
-    pub restored_from: Option<WallTime>,
+    pub failover_copy_time: Option<WallTime>,
 }
 
 /// A period in which each write of a record follows from the one before. A failover begins a new one. Of concurrent
@@ -109,8 +109,8 @@ impl VolumeRecord {
             copy_to_install: None,
             last_move: None,
             standby: BTreeMap::new(),
-            standby_failure: None,
-            restored_from: None,
+            standby_copy_failure: None,
+            failover_copy_time: None,
         }
     }
 
@@ -125,7 +125,7 @@ impl VolumeRecord {
 
     /// Whether no move and no installation is in progress.
     #[must_use]
-    pub fn is_settled(&self) -> bool {
+    pub fn has_stable_owner(&self) -> bool {
         self.outgoing_move().is_none() && self.copy_to_install.is_none()
     }
 
@@ -147,7 +147,7 @@ impl VolumeRecord {
     /// Gives the data to a node, which must first install its copy of this time, if there is one.
     pub fn hand_over(&mut self, to: NodeId, copy: Option<WallTime>, now: WallTime) {
         (self.previous_owner, self.owner, self.since) = (Some(self.owner), to, now);
-        (self.copy_to_install, self.restored_from) = (copy, None);
+        (self.copy_to_install, self.failover_copy_time) = (copy, None);
         self.standby.remove(&to);
     }
 }

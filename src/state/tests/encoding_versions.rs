@@ -65,7 +65,7 @@ fn members_write_the_newest_encoding_version_that_all_read() {
         (true, NodeState::Unreachable),
         (false, NodeState::Dead),
         (false, NodeState::Left),
-        (false, NodeState::Failed),
+        (false, NodeState::JoinFailed),
     ] {
         write(&mut state, node(3, "0.1.0", node_state));
         assert_eq!(

@@ -8,7 +8,7 @@ use crate::{
     },
     state::{
         Admission, Availability, CertificateId, CertificateInfo, CertificateRecord, CodecError,
-        DeploymentRecord, EncodingVersion, GrantRecord, Intent, MeshRecord, MountedSecret,
+        DeploymentRecord, DesiredState, EncodingVersion, GrantRecord, MeshRecord, MountedSecret,
         NodeRecord, NodeSettings, NodeUpgrade, OrderAttempt, OrderFailure, OrderProblem, Removal,
         RevisionKey, RevisionRecord, Rollout, ServiceRecord, Stage, Template, UpgradeRecord,
         UpgradeStage, WRITE_BYTES_MAX, codec_error::VERSION, decode_dot,
@@ -71,11 +71,11 @@ fn service() -> ServiceRecord {
             stage: Stage::Paused,
             last_failure: Some((TemplateHash(2), "no".into())),
         },
-        requested_nodes: BTreeMap::from([(crate::model::Slot(2), NodeId(1))]),
-        scheduled_after: Some(ScheduledTime(8)),
-        completed_slots: [crate::model::Slot(1)].into(),
+        target_nodes: BTreeMap::from([(crate::model::Slot(2), NodeId(1))]),
+        cron_runs_after: Some(ScheduledTime(8)),
+        completed_job_slots: [crate::model::Slot(1)].into(),
         replicas: 3,
-        intent: Intent::RemoveContainers { volumes: true },
+        desired_state: DesiredState::RemoveContainers { volumes: true },
         restart_requests: 1,
         start_requests: 2,
         grace: Some(Millis(7)),
@@ -89,7 +89,7 @@ fn template(hash: u128) -> Template {
         base_hash: TemplateHash(1),
         hash: TemplateHash(hash),
         image: None,
-        referenced_definitions: None,
+        saved_top_level_entries: None,
     }
 }
 
@@ -184,7 +184,7 @@ fn sample_writes() -> Vec<Write> {
     let key = ServiceKey { project: "shop".parse().unwrap(), service: "web".parse().unwrap() };
     let registry = SecretPath::Registry("docker.io".to_owned());
     let sealed = Arc::new(SealedSecret { ciphertext: vec![1, 2], fingerprint: [9; 16] });
-    let named = SecretPath::Named(SecretScope::Service(key.clone()), "db".parse().unwrap());
+    let named = SecretPath::External(SecretScope::Service(key.clone()), "db".parse().unwrap());
     let project_secret = MountedSecret::Project("shop".parse().unwrap(), "key".to_owned());
     let managed = CertificateId::managed(&"a.b".parse().unwrap());
     [

@@ -217,7 +217,7 @@ fn writes_deferred_by_a_full_dot_cloud_arrive_with_the_next_exchange() {
     let mut reader = Member::new(2).state;
     let deferred_count = |state: &mut ClusterState, writes: &[Write]| {
         let outcomes = writes.iter().cloned().map(|write| state.apply(write, WallTime(0)));
-        outcomes.filter(|outcome| *outcome == ApplyOutcome::Deferred).count()
+        outcomes.filter(|outcome| *outcome == ApplyOutcome::Dropped).count()
     };
     // Without the first write all others are out of order, and each supersedes the previous one.
     assert_eq!(deferred_count(&mut reader, &writes[1..]), 2);

@@ -146,7 +146,7 @@ impl Member {
         match self.state.apply(write, WallTime(now)) {
             ApplyOutcome::Applied(update) => self.persist(&update),
             ApplyOutcome::AlreadySeen => {}
-            ApplyOutcome::Deferred => panic!("a few writes fill no cloud"),
+            ApplyOutcome::Dropped => panic!("a few writes fill no cloud"),
         }
     }
 
@@ -165,7 +165,7 @@ impl Member {
         let update = if is_delta_enough {
             self.state.join(sender.version_vector())
         } else {
-            self.state.join_full(&inventory(sender))
+            self.state.merge_full_state(&inventory(sender))
         };
         self.persist(&update);
     }

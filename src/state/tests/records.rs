@@ -5,9 +5,9 @@ use crate::{model::ContainerState as S, state::AppliedStarts};
 
 #[test]
 fn a_healthy_terminating_container_gets_no_new_connections() {
-    let record = |state, applied_starts, has_health_check| ContainerRecord {
+    let record = |state, handled_start_requests, has_health_check| ContainerRecord {
         state,
-        applied_starts: AppliedStarts::from(applied_starts),
+        handled_start_requests: AppliedStarts::from(handled_start_requests),
         has_health_check,
         ..container(ContainerId(1), 1)
     };

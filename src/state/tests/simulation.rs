@@ -258,7 +258,7 @@ impl Simulation {
             match process.state.apply(decode_write(write).unwrap(), wall) {
                 ApplyOutcome::Applied(update) => process.pending.push(update),
                 ApplyOutcome::AlreadySeen => {}
-                ApplyOutcome::Deferred => all_applied = false,
+                ApplyOutcome::Dropped => all_applied = false,
             }
         }
         all_applied

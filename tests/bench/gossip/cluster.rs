@@ -17,14 +17,14 @@ use fizz::{
         MonotonicTime, NodeId, NodeState, ObservedContainer, PublicKey, Random, RuntimeId, WallTime,
     },
     node::{
-        AdmitRequest, ClusterConfig, Effect, Event, EventSubject, MeshConfig, Node, Now, Request,
-        RequestId,
+        AdmitNodeRequest, ClusterConfig, Effect, Event, EventSubject, MeshConfig, Node, Now,
+        Request, RequestId,
     },
     state::{
         Admission, Change, ClusterState, Digest, NodeRecord, SecretPath, StateUpdate, WriterId,
     },
     swim::Config,
-    topology::AddressPlan,
+    topology::AddressLayout,
 };
 
 use super::stream::{self, StreamMessage};
@@ -95,7 +95,7 @@ pub(crate) struct Cluster {
     /// The state that each joining node has received so far.
     pub(crate) joining_states: BTreeMap<usize, Arc<ClusterState>>,
     /// The mesh's address plan, if the members have a mesh.
-    pub(crate) address_plan: Option<AddressPlan>,
+    pub(crate) address_plan: Option<AddressLayout>,
     /// The durations of steps, if they are measured.
     pub(crate) step_times: Option<Vec<StepTime>>,
     machines: Vec<Option<Machine>>,
@@ -203,7 +203,7 @@ impl Cluster {
             admitted_at: self.now().wall,
             token: None,
         };
-        let request = AdmitRequest {
+        let request = AdmitNodeRequest {
             node: self.ids[node],
             name: record.name,
             version: record.version,
@@ -397,7 +397,7 @@ fn event_name(event: &Event) -> &'static str {
     match event {
         Event::Requested(..) => "request",
         Event::Datagram(..) => "datagram",
-        Event::Fetched(..) => "fetched writes",
+        Event::WritesFetched(..) => "fetched writes",
         Event::OperationFinished(..) => "finished operation",
         Event::HealthChecked(..) => "health check",
         Event::Persisted(_) => "commit",
@@ -411,7 +411,7 @@ fn event_name(event: &Event) -> &'static str {
         | Event::TornDown(..)
         | Event::FetchEnded(..)
         | Event::KeyUnwrapped(..)
-        | Event::LockKey(..)
+        | Event::SecretsLockKeyReceived(..)
         | Event::Underlay(_)
         | Event::ProbeMembers(_)
         | Event::IngressHealth(..)

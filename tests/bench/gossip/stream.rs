@@ -109,7 +109,7 @@ pub(crate) fn receive(cluster: &mut Cluster, from: usize, node: usize, message: 
                 writes.for_each(|write| drop(Arc::make_mut(state).apply(write, wall)));
             } else {
                 let writes = writes.collect();
-                cluster.handle(node, Event::Fetched(sender, writes));
+                cluster.handle(node, Event::WritesFetched(sender, writes));
             }
         }
         StreamMessage::End { result, joins: false } => {

@@ -24,9 +24,9 @@ use std::{
 use client::Client;
 use fizz::{
     access::Authority,
-    api::{Backend, EventLog, Limits, Metrics, PendingRequest, serve, wire},
+    api::{DaemonHandle, EventLog, Limits, Metrics, PendingRequest, serve, wire},
     model::{ContainerState, MonotonicTime, NodeState, RuntimeId, ServiceKey, Slot, WallTime},
-    node::{Now, Refusal, Request, Response, RuntimeStatus, View},
+    node::{NodeSnapshot, Now, Refusal, Request, Response, RuntimeStatus},
     runtime::{CreateContainer, Docker, Runtime, RuntimeState},
     secrets::LockKeys,
     state::{Change, ClusterState, ContainerRecord, NodeRecord, OneOff, SealedSecret, WriterId},
@@ -52,7 +52,7 @@ struct TestApi {
 /// The cluster state that the API server shows.
 struct TestState {
     cluster: Mutex<ClusterState>,
-    view_sender: watch::Sender<Arc<View>>,
+    view_sender: watch::Sender<Arc<NodeSnapshot>>,
     events: Arc<EventLog>,
     node: fizz::model::NodeId,
 }
@@ -79,7 +79,7 @@ impl TestApi {
             Arc::clone(&state),
             Arc::clone(&runtime),
         ));
-        let backend = Backend {
+        let backend = DaemonHandle {
             requests,
             backup_jobs: mpsc::channel(1).0,
             view,
@@ -221,8 +221,8 @@ async fn run_released_containers(
     }
 }
 
-fn view(node: fizz::model::NodeId, cluster: &ClusterState) -> View {
-    View {
+fn view(node: fizz::model::NodeId, cluster: &ClusterState) -> NodeSnapshot {
+    NodeSnapshot {
         me: node,
         state: Arc::new(cluster.clone()),
         projects: BTreeMap::new(),
@@ -230,7 +230,7 @@ fn view(node: fizz::model::NodeId, cluster: &ClusterState) -> View {
         activities: BTreeMap::new(),
         checks: BTreeMap::new(),
         stuck: BTreeMap::new(),
-        ready: BTreeSet::new(),
+        ready: Default::default(),
         runtime: RuntimeStatus::Up,
         address_plan: None,
         cluster: None,

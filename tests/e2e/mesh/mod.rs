@@ -22,7 +22,7 @@ use fizz::{
         NetworkError,
         wireguard::{ApplyResult, Device, Driver, SelectedDevice, select_device},
     },
-    topology::{AddressPlan, Mesh, MeshNode},
+    topology::{AddressLayout, Mesh, MeshNode},
 };
 use nix::sys::{
     signal::{Signal, kill},
@@ -352,8 +352,8 @@ async fn a_device_can_have_three_hundred_peers() {
 }
 
 /// A plan with enough address blocks for all these peers.
-fn large_plan() -> AddressPlan {
-    AddressPlan::new(ClusterId(7), "10.96.0.0/12".parse().unwrap(), 24).unwrap()
+fn large_plan() -> AddressLayout {
+    AddressLayout::new(ClusterId(7), "10.96.0.0/12".parse().unwrap(), 24).unwrap()
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use std::{
 use fizz::{
     model::{ClusterId, NodeId, PublicKey, WallTime},
     network::wireguard::{ApplyResult, DesiredDevice, Device, PeerStatus, SecretKey, Userspace},
-    topology::{AddressPlan, Mesh, MeshNode},
+    topology::{AddressLayout, Mesh, MeshNode},
 };
 use nix::{
     sys::signal::{Signal, kill},
@@ -157,8 +157,8 @@ impl PingStream {
     }
 }
 
-pub(crate) fn plan() -> AddressPlan {
-    AddressPlan::new(ClusterId(7), "10.100.0.0/16".parse().unwrap(), 24).unwrap()
+pub(crate) fn plan() -> AddressLayout {
+    AddressLayout::new(ClusterId(7), "10.100.0.0/16".parse().unwrap(), 24).unwrap()
 }
 
 pub(super) fn secret(id: u8) -> SecretKey {

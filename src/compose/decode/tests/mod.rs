@@ -477,7 +477,7 @@ secrets: {key: {environment: KEY}}
     };
     let mut loaded = load(&request, &files).unwrap_or_else(|problems| panic!("{problems}"));
     let mut problems = loaded.problems;
-    attach_contents(&mut loaded.model, &files, &loaded.content_variables, &mut problems);
+    inline_config_contents(&mut loaded.model, &files, &loaded.content_variables, &mut problems);
     let secrets = secret_values(&loaded.model, &files, &loaded.content_variables, &mut problems);
     let project_spec =
         project(&loaded.model, &mut problems).unwrap_or_else(|| panic!("{problems}"));

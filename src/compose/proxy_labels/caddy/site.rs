@@ -9,7 +9,7 @@ use crate::{
         proxy_labels::label::{Label, Unsupported, Warnings},
         x_fizz::http::values::{self, PROTOCOLS},
     },
-    model::spec::{BackendProtocol, HeaderEdits, HttpRoute, LabelSource, PathMatch},
+    model::spec::{BackendProtocol, HeaderEdits, HttpRoute, PathMatch, ThirdPartyProxy},
 };
 
 /// Prefixes of the options of `reverse_proxy` that only tune the balancing.
@@ -21,7 +21,7 @@ pub(super) fn routes<'a>(
     blocks: &[&Directive<'a>],
     warnings: &mut Warnings<'a>,
 ) -> Result<Vec<(Label<'a>, HttpRoute)>, Unsupported<'a>> {
-    let mut shared = HttpRoute { source: Some(LabelSource::Caddy), ..HttpRoute::new(None, 0) };
+    let mut shared = HttpRoute { source: Some(ThirdPartyProxy::Caddy), ..HttpRoute::new(None, 0) };
     let mut handlers = Vec::new();
     for block in blocks {
         for directive in block.children() {

@@ -12,7 +12,7 @@ use crate::{
         proxy_labels::label::{Label, Service, Warnings},
         x_fizz::http::values,
     },
-    model::spec::{HttpRoute, LabelSource, PathMatch},
+    model::spec::{HttpRoute, PathMatch, ThirdPartyProxy},
 };
 
 /// The maximum number of middlewares of a router, with those in chains. This also ends a chain that contains itself.
@@ -66,7 +66,7 @@ impl<'a> Middlewares<'a> {
         references: &[&str],
         warnings: &mut Warnings<'a>,
     ) -> Result<Pipeline, String> {
-        let route = HttpRoute { source: Some(LabelSource::Traefik), ..HttpRoute::new(None, 0) };
+        let route = HttpRoute { source: Some(ThirdPartyProxy::Traefik), ..HttpRoute::new(None, 0) };
         let mut pipeline = Pipeline { route, redirects: false, prefixes: Vec::new() };
         let mut pending: Vec<&str> = references.iter().rev().copied().collect();
         for _ in 0..=MIDDLEWARES_MAX {

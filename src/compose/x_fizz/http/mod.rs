@@ -11,7 +11,7 @@ use crate::{
     },
     model::{
         HostName, Millis, ServiceName,
-        spec::{HeaderEdits, HttpRoute, LabelSource, PathMatch, RouteTls, ServiceSpec},
+        spec::{HeaderEdits, HttpRoute, PathMatch, RouteTls, ServiceSpec, ThirdPartyProxy},
     },
 };
 use values::{PROTOCOLS, ROUTES_MAX, TLS_MODES};
@@ -86,7 +86,7 @@ fn route(cursor: &Cursor<'_>, ports: &[u16], find_service: FindService<'_>) -> O
     // A route for any host has no certificate of its own, so by default it does not send clients to HTTPS.
     let default_tls = if has_host { RouteTls::Redirect } else { RouteTls::Optional };
     let tls = tls(&cursor.key("tls")).unwrap_or(default_tls);
-    let sources = [LabelSource::Traefik, LabelSource::NginxProxy, LabelSource::Caddy];
+    let sources = [ThirdPartyProxy::Traefik, ThirdPartyProxy::NginxProxy, ThirdPartyProxy::Caddy];
     let parse_timeout = |text: &str| text::duration(text).filter(|timeout| *timeout != Millis(0));
     let is_complete = host.is_some() == has_host && path.is_some() && port.is_some();
     let path = path.unwrap_or_default();
@@ -236,7 +236,7 @@ fn dns_hook(
             "names no service that publishes DNS records; write `{dns: SERVICE}`, or add a certificate of your own \
              with `fizz cert add`",
         );
-    } else if !has_host || !tls.forwards_https() {
+    } else if !has_host || !tls.serves_https() {
         certificate.error("only a route with a `host` and with HTTPS has a certificate; remove it");
     }
     find_service(&certificate.key("dns"))

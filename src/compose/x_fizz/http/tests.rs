@@ -76,7 +76,7 @@ fn every_key_of_a_route_is_read() {
             .into(),
         response_headers: [("server".to_owned(), Some(String::new()))].into(),
         dns_hook: Some("hook".parse().unwrap()),
-        source: Some(LabelSource::Caddy),
+        source: Some(ThirdPartyProxy::Caddy),
     };
     assert_eq!(decoded(&http), [expected]);
 }

@@ -4,7 +4,7 @@ use age::{Encryptor, Recipient, x25519};
 use rand_core::{OsRng, RngCore};
 use zeroize::Zeroizing;
 
-use super::{ClusterAdmin, requests::new_cluster};
+use super::{ClusterHandle, requests::new_cluster};
 use crate::{
     api::wire::Backup,
     daemon::{
@@ -18,7 +18,7 @@ use crate::{
     state::WriterId,
 };
 
-impl ClusterAdmin {
+impl ClusterHandle {
     /// Creates a backup of everything that users have created. It is a file in the format of age (age-encryption.org)
     /// that each of the recipients can decrypt. The plain text never leaves the daemon.
     pub(super) async fn create_backup(

@@ -5,7 +5,7 @@ use std::io;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 
-use super::ClusterAdmin;
+use super::ClusterHandle;
 use crate::{
     api::BinaryInfo,
     daemon::binaries::BinaryStore,
@@ -13,7 +13,7 @@ use crate::{
     node::{Refusal, UpgradeBlocker, UpgradeStep},
 };
 
-impl ClusterAdmin {
+impl ClusterHandle {
     fn binaries(&self) -> BinaryStore {
         BinaryStore::at(&self.config.data_dir)
     }

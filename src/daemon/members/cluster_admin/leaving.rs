@@ -4,10 +4,10 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::{sync::oneshot, time::timeout};
 
-use super::ClusterAdmin;
+use super::ClusterHandle;
 use crate::{
     model::{Millis, NodeId, ProjectName, ServiceKey, spec::ProjectSpec},
-    node::{Refusal, Request, Response, View},
+    node::{NodeSnapshot, Refusal, Request, Response},
     scheduler::{PlacementRules, is_path},
     state::{Availability, ClusterState, ContainerRecord},
 };
@@ -15,7 +15,7 @@ use crate::{
 /// For how many services an error message explains why their containers have not moved.
 const SERVICES_EXPLAINED_MAX: usize = 5;
 
-impl ClusterAdmin {
+impl ClusterHandle {
     /// Leaves the cluster in a separate task, which continues if the client disconnects.
     pub(super) async fn leave_in_background(
         &self,
@@ -111,7 +111,7 @@ fn remaining_containers(
 }
 
 /// The reasons why the other nodes cannot run a container, in parentheses, or an empty text if there are none.
-fn format_reasons(view: &View, me: NodeId, nodes: &[(NodeId, Vec<String>)]) -> String {
+fn format_reasons(view: &NodeSnapshot, me: NodeId, nodes: &[(NodeId, Vec<String>)]) -> String {
     let name = |id: NodeId| {
         view.state.nodes().get(&id).map_or_else(|| id.short(), |node| node.name.to_string())
     };

@@ -14,13 +14,13 @@ use rand_core::{OsRng, RngCore};
 use tokio::time::{Instant, sleep, timeout};
 use zeroize::Zeroizing;
 
-use super::ClusterAdmin;
+use super::ClusterHandle;
 use crate::{
     api::LockStatus,
     daemon::{shared_vault::OpenError, tasks},
     gossip::Key,
-    model::LockId,
-    node::{LockRequest, OpenVault, Refusal, Request, Response, is_key_replicated},
+    model::SecretsLockId,
+    node::{LockRequest, Refusal, Request, Response, SetSecretsKey, is_key_replicated},
     secrets::{self, SHARES, Share, THRESHOLD},
 };
 
@@ -28,11 +28,11 @@ use crate::{
 /// nodes) have a key.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl ClusterAdmin {
+impl ClusterHandle {
     /// Opens the vault of the cluster's secrets, and updates its file on the disk.
     pub(in crate::daemon::members) async fn open_vault(
         &self,
-        opened: OpenVault,
+        opened: SetSecretsKey,
     ) -> Result<(), String> {
         let (vault, data_dir) = (Arc::clone(&self.vault), self.config.data_dir.clone());
         let result = tasks::blocking(move || vault.unlock(&opened, &data_dir)).await;
@@ -79,7 +79,7 @@ impl ClusterAdmin {
 
     /// Waits, for a limited time, until the other members have fetched the key of a new lock. Without it they cannot
     /// change secrets.
-    async fn wait_for_members(&self, lock: LockId) {
+    async fn wait_for_members(&self, lock: SecretsLockId) {
         let have_key = async {
             for node in self.alive_peers() {
                 while self.request_lock_key(node, lock).await.is_err() {
@@ -101,7 +101,7 @@ impl ClusterAdmin {
 
     /// Writes a new lock record, which locks the secrets with `key` or, without `is_locked`, removes the lock. Returns
     /// the record's id.
-    async fn change_lock(&self, key: Key, is_locked: bool) -> Result<LockId, Refusal> {
+    async fn change_lock(&self, key: Key, is_locked: bool) -> Result<SecretsLockId, Refusal> {
         self.require_cluster()?;
         let vault = self.vault.get().map_err(|error| Refusal::Conflict(error.to_string()))?;
         // After a rotation, the new cluster key must reach another member first. If it does not, the request fails.
@@ -126,7 +126,7 @@ impl ClusterAdmin {
             return Err(conflict(&"the cluster's secrets are open on this node"));
         }
         let lock = share.lock;
-        if !secrets::lock_records(&self.state()).any(|(other, _)| other == lock) {
+        if !secrets::secrets_lock_records(&self.state()).any(|(other, _)| other == lock) {
             let why = "this share was replaced: `fizz secret lock` has made new ones since";
             return Err(conflict(&why));
         }

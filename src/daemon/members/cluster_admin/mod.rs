@@ -32,7 +32,7 @@ use crate::{
     },
     gossip::{ClusterHash, Epoch, Key, Keyring},
     model::{ClusterId, NodeId},
-    node::{Refusal, Request, Response, View},
+    node::{NodeSnapshot, Refusal, Request, Response},
     secrets::{self, Share, Vault, VaultError},
     state::{ClusterState, SealedSecret, SecretPath},
     topology::is_behind_nat,
@@ -43,7 +43,7 @@ const LEAVE_REQUESTS_MAX: usize = 4;
 
 /// The node's identity and keys, and everything that operations on the cluster need.
 #[derive(Clone)]
-pub(in crate::daemon) struct ClusterAdmin {
+pub(in crate::daemon) struct ClusterHandle {
     config: Config,
     identity: Arc<Identity>,
     /// Decrypts the keys that other members have wrapped (encrypted) for this node.
@@ -55,18 +55,18 @@ pub(in crate::daemon) struct ClusterAdmin {
     shares: Arc<Mutex<Vec<Share>>>,
     store: Arc<Store>,
     credentials: Option<Credentials>,
-    view: watch::Receiver<Arc<View>>,
+    view: watch::Receiver<Arc<NodeSnapshot>>,
     requests: mpsc::Sender<PendingRequest>,
     clock: Clock,
     restart: CancellationToken,
     tasks: Tasks,
 }
 
-impl ClusterAdmin {
+impl ClusterHandle {
     pub(in crate::daemon) fn new(
         config: &Config,
         data: &DataDirectory,
-        view: watch::Receiver<Arc<View>>,
+        view: watch::Receiver<Arc<NodeSnapshot>>,
         requests: mpsc::Sender<PendingRequest>,
         clock: Clock,
         tasks: &Tasks,
@@ -117,7 +117,7 @@ impl ClusterAdmin {
     /// locked.
     pub(super) fn stored_vault(&self) -> Result<Zeroizing<String>, VaultError> {
         if secrets::current_lock(&self.state()).is_some() {
-            return Ok(secrets::locked_vault_text(&self.authority_key));
+            return Ok(secrets::text_without_secrets_key(&self.authority_key));
         }
         Ok(self.vault.get()?.identity())
     }
@@ -285,7 +285,7 @@ impl ClusterAdmin {
     }
 
     /// The node's current view: a snapshot of its state.
-    pub(in crate::daemon) fn view(&self) -> Arc<View> {
+    pub(in crate::daemon) fn view(&self) -> Arc<NodeSnapshot> {
         Arc::clone(&self.view.borrow())
     }
 

@@ -9,7 +9,7 @@ use futures_util::{future::BoxFuture, stream::BoxStream};
 use rand_core::{OsRng, RngCore};
 use zeroize::Zeroizing;
 
-use super::{ClusterAdmin, lock::random_key};
+use super::{ClusterHandle, lock::random_key};
 use crate::{
     api::{self, BinaryInfo, LockStatus, MemberStream, NewToken, TokenStatus, wire},
     daemon::{
@@ -22,7 +22,7 @@ use crate::{
     state::SecretPath,
 };
 
-impl ClusterAdmin {
+impl ClusterHandle {
     /// Creates a new key of the cluster, and encrypts it for all members except for `excluded`. Stores it on this
     /// node's disk.
     async fn create_rotation(&self, excluded: Option<NodeId>) -> Result<KeyRotation, Refusal> {
@@ -181,7 +181,7 @@ pub(super) fn new_cluster(name: String) -> (Credentials, Zeroizing<String>) {
     (Credentials { id, name, keys }, secret)
 }
 
-impl api::Cluster for ClusterAdmin {
+impl api::Cluster for ClusterHandle {
     fn name_and_id(&self) -> (String, Option<ClusterId>) {
         match &self.credentials {
             Some(credentials) => (credentials.name.clone(), Some(credentials.id)),

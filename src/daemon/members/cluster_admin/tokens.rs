@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rand_core::{OsRng, RngCore};
 use serde::{Deserialize, Serialize};
 
-use super::ClusterAdmin;
+use super::ClusterHandle;
 use crate::{
     api::{NewToken, TokenStatus},
     gossip::{ClusterHash, Epoch, Role, Token, TokenFields},
@@ -26,7 +26,7 @@ struct StoredToken {
     revoked: bool,
 }
 
-impl ClusterAdmin {
+impl ClusterHandle {
     /// Checks that a token is neither revoked nor used up. During a partition, each side may admit nodes with the same
     /// token, so that it is used more often than allowed. Its use count shows that afterwards.
     pub(in super::super) fn check_token(&self, fields: &TokenFields) -> Result<(), String> {

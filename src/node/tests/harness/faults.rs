@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Harness, ME, initial_record, shop};
+use super::{Harness, ME, shop, startup_record};
 use crate::{
     model::{
         ContainerState, ImageId, Millis, ObservedContainer, RuntimeId, RuntimeState, WallTime,
@@ -300,7 +300,7 @@ impl Harness {
         }
         self.events.clear();
         let seed = 1_000 + u64::try_from(self.effect_count).unwrap();
-        self.node = Node::new(ME, initial_record(), state, seed);
+        self.node = Node::new(ME, startup_record(), state, seed);
         if !self.runtime_lost {
             self.events.push_back(Event::RuntimeFound("docker 1".into()));
             self.report_all_containers();

@@ -17,8 +17,8 @@ use crate::{
         RuntimeId, RuntimeState, WallTime, spec::FileMount,
     },
     node::{
-        Effect, Event, Failure, Launch, Node, Now, Observation, ProbeResult, Refusal, Response,
-        secret_of_container,
+        Effect, Event, Failure, HealthCheckResult, Launch, Node, Now, Observation, Refusal,
+        Response, secret_of_container,
     },
     state::{ClusterState, EncodingVersion, NodeRecord, SealedSecret, WriterId},
 };
@@ -73,7 +73,7 @@ pub(super) struct Harness {
     runtime_lost: bool,
 }
 
-fn initial_record() -> NodeRecord {
+fn startup_record() -> NodeRecord {
     NodeRecord {
         writer: WriterId(1),
         version: EncodingVersion::NEWEST.advertised_version("0"),
@@ -106,7 +106,7 @@ fn model(services: Value) -> Value {
 
 impl Harness {
     pub(super) fn new() -> Self {
-        let node = Node::new(ME, initial_record(), ClusterState::new(WriterId(1)), 1);
+        let node = Node::new(ME, startup_record(), ClusterState::new(WriterId(1)), 1);
         let now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
         let mut harness = Self {
             node,
@@ -191,7 +191,7 @@ impl Harness {
             | Effect::WrapKey(..)
             | Effect::RotateKey
             | Effect::FetchLockKey(_)
-            | Effect::OpenVault(_)
+            | Effect::SetSecretsKey(_)
             | Effect::LeftCluster => unreachable!("the node is in no cluster"),
             Effect::Launch(launch) => self.launch(&launch),
             Effect::Start(launch) => self.restart(&launch),
@@ -232,7 +232,7 @@ impl Harness {
                 let service = self.view().state.container(container).unwrap().service.clone();
                 let passed = self.healthy.get(service.service.as_str()).copied().unwrap_or(true);
                 let output = if passed { "ok" } else { "connecting to web\n  refused\n" }.into();
-                let result = (!is_lost).then_some(ProbeResult { passed, output });
+                let result = (!is_lost).then_some(HealthCheckResult { passed, output });
                 self.events.push_back(Event::HealthChecked(container, result));
             }
             Effect::Inspect(container, id) => self.inspect(container, &id),

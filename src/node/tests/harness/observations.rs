@@ -8,12 +8,12 @@ use crate::{
         ContainerId, ContainerState, ObservedContainer, RuntimeId, RuntimeState, ServiceKey,
         ServiceName,
     },
-    node::View,
+    node::NodeSnapshot,
     state::ContainerRecord,
 };
 
 impl Harness {
-    pub(crate) fn view(&self) -> View {
+    pub(crate) fn view(&self) -> NodeSnapshot {
         self.node.view()
     }
 

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::cluster::Cluster;
 use crate::{
     model::{MonotonicTime, NodeId, NodeState, WallTime},
-    node::{AdmitRequest, DownRequest, Event, Node, Now, Request, RequestId},
+    node::{AdmitNodeRequest, DownRequest, Event, Node, Now, Request, RequestId},
     state::{Admission, Availability, Change, ClusterState, NodeRecord, NodeSettings, WriterId},
 };
 
@@ -61,7 +61,7 @@ fn a_node_that_joins_with_the_name_of_a_saved_one_gets_its_settings() {
     let mut node =
         Node::new(NodeId(1), without_machine_facts("cellar", NodeState::Alive), state, 1);
     for (id, name, expected) in [(2, "attic", settings), (3, "barn", NodeSettings::default())] {
-        let request = AdmitRequest {
+        let request = AdmitNodeRequest {
             node: NodeId(id),
             name: name.parse().unwrap(),
             version: "0.1.0".into(),

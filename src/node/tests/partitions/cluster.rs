@@ -16,8 +16,8 @@ use crate::{
         Random, RuntimeId, RuntimeState, WallTime, spec::HealthTest,
     },
     node::{
-        ClusterConfig, DeployRequest, Effect, Event, Fetch, Launch, Node, NodeInventory, Now,
-        Observation, ProbeResult, Request, RequestId, View,
+        ClusterConfig, DeployRequest, Effect, Event, Fetch, HealthCheckResult, Launch, Node,
+        NodeInventory, NodeSnapshot, Now, Observation, Request, RequestId,
     },
     state::{Availability, Change, ClusterState, EncodingVersion, NodeRecord, WriterId},
     swim::Config,
@@ -302,7 +302,7 @@ impl Cluster {
             .collect()
     }
 
-    pub(super) fn view(&self, index: usize) -> View {
+    pub(super) fn view(&self, index: usize) -> NodeSnapshot {
         self.machines[index].node.as_ref().unwrap().view()
     }
 
@@ -453,9 +453,9 @@ impl Cluster {
         let seed = index as u64 + 100 * u64::from(machine.run_id);
         let (labels, version) =
             (machine.labels.clone(), machine.encoding_version_max.advertised_version("0"));
-        let initial_record = NodeRecord { labels, version, ..record(index) };
+        let startup_record = NodeRecord { labels, version, ..record(index) };
         let state = machine.state.clone().with_encoding_version_max(machine.encoding_version_max);
-        let node = Node::new(machine.id, initial_record, state, seed);
+        let node = Node::new(machine.id, startup_record, state, seed);
         machine.node = Some(node.with_cluster(config, self.now));
         machine.persisted_groups = 0;
         let containers = machine.containers.values().cloned().collect();
@@ -524,7 +524,7 @@ impl Cluster {
             | Effect::WrapKey(..)
             | Effect::RotateKey
             | Effect::FetchLockKey(_)
-            | Effect::OpenVault(_) => unreachable!(),
+            | Effect::SetSecretsKey(_) => unreachable!(),
             Effect::Launch(launch) | Effect::Start(launch) | Effect::ReconnectNetworks(launch) => {
                 self.launch(index, &launch);
             }
@@ -548,7 +548,7 @@ impl Cluster {
             }
             Effect::Probe { container, test, .. } => {
                 let passed = test == HealthTest::Shell("true".into());
-                let result = ProbeResult { passed, output: "checked".into() };
+                let result = HealthCheckResult { passed, output: "checked".into() };
                 self.schedule(CHECK_DURATION, index, Event::HealthChecked(container, Some(result)));
             }
             Effect::Inspect(container, _) => {
@@ -574,7 +574,7 @@ impl Cluster {
             .map(|node| node.state().clone());
         let fetched = state.map(|state| {
             let writes = state.delta_since(&fetch.version_vector).collect();
-            self.schedule(LATENCY, index, Event::Fetched(fetch.from, writes));
+            self.schedule(LATENCY, index, Event::WritesFetched(fetch.from, writes));
             Fetched::Delta(state.version_vector().clone())
         });
         self.schedule(LATENCY, index, Event::FetchEnded(fetch.from, fetched));

@@ -4,7 +4,7 @@
 use super::cluster::Cluster;
 use crate::{
     model::{MonotonicTime, NodeId, NodeState, WallTime},
-    node::{AdmitRequest, Effect, Event, Node, Now, Refusal, Request, RequestId, Response},
+    node::{AdmitNodeRequest, Effect, Event, Node, Now, Refusal, Request, RequestId, Response},
     state::{Admission, ClusterState, EncodingVersion, NodeRecord, WriterId},
 };
 
@@ -64,13 +64,13 @@ fn a_member_that_returns_after_a_month_restores_the_old_encoding_version_and_get
 /// The response of a node that uses the second encoding version to the admission of a node with this version of Fizz.
 fn admit(version: &str) -> Result<Response, Refusal> {
     let now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
-    let initial_record = NodeRecord {
+    let startup_record = NodeRecord {
         version: SECOND.advertised_version("0.3.0"),
         ..NodeRecord::without_machine_facts("cellar".parse().unwrap(), NodeState::Alive, now.wall)
     };
     let state = ClusterState::new(WriterId(1)).with_encoding_version_max(SECOND);
-    let mut node = Node::new(NodeId(1), initial_record, state, 1);
-    let request = AdmitRequest {
+    let mut node = Node::new(NodeId(1), startup_record, state, 1);
+    let request = AdmitNodeRequest {
         node: NodeId(2),
         name: "attic".parse().unwrap(),
         version: version.to_owned(),

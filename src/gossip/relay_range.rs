@@ -8,14 +8,14 @@ use crate::model::{NodeId, Random};
 /// A range of positions in the ring, which may wrap around. A position is the leading 32 bits of an id. If
 /// two members have the same position (a chance of one in four billion), one more copy is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RingRange {
+pub struct RelayRange {
     /// The position before the first one of the range.
     pub start: u32,
     /// The number of positions.
     pub length: u32,
 }
 
-impl RingRange {
+impl RelayRange {
     /// The whole ring, beginning at a random member. Only the position before that member is left out, as a length
     /// cannot distinguish the whole ring from an empty range.
     #[must_use]

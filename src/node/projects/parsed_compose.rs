@@ -1,6 +1,9 @@
 //! A Compose model (a project's merged and normalized files) that was parsed before its deployment, with everything
 //! that depends on the model alone. For a thousand services, parsing takes longer than the event loop may block. So the
 //! caller parses the model before it sends the request, and drops it after the answer.
+//!
+//! A *slot* is the number of a replica, as in `web-1`. A *cluster image* is stored by the nodes themselves, without a
+//! registry.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -17,7 +20,7 @@ use crate::{
 
 /// A model that was parsed before its deployment.
 #[derive(Clone, Debug)]
-pub struct ParsedModel {
+pub struct ParsedCompose {
     /// The specs that the model decodes to.
     pub project: Arc<ProjectSpec>,
     /// The model without its services.
@@ -40,7 +43,7 @@ pub(in crate::node) struct Definition {
     pub(in crate::node) name_error: Option<String>,
 }
 
-impl ParsedModel {
+impl ParsedCompose {
     /// Parses a canonical model and adds jobs for its init containers. The error lists all problems of the model.
     pub fn parse(model: &Value) -> Result<Self, Refusal> {
         let model_without_services = definition::without_services(model);
@@ -66,7 +69,7 @@ impl ParsedModel {
         images: &BTreeMap<&ServiceName, &ImageId>,
         overlay: bool,
     ) -> ParsedProject {
-        let has_cluster_images = images.values().any(|image| ClusterImage::is_claimed_by(image));
+        let has_cluster_images = images.values().any(|image| ClusterImage::has_id_prefix(image));
         match self.parsed_projects.as_ref().filter(|_| !has_cluster_images) {
             Some(projects) => projects[usize::from(overlay)].clone(),
             None => ParsedProject::from_spec(Arc::clone(&self.project), images, overlay),

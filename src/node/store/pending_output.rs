@@ -14,7 +14,7 @@ const WRITES_MAX: usize = 256;
 
 /// The updates and effects of the current step.
 #[derive(Debug, Default)]
-pub(in crate::node) struct Outbox {
+pub(in crate::node) struct PendingOutput {
     updates: Vec<StateUpdate>,
     /// The number of writes in the updates.
     write_count: usize,
@@ -27,7 +27,7 @@ pub(in crate::node) struct Outbox {
     batch_count: u64,
 }
 
-impl Outbox {
+impl PendingOutput {
     /// Adds an effect, which is carried out once this step's updates are durable.
     pub(in crate::node) fn push(&mut self, effect: Effect) {
         self.effects.push(effect);
@@ -90,7 +90,7 @@ impl Outbox {
         (!self.updates.is_empty()).then_some(self.batch_count + 1)
     }
 
-    /// Returns the step's effects and empties the outbox.
+    /// Returns the step's effects and clears them.
     pub(in crate::node) fn flush(&mut self) -> Vec<Effect> {
         let effects = std::mem::take(&mut self.effects);
         if self.updates.is_empty() {
@@ -110,17 +110,20 @@ mod tests {
 
     #[test]
     fn updates_come_first_and_are_counted_by_batch() {
-        let mut outbox = Outbox::default();
-        outbox.push(Effect::LeftCluster);
-        assert_eq!((outbox.write_batch_seq(), outbox.flush()), (None, vec![Effect::LeftCluster]));
+        let mut pending_output = PendingOutput::default();
+        pending_output.push(Effect::LeftCluster);
+        assert_eq!(
+            (pending_output.write_batch_seq(), pending_output.flush()),
+            (None, vec![Effect::LeftCluster])
+        );
         for batch in 1..=2 {
-            outbox.push(Effect::LeftCluster);
-            outbox.persist(StateUpdate::default());
-            outbox.persist(StateUpdate::default());
-            assert_eq!(outbox.write_batch_seq(), Some(batch));
+            pending_output.push(Effect::LeftCluster);
+            pending_output.persist(StateUpdate::default());
+            pending_output.persist(StateUpdate::default());
+            assert_eq!(pending_output.write_batch_seq(), Some(batch));
             let updates = vec![StateUpdate::default(), StateUpdate::default()];
-            assert_eq!(outbox.flush(), [Effect::Persist(updates), Effect::LeftCluster]);
+            assert_eq!(pending_output.flush(), [Effect::Persist(updates), Effect::LeftCluster]);
         }
-        assert_eq!((outbox.write_batch_seq(), outbox.flush()), (None, vec![]));
+        assert_eq!((pending_output.write_batch_seq(), pending_output.flush()), (None, vec![]));
     }
 }

@@ -14,12 +14,12 @@ use crate::{
 impl GarbageCollector {
     /// Asks for a rotation if the key is exposed. The grace period lets missing keys arrive, and lets nodes with lower
     /// ids (earlier in the *ring*) go first.
-    pub(super) fn rotate_exposed_key(&mut self, store: &mut Store, now: Now) {
+    pub(super) fn rotate_compromised_key(&mut self, store: &mut Store, now: Now) {
         let (state, epoch) = (&store.state, store.cluster.key_epoch());
         let is_exposed = state.nodes().iter().any(|(id, _)| is_key_exposed_to(state, epoch, *id));
         let ring_position = store.cluster.ring_position().unwrap_or_default();
-        if self.timers.exposed_key.has_expired(is_exposed, ring_position, now.monotonic) {
-            store.outbox.push(Effect::RotateKey);
+        if self.timers.compromised_key.has_expired(is_exposed, ring_position, now.monotonic) {
+            store.pending_output.push(Effect::RotateKey);
         }
     }
 }
@@ -30,8 +30,9 @@ pub(super) fn is_key_exposed_to(state: &ClusterState, epoch: Epoch, node: NodeId
         let conflicts = state.nodes().conflicts(&node).filter_map(|write| write.value.as_ref());
         state.nodes().get(&node).into_iter().chain(conflicts).map(AsRef::as_ref)
     };
-    let is_departure =
-        |record: &&NodeRecord| record.state == NodeState::Left && !record.is_backup_placeholder();
+    let is_departure = |record: &&NodeRecord| {
+        record.state == NodeState::Left && !record.is_placeholder_from_backup()
+    };
     let departure_epochs = records().filter(is_departure).map(|record| Epoch(record.key_epoch));
     let Some(departure_epoch) = departure_epochs.max() else { return false };
     let key_copy_written_at = state.secrets().stamp(&SecretPath::ClusterKey(epoch.0, node));

@@ -42,7 +42,7 @@ impl NodeInventory {
 
 /// This node's local resources, and what it advertises of them.
 #[derive(Debug)]
-pub(in crate::node) struct AdvertisedResources {
+pub(in crate::node) struct AdvertisedInventory {
     /// The machine's resources; `None` until the runtime has reported them.
     resources: Option<NodeInventory>,
     /// The paths with data and the images that this node has.
@@ -51,7 +51,7 @@ pub(in crate::node) struct AdvertisedResources {
     advertised: BTreeSet<String>,
 }
 
-impl AdvertisedResources {
+impl AdvertisedInventory {
     /// The advertised resources of a node that has just started. It advertises `advertised` until the runtime has
     /// reported.
     pub(in crate::node) fn new(
@@ -217,7 +217,7 @@ impl AdvertisedResources {
     }
 
     /// Whether the runtime has reported the machine's resources.
-    pub(in crate::node) fn is_complete(&self) -> bool {
+    pub(in crate::node) fn has_runtime_report(&self) -> bool {
         self.resources.is_some()
     }
 }
