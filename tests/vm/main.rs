@@ -1,6 +1,6 @@
 //! Fizz as it is installed: three virtual machines with Debian's kernel, systemd, Docker, Podman and containerd, the
 //! kernel's WireGuard between them, and the unit of `packaging/`. `sudo tests/vm/run.sh cluster` runs it as one long
-//! test, and `package` and `swap` run others on one machine.
+//! test, and `package`, `swap` and `network-volumes` run others on one machine.
 //!
 //! Cargo runs it only by name (`test = false`), as it needs root, a disk that the script creates, and minutes.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
@@ -8,6 +8,7 @@
 mod cluster;
 mod lan;
 mod machine;
+mod network_volumes;
 mod package;
 mod swap;
 
@@ -33,6 +34,7 @@ fn main() {
     match std::env::args().nth(1).as_deref() {
         Some("package") => package::test_package(&mut progress),
         Some("swap") => swap::test_swap(&mut progress),
+        Some("network-volumes") => network_volumes::test_network_volumes(&mut progress),
         _ => test_cluster(&mut progress),
     }
     progress.finish();

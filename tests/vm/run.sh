@@ -7,6 +7,8 @@
 #                                   a machine (tests/vm/main.rs); docs/benchmarks.md has the duration
 #   sudo tests/vm/run.sh package    installs, upgrades and purges the Debian package on one machine (tests/vm/package.rs)
 #   sudo tests/vm/run.sh swap       searches the swap of one such machine for a secret (tests/vm/swap.rs)
+#   sudo tests/vm/run.sh network-volumes
+#                                   mounts NFS and CIFS volumes on one such machine (tests/vm/network_volumes.rs)
 #
 # Downloads and images are kept in the user's cache, and nothing is installed outside of it.
 set -euo pipefail
@@ -21,6 +23,9 @@ CLUSTER_PACKAGES=(
     qemu-system-x86_64:qemu-system-x86 qemu-img:qemu-utils mmdebstrap:mmdebstrap mke2fs:e2fsprogs
     ip:iproute2 nft:nftables curl:curl setpriv:util-linux strip:binutils
 )
+FILE_SERVER_PACKAGES=(
+    ganesha.nfsd:nfs-ganesha /usr/lib/x86_64-linux-gnu/ganesha/libfsalvfs.so:nfs-ganesha-vfs smbd:samba
+)
 DISK_GIB=6
 MODULES=(
     wireguard veth bridge sch_ingress cls_bpf
@@ -33,11 +38,12 @@ running=
 
 main() {
     local binary kernel test=
-    [[ ! ${1:-} =~ ^(cluster|package|swap)$ ]] || test=$1
+    [[ ! ${1:-} =~ ^(cluster|package|swap|network-volumes)$ ]] || test=$1
     need_root
     if [[ -n $test ]]; then
         need_disk "$DISK_GIB"
         need_packages "${CLUSTER_PACKAGES[@]}"
+        [[ $test != network-volumes ]] || need_packages "${FILE_SERVER_PACKAGES[@]}"
     else
         need_packages "${PACKAGES[@]}"
     fi
