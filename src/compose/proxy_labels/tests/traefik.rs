@@ -45,6 +45,8 @@ fn the_flags_of_the_projects_traefik_describe_its_entry_points() {
     project("R.a.entrypoints=web", "").assert(&[], &["may be private"]);
     project("R.a.entrypoints=public", "--entrypoints.public.http.middlewares=sso@file")
         .assert(&[], &["`sso@file`"]);
+    project("R.a.entrypoints=public", "--entrypoints.public.http.middlewares=")
+        .assert(&["web a 8080 redirect"], &[]);
 }
 
 #[test]

@@ -69,8 +69,8 @@ impl StaticConfig {
             "asdefault" => entry_point.is_default = is_true,
             "http.redirections.entrypoint.to" => entry_point.redirects = true,
             "http.middlewares" => {
-                entry_point.middlewares =
-                    value.split(',').map(|name| name.trim().to_owned()).collect()
+                let names = value.split(',').map(str::trim).filter(|name| !name.is_empty());
+                entry_point.middlewares = names.map(str::to_owned).collect();
             }
             // TLS options can require certificates of clients.
             "http.tls.options" if value != "default" => entry_point.scheme = None,
