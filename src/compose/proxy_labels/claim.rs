@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The maximum number of claims in a project: one for each scheme of each route. They are compared in pairs.
-const CLAIMS_MAX: usize = 2 * ROUTES_MAX;
+pub(super) const CLAIMS_MAX: usize = 2 * ROUTES_MAX;
 
 /// A set of requests, by host and path. The default is all requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

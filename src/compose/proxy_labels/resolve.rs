@@ -8,7 +8,7 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use super::{
-    claim::{Action, Claim, Requests, Scheme},
+    claim::{Action, CLAIMS_MAX, Claim, Requests, Scheme},
     label::Warnings,
 };
 use crate::model::{
@@ -33,6 +33,8 @@ pub(super) fn resolve<'a>(
     written: &[(&str, HttpRoute)],
     warnings: &mut Warnings<'a>,
 ) -> BTreeMap<&'a str, Vec<HttpRoute>> {
+    let narrowed = narrowed_claims(&claims);
+    claims.extend(narrowed);
     claims
         .sort_by_key(|claim| (claim.scheme, Reverse(claim.priority), openness(claim), claim.label));
     let mut accepted: Vec<Claim<'a>> = Vec::new();
@@ -53,6 +55,30 @@ pub(super) fn resolve<'a>(
         accepted.push(claim);
     }
     merge_schemes(accepted)
+}
+
+/// Copies of claims for the more specific hosts of claims that they outrank. Fizz looks at the host first, so without a
+/// copy `/api` of any host would lose its requests to a route for all paths of one host.
+fn narrowed_claims<'a>(claims: &[Claim<'a>]) -> Vec<Claim<'a>> {
+    let pairs = claims.iter().flat_map(|wide| claims.iter().map(move |other| (wide, other)));
+    pairs.filter_map(|(wide, other)| narrow(wide, other)).take(CLAIMS_MAX).collect()
+}
+
+/// A claim for the requests that the original proxy gives to `wide`, and Fizz would give to `other`.
+fn narrow<'a>(wide: &Claim<'a>, other: &Claim<'a>) -> Option<Claim<'a>> {
+    let (Action::Forward(route), Action::Forward(other_route)) = (&wide.action, &other.action)
+    else {
+        return None;
+    };
+    let is_inverted = wide.scheme == other.scheme
+        && route.source == other_route.source
+        && other.priority < wide.priority
+        && wide.requests.host_rank() < other.requests.host_rank();
+    if !is_inverted || (wide.service, route.port) == (other.service, other_route.port) {
+        return None;
+    }
+    let requests = wide.requests.intersection(&other.requests)?;
+    (requests != other.requests).then(|| Claim { requests, ..wide.clone() })
 }
 
 /// Of claims with the same priority, the most restrictive one is first.

@@ -191,3 +191,13 @@ fn a_middleware_with_two_definitions_is_not_used() {
     Outcome::of(json!({"web": web, "other": service("M.m.ipallowlist.sourcerange=10.0.0.0/8")}))
         .assert(&[], &["different definitions"]);
 }
+
+#[test]
+fn a_router_for_any_host_keeps_its_path_on_the_hosts_that_it_outranks() {
+    let project = |labels: &str| {
+        let api = service("R.api.rule=PathPrefix(`/api`)");
+        Outcome::of(json!({"api": api, "web": service(&format!("R.web.rule=Host(`a`)\n{labels}"))}))
+    };
+    project("").assert(&["api /api 8080 off", "api a/api 8080 off", "web a 8080 off"], &[]);
+    project("R.web.priority=100").assert(&["api /api 8080 off", "web a 8080 off"], &[]);
+}
