@@ -201,3 +201,22 @@ fn a_router_for_any_host_keeps_its_path_on_the_hosts_that_it_outranks() {
     project("").assert(&["api /api 8080 off", "api a/api 8080 off", "web a 8080 off"], &[]);
     project("R.web.priority=100").assert(&["api /api 8080 off", "web a 8080 off"], &[]);
 }
+
+#[test]
+fn a_redirect_that_restricts_nothing_is_left_out_of_the_route() {
+    let project = |rule: &str, regex: &str, labels: &str| {
+        Outcome::of_labels(&format!(
+            "R.a.rule={rule}\nR.a.middlewares=m,s\nM.m.redirectregex.regex={regex}
+             M.m.redirectregex.replacement=$1/\n{labels}"
+        ))
+    };
+    let (strip, other) = ("M.s.stripprefix.prefixes=/app", "M.s.headers.framedeny=true");
+    let (ignored, refused) = ("regex: is ignored", "may restrict access to");
+    project("Host(`a`)", "/.well-known/x", other).assert(&["web a 8080 off"], &[ignored]);
+    project("Host(`a`)", "/admin", other).assert(&[], &["no `redirectregex`"]);
+    project("Host(`a`) || Host(`www.a`)", r"^http://www\.(.+)", other)
+        .assert(&["web a 8080 off"], &[ignored, "access to `www.a/`"]);
+    project("PathPrefix(`/app`)", "^(.*/app)$", strip).assert(&["web /app 8080 off"], &[ignored]);
+    project("PathPrefix(`/app`)", "^(.*/app)$", other).assert(&[], &[ignored, refused]);
+    project("Path(`/app`)", "^(.*/app)$", strip).assert(&[], &[ignored, refused]);
+}

@@ -6,13 +6,20 @@ use std::collections::{BTreeMap, btree_map};
 use super::{
     headers,
     objects::{self, Options},
+    redirects::RegexRedirect,
 };
 use crate::{
     compose::{
-        proxy_labels::label::{Label, Service, Warnings},
+        proxy_labels::{
+            claim::Requests,
+            label::{Label, Service, Warnings},
+        },
         x_fizz::http::values,
     },
-    model::spec::{HttpRoute, PathMatch, ThirdPartyProxy},
+    model::{
+        HostName,
+        spec::{HttpRoute, PathMatch, ThirdPartyProxy},
+    },
 };
 
 /// The maximum number of middlewares of a router, with those in chains. This also ends a chain that contains itself.
@@ -29,9 +36,26 @@ pub(super) struct Pipeline {
     pub(super) redirects: bool,
     /// The first of these prefixes that a path has is removed.
     prefixes: Vec<String>,
+    /// The redirects that routes leave out.
+    regex_redirects: Vec<RegexRedirect>,
 }
 
 impl Pipeline {
+    /// Checks that these requests can do without the pipeline's `redirectregex`.
+    pub(super) fn check_redirects(&self, requests: &Requests) -> Result<(), String> {
+        let strip = self.strip(&requests.path).ok().flatten();
+        if self
+            .regex_redirects
+            .iter()
+            .any(|redirect| redirect.may_restrict(requests, strip.as_deref()))
+        {
+            let host = requests.host.as_ref().map_or("*", HostName::as_str);
+            let path = requests.path.as_str();
+            return Err(format!("its `redirectregex` may restrict access to `{host}{path}`"));
+        }
+        Ok(())
+    }
+
     /// The prefix that is removed from these paths. It is an error if that is not the same one for all of them.
     pub(super) fn strip(&self, paths: &PathMatch) -> Result<Option<String>, String> {
         let path = paths.as_str();
@@ -67,7 +91,8 @@ impl<'a> Middlewares<'a> {
         warnings: &mut Warnings<'a>,
     ) -> Result<Pipeline, String> {
         let route = HttpRoute { source: Some(ThirdPartyProxy::Traefik), ..HttpRoute::new(None, 0) };
-        let mut pipeline = Pipeline { route, redirects: false, prefixes: Vec::new() };
+        let mut pipeline =
+            Pipeline { route, redirects: false, prefixes: Vec::new(), regex_redirects: Vec::new() };
         let mut pending: Vec<&str> = references.iter().rev().copied().collect();
         for _ in 0..=MIDDLEWARES_MAX {
             let Some(reference) = pending.pop() else { return Ok(pipeline) };
@@ -130,6 +155,7 @@ fn apply<'a>(
                 options.get("headers.sslredirect").is_some_and(|label| label.is_true());
             headers::apply(options, &mut pipeline.route, warnings)
         }
+        "redirectregex" => redirect_regex(options, pipeline, warnings),
         "redirectscheme" => {
             let value = |option| options.get(option).map(|label: &Label<'_>| label.value);
             pipeline.redirects = true;
@@ -173,6 +199,20 @@ fn basic_auth<'a>(
         }
     }
     if route.basic_auth.is_empty() { Err("has no users".to_owned()) } else { Ok(()) }
+}
+
+fn redirect_regex<'a>(
+    options: &Options<'a>,
+    pipeline: &mut Pipeline,
+    warnings: &mut Warnings<'a>,
+) -> Result<(), String> {
+    let unsupported = || "Fizz's proxy has no `redirectregex`".to_owned();
+    let regex = options.get("redirectregex.regex").ok_or_else(unsupported)?;
+    let replacement = options.get("redirectregex.replacement").map_or("", |label| label.value);
+    let redirect = RegexRedirect::parse(regex.value, replacement).ok_or_else(unsupported)?;
+    pipeline.regex_redirects.push(redirect);
+    warnings.ignore(*regex, "routes redirect only from HTTP to HTTPS");
+    Ok(())
 }
 
 fn strip_prefix(options: &Options<'_>, pipeline: &mut Pipeline) -> Result<(), String> {

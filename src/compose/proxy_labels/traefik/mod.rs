@@ -10,6 +10,7 @@ mod entrypoints;
 mod headers;
 mod middlewares;
 mod objects;
+mod redirects;
 mod rule;
 
 use super::{
@@ -219,16 +220,17 @@ impl<'a> Router<'a, '_> {
         requests: &Requests,
         warnings: &mut Warnings<'a>,
     ) -> Option<Action> {
-        let route = pipeline
-            .as_ref()
-            .map_err(Clone::clone)
-            .and_then(|pipeline| self.route(pipeline, requests, warnings));
+        let pipeline = pipeline.as_ref().map_err(Clone::clone).and_then(|pipeline| {
+            let checked = pipeline.check_redirects(requests);
+            checked.map(|()| pipeline).map_err(|reason| self.label.unsupported(reason))
+        });
+        let route = pipeline.clone().and_then(|pipeline| self.route(pipeline, requests, warnings));
         match route {
             Ok(route) => return Some(Action::Forward(Box::new(route))),
             Err(unsupported) => warnings.refuse(unsupported),
         }
-        let restricts = self.rule.matches_clients
-            || !pipeline.as_ref().is_ok_and(|p| p.route.basic_auth.is_empty());
+        let restricts =
+            self.rule.matches_clients || !pipeline.is_ok_and(|p| p.route.basic_auth.is_empty());
         match (&self.backend, self.options.get("service").map(|label| label.value)) {
             (_, Some("noop@internal")) => Some(Action::Deny),
             (Ok(_), _) | (_, None | Some("api@internal")) => restricts.then_some(Action::Protect),
