@@ -17,8 +17,8 @@ use fizz::{
         MonotonicTime, NodeId, NodeState, ObservedContainer, PublicKey, Random, RuntimeId, WallTime,
     },
     node::{
-        AdmitNodeRequest, ClusterConfig, Effect, Event, EventSubject, MeshConfig, Node, Now,
-        Request, RequestId,
+        AdmitRequest, ClusterConfig, Effect, Event, EventSubject, MeshConfig, Node, NodeSnapshot,
+        Now, Request, RequestId,
     },
     state::{
         Admission, Change, ClusterState, Digest, NodeRecord, SecretPath, StateUpdate, WriterId,
@@ -59,6 +59,8 @@ pub(crate) enum Delivery {
 /// A node and the daemon around it.
 struct Machine {
     node: Node,
+    /// The last view. The daemon's readers hold it during the next step, which so must copy what it changes.
+    view: Option<NodeSnapshot>,
     /// The number of groups of updates that were submitted to the disk.
     submitted: u64,
     /// The number of groups that will be durable after the commit in progress.
@@ -175,6 +177,7 @@ impl Cluster {
         self.alive_pairs += alive.len();
         self.machines[node] = Some(Machine {
             node: member,
+            view: None,
             submitted: 0,
             committing: None,
             durable: 0,
@@ -268,7 +271,7 @@ impl Cluster {
         let effects = machine.node.handle(event, now);
         let next_wake = machine.node.next_wake();
         if let Some(step_times) = &mut self.step_times {
-            drop(machine.node.view());
+            machine.view = Some(machine.node.view());
             step_times.push(StepTime {
                 millis: (cpu_micros() - start) / 1_000.0,
                 event: name,
