@@ -1,8 +1,9 @@
-"""A lab that runs a web service, and clients that count the requests that fail: what `upgrade.py` and `routes.py` share.
+"""A lab that runs a web service, and clients that count the requests that fail: what several benches share.
 
-Run as a program, this is the clients' side: `lab.py PORT ADDRESS...`.
+Run as a program, this is the clients' side: `lab.py PORT close|keep-alive ADDRESS...`.
 """
 
+import http.client
 import json
 import shutil
 import socket
@@ -28,9 +29,12 @@ class Lab:
         self.dir = Path(tempfile.mkdtemp(prefix=f"fizz-{name}-"))
         self.names: list[str] = []
 
-    def up(self) -> None:
-        self.lab("up", "--nodes", self.nodes, "--runtime", "docker")
+    def boot(self, runtime: str) -> None:
+        self.lab("up", "--nodes", self.nodes, "--runtime", runtime)
         self.names = [node["name"] for node in self.json("nodes")]
+
+    def up(self) -> None:
+        self.boot("docker")
         archive = self.image()
         for node in self.names:
             self.on(node, "docker", "import", "--change", "ENV PATH=/bin", archive, "busy:1")
@@ -96,34 +100,65 @@ class Lab:
 
 
 class Clients:
-    """Clients on node a that request the addresses in turn, with a new connection each time."""
+    """Clients on node a that request the addresses in turn, with a new connection each time unless `keep_alive`."""
 
-    def __init__(self, lab: Lab, port: int, addresses: list[str]) -> None:
+    def __init__(self, lab: Lab, port: int, addresses: list[str], keep_alive: bool = False) -> None:
         words = [lab.daemon, "lab", "exec", "--name", lab.name, "a", "--", sys.executable, Path(__file__).resolve(), port]
+        words.append("keep-alive" if keep_alive else "close")
         self.process = subprocess.Popen(
             [*map(str, words), *addresses], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         )
 
     def counts(self) -> dict:
-        """`requests`, `failures`, the first `reasons` of those, and the seconds of the `slowest` request."""
+        """`requests`, `connections`, `failures`, the first `reasons` of those, and the `slowest` request in seconds."""
         print(file=self.process.stdin, flush=True)
         return json.loads(self.process.stdout.readline())
 
     def stop_after(self, requests: int) -> dict:
         """Lets the clients go on until they have made so many requests, and returns the last counts."""
         wait_until(f"{requests} requests are made", lambda: requests <= self.counts()["requests"])
+        return self.stop()
+
+    def stop(self) -> dict:
+        """Returns the last counts."""
         return json.loads(self.process.communicate()[0])
 
 
-def make_requests(port: int, addresses: list[str]) -> None:
+class KeptConnection(http.client.HTTPConnection):
+    """A connection that is opened again only after a failure or `Connection: close`. It retries no request."""
+
+    opened = 0
+
+    def connect(self) -> None:
+        self.opened += 1
+        super().connect()
+
+    def get(self) -> str | None:
+        """Why a request failed, or `None`."""
+        try:
+            self.request("GET", "/", headers={"Host": "busy.test"})
+            response = self.getresponse()
+            body = response.read()
+            return None if (response.status, body) == (200, b"served\n") else f"responded {response.status} {body!r}"
+        except (OSError, http.client.HTTPException) as error:
+            self.close()
+            return repr(error)
+
+
+def make_requests(port: int, addresses: list[str], keep_alive: bool) -> None:
     """Prints the counts for each line of input, and once more after the input and the last request have ended."""
     over, made, failed, slowest = threading.Event(), [0] * CLIENTS, [], [0.0] * CLIENTS
+    kept = {
+        (number, address): KeptConnection(address, port, REQUEST_TIMEOUT)
+        for number in range(CLIENTS)
+        for address in addresses
+    }
 
     def client(number: int) -> None:
         while not over.is_set():
             address = addresses[(made[number] + number) % len(addresses)]
             started = time.monotonic()
-            reason = get(address, port)
+            reason = kept[number, address].get() if keep_alive else get(address, port)
             slowest[number] = max(slowest[number], time.monotonic() - started)
             made[number] += 1
             if reason:
@@ -131,6 +166,7 @@ def make_requests(port: int, addresses: list[str]) -> None:
 
     def report() -> None:
         counts = {"requests": sum(made), "failures": len(failed), "reasons": failed[:20], "slowest": max(slowest)}
+        counts["connections"] = sum(connection.opened for connection in kept.values()) if keep_alive else sum(made)
         print(json.dumps(counts), flush=True)
 
     threads = [threading.Thread(target=client, args=(number,)) for number in range(CLIENTS)]
@@ -173,4 +209,4 @@ def run(words: list[object]) -> str:
 
 
 if __name__ == "__main__":
-    make_requests(int(sys.argv[1]), sys.argv[2:])
+    make_requests(int(sys.argv[1]), sys.argv[3:], sys.argv[2] == "keep-alive")

@@ -1,12 +1,14 @@
 #!/usr/bin/env python3
 """An HTTP route under load while its replicas, the daemons and the proxies are replaced, and while a node dies.
 
-    sudo tests/bench/routes.py FIZZ [--requests 100000]
+    sudo tests/bench/routes.py FIZZ [--requests 100000] [--keep-alive]
 
 Boots a lab of four nodes with the program FIZZ, and removes it at the end. Each node has a replica. Clients request the
-first three nodes in turn, with a new connection each time; the fourth node is the one that dies.
+first three nodes in turn, with a new connection each time or on kept-alive connections, and retry nothing. The fourth
+node is the one that dies. All four faults are repeated until so many requests were made during them. Requests made
+while the dead node boots again do not count towards that number.
 
-Fails if a request failed. Needs docker.io and busybox-static.
+Fails if any request failed. Needs docker.io and busybox-static.
 """
 
 import argparse
@@ -15,10 +17,12 @@ import os
 import signal
 import sys
 import time
+import uuid
+from collections import Counter
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from lab import Clients, Lab, wait_until
+from lab import PROJECT, Clients, Lab, wait_until
 
 PORT = 80
 NODES = 4
@@ -28,6 +32,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("program", type=Path, metavar="FIZZ")
     parser.add_argument("--requests", type=int, default=100_000)
+    parser.add_argument("--keep-alive", action="store_true")
     parser.add_argument("--name", default="routes")
     options = parser.parse_args()
     if os.geteuid() != 0:
@@ -35,34 +40,48 @@ def main() -> None:
     lab = Lab(options.name, NODES, options.program, options.program)
     try:
         lab.up()
-        deploy(lab, "one")
-        measure(lab, options.requests)
+        update_replicas(lab)
+        measure(lab, options.requests, options.keep_alive)
     finally:
         lab.down()
 
 
-def measure(lab: Lab, requests: int) -> None:
+def measure(lab: Lab, requests: int, keep_alive: bool) -> None:
     wait_until("all nodes have a proxy", lambda: all(proxies(lab, node) for node in lab.names))
-    clients = Clients(lab, PORT, lab.addresses()[:-1])
+    clients = Clients(lab, PORT, lab.addresses()[:-1], keep_alive)
+    during_faults = run_faults(lab, clients)
+    while during_faults["requests"] < requests:
+        start_node(lab)
+        during_faults += run_faults(lab, clients)
+    counts = clients.stop()
+    print(
+        f"during {during_faults['rounds']} rounds of faults, {during_faults['failures']} of {during_faults['requests']} "
+        f"requests failed; in all, {counts['failures']} of {counts['requests']} on {counts['connections']} connections; "
+        f"the slowest took {counts['slowest']:.2f} s"
+    )
+    if counts["failures"]:
+        sys.exit("\n".join(counts["reasons"]))
+
+
+def run_faults(lab: Lab, clients: Clients) -> Counter[str]:
+    """Causes each fault once, and returns the `requests` and `failures` during them."""
+    total = Counter(rounds=1)
     for fault in (update_replicas, restart_daemons, replace_proxies, kill_node):
         before, started = clients.counts(), time.monotonic()
         fault(lab)
         after = clients.counts()
         failed, made = (after[key] - before[key] for key in ("failures", "requests"))
         print(f"{fault.__name__:16} {time.monotonic() - started:4.0f} s: {failed} of {made} requests failed", flush=True)
-    counts = clients.stop_after(requests)
-    print(f"{counts['failures']} of {counts['requests']} requests failed, the slowest took {counts['slowest']:.2f} s")
-    if counts["failures"]:
-        sys.exit("\n".join(counts["reasons"]))
-
-
-def deploy(lab: Lab, version: str) -> None:
-    route = {"host": "busy.test", "port": PORT, "tls": False}
-    lab.deploy({"x-fizz": {"http": [route]}, "environment": {"VERSION": version}, "init": True})
+        total.update(failures=failed, requests=made)
+    return total
 
 
 def update_replicas(lab: Lab) -> None:
-    deploy(lab, "two")
+    """Deploys a new version of the service, and waits until it has replaced all replicas."""
+    old = running_containers(lab)
+    route = {"host": "busy.test", "port": PORT, "tls": False}
+    lab.deploy({"x-fizz": {"http": [route]}, "environment": {"VERSION": uuid.uuid4().hex}, "init": True})
+    wait_until("the old replicas have stopped", lambda: running_containers(lab).isdisjoint(old))
 
 
 def restart_daemons(lab: Lab) -> None:
@@ -82,7 +101,7 @@ def replace_proxies(lab: Lab) -> None:
     """Upgrades the cluster to a program with another digest, whose daemons start proxies of their own."""
     old = {node: proxies(lab, node) for node in lab.names}
     program = lab.dir / "fizz"
-    program.write_bytes(lab.cli.read_bytes() + b"another")
+    program.write_bytes(lab.cli.read_bytes() + uuid.uuid4().bytes)
     program.chmod(0o755)
     lab.upgrade(program, "done")
     wait_until("the old proxies have ended", lambda: all(proxies(lab, node).isdisjoint(old[node]) for node in old))
@@ -91,6 +110,18 @@ def replace_proxies(lab: Lab) -> None:
 def kill_node(lab: Lab) -> None:
     lab.lab("kill", lab.names[-1])
     wait_until("the node is dead", lambda: any(node["state"] == "dead" for node in lab.json("nodes", "-a")))
+
+
+def start_node(lab: Lab) -> None:
+    """Boots the dead node, and waits until it has a proxy and a healthy replica again."""
+    node = lab.names[-1]
+    lab.lab("start", node)
+    wait_until(f"{node} is back", lambda: is_ready(lab, "a") and is_ready(lab, node) and bool(proxies(lab, node)))
+    lab.fizz("-p", PROJECT, "up", "-f", lab.dir / "compose.yaml", "--wait")
+
+
+def running_containers(lab: Lab) -> set[str]:
+    return {container for node in lab.names for container in lab.on(node, "docker", "ps", "-q").split()}
 
 
 def lab_status(lab: Lab, node: str) -> dict:
