@@ -14,7 +14,7 @@ use tokio::{sync::watch, time::timeout};
 
 use super::wire;
 use crate::{
-    node::NodeSnapshot,
+    node::NodeView,
     state::{Dot, VersionVector, WriterId},
 };
 
@@ -32,13 +32,13 @@ pub(super) fn headers(writes: &VersionVector) -> HeaderMap {
 }
 
 /// The headers of a response that is passed on once this node's writes so far have arrived.
-pub(super) fn headers_for_own_writes(view: &NodeSnapshot) -> HeaderMap {
+pub(super) fn headers_for_own_writes(view: &NodeView) -> HeaderMap {
     let writer = view.state.writer_id();
     headers(&view.state.version_vector().iter().filter(|dot| dot.writer == writer).collect())
 }
 
 /// Waits until this node has the writes that a request or a response names.
-pub(super) async fn wait(mut views: watch::Receiver<Arc<NodeSnapshot>>, headers: &HeaderMap) {
+pub(super) async fn wait(mut views: watch::Receiver<Arc<NodeView>>, headers: &HeaderMap) {
     let writes = parse(headers);
     let arrived =
         async { views.wait_for(|view| view.state.version_vector().covers(&writes)).await.is_ok() };
@@ -67,7 +67,7 @@ mod tests {
     };
 
     /// A node's view before and after a write of another member.
-    fn views_around_a_write() -> (Arc<NodeSnapshot>, Arc<NodeSnapshot>) {
+    fn views_around_a_write() -> (Arc<NodeView>, Arc<NodeView>) {
         let record =
             NodeRecord::without_machine_facts("a".parse().unwrap(), NodeState::Alive, WallTime(0));
         let before = Node::new(NodeId(1), record.clone(), ClusterState::new(WriterId(1)), 1).view();
@@ -75,7 +75,7 @@ mod tests {
         assert!(
             !state.write(Change::Node(NodeId(2), Some(Arc::new(record))), WallTime(1)).is_empty()
         );
-        let after = NodeSnapshot { state: Arc::new(state), ..before.clone() };
+        let after = NodeView { state: Arc::new(state), ..before.clone() };
         (Arc::new(before), Arc::new(after))
     }
 

@@ -1,4 +1,4 @@
-//! The API's backend: everything that handlers use of the daemon. They read from a [`NodeSnapshot`], send changes to
+//! The API's backend: everything that handlers use of the daemon. They read from a [`NodeView`], send changes to
 //! the event queue of the node's state machine, and get logs and sessions from the container runtime.
 //!
 //! A *member* is a node of the cluster. To *seal* a secret is to encrypt it. The cluster's secrets can be *locked*:
@@ -24,7 +24,7 @@ use crate::{
     certificates::acme::Registration,
     gossip::Epoch,
     model::{BlobDigest, ClusterId, Millis, NodeId, TokenId, WallTime, spec::ProjectSpec},
-    node::{NodeSnapshot, Now, Refusal, Request, Response},
+    node::{NodeView, Now, Refusal, Request, Response},
     registry::NodeImages,
     runtime::{Runtime, RuntimeError},
     scheduler::TakenPortOrName,
@@ -246,7 +246,7 @@ pub struct DaemonHandle {
     /// Sends requests about backups of volumes to the daemon.
     pub backup_jobs: mpsc::Sender<BackupJob>,
     /// The latest snapshot of the node's state.
-    pub view: watch::Receiver<Arc<NodeSnapshot>>,
+    pub view: watch::Receiver<Arc<NodeView>>,
     /// The event log.
     pub events: Arc<EventLog>,
     /// The container runtime.
@@ -283,7 +283,7 @@ pub struct DaemonHandle {
 
 impl DaemonHandle {
     /// The current snapshot of the node's state.
-    pub(super) fn view(&self) -> Arc<NodeSnapshot> {
+    pub(super) fn view(&self) -> Arc<NodeView> {
         self.view.borrow().clone()
     }
 }

@@ -3,7 +3,7 @@
 //! A request from another member is answered with this node's data only, so that requests are not forwarded again. If a
 //! node does not answer, the response has a warning.
 //!
-//! The members and their containers come from a [`NodeSnapshot`].
+//! The members and their containers come from a [`NodeView`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -44,7 +44,7 @@ use super::{
 };
 use crate::{
     model::{NodeId, NodeState},
-    node::NodeSnapshot,
+    node::NodeView,
     state::{ClusterState, ContainerRecord},
 };
 
@@ -72,7 +72,7 @@ pub(super) enum Scope {
 
 impl Scope {
     /// The other members that a request for data of all nodes is sent to.
-    pub(super) fn members_to_ask(self, view: &NodeSnapshot) -> Vec<NodeId> {
+    pub(super) fn members_to_ask(self, view: &NodeView) -> Vec<NodeId> {
         match self {
             Self::Cluster => live_members(view),
             Self::Node => Vec::new(),
@@ -97,12 +97,12 @@ pub(super) fn other_member_count(state: &ClusterState, me: NodeId) -> usize {
 }
 
 /// Whether this node is the only member.
-pub(super) fn is_single_node(view: &NodeSnapshot) -> bool {
+pub(super) fn is_single_node(view: &NodeView) -> bool {
     other_member_count(&view.state, view.me) == 0
 }
 
 /// The other members that are alive, or only suspected of having failed.
-pub(super) fn live_members(view: &NodeSnapshot) -> Vec<NodeId> {
+pub(super) fn live_members(view: &NodeView) -> Vec<NodeId> {
     let members = view.cluster.iter().flat_map(|cluster| cluster.members.iter());
     let living = members.filter(|(_, member)| match member.state {
         NodeState::Alive | NodeState::Unreachable => true,
@@ -113,7 +113,7 @@ pub(super) fn live_members(view: &NodeSnapshot) -> Vec<NodeId> {
 
 /// The other members that have containers for which the filter and the predicate hold.
 pub(super) fn nodes_with_containers(
-    view: &NodeSnapshot,
+    view: &NodeView,
     filter: &Filter,
     predicate: impl Fn(&ContainerRecord) -> bool,
 ) -> BTreeSet<NodeId> {
@@ -125,7 +125,7 @@ pub(super) fn nodes_with_containers(
 }
 
 /// The warning for a member that did not answer, and whose data is missing from the response.
-pub(super) fn no_answer_warning(view: &NodeSnapshot, node: NodeId, why: &str) -> String {
+pub(super) fn no_answer_warning(view: &NodeView, node: NodeId, why: &str) -> String {
     format!("node {} did not answer: {why}", view.name_of(node))
 }
 
@@ -305,7 +305,7 @@ pub(super) struct MergedMemberStreams<F: MemberStreamSource> {
     app: App,
     source: F,
     filter: Filter,
-    views: watch::Receiver<std::sync::Arc<NodeSnapshot>>,
+    views: watch::Receiver<std::sync::Arc<NodeView>>,
     states: BTreeMap<NodeId, StreamState>,
     streams: SelectAll<BoxStream<'static, MemberItem<F::Output>>>,
     reconnect_interval: Interval,

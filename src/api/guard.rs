@@ -28,7 +28,7 @@ use super::{
 use crate::{
     access::{Target, authorize, find_grant},
     model::{AccessToken, GrantName, ProjectName, ProjectSelector},
-    node::NodeSnapshot,
+    node::NodeView,
     state::GrantRecord,
 };
 
@@ -110,7 +110,7 @@ fn bearer_token(headers: &HeaderMap) -> ApiResult<AccessToken> {
 /// the replicated state.
 async fn check_right(
     app: &App,
-    view: &NodeSnapshot,
+    view: &NodeView,
     (token, grant): (&GrantName, &GrantRecord),
     right: Right,
     request: Request,
@@ -165,7 +165,7 @@ async fn check_right(
 
 /// The project of the container that the path names, if the grant covers it.
 async fn container_project(
-    view: &NodeSnapshot,
+    view: &NodeView,
     grant: &GrantRecord,
     parts: &mut Parts,
 ) -> ApiResult<ProjectName> {

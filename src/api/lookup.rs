@@ -1,4 +1,4 @@
-//! Finds the containers, nodes and secrets that a client names, in a [`NodeSnapshot`]: by id, by name, or by the prefix
+//! Finds the containers, nodes and secrets that a client names, in a [`NodeView`]: by id, by name, or by the prefix
 //! of an id. A container has two ids: Fizz's, and that of the container runtime.
 
 use std::{collections::BTreeSet, sync::Arc};
@@ -13,18 +13,18 @@ use crate::{
         ContainerId, NodeId, ProjectName, ProjectSelector, RuntimeId, SecretName, SecretScope,
         ServiceName,
     },
-    node::{NodeSnapshot, external_secrets},
+    node::{NodeView, external_secrets},
     state::{ContainerRecord, NodeRecord},
 };
 
 /// Finds a container by its id, its name, or an unambiguous prefix of its id.
-pub(super) fn container(view: &NodeSnapshot, text: &str) -> ApiResult<Arc<ContainerRecord>> {
+pub(super) fn container(view: &NodeView, text: &str) -> ApiResult<Arc<ContainerRecord>> {
     visible_container(view, text, &ProjectSelector::all())
 }
 
 /// Finds a container of these projects. The errors name no container of another project either.
 fn visible_container(
-    view: &NodeSnapshot,
+    view: &NodeView,
     text: &str,
     projects: &ProjectSelector,
 ) -> ApiResult<Arc<ContainerRecord>> {
@@ -41,7 +41,7 @@ fn visible_container(
 }
 
 /// Finds a node by its id, its name, or an unambiguous prefix of its id.
-pub(super) fn node<'a>(view: &'a NodeSnapshot, text: &str) -> ApiResult<(NodeId, &'a NodeRecord)> {
+pub(super) fn node<'a>(view: &'a NodeView, text: &str) -> ApiResult<(NodeId, &'a NodeRecord)> {
     let has_left = |id: NodeId| view.state.has_left(id);
     let all = || view.state.nodes().iter();
     let candidate = |(id, record): (&NodeId, &'a Arc<NodeRecord>)| {
@@ -59,7 +59,7 @@ pub(super) fn node<'a>(view: &'a NodeSnapshot, text: &str) -> ApiResult<(NodeId,
 /// Finds a secret by its name. The scope (the cluster, a project or a service) is needed if several secrets have the
 /// name.
 pub(super) fn secret(
-    view: &NodeSnapshot,
+    view: &NodeView,
     text: &str,
     scope: Option<&str>,
 ) -> ApiResult<(SecretScope, SecretName)> {
@@ -127,7 +127,7 @@ fn find_one<T>(
 }
 
 /// A container's id in this node's runtime. Fails if another node runs the container, or if it is not created yet.
-pub(super) fn runtime_id(view: &NodeSnapshot, record: &ContainerRecord) -> ApiResult<RuntimeId> {
+pub(super) fn runtime_id(view: &NodeView, record: &ContainerRecord) -> ApiResult<RuntimeId> {
     require_local(view, record)?;
     record.runtime_id.clone().ok_or_else(|| {
         ApiError::Conflict(format!("`{}` is {} and not made yet", record.name, record.state))
@@ -135,7 +135,7 @@ pub(super) fn runtime_id(view: &NodeSnapshot, record: &ContainerRecord) -> ApiRe
 }
 
 /// Fails if another node runs the container.
-pub(super) fn require_local(view: &NodeSnapshot, record: &ContainerRecord) -> ApiResult<()> {
+pub(super) fn require_local(view: &NodeView, record: &ContainerRecord) -> ApiResult<()> {
     if record.node == view.me {
         return Ok(());
     }
@@ -174,7 +174,7 @@ impl Filter {
     /// names something that does not exist.
     pub(super) fn parse(
         app: &App,
-        view: &NodeSnapshot,
+        view: &NodeView,
         project: Option<&str>,
         services: Option<&str>,
         container: Option<&str>,
@@ -209,7 +209,7 @@ impl Filter {
     }
 
     /// Fails if a service of the filter does not exist.
-    fn check_services(&self, view: &NodeSnapshot) -> ApiResult<()> {
+    fn check_services(&self, view: &NodeView) -> ApiResult<()> {
         let Some(project) = &self.project else { return Ok(()) };
         // A client may follow a project before it is deployed.
         if !self.project_exists(view) {
@@ -229,7 +229,7 @@ impl Filter {
     }
 
     /// Whether the filter's project has a deployment or containers. True without a project.
-    pub(super) fn project_exists(&self, view: &NodeSnapshot) -> bool {
+    pub(super) fn project_exists(&self, view: &NodeView) -> bool {
         self.project.as_ref().is_none_or(|project| {
             view.state.deployments().get(project).is_some()
                 || view.state.containers().any(|container| container.service.project == *project)
@@ -247,7 +247,7 @@ impl Filter {
     }
 
     /// The matching containers, sorted by project, service and slot (replica number).
-    pub(super) fn containers(&self, view: &NodeSnapshot) -> Vec<Arc<ContainerRecord>> {
+    pub(super) fn containers(&self, view: &NodeView) -> Vec<Arc<ContainerRecord>> {
         let mut found: Vec<_> = view
             .state
             .containers()

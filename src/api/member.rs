@@ -32,7 +32,7 @@ use super::{
 use crate::{
     early_response::ClientStream,
     model::{NodeId, NodeState},
-    node::NodeSnapshot,
+    node::NodeView,
 };
 
 /// The `Host` header of requests between members.
@@ -100,7 +100,7 @@ pub(super) fn member_lost(app: &App, node: NodeId) -> MemberLost {
 
 /// Why a member is lost, if this snapshot of the node's state says so. A member that the failure detector only suspects
 /// may still respond.
-fn loss_reason(view: &NodeSnapshot, node: NodeId) -> Option<String> {
+fn loss_reason(view: &NodeView, node: NodeId) -> Option<String> {
     let member = view.cluster.as_ref().and_then(|cluster| cluster.members.get(&node));
     match member.map(|member| member.state) {
         Some(state @ (NodeState::Dead | NodeState::Left | NodeState::JoinFailed)) => {

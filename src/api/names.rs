@@ -1,5 +1,5 @@
 //! DNS lookups as the node's DNS server answers them, and each node's key, endpoints and addresses in the mesh, the
-//! WireGuard network between the nodes. Both are derived from a [`NodeSnapshot`].
+//! WireGuard network between the nodes. Both are derived from a [`NodeView`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,7 +11,7 @@ use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use super::wire::{MeshDriver, NameAnswer, NameOutcome, NameRecord, NodeMesh, RecordType};
 use crate::{
     model::NodeId,
-    node::NodeSnapshot,
+    node::NodeView,
     state::{ContainerRecord, MeshRecord, NodeRecord},
     topology::{
         AddressLayout, Blocks, MeshNode, TopologyView, assign_blocks, mesh_nodes,
@@ -59,7 +59,7 @@ impl NameQuestion {
 /// Answers a DNS question of a container or, without one, of the node itself. `plan` has the address ranges of the
 /// mesh.
 pub(super) fn answer(
-    view: &NodeSnapshot,
+    view: &NodeView,
     plan: AddressLayout,
     client: Option<&ContainerRecord>,
     question: &NameQuestion,
@@ -123,7 +123,7 @@ fn record(name: &str, data: &Data) -> NameRecord {
 
 /// The state of the mesh, from which each node's data in it is derived.
 pub(super) struct MeshSnapshot<'a> {
-    view: &'a NodeSnapshot,
+    view: &'a NodeView,
     plan: AddressLayout,
     nodes: Vec<MeshNode>,
     /// The source addresses from which other nodes receive each node's packets.
@@ -134,7 +134,7 @@ pub(super) struct MeshSnapshot<'a> {
 }
 
 impl<'a> MeshSnapshot<'a> {
-    pub(super) fn new(view: &'a NodeSnapshot) -> Option<Self> {
+    pub(super) fn new(view: &'a NodeView) -> Option<Self> {
         let (plan, nodes) = (view.address_plan?, mesh_nodes(&view.state));
         let (blocks, observed_endpoints) =
             (assign_blocks(&plan, &nodes), observed_endpoints(&nodes));

@@ -28,7 +28,7 @@ use super::{
     responder::Responder,
     wire,
 };
-use crate::{model::NodeId, node::NodeSnapshot};
+use crate::{model::NodeId, node::NodeView};
 
 /// Headers that are not forwarded: those that concern a single connection (RFC 9110, section 7.6.1), and those that
 /// other members do not need.
@@ -92,7 +92,7 @@ async fn answer(app: &App, request: Request, next: Next) -> Response {
 
 /// Finds the node that must answer a request, in a snapshot of the replicated state. `None` if this node can answer, or
 /// if the object is missing or ambiguous, which the route itself reports.
-async fn find_target(app: &App, view: &NodeSnapshot, parts: &mut Parts) -> Option<ProxyTarget> {
+async fn find_target(app: &App, view: &NodeView, parts: &mut Parts) -> Option<ProxyTarget> {
     let route = parts.extensions.get::<MatchedPath>()?.as_str().to_owned();
     let params = RawPathParams::from_request_parts(parts, &()).await.ok()?;
     let id = params.iter().find(|(name, _)| *name == "id").map(|(_, value)| value)?;
@@ -117,7 +117,7 @@ async fn find_target(app: &App, view: &NodeSnapshot, parts: &mut Parts) -> Optio
 
 async fn forward(
     app: &App,
-    view: &NodeSnapshot,
+    view: &NodeView,
     ProxyTarget { node, path, .. }: ProxyTarget,
     mut parts: Parts,
     body: Body,

@@ -11,13 +11,13 @@ use std::{
 use super::{render, wire};
 use crate::{
     model::{ContainerState, NodeId, ProjectName, ServiceKey, ServiceName, Slot, WallTime},
-    node::{NodeSnapshot, PlacementExplanation},
+    node::{NodeView, PlacementExplanation},
     scheduler::Move,
     state::{RevisionKey, RevisionRecord, Template},
 };
 
 /// The stored versions of a deployment, newest first.
-pub(super) fn history(view: &NodeSnapshot, project: &ProjectName) -> Vec<wire::Revision> {
+pub(super) fn history(view: &NodeView, project: &ProjectName) -> Vec<wire::Revision> {
     let revisions: Vec<(&RevisionKey, &RevisionRecord)> =
         view.state.revisions_of(project).map(|(key, revision)| (key, revision.as_ref())).collect();
     let mut current: BTreeMap<&ServiceName, &Template> = view
@@ -44,7 +44,7 @@ pub(super) fn history(view: &NodeSnapshot, project: &ProjectName) -> Vec<wire::R
 }
 
 fn revision(
-    view: &NodeSnapshot,
+    view: &NodeView,
     revisions: &[(&RevisionKey, &RevisionRecord)],
     (key, record): (&RevisionKey, &RevisionRecord),
     current_services: &[&ServiceName],
@@ -89,7 +89,7 @@ fn changes(old: &RevisionRecord, new: &RevisionRecord) -> Vec<wire::RevisionChan
 
 /// Explains the placement of a service's replicas.
 pub(super) fn explanation(
-    view: &NodeSnapshot,
+    view: &NodeView,
     key: &ServiceKey,
     explanation: PlacementExplanation,
     now: WallTime,
@@ -147,7 +147,7 @@ pub(super) fn explanation(
 }
 
 /// The reason why a replica's container failed on the node that the replica is assigned to.
-fn failure(view: &NodeSnapshot, key: &ServiceKey, slot: Slot, node: NodeId) -> Option<Arc<str>> {
+fn failure(view: &NodeView, key: &ServiceKey, slot: Slot, node: NodeId) -> Option<Arc<str>> {
     let containers = view.state.containers().filter(|container| {
         container.service == *key
             && (container.slot, container.node) == (slot, node)
@@ -159,7 +159,7 @@ fn failure(view: &NodeSnapshot, key: &ServiceKey, slot: Slot, node: NodeId) -> O
 }
 
 /// The move of a replica from one node to another.
-pub(super) fn replica_move(view: &NodeSnapshot, replica: Move) -> wire::Move {
+pub(super) fn replica_move(view: &NodeView, replica: Move) -> wire::Move {
     wire::Move {
         project: replica.service.project.to_string(),
         service: replica.service.service.to_string(),

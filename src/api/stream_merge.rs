@@ -19,7 +19,7 @@ use tracing::debug;
 use super::{app::App, lookup::Filter};
 use crate::{
     model::{ContainerId, RuntimeId, WallTime},
-    node::NodeSnapshot,
+    node::NodeView,
     runtime::RuntimeError,
     state::ContainerRecord,
 };
@@ -62,8 +62,8 @@ type ContainerItem<T> = (ContainerId, Option<Result<T, RuntimeError>>);
 pub(super) struct MergedStreams<S: ContainerStreamSource> {
     source: S,
     filter: Filter,
-    views: watch::Receiver<Arc<NodeSnapshot>>,
-    view: Arc<NodeSnapshot>,
+    views: watch::Receiver<Arc<NodeView>>,
+    view: Arc<NodeView>,
     containers: BTreeMap<ContainerId, StreamedContainer>,
     streams: SelectAll<BoxStream<'static, ContainerItem<S::Item>>>,
     reopen_interval: Interval,

@@ -27,7 +27,7 @@ use crate::{
         ImageId, NodeId, ObservedContainer, ProjectName, RuntimeId, RuntimeState,
         spec::{HealthSpec, ProjectSpec, is_node_local_volume},
     },
-    node::{NodeInventory, NodeSnapshot, Observation},
+    node::{NodeInventory, NodeView, Observation},
     runtime::{Runtime, RuntimeError, VolumeInfo, labels},
     scheduler::{NodeDevices, TakenPortOrName, is_path, local_image_key},
     state::Template,
@@ -46,7 +46,7 @@ const IMAGE_QUERY_INTERVAL: Duration = Duration::from_secs(5);
 /// Inspects containers and the inventory.
 pub(super) struct ContainerInspector {
     runtime: Arc<dyn Runtime>,
-    view: watch::Receiver<Arc<NodeSnapshot>>,
+    view: watch::Receiver<Arc<NodeView>>,
     devices: DeviceDiscovery,
     /// The last status of the advertised paths. It is kept because the node no longer advertises those on network file
     /// systems.
@@ -61,7 +61,7 @@ impl ContainerInspector {
     pub(super) fn new(
         config: &Config,
         runtime: Arc<dyn Runtime>,
-        view: watch::Receiver<Arc<NodeSnapshot>>,
+        view: watch::Receiver<Arc<NodeView>>,
     ) -> Self {
         let (path_status, image_presence, image_health) =
             (Mutex::default(), Mutex::default(), Mutex::default());
@@ -266,7 +266,7 @@ impl ContainerInspector {
 }
 
 /// The images that services run or have run, of all projects that build images or never pull them.
-fn locally_built_images(view: &NodeSnapshot) -> BTreeSet<ImageId> {
+fn locally_built_images(view: &NodeView) -> BTreeSet<ImageId> {
     let needs_local_images = |project: &ProjectName| {
         view.projects.get(project).is_some_and(|project| {
             project.services.values().any(|service| service.needs_local_image())

@@ -32,7 +32,7 @@ use super::{
 use crate::{
     api::{EventLog, Metrics, PendingRequest},
     model::{Millis, MonotonicTime, NodeName},
-    node::{Effect, Event, Node, NodeSnapshot, Refusal, RequestId, Response},
+    node::{Effect, Event, Node, NodeView, Refusal, RequestId, Response},
 };
 
 /// The largest number of events in one batch.
@@ -66,7 +66,7 @@ pub(super) struct EventLoop {
     /// Runs health checks.
     pub(super) prober: Prober,
     /// Publishes snapshots of the node.
-    pub(super) view: watch::Sender<Arc<NodeSnapshot>>,
+    pub(super) view: watch::Sender<Arc<NodeView>>,
     /// The events for the API's clients.
     pub(super) log: Arc<EventLog>,
     /// The daemon's metrics.
@@ -86,7 +86,7 @@ pub(super) struct EventLoop {
 /// An action that is deferred until the writes before it are durable.
 pub(super) enum DeferredAction {
     /// Publish this view of the node.
-    PublishView(Arc<NodeSnapshot>),
+    PublishView(Arc<NodeView>),
     /// Carry out this effect.
     Effect(Effect),
 }

@@ -12,7 +12,7 @@ use tracing::debug;
 use super::{config::Config, doctor, mesh::MeshController, tasks};
 use crate::{
     api::{self, DiskSpace, HostStatus, MeshPeer},
-    node::NodeSnapshot,
+    node::NodeView,
 };
 
 /// How long the disks may take to answer. After that, the metrics do not include them.
@@ -21,7 +21,7 @@ const DISKS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Measures this machine.
 pub(super) struct HostStats {
     config: Arc<Config>,
-    view: watch::Receiver<Arc<NodeSnapshot>>,
+    view: watch::Receiver<Arc<NodeView>>,
     mesh: Option<MeshController>,
     /// Allows one measurement of the disks at a time, so that a hanging disk blocks only one thread.
     disks: Arc<Semaphore>,
@@ -30,7 +30,7 @@ pub(super) struct HostStats {
 impl HostStats {
     pub(super) fn new(
         config: &Config,
-        view: watch::Receiver<Arc<NodeSnapshot>>,
+        view: watch::Receiver<Arc<NodeView>>,
         mesh: Option<MeshController>,
     ) -> Self {
         Self { config: Arc::new(config.clone()), view, mesh, disks: Arc::new(Semaphore::new(1)) }

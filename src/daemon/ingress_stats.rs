@@ -14,22 +14,19 @@ use crate::{
     },
     model::{ContainerId, NodeId, ServiceKey},
     network::ingress::{BackendHealth, BackendStats},
-    node::NodeSnapshot,
+    node::NodeView,
     state::ContainerRecord,
     topology::{Backend, Pool, PublishedPort},
 };
 
 /// Collects the statistics of the published ports.
 pub(super) struct IngressStats {
-    view: watch::Receiver<Arc<NodeSnapshot>>,
+    view: watch::Receiver<Arc<NodeView>>,
     mesh: Option<MeshController>,
 }
 
 impl IngressStats {
-    pub(super) fn new(
-        view: watch::Receiver<Arc<NodeSnapshot>>,
-        mesh: Option<MeshController>,
-    ) -> Self {
+    pub(super) fn new(view: watch::Receiver<Arc<NodeView>>, mesh: Option<MeshController>) -> Self {
         Self { view, mesh }
     }
 
@@ -98,7 +95,7 @@ fn ingress_port(
 }
 
 fn backend_replica(
-    view: &NodeSnapshot,
+    view: &NodeView,
     snapshot: &IngressSnapshot,
     port: &PublishedPort,
     backend: &Backend,
@@ -116,7 +113,7 @@ fn backend_replica(
 }
 
 /// The ports that this node's container runtime publishes, each for one container.
-fn runtime_published_ports(view: &NodeSnapshot) -> Vec<wire::IngressPort> {
+fn runtime_published_ports(view: &NodeView) -> Vec<wire::IngressPort> {
     let mut ports: BTreeMap<PublishedPort, (Pool, Vec<wire::IngressReplica>)> = BTreeMap::new();
     let is_local =
         |container: &&Arc<ContainerRecord>| container.node == view.me && container.state.is_up();
@@ -136,7 +133,7 @@ fn runtime_published_ports(view: &NodeSnapshot) -> Vec<wire::IngressPort> {
 }
 
 fn ingress_replica(
-    view: &NodeSnapshot,
+    view: &NodeView,
     container: ContainerId,
     node: NodeId,
     address: String,

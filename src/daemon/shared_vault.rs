@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use super::{disk::DiskError, identity};
 use crate::{
-    node::{NodeSnapshot, SetSecretsKey},
+    node::{NodeView, SetSecretsKey},
     secrets::{Vault, VaultError},
     state::{SealedSecret, SecretPath},
 };
@@ -64,7 +64,7 @@ impl SharedVault {
     /// Decrypts the secret that is stored at a path. `None` if there is none.
     pub(super) fn open_stored(
         &self,
-        view: &NodeSnapshot,
+        view: &NodeView,
         path: &SecretPath,
     ) -> Result<Option<Zeroizing<Vec<u8>>>, VaultError> {
         let sealed = view.state.secrets().get(path);

@@ -9,7 +9,7 @@ use crate::{
         ContainerState, ServiceKey,
         spec::{ContainerSpec, ProjectSpec, Protocol},
     },
-    node::NodeSnapshot,
+    node::NodeView,
     runtime::{ContainerSummary, Runtime, RuntimeError},
     scheduler::{HostPort, TakenPortOrName},
     state::ContainerRecord,
@@ -19,7 +19,7 @@ use crate::{
 /// services.
 pub(super) async fn inspect(
     runtime: &dyn Runtime,
-    view: &NodeSnapshot,
+    view: &NodeView,
     planned: Option<&ProjectSpec>,
 ) -> Result<BTreeSet<TakenPortOrName>, RuntimeError> {
     let containers = runtime.container_summaries().await?;
@@ -54,7 +54,7 @@ fn container_uses(container: &ContainerSummary) -> impl Iterator<Item = TakenPor
 
 /// The host ports that must be free for services. Excludes the ports of services with a running or restarting container
 /// on this node, as their own processes may listen on them.
-fn required_ports(view: &NodeSnapshot, planned: Option<&ProjectSpec>) -> BTreeSet<HostPort> {
+fn required_ports(view: &NodeView, planned: Option<&ProjectSpec>) -> BTreeSet<HostPort> {
     let may_listen = |container: &ContainerRecord| {
         let restarts = container.state == ContainerState::Pending && container.has_run();
         container.node == view.me && (container.state.is_up() || restarts)

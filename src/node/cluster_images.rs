@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{DeployRequest, FieldError, NodeSnapshot, store::Store};
+use super::{DeployRequest, FieldError, NodeView, store::Store};
 use crate::{
     model::{BlobDigest, ClusterImage, NodeId},
     scheduler,
@@ -54,7 +54,7 @@ pub fn retained_images(state: &ClusterState) -> BTreeSet<BlobDigest> {
 
 /// The deployed images of which this node must keep a copy. Each has `copies` such nodes among those that are alive.
 #[must_use]
-pub fn images_to_replicate(view: &NodeSnapshot, copies: usize) -> BTreeSet<BlobDigest> {
+pub fn images_to_replicate(view: &NodeView, copies: usize) -> BTreeSet<BlobDigest> {
     let others = view.alive_peers();
     let mut images = digests(deployed_templates(&view.state));
     images.retain(|image| rank(*image, view.me, &others) < copies);

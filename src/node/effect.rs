@@ -147,7 +147,7 @@ pub struct SetSecretsKey {
 impl std::fmt::Debug for SetSecretsKey {
     /// Never shows the identity.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "OpenVault(is_locked: {})", self.is_locked)
+        write!(f, "SetSecretsKey(is_locked: {})", self.is_locked)
     }
 }
 

@@ -79,7 +79,7 @@ pub use upgrade::{
     order::{UpgradeBlocker, UpgradeReadiness, UpgradeStep},
     requests::planned_upgrade,
 };
-pub use view::{CheckResult, ClusterView, LastContact, MemberStatus, NodeSnapshot, Traffic};
+pub use view::{CheckResult, ClusterView, LastContact, MemberStatus, NodeView, Traffic};
 pub use volumes::backups::{BackupSource, ConfiguredBackup};
 pub use volumes::standby_specs::standby_copy_warning;
 
@@ -284,9 +284,9 @@ impl Node {
 
     /// An immutable snapshot for readers.
     #[must_use]
-    pub fn view(&self) -> NodeSnapshot {
+    pub fn view(&self) -> NodeView {
         let Self { store, agent, volumes, .. } = self;
-        NodeSnapshot {
+        NodeView {
             me: store.me,
             state: store.state.clone(),
             projects: store

@@ -19,7 +19,7 @@ use crate::{
 
 /// An immutable snapshot of a node for readers.
 #[derive(Clone, Debug)]
-pub struct NodeSnapshot {
+pub struct NodeView {
     /// The node's id.
     pub me: NodeId,
     /// The replicated state, as this node knows it.
@@ -48,7 +48,7 @@ pub struct NodeSnapshot {
     pub volume_tasks: Vec<VolumeTask>,
 }
 
-impl NodeSnapshot {
+impl NodeView {
     /// A node's name, or its id if the node is not known.
     #[must_use]
     pub fn name_of(&self, id: NodeId) -> String {

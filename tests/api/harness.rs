@@ -22,8 +22,8 @@ use fizz::{
         RuntimeState, WallTime,
     },
     node::{
-        ApiEvent, Effect, Event, EventSubject, Failure, Launch, Node, NodeSnapshot, Now,
-        Observation, RequestId,
+        ApiEvent, Effect, Event, EventSubject, Failure, Launch, Node, NodeView, Now, Observation,
+        RequestId,
     },
     runtime::Docker,
     state::{ClusterState, NodeRecord, SealedSecret, WriterId},
@@ -239,7 +239,7 @@ impl SimulatedNode {
         mut self,
         mut pending_requests: mpsc::Receiver<PendingRequest>,
         mut events: mpsc::Receiver<Event>,
-        view_sender: watch::Sender<Arc<NodeSnapshot>>,
+        view_sender: watch::Sender<Arc<NodeView>>,
     ) {
         let (mut replies, mut request_count) = (BTreeMap::new(), 0);
         loop {

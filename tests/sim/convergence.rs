@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fizz::{
     gossip::Keyring,
     model::{NodeId, NodeState},
-    node::{EXTERNAL_SECRETS, NodeSnapshot},
+    node::{EXTERNAL_SECRETS, NodeView},
     secrets,
     state::{ClusterState, SecretPath, VersionVector},
 };
@@ -23,7 +23,7 @@ use crate::{
 const CHECK_INTERVAL: u64 = 100 * MILLI;
 
 /// Checks that a member can unwrap each secret.
-fn check_secrets(view: &NodeSnapshot) -> Result<(), String> {
+fn check_secrets(view: &NodeView) -> Result<(), String> {
     let secrets = view.state.secrets().iter();
     let failures = secrets.filter(|(path, _)| !matches!(path, SecretPath::ClusterKey(..)));
     let mut failures =
@@ -58,7 +58,7 @@ impl Simulation {
     }
 
     /// Counts the exchanges of a run that ends, and checks that the node keeps data only of its members.
-    pub(crate) fn check_ended_run(&mut self, view: &NodeSnapshot) {
+    pub(crate) fn check_ended_run(&mut self, view: &NodeView) {
         let Some(cluster) = &view.cluster else { return };
         self.counters.add("exchanges", cluster.traffic.comparisons);
         let members = view.state.nodes().iter().count();

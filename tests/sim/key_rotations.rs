@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use fizz::{
     gossip::{Epoch, Keyring},
-    node::{EXTERNAL_SECRETS, NodeSnapshot, Request},
+    node::{EXTERNAL_SECRETS, NodeView, Request},
     secrets::{self, WrappingKeys},
     state::{Change, ClusterState, Dot, SecretPath, Write, WriterId},
 };
@@ -70,7 +70,7 @@ impl Simulation {
     }
 
     /// Checks that no removed node opens a secret of a member, even with the keys of all locks.
-    pub(crate) fn check_removed_nodes(&mut self, view: &NodeSnapshot) -> Result<(), String> {
+    pub(crate) fn check_removed_nodes(&mut self, view: &NodeView) -> Result<(), String> {
         // While a member has the first release, secrets are not wrapped.
         let can_wrap = view.state.supports(EXTERNAL_SECRETS).is_ok();
         let Some(cluster) = view.cluster.as_ref().filter(|_| can_wrap) else { return Ok(()) };

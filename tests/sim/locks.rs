@@ -4,7 +4,7 @@
 use fizz::{
     gossip::Key,
     model::SecretsLockId,
-    node::{Event, LockRequest, NodeSnapshot, Request},
+    node::{Event, LockRequest, NodeView, Request},
     secrets::{current_lock, next_lock_id, secrets_lock_records, wrapping_of},
     state::SecretPath,
 };
@@ -62,7 +62,7 @@ impl Simulation {
 }
 
 /// Checks that all secrets are under the current lock, or under none if they are not locked.
-pub(crate) fn check_locks(view: &NodeSnapshot) -> Result<(), String> {
+pub(crate) fn check_locks(view: &NodeView) -> Result<(), String> {
     let current = current_lock(&view.state);
     let secrets = view.state.secrets().iter();
     let mut secrets = secrets

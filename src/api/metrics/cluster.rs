@@ -1,5 +1,5 @@
 //! Metrics of the cluster's members (nodes) and of the gossip between them (SWIM with Lifeguard), from a
-//! [`NodeSnapshot`].
+//! [`NodeView`].
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -13,7 +13,7 @@ use crate::{
     api::render,
     gossip::RejectReason,
     model::NodeState,
-    node::{NodeSnapshot, Now, Traffic},
+    node::{NodeView, Now, Traffic},
 };
 
 type FloatGauge = Gauge<f64, AtomicU64>;
@@ -141,7 +141,7 @@ impl ClusterMetrics {
         registry.register("cluster_ready", help, self.ready.clone());
     }
 
-    pub(super) fn update(&self, view: &NodeSnapshot, now: Now) {
+    pub(super) fn update(&self, view: &NodeView, now: Now) {
         self.update_members(view, now);
         let Some(cluster) = &view.cluster else { return };
         self.update_traffic(&cluster.traffic);
@@ -164,7 +164,7 @@ impl ClusterMetrics {
         drop(self.rejected.get_or_create(&ReasonLabel { reason: "" }));
     }
 
-    fn update_members(&self, view: &NodeSnapshot, now: Now) {
+    fn update_members(&self, view: &NodeView, now: Now) {
         let label = |state: NodeState| StateLabel { state: state.to_string() };
         for state in STATES {
             self.members.get_or_create(&label(state)).set(0);

@@ -1,7 +1,7 @@
 //! Fizz's metrics, in the OpenMetrics text format or the older one of Prometheus.
 //!
 //! Metrics of the node's event loop and of the API are counted as events happen. Metrics of containers, services,
-//! deployments and the cluster are read from a [`NodeSnapshot`] when a client requests them.
+//! deployments and the cluster are read from a [`NodeView`] when a client requests them.
 
 mod backups;
 mod cluster;
@@ -35,7 +35,7 @@ use crate::{
         wire::{HttpProxy, NodeIngress},
     },
     model::ContainerState,
-    node::{NodeSnapshot, Now, RuntimeStatus},
+    node::{NodeView, Now, RuntimeStatus},
     registry::Transferred,
 };
 use backups::BackupMetrics;
@@ -274,7 +274,7 @@ impl Metrics {
     /// Encodes all metrics in the OpenMetrics format.
     pub(super) fn encode(
         &self,
-        view: &NodeSnapshot,
+        view: &NodeView,
         ingress: &NodeIngress,
         http: &HttpProxy,
         host: &HostStatus,
@@ -294,7 +294,7 @@ impl Metrics {
         Ok(text)
     }
 
-    fn update(&self, view: &NodeSnapshot) {
+    fn update(&self, view: &NodeView) {
         let gauge_value = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
         self.runtime_up.set(i64::from(view.runtime == RuntimeStatus::Up));
         self.deployments.set(gauge_value(view.state.deployments().iter().count()));

@@ -1,4 +1,4 @@
-//! Metrics of all services and of this node's containers, from a [`NodeSnapshot`].
+//! Metrics of all services and of this node's containers, from a [`NodeView`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::{
         NodeId, NodeState, ServiceKey,
         spec::{DeployMode, ServiceSpec},
     },
-    node::NodeSnapshot,
+    node::NodeView,
     state::{DesiredState, ServiceRecord},
 };
 
@@ -96,7 +96,7 @@ impl ServiceMetrics {
         [&self.ready, &self.stuck, &self.wanted, &self.healthy, &self.updated]
     }
 
-    pub(super) fn update(&self, view: &NodeSnapshot) {
+    pub(super) fn update(&self, view: &NodeView) {
         // Without this, removed services and containers would keep their last values.
         for family in self.service_gauges() {
             family.clear();
@@ -125,10 +125,7 @@ impl ServiceMetrics {
     }
 
     /// Counts the replicas of all services, and updates the restarts of this node's containers.
-    fn update_containers<'a>(
-        &self,
-        view: &'a NodeSnapshot,
-    ) -> BTreeMap<&'a ServiceKey, ReplicaCounts> {
+    fn update_containers<'a>(&self, view: &'a NodeView) -> BTreeMap<&'a ServiceKey, ReplicaCounts> {
         let mut all: BTreeMap<&ServiceKey, ReplicaCounts> = BTreeMap::new();
         for container in view.state.containers() {
             let key = &container.service;

@@ -1,4 +1,4 @@
-//! Lists the TLS certificates that the cluster has, or needs for HTTP routes, from a [`NodeSnapshot`].
+//! Lists the TLS certificates that the cluster has, or needs for HTTP routes, from a [`NodeView`].
 //!
 //! A *managed* certificate is one that the cluster orders and renews. Users add the others from files: their *own*
 //! certificate for a host, or a certificate *authority* that signs managed ones. A host is *covered* if another
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::super::wire::{self, CertificateState};
 use crate::{
     model::{ServiceKey, WallTime},
-    node::{CertificateSource, Issuer, NodeSnapshot, ORDER_TIME_MAX},
+    node::{CertificateSource, Issuer, NodeView, ORDER_TIME_MAX},
     state::{CertificateId, CertificateKind, CertificateRecord, OrderProblem},
 };
 
@@ -23,7 +23,7 @@ struct CertificateUsage {
 
 /// All stored certificates, and those that routes need, by their names.
 #[must_use]
-pub fn certificates(view: &NodeSnapshot, now: WallTime) -> Vec<wire::Certificate> {
+pub fn certificates(view: &NodeView, now: WallTime) -> Vec<wire::Certificate> {
     let stored = view.state.certificates().iter();
     let mut uses: BTreeMap<CertificateId, CertificateUsage> =
         stored.map(|(key, _)| (key.clone(), CertificateUsage::default())).collect();
@@ -46,7 +46,7 @@ pub fn certificates(view: &NodeSnapshot, now: WallTime) -> Vec<wire::Certificate
 }
 
 fn certificate(
-    view: &NodeSnapshot,
+    view: &NodeView,
     key: &CertificateId,
     used: &CertificateUsage,
     now: WallTime,

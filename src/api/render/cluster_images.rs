@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use super::super::wire::{self, ClusterImageName};
 use crate::{
     model::{BlobDigest, ClusterImage, ServiceKey},
-    node::NodeSnapshot,
+    node::NodeView,
     registry::{Digest, ImageName, StoredImage},
     state::Template,
 };
 
 /// An image in this node's store.
-pub(in crate::api) fn stored_image(view: &NodeSnapshot, image: StoredImage) -> wire::ClusterImage {
+pub(in crate::api) fn stored_image(view: &NodeView, image: StoredImage) -> wire::ClusterImage {
     let names = image.names.iter();
     wire::ClusterImage {
         reference: ClusterImage::new((&image.digest).into(), &image.platforms).to_string(),
@@ -32,7 +32,7 @@ pub(in crate::api) fn stored_image(view: &NodeSnapshot, image: StoredImage) -> w
 
 /// The images of several nodes as one list, together with the deployed images that none of them has.
 pub(in crate::api) fn cluster_images(
-    view: &NodeSnapshot,
+    view: &NodeView,
     stored: impl IntoIterator<Item = wire::ClusterImage>,
 ) -> Vec<wire::ClusterImage> {
     // Deployments come first: their references are right also where a node has only a part of an image.
@@ -41,7 +41,7 @@ pub(in crate::api) fn cluster_images(
 
 /// The images that services run. Each has the name that its service knows it by, since its first deployment. So the
 /// name is known even if the node that named the image is unreachable.
-fn deployed_images(view: &NodeSnapshot) -> Vec<wire::ClusterImage> {
+fn deployed_images(view: &NodeView) -> Vec<wire::ClusterImage> {
     let image_of = |template: &Template| ClusterImage::from_image_id(template.image.as_ref()?);
     let mut first_deployed: BTreeMap<BlobDigest, u64> = BTreeMap::new();
     for (_, revision) in view.state.revisions().iter() {

@@ -13,13 +13,13 @@ use crate::{
         ObservedPort,
         spec::{CommandLine, ServiceSpec},
     },
-    node::{Activity, CheckResult, NodeSnapshot},
+    node::{Activity, CheckResult, NodeView},
     runtime::{self, ContainerStats},
     state::{ContainerRecord, DesiredState, ServiceRecord, Stage},
 };
 
 /// A container.
-pub(in crate::api) fn container(view: &NodeSnapshot, record: &ContainerRecord) -> wire::Container {
+pub(in crate::api) fn container(view: &NodeView, record: &ContainerRecord) -> wire::Container {
     let node = view.state.nodes().get(&record.node);
     let definition = definition(view, record);
     let spec = spec_of(view, &record.service).filter(|_| record.one_off.is_none());
@@ -79,7 +79,7 @@ pub(in crate::api) fn container(view: &NodeSnapshot, record: &ContainerRecord) -
 
 /// The operation in progress on a container. Other nodes do not share theirs, so for their containers only `Stopping`
 /// can be derived from the replicated state.
-fn activity(view: &NodeSnapshot, record: &ContainerRecord) -> Option<Activity> {
+fn activity(view: &NodeView, record: &ContainerRecord) -> Option<Activity> {
     let service = view.state.services().get(&record.service);
     let is_wanted = || service.is_some_and(|service| service.desired_state == DesiredState::Run);
     let is_stopping = || record.one_off.is_none() && record.state.is_up() && !is_wanted();
@@ -117,7 +117,7 @@ fn labels(definition: &Value) -> BTreeMap<String, String> {
     labels.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned()))).collect()
 }
 
-fn mounts(view: &NodeSnapshot, record: &ContainerRecord, definition: &Value) -> Vec<String> {
+fn mounts(view: &NodeView, record: &ContainerRecord, definition: &Value) -> Vec<String> {
     let project = view.projects.get(&record.service.project);
     let mounts = definition["volumes"].as_array().into_iter().flatten();
     let name = |mount: &Value| {
@@ -130,7 +130,7 @@ fn mounts(view: &NodeSnapshot, record: &ContainerRecord, definition: &Value) -> 
 }
 
 /// The definition that a container is created from: that of its service, or its own with `fizz run`.
-pub(in crate::api) fn definition(view: &NodeSnapshot, record: &ContainerRecord) -> Value {
+pub(in crate::api) fn definition(view: &NodeView, record: &ContainerRecord) -> Value {
     let service = view.state.services().get(&record.service);
     let one_off = record.one_off.as_ref().map(|one_off| one_off.definition.as_ref());
     let template = service.map(|service| service.template_of(record.template_hash));

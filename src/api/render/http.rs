@@ -1,4 +1,4 @@
-//! Lists the HTTP routes of services, from a [`NodeSnapshot`].
+//! Lists the HTTP routes of services, from a [`NodeView`].
 
 use std::collections::BTreeMap;
 
@@ -8,13 +8,13 @@ use crate::{
         HostName, ServiceKey, WallTime,
         spec::{PathMatch, RouteTls},
     },
-    node::{CertificateSource, NodeSnapshot},
+    node::{CertificateSource, NodeView},
     state::CertificateId,
     topology::{DeployedRoute, deployed_routes},
 };
 
 /// The routes of all deployed services.
-pub(in crate::api) fn http_routes(view: &NodeSnapshot, now: WallTime) -> Vec<wire::HttpRoute> {
+pub(in crate::api) fn http_routes(view: &NodeView, now: WallTime) -> Vec<wire::HttpRoute> {
     let mut replicas: BTreeMap<&ServiceKey, u32> = BTreeMap::new();
     for container in view.state.containers() {
         if container.one_off.is_none() && view.is_serving(container) {
@@ -52,7 +52,7 @@ pub(in crate::api) fn http_routes(view: &NodeSnapshot, now: WallTime) -> Vec<wir
 
 /// The state of the certificate that each host is served with.
 fn certificate_states(
-    view: &NodeSnapshot,
+    view: &NodeView,
     now: WallTime,
 ) -> BTreeMap<HostName, wire::CertificateState> {
     let all = certificates(view, now).into_iter();

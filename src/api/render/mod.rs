@@ -1,4 +1,4 @@
-//! Converts the records in a [`NodeSnapshot`] to the API's JSON types (`wire`). Pure functions.
+//! Converts the records in a [`NodeView`] to the API's JSON types (`wire`). Pure functions.
 
 mod certificates;
 mod cluster_images;
@@ -24,10 +24,10 @@ pub(super) use volumes::volume_locations;
 
 use crate::{
     model::{ServiceKey, spec::ServiceSpec},
-    node::NodeSnapshot,
+    node::NodeView,
 };
 
 /// A service's spec, if its project's Compose model could be decoded.
-pub(super) fn spec_of<'a>(view: &'a NodeSnapshot, key: &ServiceKey) -> Option<&'a ServiceSpec> {
+pub(super) fn spec_of<'a>(view: &'a NodeView, key: &ServiceKey) -> Option<&'a ServiceSpec> {
     view.projects.get(&key.project)?.services.get(&key.service).map(AsRef::as_ref)
 }

@@ -1,4 +1,4 @@
-//! Converts nodes and join tokens to the API's types, from a [`NodeSnapshot`].
+//! Converts nodes and join tokens to the API's types, from a [`NodeView`].
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use super::super::{backend::TokenStatus, names, wire};
 use crate::{
     gossip::Epoch,
     model::{Device, Millis, NodeId, NodeState, TokenId, WallTime},
-    node::{NodeSnapshot, RuntimeStatus},
+    node::{NodeView, RuntimeStatus},
     scheduler::NodeDevices,
     state::{Admission, Availability, NodeRecord},
 };
@@ -16,7 +16,7 @@ const JOIN_TIMEOUT: Millis = Millis::from_secs(60);
 
 /// The state of a node as this node sees it, and the time of its last change.
 pub(in crate::api) fn member_status(
-    view: &NodeSnapshot,
+    view: &NodeView,
     id: NodeId,
     record: &NodeRecord,
     now: WallTime,
@@ -45,13 +45,13 @@ struct RenderContext<'a> {
 }
 
 impl<'a> RenderContext<'a> {
-    fn new(view: &'a NodeSnapshot) -> Self {
+    fn new(view: &'a NodeView) -> Self {
         Self { token_uses: view.state.token_uses(), mesh: names::MeshSnapshot::new(view) }
     }
 }
 
 /// All nodes, sorted by name. With `all`, also those that have left.
-pub(in crate::api) fn nodes(view: &NodeSnapshot, all: bool, now: WallTime) -> Vec<wire::Node> {
+pub(in crate::api) fn nodes(view: &NodeView, all: bool, now: WallTime) -> Vec<wire::Node> {
     let (context, records) = (RenderContext::new(view), view.state.nodes());
     let listed = records.iter().filter(|(id, _)| all || !view.state.has_left(**id));
     let mut list: Vec<wire::Node> =
@@ -62,7 +62,7 @@ pub(in crate::api) fn nodes(view: &NodeSnapshot, all: bool, now: WallTime) -> Ve
 
 /// A node.
 pub(in crate::api) fn node(
-    view: &NodeSnapshot,
+    view: &NodeView,
     id: NodeId,
     record: &NodeRecord,
     now: WallTime,
@@ -72,7 +72,7 @@ pub(in crate::api) fn node(
 
 /// How a node joined: which node admitted it, when, and with which join token.
 fn admission(
-    view: &NodeSnapshot,
+    view: &NodeView,
     admission: &Admission,
     token_uses: &BTreeMap<TokenId, usize>,
 ) -> wire::Admission {
@@ -90,7 +90,7 @@ fn admission(
 }
 
 fn render_node(
-    view: &NodeSnapshot,
+    view: &NodeView,
     id: NodeId,
     record: &NodeRecord,
     context: &RenderContext<'_>,
@@ -148,7 +148,7 @@ fn availability(availability: Availability) -> wire::NodeAvailability {
 }
 
 /// A join token.
-pub(in crate::api) fn token(view: &NodeSnapshot, token: &TokenStatus) -> wire::Token {
+pub(in crate::api) fn token(view: &NodeView, token: &TokenStatus) -> wire::Token {
     let creator = view.state.nodes().get(&token.created_by);
     let state = if token.revoked {
         wire::TokenState::Revoked
@@ -181,9 +181,7 @@ pub(super) mod tests {
     use crate::state::{Change, ClusterState, WriterId};
 
     /// A view of nodes with these names, states and admissions.
-    pub(in crate::api::render) fn view(
-        nodes: &[(&str, NodeState, Option<Admission>)],
-    ) -> NodeSnapshot {
+    pub(in crate::api::render) fn view(nodes: &[(&str, NodeState, Option<Admission>)]) -> NodeView {
         let mut cluster_state = ClusterState::new(WriterId(1));
         for (number, (name, state, admission)) in (1..).zip(nodes) {
             let record = NodeRecord {
@@ -195,7 +193,7 @@ pub(super) mod tests {
             let change = Change::Node(id, Some(Arc::new(record)));
             let _ = cluster_state.write(change, WallTime(number));
         }
-        NodeSnapshot {
+        NodeView {
             me: NodeId(1),
             state: Arc::new(cluster_state),
             projects: BTreeMap::new(),

@@ -1,17 +1,15 @@
 //! Converts a deployment's plan, the changes that it makes, to the API's type. The names of nodes come from a
-//! [`NodeSnapshot`].
+//! [`NodeView`].
 
 use super::super::wire;
 use crate::{
     model::NodeId,
-    node::{
-        DeploymentPlan, FieldError, NodeBoundService, NodeSnapshot, PlannedAction, PlannedService,
-    },
+    node::{DeploymentPlan, FieldError, NodeBoundService, NodeView, PlannedAction, PlannedService},
 };
 
 /// The changes that a deployment makes.
 pub(in crate::api) fn plan(
-    view: &NodeSnapshot,
+    view: &NodeView,
     project: String,
     planned: DeploymentPlan,
 ) -> wire::Plan {
@@ -56,7 +54,7 @@ pub(in crate::api) fn plan_error(error: FieldError) -> wire::PlanError {
 
 /// The nodes that a service is tied to: it can run only where its data is, or where its image was built.
 fn tied_services(
-    view: &NodeSnapshot,
+    view: &NodeView,
     required: NodeBoundService,
 ) -> impl Iterator<Item = wire::TiedService> {
     let NodeBoundService { service, data, image, .. } = required;

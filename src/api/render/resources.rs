@@ -2,7 +2,7 @@
 
 use super::super::wire;
 use crate::{
-    node::NodeSnapshot,
+    node::NodeView,
     registry::CLUSTER_IMAGE_PREFIX,
     runtime::{self, ImageInfo, VolumeInfo, labels},
 };
@@ -26,7 +26,7 @@ pub(in crate::api) fn image(info: ImageInfo, containers: Vec<String>) -> wire::I
 }
 
 /// A volume of this node, with its standby copies (those on other nodes, for failover).
-pub(in crate::api) fn volume(view: &NodeSnapshot, info: VolumeInfo) -> wire::Volume {
+pub(in crate::api) fn volume(view: &NodeView, info: VolumeInfo) -> wire::Volume {
     wire::Volume {
         project: info.labels.get(labels::PROJECT).cloned(),
         resource: info.labels.get(labels::RESOURCE).cloned(),

@@ -14,7 +14,7 @@ use crate::{
         WallTime,
         spec::{DeployMode, ServiceSpec, UpdateSpec},
     },
-    node::NodeSnapshot,
+    node::NodeView,
     state::{ContainerRecord, DeploymentRecord, DesiredState, ServiceRecord, Stage},
 };
 
@@ -22,7 +22,7 @@ use crate::{
 type ContainersByService<'a> = BTreeMap<&'a ServiceKey, Vec<&'a Arc<ContainerRecord>>>;
 
 /// Groups the containers once for a response, so that its cost does not grow with services times containers.
-pub(in crate::api) fn containers_by_service(view: &NodeSnapshot) -> ContainersByService<'_> {
+pub(in crate::api) fn containers_by_service(view: &NodeView) -> ContainersByService<'_> {
     let mut by_service = ContainersByService::new();
     for container in view.state.containers().filter(|container| container.one_off.is_none()) {
         by_service.entry(&container.service).or_default().push(container);
@@ -32,7 +32,7 @@ pub(in crate::api) fn containers_by_service(view: &NodeSnapshot) -> ContainersBy
 
 /// A deployment and its services.
 pub(in crate::api) fn deployment(
-    view: &NodeSnapshot,
+    view: &NodeView,
     by_service: &ContainersByService<'_>,
     name: &ProjectName,
     record: &DeploymentRecord,
@@ -52,7 +52,7 @@ pub(in crate::api) fn deployment(
 
 /// A service, with the numbers of its containers by state.
 pub(in crate::api) fn service(
-    view: &NodeSnapshot,
+    view: &NodeView,
     by_service: &ContainersByService<'_>,
     key: &ServiceKey,
     record: &ServiceRecord,
@@ -124,10 +124,7 @@ pub(in crate::api) fn service(
 }
 
 /// The number of containers on each node.
-fn count_by_node(
-    view: &NodeSnapshot,
-    nodes: impl Iterator<Item = NodeId>,
-) -> Vec<wire::ServiceNode> {
+fn count_by_node(view: &NodeView, nodes: impl Iterator<Item = NodeId>) -> Vec<wire::ServiceNode> {
     let mut counts: BTreeMap<NodeId, u32> = BTreeMap::new();
     nodes.for_each(|node| *counts.entry(node).or_default() += 1);
     let node = |(node, containers): (NodeId, u32)| wire::ServiceNode {
@@ -152,11 +149,7 @@ pub(in crate::api) fn stage(stage: Stage) -> wire::RolloutStage {
 }
 
 /// The schedule of a cron service, with its next and its last run.
-pub(in crate::api) fn cron(
-    view: &NodeSnapshot,
-    key: &ServiceKey,
-    now: WallTime,
-) -> Option<wire::Cron> {
+pub(in crate::api) fn cron(view: &NodeView, key: &ServiceKey, now: WallTime) -> Option<wire::Cron> {
     let runs = view
         .state
         .containers()
@@ -166,7 +159,7 @@ pub(in crate::api) fn cron(
 
 /// The same, for a caller that already has the service's containers.
 fn cron_with_runs<'a>(
-    view: &NodeSnapshot,
+    view: &NodeView,
     key: &ServiceKey,
     runs: impl Iterator<Item = &'a Arc<ContainerRecord>>,
     now: WallTime,

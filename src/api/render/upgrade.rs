@@ -1,17 +1,14 @@
-//! Converts a rolling upgrade of the Fizz binary on all nodes to the API's type, from a [`NodeSnapshot`].
+//! Converts a rolling upgrade of the Fizz binary on all nodes to the API's type, from a [`NodeView`].
 
 use crate::{
     api::wire::{self, NodeUpgradeState, UpgradeState},
     model::NodeId,
-    node::{NodeSnapshot, UpgradeBlocker, UpgradeReadiness, UpgradeStep},
+    node::{NodeView, UpgradeBlocker, UpgradeReadiness, UpgradeStep},
     state::{NodeUpgrade, UpgradeRecord},
 };
 
 /// The last upgrade that was requested.
-pub(in crate::api) fn upgrade(
-    view: &NodeSnapshot,
-    upgrade: Option<&UpgradeRecord>,
-) -> wire::Upgrade {
+pub(in crate::api) fn upgrade(view: &NodeView, upgrade: Option<&UpgradeRecord>) -> wire::Upgrade {
     let Some(upgrade) = upgrade else {
         let (program, version, reason, nodes) = <_>::default();
         return wire::Upgrade { state: UpgradeState::None, program, version, reason, nodes };
@@ -28,10 +25,7 @@ pub(in crate::api) fn upgrade(
 }
 
 /// An upgrade that is only planned, with the first node that would block it.
-pub(in crate::api) fn planned_upgrade(
-    view: &NodeSnapshot,
-    planned: &UpgradeRecord,
-) -> wire::Upgrade {
+pub(in crate::api) fn planned_upgrade(view: &NodeView, planned: &UpgradeRecord) -> wire::Upgrade {
     let not_ready = planned
         .nodes
         .iter()
@@ -45,7 +39,7 @@ pub(in crate::api) fn planned_upgrade(
 }
 
 /// The state of an upgrade, and the reason if it does not continue.
-fn state(view: &NodeSnapshot, next_step: &UpgradeStep) -> (UpgradeState, Option<String>) {
+fn state(view: &NodeView, next_step: &UpgradeStep) -> (UpgradeState, Option<String>) {
     match next_step {
         UpgradeStep::Finished => (UpgradeState::Done, None),
         UpgradeStep::Node(_) => (UpgradeState::Running, None),
@@ -63,7 +57,7 @@ fn state(view: &NodeSnapshot, next_step: &UpgradeStep) -> (UpgradeState, Option<
 }
 
 /// The progress of a node in an upgrade.
-fn node(view: &NodeSnapshot, id: NodeId, progress: &NodeUpgrade) -> wire::UpgradeNode {
+fn node(view: &NodeView, id: NodeId, progress: &NodeUpgrade) -> wire::UpgradeNode {
     let (state, reason) = match progress {
         NodeUpgrade::Waiting => (NodeUpgradeState::Waiting, None),
         NodeUpgrade::Upgrading => (NodeUpgradeState::Upgrading, None),

@@ -1,5 +1,5 @@
 //! Lists which node has each local volume or bind-mounted path, and the moves of that data between nodes, from a
-//! [`NodeSnapshot`].
+//! [`NodeView`].
 //!
 //! The *owner* is the node that has the current data. A *standby copy* is a periodic copy on another node, which
 //! replaces the data if the owner dies.
@@ -7,7 +7,7 @@
 use super::super::wire;
 use crate::{
     model::{Millis, NodeId, ServiceKey, spec::MountKind},
-    node::{NodeSnapshot, leftover_data_name},
+    node::{NodeView, leftover_data_name},
     scheduler::{NodeDevices, TakenPortOrName, is_image},
     state::{ContainerRecord, MovePhase, VolumeMove, VolumeRecord},
 };
@@ -15,7 +15,7 @@ use crate::{
 /// Where the volumes and data paths are, or only one of them, sorted by name. Data without a recorded owner is listed
 /// for each node that has it.
 pub(in crate::api) fn volume_locations(
-    view: &NodeSnapshot,
+    view: &NodeView,
     only: Option<&str>,
 ) -> Vec<wire::VolumeLocation> {
     let is_selected = |name: &str| only.is_none_or(|only| only == name);
@@ -39,7 +39,7 @@ pub(in crate::api) fn volume_locations(
     locations
 }
 
-fn location(view: &NodeSnapshot, name: &str, node: NodeId) -> wire::VolumeLocation {
+fn location(view: &NodeView, name: &str, node: NodeId) -> wire::VolumeLocation {
     wire::VolumeLocation {
         volume: name.to_owned(),
         node: node.to_string(),
@@ -51,7 +51,7 @@ fn location(view: &NodeSnapshot, name: &str, node: NodeId) -> wire::VolumeLocati
 }
 
 /// The standby copies of a node's volume, if it is to have any.
-pub(super) fn standby(view: &NodeSnapshot, name: &str, node: NodeId) -> Option<wire::Standby> {
+pub(super) fn standby(view: &NodeView, name: &str, node: NodeId) -> Option<wire::Standby> {
     let mut specs = view.projects.values().flat_map(|project| project.volumes.values());
     // The volume's `x-fizz` settings ask for them.
     let is_wanted = specs.any(|volume| volume.name == name && volume.x_fizz.standby.is_some());
@@ -71,7 +71,7 @@ pub(super) fn standby(view: &NodeSnapshot, name: &str, node: NodeId) -> Option<w
 const FAILOVER_TIME_MAX: Millis = Millis::from_secs(10 * 60);
 
 /// The age of the standby copy from which a container was started, in milliseconds.
-pub(super) fn standby_age_ms(view: &NodeSnapshot, container: &ContainerRecord) -> Option<u64> {
+pub(super) fn standby_age_ms(view: &NodeView, container: &ContainerRecord) -> Option<u64> {
     view.state.volumes().next()?;
     let project = view.projects.get(&container.service.project)?;
     project.services.get(&container.service.service)?.container.mounts.iter().find_map(|mount| {
@@ -86,18 +86,14 @@ pub(super) fn standby_age_ms(view: &NodeSnapshot, container: &ContainerRecord) -
     })
 }
 
-fn owned_location(view: &NodeSnapshot, name: &str, record: &VolumeRecord) -> wire::VolumeLocation {
+fn owned_location(view: &NodeView, name: &str, record: &VolumeRecord) -> wire::VolumeLocation {
     wire::VolumeLocation {
         last_move: record.last_move.as_ref().map(|last_move| volume_move(view, record, last_move)),
         ..location(view, name, record.owner)
     }
 }
 
-fn volume_move(
-    view: &NodeSnapshot,
-    record: &VolumeRecord,
-    moving: &VolumeMove,
-) -> wire::VolumeMove {
+fn volume_move(view: &NodeView, record: &VolumeRecord, moving: &VolumeMove) -> wire::VolumeMove {
     let (state, reason) = match &moving.phase {
         MovePhase::Precopy => (wire::MoveState::Copying, None),
         MovePhase::LastPass => (wire::MoveState::Finishing, None),

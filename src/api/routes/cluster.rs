@@ -22,7 +22,7 @@ use crate::{
         render, wire,
     },
     model::{ClusterId, Millis, TokenId},
-    node::{NodeSnapshot, Refusal},
+    node::{NodeView, Refusal},
 };
 
 /// The content type of age files, for which none is registered.
@@ -61,7 +61,7 @@ pub(super) async fn show(State(app): State<App>) -> Json<wire::Cluster> {
 }
 
 /// The hash of the replicated state in a snapshot. Nodes with the same state have the same hash.
-fn state_hash(view: &NodeSnapshot) -> String {
+fn state_hash(view: &NodeView) -> String {
     let hash = view.state.content_hash().unwrap_or_default();
     hash.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -23,7 +23,7 @@ use crate::{
         render, wire,
     },
     model::ContainerId,
-    node::{NodeSnapshot, Request},
+    node::{NodeView, Request},
 };
 
 /// How long to wait for the event with a container's exit code after its record was removed.
@@ -174,7 +174,7 @@ async fn exit_event(events: &mut EventSubscription, container: &str) -> i64 {
 }
 
 /// The exit code of a container, or an error if it never ran. `None` while it has not ended.
-fn exit_code_of(view: &NodeSnapshot, id: ContainerId) -> Option<ApiResult<i64>> {
+fn exit_code_of(view: &NodeView, id: ContainerId) -> Option<ApiResult<i64>> {
     let record = view.state.container(id)?;
     if !record.state.has_ended() {
         return None;

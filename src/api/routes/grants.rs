@@ -21,7 +21,7 @@ use crate::{
     model::{
         AccessRole, AccessToken, GrantName, ProjectPattern, ProjectSelector, TokenId, WallTime,
     },
-    node::{NodeSnapshot, Request},
+    node::{NodeView, Request},
     state::GrantRecord,
 };
 
@@ -37,7 +37,7 @@ pub(super) async fn list(State(app): State<App>) -> Json<Vec<wire::Grant>> {
     Json(view.state.grants().iter().map(|(name, record)| grant(&view, name, record)).collect())
 }
 
-fn grant(view: &NodeSnapshot, name: &GrantName, record: &GrantRecord) -> wire::Grant {
+fn grant(view: &NodeView, name: &GrantName, record: &GrantRecord) -> wire::Grant {
     wire::Grant {
         name: name.to_string(),
         role: record.role.into(),

@@ -16,7 +16,7 @@ use crate::{
         ServiceKey, WallTime,
         spec::{ProjectSpec, ServiceSpec},
     },
-    node::{CertificateSource, FieldError, HTTP_ROUTES, NodeSnapshot, route_conflicts},
+    node::{CertificateSource, FieldError, HTTP_ROUTES, NodeView, route_conflicts},
     state::{CertificateId, ClusterState},
     topology::{deployed_routes, port_publisher},
 };
@@ -131,7 +131,7 @@ pub(super) async fn warnings(app: &App, project: &Arc<ProjectSpec>) -> Vec<Field
 
 /// One warning for each reason why hosts get no certificate.
 fn certificate_warnings(
-    view: &NodeSnapshot,
+    view: &NodeView,
     project: &ProjectSpec,
     routed: &[&ServiceSpec],
     now: WallTime,

@@ -29,7 +29,7 @@ use crate::{
         render, wire,
     },
     model::{ImageId, ProjectName, registry},
-    node::NodeSnapshot,
+    node::NodeView,
     runtime::{BuildRequest, Credentials, Progress, RuntimeError},
 };
 
@@ -79,7 +79,7 @@ pub(super) async fn list(
 /// The images on this node, by id.
 async fn list_local(
     app: &App,
-    view: &NodeSnapshot,
+    view: &NodeView,
     project: Option<&ProjectName>,
 ) -> ApiResult<BTreeMap<String, wire::Image>> {
     // The names of the containers that run an image, by the image's reference or id. Images of services without

@@ -27,7 +27,7 @@ use crate::{
         wire,
     },
     model::{ContainerId, ContainerState, NodeId, RuntimeId, WallTime},
-    node::NodeSnapshot,
+    node::NodeView,
     runtime::{LogLine, LogsRequest, Runtime, RuntimeError},
     state::ContainerRecord,
 };
@@ -165,7 +165,7 @@ fn convert_line(
 }
 
 /// Opens the logs of other members. A warning reports each member that does not answer.
-async fn open_remote(app: &App, view: &NodeSnapshot, member_logs: MemberLogs) -> Vec<SortedLines> {
+async fn open_remote(app: &App, view: &NodeView, member_logs: MemberLogs) -> Vec<SortedLines> {
     let nodes = fan_out::nodes_with_containers(view, &member_logs.filter, |record| {
         member_logs.has_output(record)
     });

@@ -13,7 +13,7 @@ use crate::{
         render, wire,
     },
     model::{NodeId, check_label},
-    node::{NodeSnapshot, Request},
+    node::{NodeView, Request},
     state::Availability,
 };
 
@@ -100,7 +100,7 @@ pub(super) async fn set_labels(
 }
 
 /// Fails unless the request is about this node.
-pub(super) fn require_this_node(view: &NodeSnapshot, node: NodeId) -> ApiResult<()> {
+pub(super) fn require_this_node(view: &NodeView, node: NodeId) -> ApiResult<()> {
     if node == view.me {
         return Ok(());
     }

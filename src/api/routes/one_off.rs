@@ -24,7 +24,7 @@ use crate::{
         wire,
     },
     model::ServiceKey,
-    node::{NodeSnapshot, Refusal, Request, Response as NodeResponse, RunRequest},
+    node::{NodeView, Refusal, Request, Response as NodeResponse, RunRequest},
 };
 
 /// How long to wait until this node has the record of a container that another node created.
@@ -77,7 +77,7 @@ pub(super) async fn run(
 /// Waits until this node has the record of a container that another node created, as the client will attach to it here.
 async fn wait_for_record(app: &App, created: &wire::Created) {
     let mut view = app.backend.view.clone();
-    let has_record = |view: &Arc<NodeSnapshot>| lookup::container(view, &created.container).is_ok();
+    let has_record = |view: &Arc<NodeView>| lookup::container(view, &created.container).is_ok();
     // After the timeout, the client may get the error that there is no such container.
     let _ = timeout(RECORD_TIMEOUT, view.wait_for(has_record)).await;
 }

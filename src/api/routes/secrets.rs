@@ -17,7 +17,7 @@ use crate::{
     },
     model::{InvalidName, SecretName, SecretScope},
     node::{
-        NodeSnapshot, Refusal, Request, Response as NodeResponse, RotateSecretRequest,
+        NodeView, Refusal, Request, Response as NodeResponse, RotateSecretRequest,
         deployments_for_rotation, external_secrets, services_using_secret,
     },
     state::{SealedSecret, SecretPath},
@@ -122,7 +122,7 @@ fn seal(app: &App, path: &SecretPath, value: &wire::SecretValue) -> ApiResult<Se
         .map_err(|why| ApiError::Encryption { name: "value".to_owned(), why })
 }
 
-fn to_wire(view: &NodeSnapshot, scope: &SecretScope, name: &SecretName) -> wire::Secret {
+fn to_wire(view: &NodeView, scope: &SecretScope, name: &SecretName) -> wire::Secret {
     let path = SecretPath::External(scope.clone(), name.clone());
     let users = services_using_secret(&view.state, scope, name).into_iter();
     let users = users.flat_map(|(project, services)| {

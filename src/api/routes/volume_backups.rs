@@ -26,7 +26,7 @@ use crate::{
         NodeId,
         spec::{BackupCredential, BackupRepository},
     },
-    node::{BackupSource, NodeSnapshot},
+    node::{BackupSource, NodeView},
     storage::restic::Credentials,
 };
 
@@ -90,7 +90,7 @@ fn refuse_restore_fields(request: &VolumeBackupRequest) -> ApiResult<()> {
 
 /// The nodes that have a request's volume or path, by a snapshot of the replicated state.
 struct DataNodes<'a> {
-    view: &'a NodeSnapshot,
+    view: &'a NodeView,
     source: BackupSource,
     requested: Option<NodeId>,
     living: Vec<NodeId>,
@@ -98,7 +98,7 @@ struct DataNodes<'a> {
 }
 
 impl<'a> DataNodes<'a> {
-    fn find(view: &'a NodeSnapshot, request: &VolumeBackupRequest) -> ApiResult<Self> {
+    fn find(view: &'a NodeView, request: &VolumeBackupRequest) -> ApiResult<Self> {
         let source = parse_source(&request.volume)?;
         let requested = request.node.as_deref().map(|text| lookup::node(view, text)).transpose()?;
         let (dead, living) = source.holders(view).into_iter().partition(|id| view.is_dead(*id));

@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 use crate::{
     certificates::{Bundle, acme::Account},
     daemon::{clock::Clock, members::MemberContext, shared_vault::SharedVault},
-    node::{CertificateRequest, NodeSnapshot, Refusal, Request},
+    node::{CertificateRequest, NodeView, Refusal, Request},
     runtime::Runtime,
     state::{CertificateId, SecretPath},
 };
@@ -18,7 +18,7 @@ pub(in crate::daemon) struct CertificateContext {
     /// Sends requests to this node's state machine and to other nodes.
     pub(in crate::daemon) daemon: MemberContext,
     /// The latest snapshot of this node's state.
-    pub(in crate::daemon) views: watch::Receiver<Arc<NodeSnapshot>>,
+    pub(in crate::daemon) views: watch::Receiver<Arc<NodeView>>,
     /// Encrypts and decrypts the stored private keys.
     pub(in crate::daemon) vault: Arc<SharedVault>,
     /// Provides the logs of jobs for DNS records.
@@ -28,7 +28,7 @@ pub(in crate::daemon) struct CertificateContext {
 }
 
 impl CertificateContext {
-    pub(super) fn view(&self) -> Arc<NodeSnapshot> {
+    pub(super) fn view(&self) -> Arc<NodeView> {
         self.views.borrow().clone()
     }
 

@@ -13,7 +13,7 @@ use tracing::warn;
 use super::context::CertificateContext;
 use crate::{
     model::{ContainerId, HostName, NodeId, ServiceKey},
-    node::{NodeSnapshot, Refusal, Request, Response, RunRequest},
+    node::{NodeView, Refusal, Request, Response, RunRequest},
     runtime::LogsRequest,
     state::ContainerRecord,
 };
@@ -80,7 +80,7 @@ impl DnsRecord {
         result.map_err(|why| failed(&why))
     }
 
-    fn request(&self, view: &NodeSnapshot, verb: &str) -> Option<RunRequest> {
+    fn request(&self, view: &NodeView, verb: &str) -> Option<RunRequest> {
         let mut definition: Value =
             view.state.services().get(&self.job)?.template.definition.parse().ok()?;
         let keys = definition.as_object_mut()?;
@@ -94,7 +94,7 @@ impl DnsRecord {
 
 /// Waits until a container has ended. The error says how it failed.
 async fn wait_for_success(context: &CertificateContext, id: ContainerId) -> Result<(), String> {
-    let has_ended = |view: &Arc<NodeSnapshot>| {
+    let has_ended = |view: &Arc<NodeView>| {
         view.state.container(id).is_none_or(|container| container.state.has_ended())
     };
     if timeout(RUN_TIMEOUT, context.views.clone().wait_for(has_ended)).await.is_err() {

@@ -1,5 +1,5 @@
 //! Obtains and renews certificates, and manages the ACME [account]. Each node waits for its own delay
-//! ([`NodeSnapshot::order_delay`]) before it starts an order that is due, so that usually only one node does.
+//! ([`NodeView::order_delay`]) before it starts an order that is due, so that usually only one node does.
 
 mod account;
 mod context;
@@ -18,7 +18,7 @@ use tokio::{sync::watch::error::RecvError, time::sleep};
 
 use crate::{
     model::{HostName, Millis, MonotonicTime, Now, WallTime},
-    node::{CertificateSource, HttpsHost, NodeSnapshot},
+    node::{CertificateSource, HttpsHost, NodeView},
     state::CertificateKind,
 };
 pub(super) use context::CertificateContext;
@@ -82,12 +82,7 @@ impl CertificateManager {
         }
     }
 
-    fn start_orders(
-        &mut self,
-        view: &NodeSnapshot,
-        needs: &BTreeMap<HostName, HttpsHost>,
-        now: Now,
-    ) {
+    fn start_orders(&mut self, view: &NodeView, needs: &BTreeMap<HostName, HttpsHost>, now: Now) {
         let due_before = std::mem::take(&mut self.due_since);
         let mut ready_orders = vec![];
         for (host, need) in needs {
@@ -111,7 +106,7 @@ impl CertificateManager {
 
     fn start_maintenance(
         &mut self,
-        view: &NodeSnapshot,
+        view: &NodeView,
         needs: &BTreeMap<HostName, HttpsHost>,
         now: Now,
     ) {

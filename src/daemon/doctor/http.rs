@@ -8,11 +8,11 @@ use crate::{
     daemon::http::HttpController,
     doctor::{CertificateProblem, HttpFacts},
     model::WallTime,
-    node::NodeSnapshot,
+    node::NodeView,
     topology::deployed_routes,
 };
 
-pub(super) async fn facts(http: &HttpController, view: &NodeSnapshot, now: WallTime) -> HttpFacts {
+pub(super) async fn facts(http: &HttpController, view: &NodeView, now: WallTime) -> HttpFacts {
     let status = http.status().await;
     let (listening, unbound): (Vec<_>, Vec<_>) = status
         .listeners

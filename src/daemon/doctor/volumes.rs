@@ -18,7 +18,7 @@ use crate::{
     doctor::{FactResult, FileServerFacts},
     model::{ServiceKey, spec::FileServer},
     network::file_server::probe,
-    node::NodeSnapshot,
+    node::NodeView,
     runtime::{Runtime, VolumeInfo},
 };
 
@@ -35,7 +35,7 @@ struct ServerUse {
     is_used_here: bool,
 }
 
-pub(super) async fn facts(runtime: &dyn Runtime, view: &NodeSnapshot) -> Vec<FileServerFacts> {
+pub(super) async fn facts(runtime: &dyn Runtime, view: &NodeView) -> Vec<FileServerFacts> {
     // The check `runtime` reports a runtime that does not answer.
     let answers = async { tokio::try_join!(runtime.info(), runtime.volumes(None)) };
     let (uses_mount_helpers, existing) = match timeout(RUNTIME_TIMEOUT, answers).await {
@@ -48,10 +48,7 @@ pub(super) async fn facts(runtime: &dyn Runtime, view: &NodeSnapshot) -> Vec<Fil
     facts.buffered(PROBES_MAX).collect().await
 }
 
-fn deployed_servers(
-    view: &NodeSnapshot,
-    existing: &[VolumeInfo],
-) -> BTreeMap<FileServer, ServerUse> {
+fn deployed_servers(view: &NodeView, existing: &[VolumeInfo]) -> BTreeMap<FileServer, ServerUse> {
     let local_containers = view.state.containers().filter(|container| container.node == view.me);
     let local_services: BTreeSet<_> =
         local_containers.map(|container| &container.service).collect();

@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use super::{ExecutorState, failure::pull_failure};
 use crate::{
     model::{BlobDigest, ImageId},
-    node::{Failure, NodeSnapshot},
+    node::{Failure, NodeView},
     registry::RegistryError,
     runtime::Progress,
 };
@@ -34,7 +34,7 @@ impl ExecutorState {
 }
 
 /// The failure for an image that could not be fetched. It is permanent only if all nodes said that they lack it.
-fn fetch_failure(view: &NodeSnapshot, digest: BlobDigest, error: &RegistryError) -> Failure {
+fn fetch_failure(view: &NodeView, digest: BlobDigest, error: &RegistryError) -> Failure {
     let image = digest.short();
     let RegistryError::Unavailable { failed, .. } = error else {
         return Failure {

@@ -10,7 +10,7 @@ use crate::{
         Device, NVIDIA_GPU,
         spec::{DeviceRequest, DeviceSpec, ResourceLimits},
     },
-    node::{Failure, Launch, NodeSnapshot},
+    node::{Failure, Launch, NodeView},
     runtime::{ContainerSummary, CreateContainer, labels},
     scheduler::{DeviceHolder, DeviceHolderRelation, select_devices},
 };
@@ -48,7 +48,7 @@ impl ExecutorState {
 fn device_holder(
     container: &ContainerSummary,
     launch: &Launch,
-    view: &NodeSnapshot,
+    view: &NodeView,
 ) -> Option<DeviceHolder> {
     let devices = container.labels.get(labels::DEVICES)?.split(',').map(str::to_owned).collect();
     let record = view.state.container(container.labels.get(labels::CONTAINER)?.parse().ok()?)?;

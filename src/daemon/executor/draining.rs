@@ -10,7 +10,7 @@ use crate::{
     daemon::tasks,
     model::{ContainerId, Millis},
     network::{Namespace, sockets},
-    node::NodeSnapshot,
+    node::NodeView,
     state::{ContainerRecord, DesiredState},
 };
 
@@ -59,7 +59,7 @@ impl ExecutorState {
 
     /// Resolves when the container's service should no longer run.
     async fn until_service_stops(&self, container: ContainerId) {
-        let is_stopped = |view: &Arc<NodeSnapshot>| {
+        let is_stopped = |view: &Arc<NodeView>| {
             let service = view.state.container(container).map(|container| &container.service);
             let record = service.and_then(|service| view.state.services().get(service));
             record.is_none_or(|record| record.desired_state != DesiredState::Run)

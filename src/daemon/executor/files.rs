@@ -26,7 +26,7 @@ use super::failure::{permanent_failure, secret_failure};
 use crate::{
     daemon::{disk, shared_vault::SharedVault, tasks},
     model::{ContainerId, spec::FileMount},
-    node::{Failure, Launch, NodeSnapshot, secret_of_container},
+    node::{Failure, Launch, NodeView, secret_of_container},
     runtime::{MountedFile, is_mount_point},
 };
 
@@ -65,7 +65,7 @@ impl MountFiles {
     pub(super) async fn write(
         &self,
         launch: &Launch,
-        view: &NodeSnapshot,
+        view: &NodeView,
         vault: &SharedVault,
     ) -> Result<Vec<MountedFile>, Failure> {
         let configs = self.read_configs(launch)?;
@@ -162,7 +162,7 @@ impl MountFiles {
     fn open_secrets(
         &self,
         launch: &Launch,
-        view: &NodeSnapshot,
+        view: &NodeView,
         vault: &SharedVault,
     ) -> Result<Vec<FileContent>, Failure> {
         let open_secret = |(index, mount): (usize, &FileMount)| {

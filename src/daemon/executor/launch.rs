@@ -20,7 +20,7 @@ use crate::{
         ContainerName, Millis, ObservedContainer, RuntimeId,
         spec::{ContainerSpec, HookSpec, MountKind, NetworkMode},
     },
-    node::{Activity, Event, Failure, Launch, NodeSnapshot},
+    node::{Activity, Event, Failure, Launch, NodeView},
     runtime::{ExecRequest, RuntimeError, RuntimeState, labels},
     state::DesiredState,
 };
@@ -279,7 +279,7 @@ impl ExecutorState {
     /// Resolves when the service is stopped or gets another template (container definition). The node neither stops nor
     /// replaces a container during its launch, so a hook that never ends would hold back both.
     async fn until_stopped_or_updated(&self, launch: &Launch) {
-        let template = |view: &NodeSnapshot| {
+        let template = |view: &NodeView| {
             view.state.services().get(&launch.service).map(|service| service.template.hash)
         };
         let before = template(&self.context.view.borrow());
@@ -289,7 +289,7 @@ impl ExecutorState {
         .await;
     }
 
-    async fn until(&self, condition: impl Fn(&NodeSnapshot) -> bool + Send + Sync) {
+    async fn until(&self, condition: impl Fn(&NodeView) -> bool + Send + Sync) {
         let mut view = self.context.view.clone();
         // An error means that the daemon stops.
         if view.wait_for(|view| condition(view)).await.is_err() {
@@ -304,7 +304,7 @@ impl ExecutorState {
 
 /// Whether the container should still exist. The service's desired state may have changed since the node
 /// requested the launch.
-fn should_exist(view: &NodeSnapshot, launch: &Launch) -> bool {
+fn should_exist(view: &NodeView, launch: &Launch) -> bool {
     match view.state.services().get(&launch.service).map(|service| service.desired_state) {
         Some(DesiredState::Run | DesiredState::Stop) => true,
         Some(DesiredState::RemoveContainers { .. }) => launch.one_off,
@@ -313,7 +313,7 @@ fn should_exist(view: &NodeSnapshot, launch: &Launch) -> bool {
 }
 
 /// Whether the container should still run.
-fn should_run(view: &NodeSnapshot, launch: &Launch) -> bool {
+fn should_run(view: &NodeView, launch: &Launch) -> bool {
     let desired_state =
         view.state.services().get(&launch.service).map(|service| service.desired_state);
     desired_state == Some(DesiredState::Run) || (launch.one_off && should_exist(view, launch))

@@ -31,7 +31,7 @@ use super::{
 use crate::{
     api::EventLog,
     model::{ContainerId, Millis, NodeId, RuntimeId, spec::HookSpec},
-    node::{Effect, Event, Failure, NodeSnapshot, Observation},
+    node::{Effect, Event, Failure, NodeView, Observation},
     runtime::{KeyedLocks, Runtime, RuntimeError},
 };
 use failure::{permanent_failure, runtime_failure};
@@ -61,7 +61,7 @@ pub(super) struct ExecutorContext {
     /// Decrypts secrets.
     pub(super) vault: Arc<SharedVault>,
     /// The node's latest view, which has the encrypted secrets.
-    pub(super) view: watch::Receiver<Arc<NodeSnapshot>>,
+    pub(super) view: watch::Receiver<Arc<NodeView>>,
     /// This node's own Docker credential helpers, by registry.
     pub(super) credential_helpers: BTreeMap<String, String>,
     /// Remembers when images were pulled.

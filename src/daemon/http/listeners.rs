@@ -12,7 +12,7 @@ use crate::{
     daemon::{config::HttpSettings, port_holders, tasks},
     doctor::Holder,
     model::ServiceKey,
-    node::NodeSnapshot,
+    node::NodeView,
     proxy::{Listen, Scheme},
     topology::port_publisher,
 };
@@ -58,7 +58,7 @@ impl Listeners {
     }
 
     /// The configured addresses, with the known obstacles.
-    pub(super) async fn plan(&mut self, view: &NodeSnapshot) -> Vec<Listener> {
+    pub(super) async fn plan(&mut self, view: &NodeView) -> Vec<Listener> {
         self.forget_ended_holders().await;
         let listener = |listen: &Listen| {
             let published = port_publisher(&view.projects, listen.address).map(Obstacle::Published);

@@ -27,7 +27,7 @@ use super::{
 use crate::{
     api::{EventLog, wire},
     model::{NodeId, NodeName},
-    node::{ApiEvent, EventSubject, NodeSnapshot},
+    node::{ApiEvent, EventSubject, NodeView},
     proxy::{self, Routes, Supervisor},
 };
 use listeners::Listeners;
@@ -52,7 +52,7 @@ struct Inner {
     settings: HttpSettings,
     client: proxy::Client,
     /// The view (snapshot of this node's state) that the proxy's configuration matches.
-    applied: watch::Sender<Option<Arc<NodeSnapshot>>>,
+    applied: watch::Sender<Option<Arc<NodeView>>>,
     state: Mutex<ProxyState>,
 }
 
@@ -109,7 +109,7 @@ impl HttpController {
     }
 
     /// Waits until the proxy's configuration matches a view that meets a condition.
-    pub(super) async fn wait_until_applied(&self, condition: impl Fn(&NodeSnapshot) -> bool) {
+    pub(super) async fn wait_until_applied(&self, condition: impl Fn(&NodeView) -> bool) {
         let mut applied = self.0.applied.subscribe();
         // There is no error, as `self` has the sender.
         let _ = applied.wait_for(|view| view.as_deref().is_some_and(&condition)).await;
@@ -135,8 +135,8 @@ pub(super) struct HttpLoop {
 
 impl HttpLoop {
     /// Runs until the daemon stops.
-    pub(super) async fn run(mut self, mut views: watch::Receiver<Arc<NodeSnapshot>>) {
-        let mut last: Option<Arc<NodeSnapshot>> = None;
+    pub(super) async fn run(mut self, mut views: watch::Receiver<Arc<NodeView>>) {
+        let mut last: Option<Arc<NodeView>> = None;
         let mut next_check = Box::pin(sleep(CHECK_INTERVAL));
         loop {
             let view = Arc::clone(&views.borrow_and_update());
@@ -166,7 +166,7 @@ impl HttpLoop {
     }
 
     /// Starts, configures or stops the proxy.
-    async fn apply(&mut self, view: &Arc<NodeSnapshot>) -> ProxyState {
+    async fn apply(&mut self, view: &Arc<NodeView>) -> ProxyState {
         let has_routes = !self.routes.routes.is_empty();
         let mut listeners = if has_routes { self.listeners.plan(view).await } else { vec![] };
         let wanted = listeners::free_addresses(&listeners);
@@ -220,8 +220,8 @@ impl HttpLoop {
 }
 
 /// Whether two views give the proxy the same configuration. Most views differ only in counters.
-fn has_same_inputs(one: &NodeSnapshot, other: &NodeSnapshot) -> bool {
-    let unreachable = |view: &NodeSnapshot| view.unreachable().collect::<BTreeSet<_>>();
+fn has_same_inputs(one: &NodeView, other: &NodeView) -> bool {
+    let unreachable = |view: &NodeView| view.unreachable().collect::<BTreeSet<_>>();
     let (projects, other_projects) = (one.projects.values(), other.projects.values());
     Arc::ptr_eq(&one.state, &other.state)
         && projects.map(Arc::as_ptr).eq(other_projects.map(Arc::as_ptr))

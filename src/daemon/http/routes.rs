@@ -5,13 +5,13 @@ use std::{collections::BTreeSet, net::SocketAddr};
 use crate::{
     daemon::config::HttpSettings,
     model::NodeId,
-    node::NodeSnapshot,
+    node::NodeView,
     proxy::{Backend, Route, Routes},
     topology::{DeployedRoute, HttpBackends, Pool, TopologyView, deployed_routes},
 };
 
 /// The routes of this node's proxy. There are none if it is disabled.
-pub(super) fn desired(view: &NodeSnapshot, settings: &HttpSettings) -> Routes {
+pub(super) fn desired(view: &NodeView, settings: &HttpSettings) -> Routes {
     let mut deployed = deployed_routes(&view.projects);
     deployed.retain(|deployed| deployed.shadowed_by.is_none());
     if deployed.is_empty() || !settings.enabled {

@@ -8,7 +8,7 @@ use crate::{
     certificates::{self, Bundle, acme::Account},
     daemon::{shared_vault::SharedVault, tasks},
     model::{HostName, SecretVersion, WallTime},
-    node::NodeSnapshot,
+    node::NodeView,
     proxy::{Certificate, Certificates},
     secrets::VaultError,
     state::{CertificateId, SecretPath},
@@ -35,7 +35,7 @@ struct Inputs {
 }
 
 impl Inputs {
-    fn of(view: &NodeSnapshot, now: WallTime) -> Self {
+    fn of(view: &NodeView, now: WallTime) -> Self {
         let version =
             |path: &SecretPath| view.state.secrets().get(path).map(|sealed| sealed.version());
         let served = view.served_certificates(now).into_iter();
@@ -64,7 +64,7 @@ impl ServedCertificates {
     /// the proxy keeps those that it has.
     pub(super) async fn update(
         &mut self,
-        view: &Arc<NodeSnapshot>,
+        view: &Arc<NodeView>,
         now: WallTime,
     ) -> Option<&Certificates> {
         let inputs = Inputs::of(view, now);
@@ -82,7 +82,7 @@ impl ServedCertificates {
 
 /// Opens the secrets of a view.
 struct Opener {
-    view: Arc<NodeSnapshot>,
+    view: Arc<NodeView>,
     vault: Arc<SharedVault>,
 }
 

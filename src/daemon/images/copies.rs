@@ -10,7 +10,7 @@ use tokio::{
 use tracing::debug;
 
 use crate::{
-    node::{NodeSnapshot, images_to_replicate},
+    node::{NodeView, images_to_replicate},
     registry::Registry,
 };
 
@@ -26,7 +26,7 @@ const AUDIT_INTERVAL: Duration = Duration::from_secs(3600);
 /// Fetches the images that are assigned to this node, until it stops. Each image is assigned to `copies` nodes.
 pub(in crate::daemon) async fn keep_copies(
     registry: Registry,
-    mut views: watch::Receiver<Arc<NodeSnapshot>>,
+    mut views: watch::Receiver<Arc<NodeView>>,
     copies: usize,
 ) {
     let mut complete = BTreeSet::new();

@@ -17,7 +17,7 @@ use tracing::{debug, info, warn};
 use crate::{
     daemon::pull_times::PullTimes,
     model::{ClusterImage, ImageId},
-    node::{NodeSnapshot, retained_images, retained_templates},
+    node::{NodeView, retained_images, retained_templates},
     registry::NodeImages,
     runtime::{Runtime, RuntimeError},
 };
@@ -33,7 +33,7 @@ pub(in crate::daemon) struct ImageCollector {
     pub(in crate::daemon) images: NodeImages,
     pub(in crate::daemon) runtime: Arc<dyn Runtime>,
     pub(in crate::daemon) pull_times: Arc<PullTimes>,
-    pub(in crate::daemon) views: watch::Receiver<Arc<NodeSnapshot>>,
+    pub(in crate::daemon) views: watch::Receiver<Arc<NodeView>>,
     /// How long a pulled image may be unused. `None`: pulled images are never removed.
     pub(in crate::daemon) keep: Option<Duration>,
 }
@@ -74,7 +74,7 @@ impl ImageCollector {
     /// to be unused.
     async fn collect_pulled(
         &self,
-        view: &NodeSnapshot,
+        view: &NodeView,
         keep: Duration,
         unused_since: &mut BTreeMap<String, Instant>,
     ) -> Result<(), RuntimeError> {
@@ -101,7 +101,7 @@ impl ImageCollector {
 
     /// The ids of the runtime's images that containers use, or the templates (container definitions) of deployed
     /// services and of their past versions.
-    async fn needed_ids(&self, view: &NodeSnapshot) -> Result<BTreeSet<ImageId>, RuntimeError> {
+    async fn needed_ids(&self, view: &NodeView) -> Result<BTreeSet<ImageId>, RuntimeError> {
         let mut references = BTreeSet::new();
         for template in retained_templates(&view.state) {
             let pinned_image =

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     daemon::stream::{Purpose, SecureStream},
     model::ContainerId,
-    node::NodeSnapshot,
+    node::NodeView,
 };
 
 /// Requests the withdrawal of this container's endpoints.
@@ -46,7 +46,7 @@ impl MemberContext {
         if let Some(mesh) = &self.mesh {
             mesh.withdraw_endpoint(container).await;
         }
-        let has_no_endpoint = |view: &NodeSnapshot| {
+        let has_no_endpoint = |view: &NodeView| {
             view.state.container(container).is_none_or(|container| !container.may_receive_traffic())
         };
         self.http.wait_until_applied(has_no_endpoint).await;

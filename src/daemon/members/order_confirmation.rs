@@ -11,7 +11,7 @@ use super::{confirmation::confirm, context::MemberContext, sync::receive};
 use crate::{
     daemon::stream::{Purpose, SecureStream},
     model::HostName,
-    node::NodeSnapshot,
+    node::NodeView,
     state::{CertificateId, OrderAttempt, SecretPath},
     topology::deployed_routes,
 };
@@ -30,13 +30,13 @@ fn encode_attempt(attempt: OrderAttempt) -> (u128, u64, Option<[u8; 32]>) {
     (attempt.node.0, attempt.started.0, attempt.tls_alpn)
 }
 
-fn account_version(view: &NodeSnapshot) -> Option<u128> {
+fn account_version(view: &NodeView) -> Option<u128> {
     view.state.secrets().get(&SecretPath::AcmeAccount).map(|sealed| sealed.version().0)
 }
 
 impl ClaimRequest {
     /// Whether a view (a snapshot of a node's state) has the claim, its account and a route for its host.
-    fn is_known_in(&self, view: &NodeSnapshot) -> bool {
+    fn is_known_in(&self, view: &NodeView) -> bool {
         let Ok(host) = self.host.parse() else { return false };
         let record = view.state.certificates().get(&CertificateId::managed(&host));
         record.and_then(|record| record.attempt).map(encode_attempt) == Some(self.attempt)

@@ -17,7 +17,7 @@ use crate::{
     daemon::link_names::{GATEWAY, container_link},
     model::ContainerId,
     network::{Gateway, Namespace, NetworkError, VethPair},
-    node::NodeSnapshot,
+    node::NodeView,
     state::IpAllocation,
     topology::{AddressLayout, Mesh, RESOLVER, TopologyView, gateway},
 };
@@ -117,8 +117,8 @@ impl Attachments {
     /// they have them.
     pub(super) fn current(
         &self,
-        view: &watch::Receiver<Arc<NodeSnapshot>>,
-    ) -> (Arc<NodeSnapshot>, BTreeMap<Ipv4Addr, Attachment>) {
+        view: &watch::Receiver<Arc<NodeView>>,
+    ) -> (Arc<NodeView>, BTreeMap<Ipv4Addr, Attachment>) {
         let mut attachments = self.attached.lock().unwrap_or_else(PoisonError::into_inner);
         // This view has all of them, as a container is attached after its address is in the replicated state.
         let view = view.borrow().clone();

@@ -17,7 +17,7 @@ use crate::{
         firewall::{self, FirewallError, Rules},
         host::{self, HostLink},
     },
-    node::NodeSnapshot,
+    node::NodeView,
     topology::{Pool, PublishedPort, TopologyView, gateway},
 };
 
@@ -74,7 +74,7 @@ impl FirewallTables {
 /// with their backends. `published`: those that the firewall forwards. `links`: all links of the host.
 pub(super) fn desired_rules(
     member_ports: &BTreeSet<(Protocol, u16)>,
-    view: &NodeSnapshot,
+    view: &NodeView,
     topology: &TopologyView<'_>,
     pools: &BTreeMap<PublishedPort, Pool>,
     published: BTreeMap<PublishedPort, Pool>,

@@ -32,7 +32,7 @@ use crate::{
         },
         udp_flows,
     },
-    node::{IngressHealth, MemberStatus, NodeSnapshot},
+    node::{IngressHealth, MemberStatus, NodeView},
     topology::{AddressLayout, Pool, PublishedPort, TopologyView},
 };
 
@@ -104,7 +104,7 @@ impl IngressPrograms {
     pub(super) async fn snapshot(
         &mut self,
         member_ports: &BTreeSet<(Protocol, u16)>,
-        view: &NodeSnapshot,
+        view: &NodeView,
         topology: &TopologyView<'_>,
     ) -> IngressSnapshot {
         let pools = topology.ingress();
@@ -140,7 +140,7 @@ impl IngressPrograms {
         &mut self,
         mtu: u32,
         attachments: &Attachments,
-        view: &NodeSnapshot,
+        view: &NodeView,
         topology: &TopologyView<'_>,
         pools: BTreeMap<PublishedPort, Pool>,
         links: &[HostLink],
@@ -200,7 +200,7 @@ impl IngressPrograms {
     pub(super) async fn update_port_conflicts(
         &mut self,
         member_ports: &BTreeSet<(Protocol, u16)>,
-        view: &NodeSnapshot,
+        view: &NodeView,
         topology: &TopologyView<'_>,
         pools: &BTreeMap<PublishedPort, Pool>,
     ) {
@@ -365,7 +365,7 @@ fn attach_point(link: &HostLink) -> Option<AttachPoint> {
 }
 
 /// How long the replicas of each node may take to answer the first packet of a connection.
-fn answer_timeouts(view: &NodeSnapshot) -> BTreeMap<NodeId, Duration> {
+fn answer_timeouts(view: &NodeView) -> BTreeMap<NodeId, Duration> {
     let members = view.cluster.iter().flat_map(|cluster| &cluster.members);
     let answer_timeout = |(id, member): (&NodeId, &MemberStatus)| {
         let round_trip_ms = member.round_trip.map_or(0, |millis| millis.0);

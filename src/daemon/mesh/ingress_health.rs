@@ -15,7 +15,7 @@ use tracing::warn;
 use super::{MeshController, ingress::ANSWER_TIMEOUT, new_interval};
 use crate::{
     network::ingress::{FailedBackend, IngressError},
-    node::{Event, NodeSnapshot},
+    node::{Event, NodeView},
     state::ClusterState,
 };
 
@@ -32,7 +32,7 @@ impl MeshController {
     /// Reports the replicas' health to the node and probes the ejected ones, until the daemon stops.
     pub(super) async fn watch_ingress_health(
         &self,
-        view: watch::Receiver<Arc<NodeSnapshot>>,
+        view: watch::Receiver<Arc<NodeView>>,
         events: &mpsc::Sender<Event>,
         stop: &CancellationToken,
     ) {

@@ -21,7 +21,7 @@ use crate::{
     daemon::tasks,
     model::{ContainerId, WallTime},
     network::{Namespace, NetworkError, sockets},
-    node::{Event, NodeSnapshot},
+    node::{Event, NodeView},
     state::{ContainerRecord, IpAllocation},
 };
 
@@ -60,7 +60,7 @@ impl MeshController {
     /// Reports containers whose IPv6 status differs from the replicated state, until the daemon stops.
     pub(super) async fn watch_ip_families(
         &self,
-        view: watch::Receiver<Arc<NodeSnapshot>>,
+        view: watch::Receiver<Arc<NodeView>>,
         events: &mpsc::Sender<Event>,
         stop: &CancellationToken,
     ) {
@@ -100,7 +100,7 @@ impl MeshController {
     /// Reports a container's IPv6 status if it has changed. Returns whether it has.
     async fn report_ip_families(
         &self,
-        view: &NodeSnapshot,
+        view: &NodeView,
         address: Ipv4Addr,
         attachment: Attachment,
         record: &ContainerRecord,

@@ -46,7 +46,7 @@ use crate::{
         Namespace, NetworkError, host,
         wireguard::{self, PeerStatus},
     },
-    node::{Event, MeshConfig, NodeSnapshot},
+    node::{Event, MeshConfig, NodeView},
     state::ClusterState,
     topology::{AddressLayout, Isolation, Mesh, TopologyView, zone::AddressOrder},
 };
@@ -156,7 +156,7 @@ impl MeshController {
     }
 
     /// The published ports with their driver and statistics.
-    pub(super) async fn ingress_snapshot(&self, view: &NodeSnapshot) -> IngressSnapshot {
+    pub(super) async fn ingress_snapshot(&self, view: &NodeView) -> IngressSnapshot {
         let unreachable: BTreeSet<NodeId> = view.unreachable().collect();
         let topology =
             TopologyView::new(self.0.plan, self.0.me, &view.state, &view.projects, &unreachable);
@@ -195,7 +195,7 @@ impl MeshController {
     /// Keeps the network configuration up to date until the daemon stops.
     pub(super) async fn run(
         self,
-        view: watch::Receiver<Arc<NodeSnapshot>>,
+        view: watch::Receiver<Arc<NodeView>>,
         events: mpsc::Sender<Event>,
         tasks: Tasks,
         stop: CancellationToken,
@@ -209,7 +209,7 @@ impl MeshController {
     /// network) to the node.
     async fn run_loop(
         &self,
-        mut views: watch::Receiver<Arc<NodeSnapshot>>,
+        mut views: watch::Receiver<Arc<NodeView>>,
         events: &mpsc::Sender<Event>,
         tasks: Tasks,
         stop: &CancellationToken,
@@ -278,7 +278,7 @@ impl MeshController {
     /// Checks the underlay, and reports changes to the node.
     async fn check_underlay(
         &self,
-        view: &NodeSnapshot,
+        view: &NodeView,
         applied: &AppliedState,
         underlay: &mut UnderlayWatch,
         events: &mpsc::Sender<Event>,
@@ -296,7 +296,7 @@ impl MeshController {
     /// Applies the desired network configuration.
     async fn apply(
         &self,
-        view: &NodeSnapshot,
+        view: &NodeView,
         applied: &mut AppliedState,
         dns: &mut DnsService,
     ) -> Result<(), MeshError> {
@@ -389,7 +389,7 @@ impl MeshController {
 }
 
 /// The epoch (generation) of the cluster's newest key that this node's record has.
-fn key_epoch(view: &NodeSnapshot) -> Epoch {
+fn key_epoch(view: &NodeView) -> Epoch {
     let record = view.state.nodes().get(&view.me);
     record.map_or(Epoch(0), |node| Epoch(node.key_epoch))
 }

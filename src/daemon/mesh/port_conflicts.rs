@@ -8,7 +8,7 @@ use tracing::{debug, error};
 use crate::{
     daemon::{port_holders, tasks},
     model::{NodeId, spec::Protocol},
-    node::NodeSnapshot,
+    node::NodeView,
     topology::{Pool, PublishedPort, TopologyView},
 };
 
@@ -100,7 +100,7 @@ impl PortConflicts {
 /// The ports that the runtime publishes on this node for containers that are not in the mesh although their project
 /// uses it now. Each container keeps its ports until it is replaced.
 pub(super) fn runtime_published_ports(
-    view: &NodeSnapshot,
+    view: &NodeView,
     topology: &TopologyView<'_>,
     me: NodeId,
 ) -> BTreeSet<(Protocol, u16)> {

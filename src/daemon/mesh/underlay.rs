@@ -15,7 +15,7 @@ use crate::{
     daemon::{config::ClusterSettings, own_address},
     model::NodeId,
     network::{Namespace, host::AddressChanges},
-    node::{NodeSnapshot, Underlay},
+    node::{NodeView, Underlay},
     topology::{AddressLayout, Mesh},
 };
 
@@ -91,7 +91,7 @@ impl UnderlayWatch {
         device: &MeshDevice,
         programs: &Mutex<IngressPrograms>,
         mesh: &Mesh,
-        view: &NodeSnapshot,
+        view: &NodeView,
         unreachable: &BTreeSet<NodeId>,
     ) -> Option<Underlay> {
         let key = device.public_key();

@@ -1,6 +1,6 @@
 //! Upgrades this node during a rolling upgrade of the cluster's Fizz binary, which handles one node at a time.
 //!
-//! Each node derives which node is next from the upgrade's replicated record ([`NodeSnapshot::upgrade_step`]). That
+//! Each node derives which node is next from the upgrade's replicated record ([`NodeView::upgrade_step`]). That
 //! node fetches the new binary from another one and checks it. Then its daemon stops the node's state machine and
 //! starts a [trial]: the new binary runs as a child process until it is ready. Only then does the new binary replace
 //! the daemon's process. Later starts also run it instead of the installed binary ([`BinaryStore`]).
@@ -24,7 +24,7 @@ use super::{
 use crate::{
     api::Cluster as _,
     model::{BlobDigest, WallTime},
-    node::{NodeSnapshot, Request, UpgradeRequest, UpgradeStep},
+    node::{NodeView, Request, UpgradeRequest, UpgradeStep},
     state::UpgradeRecord,
 };
 use step::{Step, next_step};
@@ -65,7 +65,7 @@ pub(super) struct Upgrader {
     /// Sends requests to this node's state machine and to other nodes.
     pub(super) context: MemberContext,
     /// The latest snapshot of the node's state.
-    pub(super) view: watch::Receiver<Arc<NodeSnapshot>>,
+    pub(super) view: watch::Receiver<Arc<NodeView>>,
     /// The binaries on this node's disk.
     pub(super) binaries: BinaryStore,
     /// Receives the candidate just before the node stops for its trial.

@@ -12,7 +12,7 @@ use crate::{
         NodeId,
         spec::{BackupRepository, SecretSpec},
     },
-    node::{BackupSource, ConfiguredBackup, NodeSnapshot, secret_of_container},
+    node::{BackupSource, ConfiguredBackup, NodeView, secret_of_container},
     runtime::Runtime,
     storage::restic::{Credentials, Restic, Snapshot},
 };
@@ -23,7 +23,7 @@ pub(super) struct Context {
     pub(super) runtime: Arc<dyn Runtime>,
     /// The volumes of this node, and requests to its state machine.
     pub(super) daemon: MemberContext,
-    pub(super) views: watch::Receiver<Arc<NodeSnapshot>>,
+    pub(super) views: watch::Receiver<Arc<NodeView>>,
     pub(super) vault: Arc<SharedVault>,
     pub(super) clock: Clock,
     pub(super) pauses: Pauses,
@@ -34,7 +34,7 @@ pub(super) struct Context {
 }
 
 impl Context {
-    pub(super) fn view(&self) -> Arc<NodeSnapshot> {
+    pub(super) fn view(&self) -> Arc<NodeView> {
         self.views.borrow().clone()
     }
 
@@ -62,7 +62,7 @@ impl Context {
     /// Opens a backup's secrets with the rights of the services that mount its data.
     fn open_secrets(
         &self,
-        view: &NodeSnapshot,
+        view: &NodeView,
         backup: &ConfiguredBackup<'_>,
     ) -> Result<Credentials, BackupError> {
         let open = |key: &String| {
@@ -87,7 +87,7 @@ impl Context {
 }
 
 pub(super) fn find_configured<'a>(
-    view: &'a NodeSnapshot,
+    view: &'a NodeView,
     source: &BackupSource,
 ) -> Option<ConfiguredBackup<'a>> {
     ConfiguredBackup::all(view).find(|backup| backup.source == *source)

@@ -9,7 +9,7 @@ use crate::{
     api::{Metrics, metrics::BackupSample},
     daemon::{disk, tasks},
     model::WallTime,
-    node::{BackupSource, ConfiguredBackup, NodeSnapshot},
+    node::{BackupSource, ConfiguredBackup, NodeView},
 };
 
 /// The backups of the data that this node has.
@@ -41,7 +41,7 @@ impl History {
     }
 
     /// Updates the entries from the deployed projects, and returns the backup that has been due for longest.
-    pub(super) fn next_due(&mut self, view: &NodeSnapshot, now: WallTime) -> Option<BackupSource> {
+    pub(super) fn next_due(&mut self, view: &NodeView, now: WallTime) -> Option<BackupSource> {
         let own = ConfiguredBackup::all(view).filter(|b| b.source.holders(view).contains(&view.me));
         let (mut entries, mut due) = (BTreeMap::new(), Vec::new());
         for backup in own {

@@ -1,5 +1,5 @@
 //! Copies volumes and bind-mounted paths to other nodes, and puts received copies in place. This node's state machine
-//! decides on these tasks ([`NodeSnapshot::volume_tasks`]), and gets their results.
+//! decides on these tasks ([`NodeView::volume_tasks`]), and gets their results.
 //!
 //! The state machine *lists* the tasks that it wants in each view (snapshot of its state). A task is retried until it
 //! is *unlisted*: missing from the latest view.
@@ -21,7 +21,7 @@ use super::{clock::Clock, members::MemberContext, pauses::Pauses, tasks::Tasks};
 use crate::{
     api::DaemonHandle,
     model::WallTime,
-    node::{NodeSnapshot, Request, VolumeAction, VolumeRequest, VolumeTask, leftover_data_name},
+    node::{NodeView, Request, VolumeAction, VolumeRequest, VolumeTask, leftover_data_name},
     runtime::Runtime,
     storage::LockedVolume,
 };
@@ -43,7 +43,7 @@ const REFRESH_RETRY_DELAY_MAX: Duration = Duration::from_secs(10 * 60);
 pub(super) struct VolumeManager {
     /// The volumes of this node, and requests to its state machine and to other nodes.
     daemon: MemberContext,
-    views: watch::Receiver<Arc<NodeSnapshot>>,
+    views: watch::Receiver<Arc<NodeView>>,
     clock: Clock,
     copy_permits: Semaphore,
     cleanup_permits: Semaphore,
@@ -204,7 +204,7 @@ impl VolumeManager {
         Some(Ok(self.clock.now().wall))
     }
 
-    fn view(&self) -> Arc<NodeSnapshot> {
+    fn view(&self) -> Arc<NodeView> {
         Arc::clone(&self.views.borrow())
     }
 

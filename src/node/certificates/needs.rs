@@ -18,7 +18,7 @@ use std::{
 
 use crate::{
     model::{HostName, Millis, NodeId, NodeState, ServiceKey, WallTime},
-    node::{ClusterView, NodeSnapshot},
+    node::{ClusterView, NodeView},
     scheduler,
     state::{CertificateId, CertificateKind, CertificateRecord, ClusterState, SecretPath},
     topology::deployed_routes,
@@ -152,7 +152,7 @@ pub(super) fn is_order_due(
         })
 }
 
-impl NodeSnapshot {
+impl NodeView {
     /// The hosts that routes serve by HTTPS.
     #[must_use]
     pub fn certificate_needs(&self, now: WallTime) -> BTreeMap<HostName, HttpsHost> {

@@ -26,7 +26,7 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestId(pub u64);
 
-/// A request of a user or a tool. Reads need no request: see [`crate::node::NodeSnapshot`].
+/// A request of a user or a tool. Reads need no request: see [`crate::node::NodeView`].
 #[derive(Clone, Debug)]
 pub enum Request {
     /// Deploy a project.

@@ -39,7 +39,7 @@ impl VolumeRequest {
 }
 
 /// Work on local data. The node lists its tasks in its snapshot for readers, the
-/// [`NodeSnapshot`](crate::node::NodeSnapshot). The daemon runs each of them once while it is listed, and ends a copy
+/// [`NodeView`](crate::node::NodeView). The daemon runs each of them once while it is listed, and ends a copy
 /// that is no longer listed. A task may be repeated after a restart.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct VolumeTask {

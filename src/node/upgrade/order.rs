@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crate::{
     model::{NodeId, NodeName, NodeState},
-    node::{NodeSnapshot, Refusal},
+    node::{NodeView, Refusal},
     state::{ClusterState, NodeRecord, NodeUpgrade, UpgradeRecord, UpgradeStage},
 };
 
@@ -116,7 +116,7 @@ pub(super) fn participants(
     Ok(order.into_iter().map(|(.., id)| id).collect())
 }
 
-impl NodeSnapshot {
+impl NodeView {
     /// The next step of an upgrade, as far as this node knows.
     #[must_use]
     pub fn upgrade_step(&self, upgrade: &UpgradeRecord) -> UpgradeStep {

@@ -7,7 +7,7 @@ use super::order::participants;
 use crate::{
     model::{NodeId, WallTime},
     node::{
-        NodeSnapshot, Now, Refusal, Response, UpgradeBlocker, UpgradeRequest, UpgradeStart,
+        NodeView, Now, Refusal, Response, UpgradeBlocker, UpgradeRequest, UpgradeStart,
         UpgradeStep, UpgradeVerb, store::Store,
     },
     state::{
@@ -26,7 +26,7 @@ const UPGRADES: Feature = Feature {
 pub(in crate::node) fn upgrade(
     store: &mut Store,
     request: UpgradeRequest,
-    view: &NodeSnapshot,
+    view: &NodeView,
     now: Now,
 ) -> Result<Response, Refusal> {
     match request {
@@ -42,7 +42,7 @@ pub(in crate::node) fn upgrade(
 fn start_upgrade(
     store: &mut Store,
     start: UpgradeStart,
-    view: &NodeSnapshot,
+    view: &NodeView,
     now: Now,
 ) -> Result<Response, Refusal> {
     let current = store.state.upgrade();
@@ -75,7 +75,7 @@ fn start_upgrade(
 fn control_upgrade(
     store: &mut Store,
     verb: UpgradeVerb,
-    view: &NodeSnapshot,
+    view: &NodeView,
     now: Now,
 ) -> Result<Response, Refusal> {
     let no_upgrade = || Refusal::Conflict("no upgrade of the cluster is under way".to_owned());

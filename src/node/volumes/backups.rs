@@ -10,7 +10,7 @@ use crate::{
             BackupCredential, BackupSpec, MountKind, ProjectSpec, ServiceSpec, is_node_local_volume,
         },
     },
-    node::{FieldError, NodeSnapshot},
+    node::{FieldError, NodeView},
     state::{ClusterState, EncodingVersion, Feature},
 };
 
@@ -61,7 +61,7 @@ impl BackupSource {
 
     /// Whether the data is being moved to another node.
     #[must_use]
-    pub fn is_moving(&self, view: &NodeSnapshot) -> bool {
+    pub fn is_moving(&self, view: &NodeView) -> bool {
         view.state.volume(self.as_str()).is_some_and(|record| !record.has_stable_owner())
     }
 
@@ -70,7 +70,7 @@ impl BackupSource {
     /// nodes that advertise the data count, too. So a node with an outdated copy does not count while the services run
     /// elsewhere.
     #[must_use]
-    pub fn holders(&self, view: &NodeSnapshot) -> BTreeSet<NodeId> {
+    pub fn holders(&self, view: &NodeView) -> BTreeSet<NodeId> {
         let owner = view.state.volume(self.as_str()).map(|record| record.owner);
         if let Some(owner) = owner.filter(|owner| !view.state.has_left(*owner)) {
             return [owner].into();
@@ -130,7 +130,7 @@ pub struct ConfiguredBackup<'a> {
 
 impl<'a> ConfiguredBackup<'a> {
     /// The backups of all deployments.
-    pub fn all(view: &'a NodeSnapshot) -> impl Iterator<Item = Self> {
+    pub fn all(view: &'a NodeView) -> impl Iterator<Item = Self> {
         let is_removed = |name: &ProjectName| {
             view.state.deployments().get(name).is_none_or(|record| record.removal.is_some())
         };

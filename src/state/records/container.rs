@@ -20,7 +20,7 @@ use crate::model::{
 /// | [`Self::is_serving`] | yes | yes | yes |
 ///
 /// These methods use the record alone. `reconcile::ContainerView` also considers what the container's own node sees in
-/// the runtime, and `node::NodeSnapshot` whether the container's node is reachable.
+/// the runtime, and `node::NodeView` whether the container's node is reachable.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ContainerRecord {
     /// The container's id.

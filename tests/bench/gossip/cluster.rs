@@ -17,8 +17,8 @@ use fizz::{
         MonotonicTime, NodeId, NodeState, ObservedContainer, PublicKey, Random, RuntimeId, WallTime,
     },
     node::{
-        AdmitRequest, ClusterConfig, Effect, Event, EventSubject, MeshConfig, Node, NodeSnapshot,
-        Now, Request, RequestId,
+        AdmitRequest, ClusterConfig, Effect, Event, EventSubject, MeshConfig, Node, NodeView, Now,
+        Request, RequestId,
     },
     state::{
         Admission, Change, ClusterState, Digest, NodeRecord, SecretPath, StateUpdate, WriterId,
@@ -60,7 +60,7 @@ pub(crate) enum Delivery {
 struct Machine {
     node: Node,
     /// The last view. The daemon's readers hold it during the next step, which so must copy what it changes.
-    view: Option<NodeSnapshot>,
+    view: Option<NodeView>,
     /// The number of groups of updates that were submitted to the disk.
     submitted: u64,
     /// The number of groups that will be durable after the commit in progress.

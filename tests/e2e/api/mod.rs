@@ -26,7 +26,7 @@ use fizz::{
     access::Authority,
     api::{DaemonHandle, EventLog, Limits, Metrics, PendingRequest, serve, wire},
     model::{ContainerState, MonotonicTime, NodeState, RuntimeId, ServiceKey, Slot, WallTime},
-    node::{NodeSnapshot, Now, Refusal, Request, Response, RuntimeStatus},
+    node::{NodeView, Now, Refusal, Request, Response, RuntimeStatus},
     runtime::{CreateContainer, Docker, Runtime, RuntimeState},
     secrets::LockKeys,
     state::{Change, ClusterState, ContainerRecord, NodeRecord, OneOff, SealedSecret, WriterId},
@@ -52,7 +52,7 @@ struct TestApi {
 /// The cluster state that the API server shows.
 struct TestState {
     cluster: Mutex<ClusterState>,
-    view_sender: watch::Sender<Arc<NodeSnapshot>>,
+    view_sender: watch::Sender<Arc<NodeView>>,
     events: Arc<EventLog>,
     node: fizz::model::NodeId,
 }
@@ -221,8 +221,8 @@ async fn run_released_containers(
     }
 }
 
-fn view(node: fizz::model::NodeId, cluster: &ClusterState) -> NodeSnapshot {
-    NodeSnapshot {
+fn view(node: fizz::model::NodeId, cluster: &ClusterState) -> NodeView {
+    NodeView {
         me: node,
         state: Arc::new(cluster.clone()),
         projects: BTreeMap::new(),

@@ -7,7 +7,7 @@ use tokio::{sync::oneshot, time::timeout};
 use super::ClusterHandle;
 use crate::{
     model::{Millis, NodeId, ProjectName, ServiceKey, spec::ProjectSpec},
-    node::{NodeSnapshot, Refusal, Request, Response},
+    node::{NodeView, Refusal, Request, Response},
     scheduler::{PlacementRules, is_path},
     state::{Availability, ClusterState, ContainerRecord},
 };
@@ -111,7 +111,7 @@ fn remaining_containers(
 }
 
 /// The reasons why the other nodes cannot run a container, in parentheses, or an empty text if there are none.
-fn format_reasons(view: &NodeSnapshot, me: NodeId, nodes: &[(NodeId, Vec<String>)]) -> String {
+fn format_reasons(view: &NodeView, me: NodeId, nodes: &[(NodeId, Vec<String>)]) -> String {
     let name = |id: NodeId| {
         view.state.nodes().get(&id).map_or_else(|| id.short(), |node| node.name.to_string())
     };

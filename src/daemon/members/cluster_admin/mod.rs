@@ -32,7 +32,7 @@ use crate::{
     },
     gossip::{ClusterHash, Epoch, Key, Keyring},
     model::{ClusterId, NodeId},
-    node::{NodeSnapshot, Refusal, Request, Response},
+    node::{NodeView, Refusal, Request, Response},
     secrets::{self, Share, Vault, VaultError},
     state::{ClusterState, SealedSecret, SecretPath},
     topology::is_behind_nat,
@@ -55,7 +55,7 @@ pub(in crate::daemon) struct ClusterHandle {
     shares: Arc<Mutex<Vec<Share>>>,
     store: Arc<Store>,
     credentials: Option<Credentials>,
-    view: watch::Receiver<Arc<NodeSnapshot>>,
+    view: watch::Receiver<Arc<NodeView>>,
     requests: mpsc::Sender<PendingRequest>,
     clock: Clock,
     restart: CancellationToken,
@@ -66,7 +66,7 @@ impl ClusterHandle {
     pub(in crate::daemon) fn new(
         config: &Config,
         data: &DataDirectory,
-        view: watch::Receiver<Arc<NodeSnapshot>>,
+        view: watch::Receiver<Arc<NodeView>>,
         requests: mpsc::Sender<PendingRequest>,
         clock: Clock,
         tasks: &Tasks,
@@ -285,7 +285,7 @@ impl ClusterHandle {
     }
 
     /// The node's current view: a snapshot of its state.
-    pub(in crate::daemon) fn view(&self) -> Arc<NodeSnapshot> {
+    pub(in crate::daemon) fn view(&self) -> Arc<NodeView> {
         Arc::clone(&self.view.borrow())
     }
 

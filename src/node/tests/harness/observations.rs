@@ -8,12 +8,12 @@ use crate::{
         ContainerId, ContainerState, ObservedContainer, RuntimeId, RuntimeState, ServiceKey,
         ServiceName,
     },
-    node::NodeSnapshot,
+    node::NodeView,
     state::ContainerRecord,
 };
 
 impl Harness {
-    pub(crate) fn view(&self) -> NodeSnapshot {
+    pub(crate) fn view(&self) -> NodeView {
         self.node.view()
     }
 

@@ -17,7 +17,7 @@ use crate::{
     },
     node::{
         ClusterConfig, DeployRequest, Effect, Event, Fetch, HealthCheckResult, Launch, Node,
-        NodeInventory, NodeSnapshot, Now, Observation, Request, RequestId,
+        NodeInventory, NodeView, Now, Observation, Request, RequestId,
     },
     state::{Availability, Change, ClusterState, EncodingVersion, NodeRecord, WriterId},
     swim::Config,
@@ -302,7 +302,7 @@ impl Cluster {
             .collect()
     }
 
-    pub(super) fn view(&self, index: usize) -> NodeSnapshot {
+    pub(super) fn view(&self, index: usize) -> NodeView {
         self.machines[index].node.as_ref().unwrap().view()
     }
 
