@@ -13,7 +13,8 @@ use super::{
     error::CliError,
     invocation::Invocation,
     operation,
-    watch::{ConditionStatus, ProjectWatcher, ServiceFilter, Snapshot, ready, started, stopped},
+    readiness::{ConditionStatus, ServiceFilter, Snapshot, ready, started, stopped},
+    watch::ProjectWatcher,
 };
 use crate::api::wire::{Accepted, Container, ContainerState, ServiceAction, ServiceVerb};
 

@@ -11,7 +11,8 @@ use super::{
     error::CliError,
     invocation::Invocation,
     progress_row::{Row, Severity},
-    watch::{self, ProjectWatcher, ServiceFilter},
+    readiness::{self, ServiceFilter},
+    watch::ProjectWatcher,
 };
 use crate::api::wire::{
     Accepted, Deployment, Node, ProblemKind, RemoveDeployment, RemovedImages, Service, Volume,
@@ -83,7 +84,7 @@ pub(super) async fn down(invocation: &Invocation, args: DownArgs) -> Result<(), 
     };
     let filter: ServiceFilter = args.services.into_iter().collect();
     watch.filter.clone_from(&filter);
-    watch.wait_until(event, None, |snapshot| watch::removed(snapshot, &filter)).await?;
+    watch.wait_until(event, None, |snapshot| readiness::removed(snapshot, &filter)).await?;
     remove_images(invocation, &images, &watch).await
 }
 

@@ -14,7 +14,8 @@ use super::{
     operation,
     output::Output,
     progress::{self, RolloutWait},
-    watch::{self, ConditionStatus, ProjectWatcher, ServiceFilter, Snapshot, read_snapshot},
+    readiness::{self, ConditionStatus, ServiceFilter, Snapshot},
+    watch::{self, ProjectWatcher, read_snapshot},
 };
 use crate::{
     api::wire::{
@@ -103,7 +104,8 @@ impl Foreground<'_> {
         filter: &ServiceFilter,
         rollout_wait: &RolloutWait,
     ) -> Result<(), CliError> {
-        let is_started = |snapshot: &Snapshot| rollout_wait.check(snapshot, filter, watch::started);
+        let is_started =
+            |snapshot: &Snapshot| rollout_wait.check(snapshot, filter, readiness::started);
         let mut start_result = watch.wait_until(deployed.event, None, is_started).await;
         let mut phase = Phase::Running;
         if let Err(CliError::Interrupted) = start_result {
@@ -312,7 +314,7 @@ fn is_idle(snapshot: &Snapshot, filter: &ServiceFilter) -> bool {
             && !container.one_off
             && (operation::from_container(container).is_some() || will_start)
     };
-    watch::stopped(snapshot, filter) == ConditionStatus::Done
+    readiness::stopped(snapshot, filter) == ConditionStatus::Done
         && !snapshot.containers.iter().any(is_changing)
 }
 

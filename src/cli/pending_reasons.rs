@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::{
     containers::is_running,
     operation,
-    watch::{ServiceFilter, Snapshot},
+    readiness::{ServiceFilter, Snapshot},
 };
 use crate::api::wire::{Container, ContainerState, Service, ServiceIntent};
 

@@ -13,7 +13,7 @@ use super::{
     history,
     invocation::Invocation,
     progress_row::Severity,
-    watch::{ConditionStatus, ServiceFilter, Snapshot},
+    readiness::{ConditionStatus, ServiceFilter, Snapshot},
 };
 use crate::{
     api::wire::{Plan, PlannedAction, RolloutStage, Service, ServiceIntent},
@@ -282,7 +282,7 @@ pub(super) fn nodes_text(service: &Service) -> String {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::{readiness::tests::service, watch},
+        super::readiness::{self, tests::service},
         *,
     };
     use crate::api::wire::ServicePlan;
@@ -375,7 +375,7 @@ mod tests {
         let waiting = RolloutWait { until_complete: true, ..RolloutWait::default() };
         let with_job = |job: Value| snapshot(vec![web(json!({})), service("migrate", job)]);
         let check =
-            |snapshot: &Snapshot| waiting.check(snapshot, &ServiceFilter::new(), watch::ready);
+            |snapshot: &Snapshot| waiting.check(snapshot, &ServiceFilter::new(), readiness::ready);
         assert_eq!(check(&with_job(json!({"ready": true}))), ConditionStatus::Waiting);
         assert_eq!(check(&with_job(json!({}))), ConditionStatus::Waiting);
         let failed = ConditionStatus::Failed { service: "migrate".into(), reason: "no".into() };

@@ -13,9 +13,10 @@ use super::{
     output::{ListFormat, Listing, ProgressMode},
     pending_reasons, plan,
     progress::{self, RolloutWait},
+    readiness::{self, ServiceFilter},
     table::columns,
     target::Target,
-    watch::{self, ProjectWatcher, ServiceFilter},
+    watch::ProjectWatcher,
 };
 use crate::api::wire::{
     Accepted, Container, Deployed, Plan, Rollback, RolloutAction, RolloutStage, RolloutVerb,
@@ -258,8 +259,9 @@ pub(super) async fn wait_for_plan(
     let filter: ServiceFilter = plan.services.iter().map(|plan| plan.service.clone()).collect();
     watch.filter.clone_from(&filter);
     watch.set_continues_after_interrupt();
-    let condition =
-        |snapshot: &watch::Snapshot| rollout_wait.check(snapshot, &filter, watch::ready_and_stable);
+    let condition = |snapshot: &readiness::Snapshot| {
+        rollout_wait.check(snapshot, &filter, readiness::ready_and_stable)
+    };
     watch.wait_until(event, None, condition).await.map(|_| ())
 }
 
@@ -275,8 +277,9 @@ pub(super) async fn watch(invocation: &Invocation, args: WatchArgs) -> Result<()
     let mut watch = ProjectWatcher::begin(invocation, &project).await?;
     watch.set_continues_after_interrupt();
     let filter = ServiceFilter::new();
-    let condition =
-        |snapshot: &watch::Snapshot| rollout_wait.check(snapshot, &filter, watch::ready_and_stable);
+    let condition = |snapshot: &readiness::Snapshot| {
+        rollout_wait.check(snapshot, &filter, readiness::ready_and_stable)
+    };
     let snapshot = watch.wait_from_now_until(condition).await?;
     for hint in progress::canary_hints(&snapshot, &filter) {
         invocation.output.note(&hint);

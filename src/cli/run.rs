@@ -17,8 +17,9 @@ use super::{
     pending_reasons,
     project::{self, Project},
     pull::{self, ImageFlags, PullWhen},
+    readiness::{self, ConditionStatus, ServiceFilter, Snapshot},
     terminal,
-    watch::{self, ConditionStatus, ProjectWatcher, ServiceFilter, Snapshot},
+    watch::{self, ProjectWatcher},
 };
 use crate::{
     api::wire::{
@@ -306,10 +307,10 @@ async fn deploy_missing(
         init_containers.filter(|name| filter.contains(name)).collect();
     let init_status = |snapshot: &Snapshot| match init_containers.is_empty() {
         true => ConditionStatus::Done,
-        false => watch::ready(snapshot, &init_containers),
+        false => readiness::ready(snapshot, &init_containers),
     };
     let condition = |snapshot: &Snapshot| match init_status(snapshot) {
-        ConditionStatus::Done => watch::started(snapshot, &filter),
+        ConditionStatus::Done => readiness::started(snapshot, &filter),
         status @ (ConditionStatus::Waiting | ConditionStatus::Failed { .. }) => status,
     };
     watch.wait_until(deployed.event, None, condition).await.map(|_| ())

@@ -15,7 +15,8 @@ use super::{
     invocation::Invocation,
     progress::{self, RolloutWait},
     project::Project,
-    watch::{self, ProjectWatcher, ServiceFilter, Snapshot},
+    readiness::{self, ServiceFilter, Snapshot},
+    watch::ProjectWatcher,
 };
 use crate::api::wire::{Deploy, Deployed};
 
@@ -98,7 +99,7 @@ pub(super) async fn create(invocation: &Invocation, args: CreateArgs) -> Result<
     let filter = services_to_wait_for(&project, &args.services, false)?;
     watch.filter.clone_from(&filter);
     watch
-        .wait_until(deployed.event, None, |snapshot| watch::created(snapshot, &filter))
+        .wait_until(deployed.event, None, |snapshot| readiness::created(snapshot, &filter))
         .await
         .map(|_| ())
 }
@@ -183,9 +184,9 @@ async fn wait_until_up(
 ) -> Result<Snapshot, CliError> {
     let timeout = args.wait_timeout.filter(|_| args.wait).map(Duration::from_secs);
     let condition = |snapshot: &Snapshot| match (args.no_start, args.wait) {
-        (true, _) => watch::created(snapshot, filter),
-        (false, true) => rollout_wait.check(snapshot, filter, watch::ready_and_stable),
-        (false, false) => rollout_wait.check(snapshot, filter, watch::started),
+        (true, _) => readiness::created(snapshot, filter),
+        (false, true) => rollout_wait.check(snapshot, filter, readiness::ready_and_stable),
+        (false, false) => rollout_wait.check(snapshot, filter, readiness::started),
     };
     watch.wait_until(deployed.event, timeout, condition).await
 }

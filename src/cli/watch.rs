@@ -8,10 +8,6 @@ use std::{
 
 use tokio::time::Instant;
 
-pub(super) use super::readiness::{
-    ConditionStatus, ServiceFilter, Snapshot, created, ready, ready_and_stable, removed, started,
-    stopped,
-};
 use super::{
     attached::ShutdownSignals,
     client::{Events, Route},
@@ -25,6 +21,7 @@ use super::{
     progress_display::ProgressDisplay,
     progress_row::{Row, Severity},
     progress_tracker::ProgressTracker,
+    readiness::{ConditionStatus, ServiceFilter, Snapshot},
 };
 use crate::api::wire::{Container, EventKind, LogLine};
 

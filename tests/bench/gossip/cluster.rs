@@ -17,8 +17,8 @@ use fizz::{
         MonotonicTime, NodeId, NodeState, ObservedContainer, PublicKey, Random, RuntimeId, WallTime,
     },
     node::{
-        AdmitRequest, ClusterConfig, Effect, Event, EventSubject, MeshConfig, Node, NodeView, Now,
-        Request, RequestId,
+        AdmitNodeRequest, ClusterConfig, Effect, Event, EventSubject, MeshConfig, Node, NodeView,
+        Now, Request, RequestId,
     },
     state::{
         Admission, Change, ClusterState, Digest, NodeRecord, SecretPath, StateUpdate, WriterId,
