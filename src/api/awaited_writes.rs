@@ -31,7 +31,7 @@ pub(super) fn headers(writes: &VersionVector) -> HeaderMap {
     headers
 }
 
-/// The headers of a response that is passed on once this node's writes so far have arrived.
+/// Headers that make the forwarding node hold a response back until it has received this node's writes so far.
 pub(super) fn headers_for_own_writes(view: &NodeView) -> HeaderMap {
     let writer = view.state.writer_id();
     headers(&view.state.version_vector().iter().filter(|dot| dot.writer == writer).collect())

@@ -157,7 +157,7 @@ fn container_models(state: &ClusterState, project: &ProjectName) -> ApiResult<Ve
         }
         for template in [Some(&service.template), service.previous.as_deref()] {
             let referenced =
-                template.and_then(|template| template.saved_top_level_entries.as_deref());
+                template.and_then(|template| template.old_resource_definitions.as_deref());
             models.extend(referenced.map(parse_definition).transpose()?);
         }
     }
@@ -215,7 +215,7 @@ pub(super) fn check_rollback(
             continue;
         }
         restored.insert(name.to_string(), definition);
-        if let Some(referenced) = &template.saved_top_level_entries {
+        if let Some(referenced) = &template.old_resource_definitions {
             problems.add_unless_reported(check_confinement(
                 &json::to_tree(&parse_definition(referenced)?),
                 project,

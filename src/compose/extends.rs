@@ -18,7 +18,7 @@ use super::{
 pub(super) const CHAIN_MAX: usize = 100;
 
 /// The maximum number of values that the services of one file inherit in total.
-pub(super) const EXTENDED_NODES_MAX: usize = 30_000;
+pub(super) const INHERITED_VALUES_MAX: usize = 30_000;
 
 /// Merges every service of a document with the service that it extends.
 pub(super) fn apply(
@@ -43,7 +43,7 @@ pub(super) fn apply(
         files: vec![file],
         chain: Vec::new(),
         too_long: BTreeSet::new(),
-        budget: EXTENDED_NODES_MAX,
+        budget: INHERITED_VALUES_MAX,
     };
     for name in names {
         resolver.resolve(0, &name);
@@ -177,7 +177,7 @@ impl ExtendsResolver<'_, '_> {
         }
         let Some(remaining) = self.budget.checked_sub(count_values(base)) else {
             let message = format!(
-                "extended services come to more than {EXTENDED_NODES_MAX} values; extend smaller ones"
+                "extended services come to more than {INHERITED_VALUES_MAX} values; extend smaller ones"
             );
             self.reader.error(reference.position, tree_path, message);
             return None;
@@ -260,7 +260,7 @@ pub(super) fn remote_file_error(name: &str) -> Option<String> {
     })
 }
 
-/// Removes from a service the values that another file resets.
+/// Removes from a base service the values that the extending service `name` marks with `!reset`.
 fn without_resets(service: Node, name: &str, resets: &[tree::Path]) -> Node {
     let entry = |key: &str, node| {
         let entry = Entry { key_position: Position::default(), node };

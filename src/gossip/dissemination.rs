@@ -77,7 +77,7 @@ impl Gossip {
     ) {
         for payload in fragment(payload) {
             for _ in 0..REDUNDANCY {
-                let range = RelayRange::all(self.swim.ring(), &mut self.random);
+                let range = RelayRange::all(self.swim.living_members(), &mut self.random);
                 self.relay(range, &payload, output);
             }
         }
@@ -93,7 +93,9 @@ impl Gossip {
         if payload.is_empty() {
             return;
         }
-        for (relay, range) in relay_targets(self.swim.ring(), self.me, range, &mut self.random) {
+        for (relay, range) in
+            relay_targets(self.swim.living_members(), self.me, range, &mut self.random)
+        {
             self.outputs.push(output(relay, Packet::Broadcast(range, payload.clone())));
         }
     }

@@ -25,13 +25,13 @@ impl Gossip {
             return;
         }
         let is_rejoining = self.startup_phase == StartupPhase::Rejoining;
-        let is_alone = self.swim.ring().len() < 2;
+        let is_alone = self.swim.living_members().len() < 2;
         let has_timed_out =
             self.started_at + STARTUP_MAX <= now.monotonic && !self.fetches.is_active();
         let needs_exchange =
             |node: &&NodeId| **node != self.me && (is_rejoining || !self.has_compared_with(node));
         let mut peers: Vec<NodeId> =
-            self.swim.ring().iter().filter(needs_exchange).copied().collect();
+            self.swim.living_members().iter().filter(needs_exchange).copied().collect();
         let compared = self.synced_with.intersection(&self.reported_last_write).count();
         let has_compared = peers.is_empty() || STARTUP_PEERS <= compared;
         // A member that joins again may not write until it is admitted, however long that takes.

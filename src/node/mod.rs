@@ -37,7 +37,7 @@ pub use certificates::{
     needs::{CertificateSource, HttpsHost, Issuer, ORDER_TIME_MAX},
     requests::CERTIFICATES,
 };
-pub use cluster::{ClusterConfig, MeshConfig, keys::is_key_replicated};
+pub use cluster::{ClusterConfig, MeshConfig, keys::is_cluster_key_replicated};
 pub use cluster_images::{
     CLUSTER_IMAGES, images_to_replicate, retained_images, retained_templates,
 };
@@ -211,6 +211,7 @@ impl Node {
             Event::ContainersListed(list, image_health_checks) => {
                 agent.containers_listed(store, list, &image_health_checks, now)
             }
+            // The volumes, images, devices and taken ports of this machine.
             Event::NodeInventory(resources) => store.inventory_listed(resources),
             Event::RuntimeLost(reason) => runtime_lost(store, reason, now),
             Event::ContainerObserved(container, observation) => {

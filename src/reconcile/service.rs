@@ -49,11 +49,11 @@ pub fn plan(project: &Project<'_>, is_selected: impl Fn(&ServiceName) -> bool) -
     for (name, view) in project.services.iter().filter(|service| is_selected(service.0)) {
         let blocked = order::blocked(project, view.spec, job_requirement(project.me, view));
         let has_jobs = view.spec.pre_rollout_jobs().next().is_some();
-        let blocked_restart =
+        let restart_blocker =
             has_jobs.then(|| order::blocked(project, view.spec, JobRequirement::Ignored));
         let context = ServiceContext {
             blocked: blocked.as_ref(),
-            blocked_restart: blocked_restart.as_ref().unwrap_or(&blocked).as_ref(),
+            restart_blocker: restart_blocker.as_ref().unwrap_or(&blocked).as_ref(),
             missing_dependency: order::missing_dependency(project, view),
             has_running_dependents: order::has_running_dependents(
                 project,
@@ -88,10 +88,11 @@ pub fn plan(project: &Project<'_>, is_selected: impl Fn(&ServiceName) -> bool) -
     plan
 }
 
-/// Whether containers that start now must wait for the service's pre-deploy jobs and init containers. They need not
-/// wait after a completed rollout or during a rollback, as a job that runs then is for another version. Runs of a cron
-/// schedule always wait. A global service also waits for this node's init containers if its version has not run here
-/// yet, as on a node that joined later.
+/// Whether containers that start now must wait for the service's pre-deploy jobs and init containers.
+///
+/// After a completed rollout and during a rollback they need not: a job that runs then belongs to another version.
+/// Runs of a cron schedule always wait. A global service also waits for this node's init containers if its version has
+/// not run here yet, as on a node that joined later.
 fn job_requirement(me: NodeId, view: &ServiceView<'_>) -> JobRequirement {
     let is_rolled_out = match view.record.rollout.stage {
         Stage::Done | Stage::RollingBack => view.spec.x_fizz.cron.is_none(),
@@ -113,7 +114,7 @@ struct ServiceContext<'a> {
     /// What blocks the start of containers that may be updated.
     blocked: Option<&'a Blocked>,
     /// What blocks the start of containers that stay at the previous version.
-    blocked_restart: Option<&'a Blocked>,
+    restart_blocker: Option<&'a Blocked>,
     /// What must exist before containers can be created.
     missing_dependency: Option<Arc<str>>,
     /// Whether dependents that must stop first are still running.
@@ -136,13 +137,13 @@ fn steps(
         let containers = containers_by_replica.get(&replica).map_or(&[][..], Vec::as_slice);
         let containers_on_node =
             containers.iter().filter(|container| container.record.node == assignment.node).count();
-        // The order `stop-first` does not apply to a replica that only moves to another node. Its update is not allowed
-        // yet, so its healthy container should keep serving.
+        // A replica may have to move to another node before the rollout lets it update. Its healthy container keeps
+        // serving meanwhile, so the order `stop-first` does not apply.
         let only_moves = !update.may_update && containers_on_node < 2;
         let blocked = if update.may_update {
             service_context.blocked
         } else {
-            service_context.blocked_restart
+            service_context.restart_blocker
         };
         let replica_context = ReplicaContext {
             me,

@@ -37,7 +37,7 @@ fn service(replicas: u32) -> ServiceRecord {
             base_hash: template_hash,
             hash: template_hash,
             image: None,
-            saved_top_level_entries: None,
+            old_resource_definitions: None,
         },
         previous: None,
         rollout: Rollout::default(),

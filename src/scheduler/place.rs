@@ -1,6 +1,7 @@
 //! Places a group of services, and explains placements.
 //!
-//! A *slot* is the number of a replica, as in `web-1`. Services are *colocated* if they must share a node.
+//! A *group* is the services of one project that are placed in one call. Some of them may be *colocated*: they must
+//! share a node. A *slot* is the number of a replica, as in `web-1`.
 
 use std::sync::Arc;
 
@@ -263,7 +264,7 @@ impl<'s, 'a> PlacedGroup<'s, 'a> {
                 GroupKind::Replicated(_, replicated) => replicated.rejections(index),
                 GroupKind::Global(..) if !slots.is_empty() => Vec::new(),
                 GroupKind::Global(request, _) => {
-                    let mut rejections = self.context.static_rejections(request, index);
+                    let mut rejections = self.context.load_independent_rejections(request, index);
                     rejections
                         .extend(self.context.rejections(request, &self.context.capacity(index)));
                     rejections

@@ -20,7 +20,7 @@ impl Swim {
     }
 
     /// Restarts the isolation timeout after this process was suspended and could not receive messages.
-    pub(super) fn restart_silence_timeout(&mut self, now: Now) {
+    pub(super) fn restart_isolation_timeout(&mut self, now: Now) {
         self.last_heard = now.monotonic;
         if self.connectivity != Connectivity::Isolated {
             self.connectivity = Connectivity::Connected;
@@ -35,7 +35,7 @@ impl Swim {
         }
         self.connectivity = Connectivity::Isolated;
         let is_alive = |node: &NodeId| self.state(*node) == Some(NodeState::Alive);
-        let alive: Vec<NodeId> = self.members.ring().iter().copied().filter(is_alive).collect();
+        let alive: Vec<NodeId> = self.members.living().iter().copied().filter(is_alive).collect();
         for node in alive {
             if !self.suspicions.contains(node) {
                 self.suspicions.insert(node, Suspicion::due_to_isolation(now.monotonic));

@@ -86,7 +86,7 @@ impl Members {
     }
 
     /// The alive and unreachable members, including this one, ordered by id.
-    pub(super) fn ring(&self) -> &[NodeId] {
+    pub(super) fn living(&self) -> &[NodeId] {
         &self.ring
     }
 

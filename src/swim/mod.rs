@@ -170,8 +170,8 @@ impl Swim {
 
     /// The alive and unreachable members, including this one, ordered by id.
     #[must_use]
-    pub fn ring(&self) -> &[NodeId] {
-        self.members.ring()
+    pub fn living_members(&self) -> &[NodeId] {
+        self.members.living()
     }
 
     /// The state of another member.

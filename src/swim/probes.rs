@@ -23,8 +23,8 @@ const HEALTH_SCORE_AFTER_SUSPENSION: u64 = 2;
 const RECOVERY_PROBES_MAX: usize = 64;
 const RECOVERY_INTERVAL: Millis = Millis(10);
 
-/// The least number of probes of dead members within `dead_interval`, by all members together. Each member sends at
-/// least one.
+/// While there are dead members, the cluster sends them at least this many probes in each `dead_interval`. Each living
+/// member sends at least one.
 const DEAD_PROBES_PER_INTERVAL: u64 = 20;
 
 impl Swim {
@@ -65,8 +65,8 @@ impl Swim {
         self.local_health_score = self.local_health_score.max(HEALTH_SCORE_AFTER_SUSPENSION);
         self.probes.clear();
         self.suspicions.change_all(|suspicion| suspicion.postpone(suspended_for));
-        // No message could arrive meanwhile, which does not mean that this member is cut off.
-        self.restart_silence_timeout(now);
+        // A member that gets no message for long considers itself isolated. But none could arrive meanwhile.
+        self.restart_isolation_timeout(now);
         self.schedule.schedule_probe(&self.config, 0, now);
     }
 
@@ -108,7 +108,7 @@ impl Swim {
     /// Schedules the next probe of a dead member. The interval grows with the number of living members, up to
     /// `dead_interval`, so that a member that comes back is found equally soon in small and large clusters.
     pub(super) fn probe_dead_members_soon(&mut self, now: Now) {
-        let living = self.members.ring().len() as u64;
+        let living = self.members.living().len() as u64;
         let interval = self.config.dead_interval.0 * living / DEAD_PROBES_PER_INTERVAL;
         self.schedule.next_dead_probe =
             self.schedule.next_dead_probe.min(now.monotonic + Millis(interval));
@@ -158,7 +158,7 @@ impl Swim {
         self.send(target, MessageKind::Ping { probe_number, incarnation, suspected_incarnation });
     }
 
-    /// How long to wait for a member's ack.
+    /// How long to wait for a member's ack. The settings `answer_min` and `answer_max` bound this time.
     fn probe_timeout(&self, target: NodeId) -> Millis {
         let estimate = self.members.get(target).and_then(|member| member.rtt.timeout());
         let timeout = estimate.or(self.cluster_rtt.timeout()).unwrap_or(self.config.answer_max.0);

@@ -137,7 +137,7 @@ impl Swim {
         confirmations: usize,
         now: Now,
     ) -> bool {
-        let others = self.members.ring().len().saturating_sub(2);
+        let others = self.members.living().len().saturating_sub(2);
         let accusers_needed = self.config.accusers.min(others.max(2));
         let timeout = self.scaled_by_health(self.config.suspicion_timeout);
         let was_suspected = self.suspicions.contains(node);

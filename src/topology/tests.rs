@@ -43,7 +43,7 @@ fn template(revision: TemplateHash) -> Template {
         base_hash: revision,
         hash: revision,
         image: None,
-        saved_top_level_entries: None,
+        old_resource_definitions: None,
     }
 }
 

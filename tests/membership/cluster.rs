@@ -271,7 +271,8 @@ impl Cluster {
                     {
                         for _ in 0..REDUNDANCY {
                             let machine = self.machines[node].as_mut().unwrap();
-                            let range = RelayRange::all(machine.swim.ring(), &mut machine.random);
+                            let range =
+                                RelayRange::all(machine.swim.living_members(), &mut machine.random);
                             self.forward_broadcast(node, range, &payload);
                         }
                     }
@@ -294,7 +295,8 @@ impl Cluster {
 
     fn forward_broadcast(&mut self, node: usize, range: RelayRange, payload: &BroadcastPayload) {
         let machine = self.machines[node].as_mut().unwrap();
-        let targets = relay_targets(machine.swim.ring(), machine.id, range, &mut machine.random);
+        let targets =
+            relay_targets(machine.swim.living_members(), machine.id, range, &mut machine.random);
         for (to, range) in targets {
             let packet = Packet::Broadcast(range, payload.clone());
             let bytes = packet.encode().unwrap().len() + SEAL_BYTES;

@@ -235,7 +235,7 @@ mod tests {
             base_hash: TemplateHash(1),
             hash: TemplateHash(1),
             image,
-            saved_top_level_entries: None,
+            old_resource_definitions: None,
         };
         ServiceRecord {
             template,

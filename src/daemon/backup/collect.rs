@@ -235,6 +235,6 @@ fn saved_template(template: &Template) -> SavedTemplate {
         image: template.image.as_ref().map(ToString::to_string),
         base_revision: template.base_hash.to_string(),
         revision: template.hash.to_string(),
-        resources: template.saved_top_level_entries.clone().map(JsonText),
+        resources: template.old_resource_definitions.clone().map(JsonText),
     }
 }

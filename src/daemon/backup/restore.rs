@@ -292,6 +292,6 @@ fn template(saved: &SavedTemplate) -> Result<Template, String> {
         base_hash: parse("base_revision", &saved.base_revision)?,
         hash: parse("revision", &saved.revision)?,
         image: saved.image.as_deref().map(|image| ImageId(image.into())),
-        saved_top_level_entries: saved.resources.as_ref().map(|resources| resources.0.clone()),
+        old_resource_definitions: saved.resources.as_ref().map(|resources| resources.0.clone()),
     })
 }

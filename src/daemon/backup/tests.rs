@@ -27,7 +27,7 @@ fn template(revision: u128) -> Template {
         base_hash: TemplateHash(revision),
         hash: TemplateHash(revision + 100),
         image: Some(ImageId("web@sha256:1".into())),
-        saved_top_level_entries: Some(r#"{"volumes":{"data":{"name":"x"}}}"#.into()),
+        old_resource_definitions: Some(r#"{"volumes":{"data":{"name":"x"}}}"#.into()),
     }
 }
 

@@ -176,7 +176,7 @@ impl ExecutorState {
                 let old_name =
                     old_name.parse().map_err(|error| permanent_failure(format!("{error}")))?;
                 match runtime.rename(replaced, &old_name).await {
-                    // On a conflict, an earlier attempt renamed it. That attempt's container still has the final name.
+                    // A conflict means that an earlier attempt has renamed the replaced container already.
                     Ok(()) | Err(RuntimeError::Conflict(_)) => {}
                     Err(error) => return Err(runtime_failure(error)),
                 }

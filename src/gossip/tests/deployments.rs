@@ -42,7 +42,7 @@ fn service_change(name: &str, version: u64) -> Change {
             base_hash: hash,
             hash,
             image: None,
-            saved_top_level_entries: None,
+            old_resource_definitions: None,
         },
         previous: None,
         rollout: Rollout::default(),

@@ -105,7 +105,7 @@ impl Cluster {
         let newest = member.channel.keys.newest();
         let lacks = |node: &NodeRecord| Epoch(node.key_epoch) < newest;
         let nodes = state.nodes();
-        let mut ring = member.gossip.membership().ring().iter();
+        let mut ring = member.gossip.membership().living_members().iter();
         let first_with_key = ring.find(|id| nodes.get(*id).is_some_and(|node| !lacks(node)));
         if first_with_key != Some(&member.me) {
             return vec![];
@@ -137,7 +137,7 @@ impl Cluster {
 
 /// Whether the key of an epoch survives the loss of the node `me`: another member has it, or there is no other member.
 #[must_use]
-pub fn is_key_replicated(state: &ClusterState, me: NodeId, epoch: Epoch) -> bool {
+pub fn is_cluster_key_replicated(state: &ClusterState, me: NodeId, epoch: Epoch) -> bool {
     let others = state.members().filter(|(id, _)| *id != me);
     let mut epochs = others.map(|(_, node)| Epoch(node.key_epoch)).peekable();
     epochs.peek().is_none() || epochs.any(|other| other == epoch)

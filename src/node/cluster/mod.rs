@@ -159,7 +159,7 @@ impl Cluster {
     /// The index of this node in the *ring*: the list of members that are not dead, sorted by id.
     pub(super) fn ring_position(&self) -> Option<usize> {
         let member = self.0.as_ref()?;
-        member.gossip.membership().ring().iter().position(|id| *id == member.me)
+        member.gossip.membership().living_members().iter().position(|id| *id == member.me)
     }
 
     /// Whether this node is the first in the ring, and so does the work that only one member must do.

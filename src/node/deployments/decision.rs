@@ -120,7 +120,7 @@ pub(in crate::node) fn apply(
         store.state.deployments().get(name).map(|deployment| deployment.model.parse());
     let model_before: Value = model_before.and_then(Result::ok).unwrap_or_default();
     let is_same_model = model_before == model;
-    let mut snapshot = |template: &Template| match &template.saved_top_level_entries {
+    let mut snapshot = |template: &Template| match &template.old_resource_definitions {
         None if is_same_model => template.clone(),
         Some(_) | None => definition::save_top_level_entries(template, &model_before, &mut model),
     };

@@ -90,6 +90,7 @@ pub(in crate::node) fn deploy(
     }
     skip_completed_init_containers(store, project, &mut decisions);
     let parsed = parsed_compose.parsed_project(&images_of(&decisions), overlay);
+    // These can run only on the node that has their data or their built image.
     let node_bound_services = node_bound_services(store, &parsed, &selected, request);
     let (orphans, mut removed) =
         orphans(store, project, &request.disabled_by_profile, request.remove_orphans);
@@ -207,6 +208,7 @@ fn decide(
     let base = base_hash(store, model, spec, definition, request);
     let base = if overlay { definition::overlay_template_hash(base, spec) } else { base };
     let replicas_in_file = definition::replica_count(spec.deploy.mode);
+    // The rotation of a secret deploys the project again, and must not undo `fizz scale`.
     let default_replicas = current
         .filter(|_| request.only_secrets)
         .map_or(replicas_in_file, |service| service.replicas);
@@ -228,7 +230,8 @@ fn decide(
         base_hash: unchanged.map_or(base, |service| service.template.base_hash),
         hash,
         image,
-        saved_top_level_entries: None,
+        // Only older templates keep their own copy of the networks, volumes, configs and secrets that they refer to.
+        old_resource_definitions: None,
     };
     let is_running = is_running(current, &template);
     let desired_state = desired_state_of(project, spec, request, current, &template);
@@ -284,8 +287,9 @@ fn pinned_image(
     request.images.get(&key.service).cloned().or(current_image.filter(|_| is_same_name))
 }
 
-/// The template hash of a service: a hash of its definition, configs and secrets. For a pre-rollout job it includes
-/// the hashes of the services that wait for it, so that the job runs again for each of their versions.
+/// A hash of a service's definition, configs and secrets. It is the template hash, unless `--force-recreate` changes
+/// that. For a pre-rollout job it includes the hashes of the services that wait for it, so that the job runs again for
+/// each of their versions.
 fn base_hash(
     store: &Store,
     model: &Model<'_>,

@@ -42,11 +42,11 @@ pub(in crate::node) fn save_top_level_entries(
     before: &Value,
     after: &mut Value,
 ) -> Template {
-    if template.saved_top_level_entries.is_none() && before == after {
+    if template.old_resource_definitions.is_none() && before == after {
         return template.clone();
     }
     let mut before = before.clone();
-    apply_referenced_definitions(&mut before, template.saved_top_level_entries.as_deref());
+    apply_referenced_definitions(&mut before, template.old_resource_definitions.as_deref());
     let mut snapshot = Value::Object(Map::new());
     let definition: Value = template.definition.parse().unwrap_or_default();
     for (name, key) in references(&definition) {
@@ -62,7 +62,7 @@ pub(in crate::node) fn save_top_level_entries(
     }
     let has_changes = snapshot.as_object().is_some_and(|sections| !sections.is_empty());
     Template {
-        saved_top_level_entries: has_changes.then(|| snapshot.to_string().into()),
+        old_resource_definitions: has_changes.then(|| snapshot.to_string().into()),
         ..template.clone()
     }
 }
@@ -95,7 +95,7 @@ fn referenced_key(entry: &Value) -> Option<&str> {
     entry.as_str().or_else(|| entry.get("source")?.as_str())
 }
 
-/// Replaces definitions in a model with those that a template has copied ([`Template::saved_top_level_entries`]).
+/// Replaces definitions in a model with those that a template has copied ([`Template::old_resource_definitions`]).
 fn apply_referenced_definitions(model: &mut Value, referenced: Option<&str>) {
     let Some(Ok(Value::Object(referenced))) = referenced.map(str::parse) else { return };
     for (name, entries) in referenced {

@@ -52,7 +52,7 @@ pub(in crate::node) struct ParsedProject {
 #[derive(Clone, Debug)]
 struct OtherTemplate {
     definition: Arc<str>,
-    saved_top_level_entries: Option<Arc<str>>,
+    old_resource_definitions: Option<Arc<str>>,
     /// A project with only this service, made from the template.
     project: Arc<ProjectSpec>,
 }
@@ -218,7 +218,10 @@ impl ParsedProject {
         let has_all_services = inputs.templates.keys().eq(self.spec.services.keys());
         let is_planned = inputs.previous.is_empty()
             && inputs.overlay == self.inputs.overlay
-            && inputs.templates.values().all(|template| template.saved_top_level_entries.is_none());
+            && inputs
+                .templates
+                .values()
+                .all(|template| template.old_resource_definitions.is_none());
         (has_all_services && is_planned).then(|| Self { inputs, ..self })
     }
 
@@ -327,7 +330,7 @@ fn other_templates(
 ) -> BTreeMap<(ServiceName, TemplateHash), OtherTemplate> {
     let templates = state.services_of(name).flat_map(|(key, service)| {
         let current =
-            Some(&service.template).filter(|template| template.saved_top_level_entries.is_some());
+            Some(&service.template).filter(|template| template.old_resource_definitions.is_some());
         service
             .previous
             .as_deref()
@@ -342,7 +345,7 @@ fn other_templates(
         let key = (service.clone(), template.hash);
         let is_unchanged = |other: &&OtherTemplate| {
             other.definition == template.definition
-                && other.saved_top_level_entries == template.saved_top_level_entries
+                && other.old_resource_definitions == template.old_resource_definitions
         };
         if let Some(unchanged) =
             reusable.and_then(|templates| templates.get(&key)).filter(is_unchanged)
@@ -351,7 +354,7 @@ fn other_templates(
             continue;
         }
         let Some(spec) = definitions.spec(service, template) else { continue };
-        let project_without_services = match &template.saved_top_level_entries {
+        let project_without_services = match &template.old_resource_definitions {
             None => Some(&**definitions.project_without_services()),
             Some(referenced) => {
                 let decode = || {
@@ -363,9 +366,10 @@ fn other_templates(
         let Some(project_without_services) = project_without_services else { continue };
         let services = [(service.clone(), spec.clone())].into();
         let project = Arc::new(ProjectSpec { services, ..project_without_services.clone() });
-        let (definition, saved_top_level_entries) =
-            (template.definition.clone(), template.saved_top_level_entries.clone());
-        other_templates.insert(key, OtherTemplate { definition, saved_top_level_entries, project });
+        let (definition, old_resource_definitions) =
+            (template.definition.clone(), template.old_resource_definitions.clone());
+        other_templates
+            .insert(key, OtherTemplate { definition, old_resource_definitions, project });
     }
     other_templates
 }

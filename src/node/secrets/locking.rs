@@ -12,7 +12,8 @@ use super::wrapping::require_secrets_lock_key;
 use crate::{
     model::SecretsLockId,
     node::{
-        LockRequest, Now, Refusal, Response, gc::GarbageCollector, is_key_replicated, store::Store,
+        LockRequest, Now, Refusal, Response, gc::GarbageCollector, is_cluster_key_replicated,
+        store::Store,
     },
     secrets::{LockContent, WrappingKeys, next_lock_id, secrets_lock_records},
     state::{Change, EncodingVersion, Feature, SecretPath},
@@ -35,7 +36,7 @@ pub(in crate::node) fn lock_secrets(
     let cluster_keys = store.cluster.keys().ok_or_else(|| {
         conflict(&"this node is in no cluster: make one with `fizz init`, also for one node")
     })?;
-    if !is_key_replicated(&store.state, store.me, cluster_keys.newest()) {
+    if !is_cluster_key_replicated(&store.state, store.me, cluster_keys.newest()) {
         return Err(conflict(
             &"no other node has the cluster's new key yet, so the secrets would be lost with this node: \
               try again once another node is alive, or remove dead ones with `fizz node rm`",

@@ -374,7 +374,7 @@ fn refuse_other_changes(
     for (service, record) in
         state.services_of(project).filter(|(key, _)| services.contains(&key.service))
     {
-        let own = record.template.saved_top_level_entries.as_deref();
+        let own = record.template.old_resource_definitions.as_deref();
         let own: Sections =
             own.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
         let mut own =
@@ -395,7 +395,7 @@ fn refuse_other_changes(
 fn is_in_use(state: &ClusterState, version: &str) -> bool {
     let contains = |json: &str| json.contains(version);
     let has_version =
-        |template: &Template| template.saved_top_level_entries.as_deref().is_some_and(contains);
+        |template: &Template| template.old_resource_definitions.as_deref().is_some_and(contains);
     state.deployments().iter().any(|(_, deployment)| contains(&deployment.model))
         || state.services().iter().any(|(_, service)| {
             has_version(&service.template) || service.previous.as_deref().is_some_and(has_version)

@@ -8,7 +8,7 @@
 //! The *vault* holds the private key that decrypts secrets.
 
 use crate::{
-    node::{Refusal, is_key_replicated, store::Store},
+    node::{Refusal, is_cluster_key_replicated, store::Store},
     secrets::{self, VaultError, Wrapping, WrappingKeys},
     state::{EncodingVersion, Feature, SealedSecret, SecretPath},
 };
@@ -40,7 +40,7 @@ pub(in crate::node) fn wrapping_keys(store: &Store) -> Option<WrappingKeys<'_>> 
     let (cluster, locks) = (store.cluster.keys()?, store.secrets_lock.keys());
     let can_wrap = !locks.is_locked()
         && store.state.supports(EXTERNAL_SECRETS).is_ok()
-        && is_key_replicated(&store.state, store.me, cluster.newest());
+        && is_cluster_key_replicated(&store.state, store.me, cluster.newest());
     can_wrap.then_some(WrappingKeys { cluster, locks })
 }
 

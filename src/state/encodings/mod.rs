@@ -60,7 +60,7 @@ pub(super) struct TemplateEncoding {
     base_hash: u128,
     hash: u128,
     image: Option<String>,
-    saved_top_level_entries: Option<String>,
+    old_resource_definitions: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -220,8 +220,8 @@ impl From<&Template> for TemplateEncoding {
             base_hash: template.base_hash.0,
             hash: template.hash.0,
             image: template.image.as_ref().map(ToString::to_string),
-            saved_top_level_entries: template
-                .saved_top_level_entries
+            old_resource_definitions: template
+                .old_resource_definitions
                 .as_ref()
                 .map(ToString::to_string),
         }
@@ -235,7 +235,7 @@ impl From<TemplateEncoding> for Template {
             base_hash: TemplateHash(template.base_hash),
             hash: TemplateHash(template.hash),
             image: template.image.map(|text| ImageId(text.into())),
-            saved_top_level_entries: template.saved_top_level_entries.map(Into::into),
+            old_resource_definitions: template.old_resource_definitions.map(Into::into),
         }
     }
 }

@@ -80,7 +80,7 @@ pub struct Template {
     pub image: Option<ImageId>,
     /// The networks, volumes, configs and secrets that the definition refers to, as JSON. `None`: they are still those
     /// of the deployment.
-    pub saved_top_level_entries: Option<Arc<str>>,
+    pub old_resource_definitions: Option<Arc<str>>,
 }
 
 impl Template {

@@ -89,7 +89,7 @@ fn template(hash: u128) -> Template {
         base_hash: TemplateHash(1),
         hash: TemplateHash(hash),
         image: None,
-        saved_top_level_entries: None,
+        old_resource_definitions: None,
     }
 }
 

@@ -20,7 +20,7 @@ use crate::{
     daemon::{shared_vault::OpenError, tasks},
     gossip::Key,
     model::SecretsLockId,
-    node::{LockRequest, Refusal, Request, Response, SetSecretsKey, is_key_replicated},
+    node::{LockRequest, Refusal, Request, Response, SetSecretsKey, is_cluster_key_replicated},
     secrets::{self, SHARES, Share, THRESHOLD},
 };
 
@@ -105,8 +105,10 @@ impl ClusterHandle {
         self.require_cluster()?;
         let vault = self.vault.get().map_err(|error| Refusal::Conflict(error.to_string()))?;
         // After a rotation, the new cluster key must reach another member first. If it does not, the request fails.
-        wait_until(|| is_key_replicated(&self.state(), self.identity.id(), self.keys().newest()))
-            .await;
+        wait_until(|| {
+            is_cluster_key_replicated(&self.state(), self.identity.id(), self.keys().newest())
+        })
+        .await;
         let request = LockRequest { key, is_locked, identity: vault.identity() };
         let answer = self.ask_local_node(Request::LockSecrets(Box::new(request))).await?;
         let Response::SecretsLocked(lock) = answer else {
