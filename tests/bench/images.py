@@ -5,6 +5,8 @@
 
 Both ways build on node a and end with `fizz up --wait`. The image has a large layer that stays, and a smaller one that
 changes in each round. Half of each layer's bytes are random, so that it can be compressed like a program.
+
+With `--fan-out`, ten nodes take the image from an eleventh at once, and the bytes that each sends are counted.
 """
 
 import argparse
@@ -17,7 +19,7 @@ from pathlib import Path
 from lab import Lab, run
 
 MB = 1_000_000
-TIME_GOAL, BYTES_GOAL = 0.5, 1.05
+TIME_GOAL, BYTES_GOAL, FAN_OUT_GOAL = 0.5, 1.05, 2.5
 
 
 class Project:
@@ -32,7 +34,7 @@ class Project:
             "image": f"{name}:1",
             "command": ["httpd", "-f", "-h", "/www"],
             "stop_signal": "SIGKILL",
-            "deploy": {"mode": "global", "update_config": {"parallelism": 0, "monitor": "0s"}},
+            "deploy": {"mode": "global", "update_config": {"parallelism": 0, "monitor": "1ms"}},
         }
         (self.folder / "compose.yaml").write_text(json.dumps({"services": {"web": service | keys}}))
 
@@ -52,9 +54,11 @@ def content(megabytes: int) -> bytes:
     return b"".join(os.urandom(500) + bytes(500) for _ in range(megabytes * 1000))
 
 
-def received_bytes(lab: Lab, node: str) -> int:
-    metrics = lab.on(node, "curl", "-sS", "http://127.0.0.1:9464/metrics").splitlines()
-    return next(int(line.split()[1]) for line in metrics if line.startswith("fizz_image_received_bytes_total"))
+def image_bytes(lab: Lab, node: str, direction: str) -> int:
+    """The bytes of images that a node has `sent` or `received`."""
+    address = lab.addresses()[lab.names.index(node)]
+    metrics = lab.on(node, "curl", "-sS", "--noproxy", "*", f"http://{address}:9464/metrics").splitlines()
+    return next(int(line.split()[1]) for line in metrics if line.startswith(f"fizz_image_{direction}_bytes_total"))
 
 
 def newest_layer_bytes(lab: Lab) -> int:
@@ -69,7 +73,7 @@ def measure(lab: Lab, args: argparse.Namespace) -> None:
     ways = [(ours, lambda: ours.up("--build")), (theirs, theirs.save_and_load)]
     time_ratios, byte_ratios = [], []
     for number in range(args.rounds + 1):
-        seconds, before = [], received_bytes(lab, "b")
+        seconds, before = [], image_bytes(lab, "b", "received")
         for project, deploy in ways:
             (project.folder / "app").write_bytes(content(args.changed_mb))
             started = time.monotonic()
@@ -79,9 +83,21 @@ def measure(lab: Lab, args: argparse.Namespace) -> None:
         print(f"{label}: {seconds[0]:.1f} s, save and load {seconds[1]:.1f} s", flush=True)
         if number:
             time_ratios.append(seconds[0] / seconds[1])
-            byte_ratios.append((received_bytes(lab, "b") - before) / newest_layer_bytes(lab))
+            byte_ratios.append((image_bytes(lab, "b", "received") - before) / newest_layer_bytes(lab))
     print(f"time of a change, beside save and load: {statistics.median(time_ratios):.2f} (goal {TIME_GOAL})")
     print(f"bytes to a node, beside the compressed layer: {max(byte_ratios):.4f} (goal {BYTES_GOAL})")
+
+
+def measure_fan_out(lab: Lab, args: argparse.Namespace) -> None:
+    project = Project(lab, "ours", {"build": "."}, args.base_mb)
+    (project.folder / "app").write_bytes(content(args.changed_mb))
+    project.up("--build")
+    sent = [image_bytes(lab, node, "sent") for node in lab.names]
+    received = [image_bytes(lab, node, "received") for node in lab.names[1:]]
+    size = min(received)
+    print(f"{len(received)} nodes have received {size / MB:.1f} to {max(received) / MB:.1f} MB each")
+    print(f"bytes from the first node, beside the image: {sent[0] / size:.2f} (goal {FAN_OUT_GOAL})")
+    print(f"from any other, at most: {max(sent[1:]) / size:.2f}")
 
 
 def main() -> None:
@@ -90,11 +106,12 @@ def main() -> None:
     parser.add_argument("--base-mb", type=int, default=300)
     parser.add_argument("--changed-mb", type=int, default=10)
     parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--fan-out", action="store_true")
     args = parser.parse_args()
-    lab = Lab("bench-images", 3, args.fizz, args.fizz)
+    lab = Lab("bench-images", 11 if args.fan_out else 3, args.fizz, args.fizz)
     try:
         lab.up()
-        measure(lab, args)
+        (measure_fan_out if args.fan_out else measure)(lab, args)
     finally:
         lab.down()
 
