@@ -11,8 +11,8 @@ use crate::{
     },
 };
 
-/// The pinned image references of services, by the services' names. Services whose images are not in `present`, the
-/// images on the node by reference, have none.
+/// The pinned image references of services, by the services' names. `present` has the node's images by
+/// reference; services with other images are left out.
 #[must_use]
 pub(super) fn pin_images(
     services: &[&ServiceSpec],

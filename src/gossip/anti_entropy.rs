@@ -4,6 +4,9 @@
 //! A member is a node of the cluster, and a write is one change to the replicated state. A version vector tells which
 //! writes a member has; SWIM's acks carry a digest of it. An *exchange* is one comparison with a peer, in packets. A
 //! *fetch* gets the missing writes over a stream instead.
+//!
+//! A tombstone may be garbage-collected once the vectors of all members cover it. A member that has a write beyond its
+//! vector, from a node that has left, asks the others not to rely on that vector: it clears `allows_tombstone_gc`.
 
 use std::sync::Arc;
 
@@ -75,8 +78,9 @@ impl Gossip {
         self.outputs.push(Output::Send(peer, packet));
     }
 
-    /// Applies the output of an exchange. Returns the received writes that are kept to be applied later. Returns `None`
-    /// if any write was dropped: the exchange is then incomplete, and a later one brings that write again.
+    /// Applies the output of an exchange. Returns the received writes that are *held back* until the rest of their
+    /// deployment arrives, and those that only a newer release can read. Returns `None` if any write was dropped: the
+    /// exchange is then incomplete, and a later one brings that write again.
     pub(super) fn apply_exchange_output(
         &mut self,
         peer: NodeId,

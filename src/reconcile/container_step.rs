@@ -82,7 +82,7 @@ pub(super) struct ReplicaContext<'a> {
     /// this instead of `blocked`.
     pub(super) restart_waits_for: Option<&'a Arc<str>>,
     /// What must be created first, if anything.
-    pub(super) missing_dependency: Option<&'a Arc<str>>,
+    pub(super) missing_container: Option<&'a Arc<str>>,
     /// Whether dependents that must stop first are still running.
     pub(super) has_running_dependents: bool,
     /// What the rollout allows this replica to do.
@@ -122,11 +122,9 @@ pub(super) fn next_step(
     let gate_reason = ctx.singleton_gate.and_then(|gate| gate.blocking_reason(container));
     match record.state {
         ContainerState::Pending if container.backing_off => None,
-        ContainerState::Pending => Some(first_step(
-            container,
-            gate_reason.as_ref().or(ctx.blocked),
-            ctx.missing_dependency,
-        )),
+        ContainerState::Pending => {
+            Some(first_step(container, gate_reason.as_ref().or(ctx.blocked), ctx.missing_container))
+        }
         ContainerState::Running | ContainerState::Healthy | ContainerState::Unhealthy => {
             // It starts again after it has stopped.
             let must_restart = record.handled_restart_requests < service.restart_requests
@@ -169,7 +167,7 @@ pub(super) fn new_container_step(
         }
     };
     let id = container.record.id;
-    (!container.operation_pending).then(|| create_step(id, false, cause, ctx.missing_dependency))
+    (!container.operation_pending).then(|| create_step(id, false, cause, ctx.missing_container))
 }
 
 /// The reason to start an ended container now, if there is one.
@@ -178,7 +176,7 @@ fn restart_reason(
     service: &ServiceRecord,
     ctx: ReplicaContext<'_>,
 ) -> Option<StartReason> {
-    if !container.has_applied_start_and_restart(service) {
+    if !container.has_handled_start_and_restart_requests(service) {
         return Some(StartReason::Wanted);
     }
     let is_due = !container.backing_off && restarts_by_policy(container.record, ctx.restart);
@@ -189,15 +187,15 @@ fn restart_reason(
 pub(super) fn first_step(
     container: &ContainerView<'_>,
     blocked: Option<&Arc<str>>,
-    missing_dependency: Option<&Arc<str>>,
+    missing_container: Option<&Arc<str>>,
 ) -> Step {
     let id = container.record.id;
     match (blocked, &container.record.runtime_id) {
         (None, None) => {
-            create_step(id, !container.waits_for_attach, StartReason::Wanted, missing_dependency)
+            create_step(id, !container.waits_for_attach, StartReason::Wanted, missing_container)
         }
         (None, Some(_)) => Step::Start(id, StartReason::Wanted),
-        (Some(_), None) => create_step(id, false, StartReason::Wanted, missing_dependency),
+        (Some(_), None) => create_step(id, false, StartReason::Wanted, missing_container),
         (Some(blocked), Some(_)) => Step::Wait(id, blocked.clone()),
     }
 }
@@ -207,10 +205,10 @@ pub(super) fn create_step(
     id: ContainerId,
     start: bool,
     cause: StartReason,
-    missing_dependency: Option<&Arc<str>>,
+    missing_container: Option<&Arc<str>>,
 ) -> Step {
-    match missing_dependency {
-        Some(missing_dependency) => Step::Wait(id, missing_dependency.clone()),
+    match missing_container {
+        Some(missing_container) => Step::Wait(id, missing_container.clone()),
         None => Step::Launch { container: id, start, cause },
     }
 }

@@ -68,7 +68,7 @@ impl ContainerView<'_> {
 
     /// Whether it has carried out all start and restart requests of users (`fizz start`, `fizz restart`), so that its
     /// state reflects the current definition and health check.
-    pub(super) fn has_applied_start_and_restart(&self, service: &ServiceRecord) -> bool {
+    pub(super) fn has_handled_start_and_restart_requests(&self, service: &ServiceRecord) -> bool {
         let has_completed = self.is_job && self.is_completed();
         // A container that survived a stop request records later start requests only after it has ended. They count as
         // applied here, so that nothing waits for its end.
@@ -132,7 +132,7 @@ pub(super) fn has_ended_for_good(
 ) -> bool {
     container.record.state.has_ended()
         && !container.operation_pending
-        && container.has_applied_start_and_restart(service)
+        && container.has_handled_start_and_restart_requests(service)
         && !needs_replacement(container.record, restart)
         && !restarts_by_policy(container.record, restart)
 }

@@ -226,7 +226,7 @@ pub(super) fn is_ready(view: &ServiceView<'_>) -> bool {
     let is_up_to_date = |container: &ContainerView<'_>| {
         container.is_reusable_for(&view.record.template, restart)
             && (container.is_healthy() || container.is_completed())
-            && container.has_applied_start_and_restart(view.record)
+            && container.has_handled_start_and_restart_requests(view.record)
     };
     let containers =
         || view.containers.iter().filter(|container| container.record.one_off.is_none());

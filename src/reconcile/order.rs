@@ -113,11 +113,8 @@ fn stopped_namespace_owner(project: &Project<'_>, spec: &ServiceSpec) -> Option<
 
 /// What blocks the creation of a service's containers: a container that does not exist yet and whose namespace or
 /// volumes they share, or that they link to.
-pub(super) fn missing_dependency(
-    project: &Project<'_>,
-    view: &ServiceView<'_>,
-) -> Option<Arc<str>> {
-    let missing_container = |name: &ServiceName| {
+pub(super) fn missing_container(project: &Project<'_>, view: &ServiceView<'_>) -> Option<Arc<str>> {
+    let if_missing = |name: &ServiceName| {
         let view = project.services.get(name)?;
         let is_created =
             view.containers.iter().filter(|container| container.record.node == project.me).any(
@@ -133,7 +130,7 @@ pub(super) fn missing_dependency(
     shared_namespace_services(view.spec)
         .into_iter()
         .chain(linked)
-        .find_map(|name| missing_container(&name))
+        .find_map(|name| if_missing(&name))
 }
 
 /// The services whose namespaces or volumes a service's containers share.
@@ -213,7 +210,7 @@ fn dependency_status(
             && view.has_assignment(container.record)
             && (container.is_reusable_for(&view.record.template, restart)
                 || counts_as_current(container))
-            && container.has_applied_start_and_restart(view.record)
+            && container.has_handled_start_and_restart_requests(view.record)
     });
     for container in current_containers {
         let (state, exit_code) = (container.record.state, container.record.exit_code);

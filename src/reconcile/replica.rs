@@ -68,7 +68,7 @@ fn steps_to_keep_stopped(
     };
     if current.record.runtime_id.is_none() {
         let create =
-            create_step(current.record.id, false, StartReason::Wanted, ctx.missing_dependency);
+            create_step(current.record.id, false, StartReason::Wanted, ctx.missing_container);
         let is_requested = !current.record.state.has_ended()
             || !current.record.has_handled_start_requests(service);
         return if is_local && is_requested && !current.operation_pending {

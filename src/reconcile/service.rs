@@ -54,7 +54,7 @@ pub fn plan(project: &Project<'_>, is_selected: impl Fn(&ServiceName) -> bool) -
         let context = ServiceContext {
             blocked: blocked.as_ref(),
             restart_blocker: restart_blocker.as_ref().unwrap_or(&blocked).as_ref(),
-            missing_dependency: order::missing_dependency(project, view),
+            missing_container: order::missing_container(project, view),
             has_running_dependents: order::has_running_dependents(
                 project,
                 &stopping_dependents,
@@ -115,8 +115,8 @@ struct ServiceContext<'a> {
     blocked: Option<&'a Blocked>,
     /// What blocks the start of containers that stay at the previous version.
     restart_blocker: Option<&'a Blocked>,
-    /// What must exist before containers can be created.
-    missing_dependency: Option<Arc<str>>,
+    /// Another container that must exist before these can be created, as they use its namespaces or volumes, or link to it.
+    missing_container: Option<Arc<str>>,
     /// Whether dependents that must stop first are still running.
     has_running_dependents: bool,
 }
@@ -151,7 +151,7 @@ fn steps(
             restart_waits_for: blocked
                 .filter(|blocked| !blocked.is_permanent)
                 .map(|blocked| &blocked.waiting),
-            missing_dependency: service_context.missing_dependency.as_ref(),
+            missing_container: service_context.missing_container.as_ref(),
             has_running_dependents: service_context.has_running_dependents,
             update,
             stops_first: must_stop_first || (prefers_stop_first && !only_moves),
@@ -194,8 +194,8 @@ fn steps(
     steps
 }
 
-/// Adds the steps that stop containers for a restart. They stop at once, even while they are being replaced, because
-/// their dependencies wait for them to stop.
+/// Adds the steps that stop containers for a restart, once their own dependents have stopped. These steps replace all
+/// others of these containers: the services that they depend on may be waiting for them to stop.
 fn stop_for_restart(
     me: NodeId,
     view: &ServiceView<'_>,
@@ -244,7 +244,7 @@ fn one_off_step(
             let blocked =
                 context.blocked.filter(|_| !one_off.no_deps).map(|blocked| &blocked.waiting);
             (is_pending && !waits_for_attach).then(|| {
-                container_step::first_step(container, blocked, context.missing_dependency.as_ref())
+                container_step::first_step(container, blocked, context.missing_container.as_ref())
             })
         }
     }
@@ -278,7 +278,7 @@ fn is_ready(view: &ServiceView<'_>) -> bool {
             let is_up_to_date = |container: &ContainerView<'_>| {
                 container.is_reusable_for(&view.record.template, view.spec.deploy.restart)
                     && (container.is_healthy() || container.is_done(view.spec.deploy.restart))
-                    && container.has_applied_start_and_restart(view.record)
+                    && container.has_handled_start_and_restart_requests(view.record)
                     && view.has_assignment(container.record)
                     // Its `post_start` hooks may still fail.
                     && !container.operation_pending
@@ -313,7 +313,7 @@ fn stuck_reason(view: &ServiceView<'_>, blocked: Option<&Blocked>) -> Option<Arc
         // request only the new attempts count.
         DesiredState::Run if never_started(container) => {
             let is_retried = container_view::restarts_by_policy(container.record, restart);
-            container.has_applied_start_and_restart(view.record)
+            container.has_handled_start_and_restart_requests(view.record)
                 && (!is_retried || ATTEMPTS_BEFORE_STUCK <= container.record.consecutive_restarts)
         }
         DesiredState::Run => {
@@ -325,7 +325,7 @@ fn stuck_reason(view: &ServiceView<'_>, blocked: Option<&Blocked>) -> Option<Arc
                 container.record.state.has_ended() && container.record.runtime_id.is_none();
             creation_failed
                 && !container.operation_pending
-                && container.has_applied_start_and_restart(view.record)
+                && container.has_handled_start_and_restart_requests(view.record)
         }
         DesiredState::RemoveContainers { .. } | DesiredState::DeleteService { .. } => false,
     };

@@ -1,7 +1,7 @@
 //! The directory in which a node keeps the copies of a volume that it receives. All functions block.
 //!
-//! A *pass* is one run of rsync over the volume. Passes write to the *partial* copy. A pass during which nothing wrote
-//! to the sender's files turns it into a *complete* copy, which can be *installed*: renamed to the volume's own path.
+//! A *pass* is one run of rsync over the volume. Passes write to the *partial* copy. If the sender's files did not
+//! change during a pass, the copy is *complete*. It can then be *installed*: renamed to the volume's own path.
 //!
 //! ```text
 //! partial/data          the files that rsync writes

@@ -1,8 +1,8 @@
 //! The largest part of the table of Compose keys: those that work as specified.
 //!
 //! Each key has a [`Confinement`] rule, which says whether its values can give access to the nodes or to other
-//! projects. With `CONFINED` none can, and `fizz up` resolves a `CLIENT_SIDE` key before it sends the project. The
-//! other rules are named after what they restrict.
+//! projects. `CONFINED` means that no value can. A `CLIENT_SIDE` key is resolved by `fizz up` before it sends the
+//! project. The other rules are named after what they restrict.
 
 use super::confinement::{
     BACKUP, BUILD, CAPABILITIES, CGROUP, CGROUP_PARENT, CLIENT_SIDE, CONFINED, CONTAINER_NAME,

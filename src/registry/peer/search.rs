@@ -3,8 +3,9 @@
 //! *Holders*, the nodes that have sent other blobs of the image, are asked first. Then the other nodes are *probed*:
 //! asked whether they have the blob. The order is a hash of the blob and both node ids, which spreads the load.
 //!
-//! A busy node answers with a *referral*: the nodes that it sends the blob to. Those are asked next. If none of them
-//! sends the blob, the busy node is asked again, and may not refer this time.
+//! A busy node answers with a *referral*: the nodes that it sends the blob to. Those are asked next, and wait
+//! a moment before they answer if their own download has only just started. If none of them sends the blob, the busy
+//! node is asked again, and may not refer this time.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -128,7 +129,7 @@ impl<'a> Search<'a> {
                     // Each searching node ranks them differently, which balances the tree.
                     for next in nodes.iter().rev().filter(|node| receivers.contains(node)) {
                         if referred.insert(*next) {
-                            queue.push_front((*next, Method::GetReferred));
+                            queue.push_front((*next, Method::GetAfterReferral));
                         }
                     }
                 }

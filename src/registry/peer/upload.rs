@@ -117,8 +117,11 @@ impl Uploads {
         };
         // A finished download enters the store before it leaves the active ones, so this order can't miss the blob.
         if let Some(mut arriving) = self.downloads.arriving(&request.digest) {
-            let wait =
-                if request.method == Method::GetReferred { REFERRED_WAIT } else { Duration::ZERO };
+            let wait = if request.method == Method::GetAfterReferral {
+                REFERRED_WAIT
+            } else {
+                Duration::ZERO
+            };
             let mut reader = None;
             let ahead = async {
                 let started = arriving.wait_for(Option::is_some).await.ok()?.clone()?;

@@ -56,7 +56,7 @@ pub(super) enum Method {
     /// Asks for the bytes, or for a referral: a list of other nodes to ask.
     Get = 1,
     /// Like `Get`, after a referral: the node's own download may have only just started, so it waits for it.
-    GetReferred = 2,
+    GetAfterReferral = 2,
     /// Asks for the bytes, as the referrals led nowhere.
     GetNoReferral = 3,
 }
@@ -91,7 +91,7 @@ impl Request {
         let method = match (stream.read_u8().await?, stream.read_u8().await?) {
             (VERSION, 0) => Method::Probe,
             (VERSION, 1) => Method::Get,
-            (VERSION, 2) => Method::GetReferred,
+            (VERSION, 2) => Method::GetAfterReferral,
             (VERSION, 3) => Method::GetNoReferral,
             _ => return Err(io::Error::other("the request is of an unknown kind")),
         };
@@ -166,7 +166,7 @@ mod tests {
     #[tokio::test]
     async fn the_messages_keep_their_bytes() {
         let (from, digest) = (NodeId(7), Digest(BlobDigest([9; 32])));
-        let request = Request { method: Method::GetReferred, from, digest, offset: 258 };
+        let request = Request { method: Method::GetAfterReferral, from, digest, offset: 258 };
         let bytes = [&[1, 2][..], &[0; 15], &[7], &[9; 32], &[0, 0, 0, 0, 0, 0, 1, 2]].concat();
         assert_eq!(written(async |stream| request.write(stream).await).await, bytes);
         assert_eq!(Request::read(&mut stream(&bytes)).await.unwrap(), request);
