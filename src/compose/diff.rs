@@ -123,9 +123,9 @@ const INCLUDED_DEPLOY_KEYS: [&str; 3] = [
 
 /// The hash of a service's definition: its template hash without the contents of configs and secrets.
 #[derive(Clone, Debug)]
-pub struct DefinitionHash(Sha256);
+pub struct DefinitionHasher(Sha256);
 
-impl DefinitionHash {
+impl DefinitionHasher {
     /// The hash of a service's definition.
     #[must_use]
     pub fn of(service: &Value) -> Self {
@@ -169,7 +169,7 @@ pub fn template_hash<'a>(
     service: &Value,
     contents: impl Iterator<Item = &'a [u8]>,
 ) -> TemplateHash {
-    DefinitionHash::of(service).template_hash(contents)
+    DefinitionHasher::of(service).template_hash(contents)
 }
 
 /// The mounts of a service without their `x-fizz`.

@@ -62,7 +62,7 @@ pub enum Event {
     /// A container has begun or ceased to accept the connections to its published ports.
     IngressHealth(ContainerId, IngressHealth),
     /// A container of this node answers over IPv6 now, or no longer does.
-    AnswersOverIpv6(ContainerId, bool),
+    Ipv6SupportChanged(ContainerId, bool),
     /// Time has passed.
     Tick,
 }
@@ -91,7 +91,7 @@ impl Event {
             | Self::Underlay(_)
             | Self::ProbeMembers(_)
             | Self::IngressHealth(..)
-            | Self::AnswersOverIpv6(..)
+            | Self::Ipv6SupportChanged(..)
             | Self::Tick => false,
         }
     }

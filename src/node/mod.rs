@@ -193,7 +193,7 @@ impl Node {
             Event::IngressHealth(container, health) => {
                 return ingress_health_changed(store, container, health, now);
             }
-            Event::AnswersOverIpv6(container, answers) => {
+            Event::Ipv6SupportChanged(container, answers) => {
                 agent.ipv6_support_changed(store, container, answers, now);
                 return false;
             }
@@ -238,7 +238,7 @@ impl Node {
         let Self { store, agent, volumes, .. } = self;
         // After parsing a large project, reconciling is left to the next event.
         let may_reconcile_projects = store.decode_due_projects(now);
-        store.advertise_taken_ports_and_names(now);
+        store.advertise_taken_ports_and_container_names(now);
         agent.handle_timers(store, now);
         store.update_members(now);
         agent.update_addresses(store, now);

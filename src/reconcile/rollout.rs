@@ -129,7 +129,7 @@ struct ReplicaProgress {
     /// Whether it needs a new container, which counts against the parallelism.
     needs_new_container: bool,
     /// Whether all its containers are on other nodes than the assigned one.
-    must_move: bool,
+    runs_only_elsewhere: bool,
     /// Whether any of its containers serves.
     is_serving: bool,
     /// Whether its containers will not serve again without an update.
@@ -267,7 +267,8 @@ fn replica_progress(
         eligible,
         has_new_container,
         needs_new_container,
-        must_move: !containers.is_empty() && remote_containers().count() == containers.len(),
+        runs_only_elsewhere: !containers.is_empty()
+            && remote_containers().count() == containers.len(),
         is_serving,
         cannot_recover: !containers.is_empty()
             && containers.iter().all(|container| cannot_recover(view, container)),
@@ -334,7 +335,7 @@ impl Budget {
         // A replica that must leave its node moves with its previous template if it may not be updated.
         let is_allowed = replica.eligible
             || replica.has_new_container
-            || (replica.needs_new_container && replica.must_move);
+            || (replica.needs_new_container && replica.runs_only_elsewhere);
         let is_waiting = replica.is_serving && replica.waits_for_port;
         let may_start = !replica.needs_new_container
             || replica.has_no_fallback
@@ -406,7 +407,7 @@ fn replica_status(
         .iter()
         .filter(|container| {
             container.record.node == assignment.node
-                && container.is_reusable_for(&view.record.template, restart)
+                && container.is_up_to_date_and_usable(&view.record.template, restart)
         })
         .min_by_key(|container| container.record.created);
     let Some(current) = current else {

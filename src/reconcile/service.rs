@@ -194,8 +194,8 @@ fn steps(
     steps
 }
 
-/// Adds the steps that stop containers for a restart, once their own dependents have stopped. These steps replace all
-/// others of these containers: the services that they depend on may be waiting for them to stop.
+/// Adds the steps that stop containers for a restart, once their own dependents have stopped. Any other step of such a
+/// container is dropped: the services that it depends on may be waiting for it to stop.
 fn stop_for_restart(
     me: NodeId,
     view: &ServiceView<'_>,
@@ -276,7 +276,7 @@ fn is_ready(view: &ServiceView<'_>) -> bool {
         DesiredState::Run if view.spec.deploy.mode.is_job() => job::is_ready(view),
         DesiredState::Run => {
             let is_up_to_date = |container: &ContainerView<'_>| {
-                container.is_reusable_for(&view.record.template, view.spec.deploy.restart)
+                container.is_up_to_date_and_usable(&view.record.template, view.spec.deploy.restart)
                     && (container.is_healthy() || container.is_done(view.spec.deploy.restart))
                     && container.has_handled_start_and_restart_requests(view.record)
                     && view.has_assignment(container.record)

@@ -244,8 +244,8 @@ impl<'s, 'a> Colocation<'s, 'a> {
             Rejection::Colocated(service, Box::new(rejection))
         };
         let requests = self.context.requests.iter().enumerate();
-        let load_independent_rejections = requests.flat_map(|(position, request)| {
-            let rejections = self.context.load_independent_rejections(request, index);
+        let rule_and_availability_rejections = requests.flat_map(|(position, request)| {
+            let rejections = self.context.rule_and_availability_rejections(request, index);
             rejections.into_iter().map(move |rejection| report(position, rejection))
         });
         let mut reported: Vec<Rejection> = Vec::new();
@@ -254,7 +254,7 @@ impl<'s, 'a> Colocation<'s, 'a> {
             .unplaced
             .into_iter()
             .map(|(position, _, rejection)| report(position, rejection));
-        for rejection in load_independent_rejections.chain(unplaced) {
+        for rejection in rule_and_availability_rejections.chain(unplaced) {
             if !reported.contains(&rejection) {
                 reported.push(rejection);
             }

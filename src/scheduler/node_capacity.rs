@@ -158,7 +158,7 @@ impl<'a> PlacementContext<'a> {
     }
 
     /// The reasons against a node that do not depend on what runs there.
-    pub(super) fn load_independent_rejections(
+    pub(super) fn rule_and_availability_rejections(
         &self,
         request: &PlacementRequest<'a>,
         index: usize,

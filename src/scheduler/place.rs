@@ -264,7 +264,8 @@ impl<'s, 'a> PlacedGroup<'s, 'a> {
                 GroupKind::Replicated(_, replicated) => replicated.rejections(index),
                 GroupKind::Global(..) if !slots.is_empty() => Vec::new(),
                 GroupKind::Global(request, _) => {
-                    let mut rejections = self.context.load_independent_rejections(request, index);
+                    let mut rejections =
+                        self.context.rule_and_availability_rejections(request, index);
                     rejections
                         .extend(self.context.rejections(request, &self.context.capacity(index)));
                     rejections

@@ -199,7 +199,7 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
 
     /// The reasons against one more container on a node.
     pub(super) fn rejections(&self, index: usize) -> Vec<Rejection> {
-        let mut rejections = self.context.load_independent_rejections(self.request, index);
+        let mut rejections = self.context.rule_and_availability_rejections(self.request, index);
         let new_capacity = || self.context.capacity(index);
         let capacity = self.capacities[index].clone().unwrap_or_else(new_capacity);
         rejections.extend(self.context.rejections(self.request, &capacity));

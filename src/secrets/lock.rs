@@ -85,7 +85,7 @@ pub fn secrets_lock_records(
         SecretPath::Lock(lock) => Some((*lock, sealed.as_ref())),
         SecretPath::Project(..)
         | SecretPath::Registry(_)
-        | SecretPath::Token(_)
+        | SecretPath::JoinToken(_)
         | SecretPath::ClusterKey(..)
         | SecretPath::External(..)
         | SecretPath::Certificate(_)

@@ -76,7 +76,7 @@ enum Plaintext<'a> {
         registry: &'a str,
         value: &'a [u8],
     },
-    Token {
+    JoinToken {
         cluster: &'a str,
         token: u64,
         value: &'a [u8],
@@ -87,7 +87,7 @@ enum Plaintext<'a> {
         node: u128,
         value: &'a [u8],
     },
-    Named {
+    External {
         cluster: &'a str,
         project: Option<&'a str>,
         service: Option<&'a str>,
@@ -209,9 +209,9 @@ impl Vault {
         let value = match plaintext {
             Plaintext::Project { value, .. }
             | Plaintext::Registry { value, .. }
-            | Plaintext::Token { value, .. }
+            | Plaintext::JoinToken { value, .. }
             | Plaintext::ClusterKey { value, .. }
-            | Plaintext::Named { value, .. }
+            | Plaintext::External { value, .. }
             | Plaintext::Certificate { value, .. }
             | Plaintext::AcmeAccount { value, .. } => value,
         };
@@ -237,14 +237,14 @@ impl Vault {
                 Plaintext::Project { cluster, project: project.as_str(), key, value }
             }
             SecretPath::Registry(registry) => Plaintext::Registry { cluster, registry, value },
-            SecretPath::Token(token) => Plaintext::Token { cluster, token: token.0, value },
+            SecretPath::JoinToken(token) => Plaintext::JoinToken { cluster, token: token.0, value },
             SecretPath::ClusterKey(epoch, node) => {
                 Plaintext::ClusterKey { cluster, epoch: *epoch, node: node.0, value }
             }
             SecretPath::Certificate(key) => {
                 let kind = match key.kind {
                     CertificateKind::Managed => 0,
-                    CertificateKind::Own => 1,
+                    CertificateKind::UserProvided => 1,
                     CertificateKind::Authority => 2,
                 };
                 Plaintext::Certificate { cluster, kind, name: key.name.as_str(), value }
@@ -258,7 +258,7 @@ impl Vault {
                     SecretScope::Cluster | SecretScope::Project(_) => None,
                 };
                 let project = scope.project().map(ProjectName::as_str);
-                Plaintext::Named { cluster, project, service, name: name.as_str(), value }
+                Plaintext::External { cluster, project, service, name: name.as_str(), value }
             }
         })
     }

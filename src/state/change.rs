@@ -164,7 +164,7 @@ impl Change {
             Self::Secret(path, _) => match path {
                 SecretPath::Project(..)
                 | SecretPath::Registry(_)
-                | SecretPath::Token(_)
+                | SecretPath::JoinToken(_)
                 | SecretPath::ClusterKey(..) => EncodingVersion::FIRST,
                 SecretPath::External(..) | SecretPath::PastVersion(..) => EncodingVersion(3),
                 SecretPath::Lock(_) => EncodingVersion(4),

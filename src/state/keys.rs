@@ -91,7 +91,7 @@ impl From<&RecordKey> for RecordKeyEncoding {
             RecordKey::Secret(SecretPath::Registry(registry)) => {
                 Self::RegistrySecret(registry.clone())
             }
-            RecordKey::Secret(SecretPath::Token(id)) => Self::Token(id.0),
+            RecordKey::Secret(SecretPath::JoinToken(id)) => Self::Token(id.0),
             RecordKey::Secret(SecretPath::ClusterKey(epoch, node)) => {
                 Self::ClusterKey(*epoch, node.0)
             }
@@ -133,7 +133,7 @@ impl RecordKeyEncoding {
                 RecordKey::Secret(SecretPath::Project(project.parse()?, key))
             }
             Self::RegistrySecret(registry) => RecordKey::Secret(SecretPath::Registry(registry)),
-            Self::Token(id) => RecordKey::Secret(SecretPath::Token(TokenId(id))),
+            Self::Token(id) => RecordKey::Secret(SecretPath::JoinToken(TokenId(id))),
             Self::ClusterKey(epoch, node) => {
                 RecordKey::Secret(SecretPath::ClusterKey(epoch, NodeId(node)))
             }
@@ -211,7 +211,7 @@ impl From<&CertificateId> for CertificateIdEncoding {
         let name = key.name.to_string();
         match key.kind {
             CertificateKind::Managed => Self::Managed(name),
-            CertificateKind::Own => Self::Own(name),
+            CertificateKind::UserProvided => Self::Own(name),
             CertificateKind::Authority => Self::Authority(name),
         }
     }
@@ -221,7 +221,7 @@ impl CertificateIdEncoding {
     fn into_key(self) -> Result<CertificateId, CodecError> {
         let (name, kind) = match self {
             Self::Managed(name) => (name, CertificateKind::Managed),
-            Self::Own(name) => (name, CertificateKind::Own),
+            Self::Own(name) => (name, CertificateKind::UserProvided),
             Self::Authority(name) => (name, CertificateKind::Authority),
         };
         Ok(CertificateId { name: name.parse()?, kind })

@@ -65,7 +65,7 @@ impl Swim {
         self.local_health_score = self.local_health_score.max(HEALTH_SCORE_AFTER_SUSPENSION);
         self.probes.clear();
         self.suspicions.change_all(|suspicion| suspicion.postpone(suspended_for));
-        // A member that gets no message for long considers itself isolated. But none could arrive meanwhile.
+        // A member that gets no message for long considers itself isolated. A suspension must not count for that.
         self.restart_isolation_timeout(now);
         self.schedule.schedule_probe(&self.config, 0, now);
     }

@@ -75,7 +75,7 @@ fn certificate(
             "no certificate is ordered while the cluster's secrets are locked: run `fizz secret unlock`",
         ),
         CertificateKind::Managed => used.source.as_ref().and_then(CertificateSource::advice),
-        CertificateKind::Own | CertificateKind::Authority => Some(
+        CertificateKind::UserProvided | CertificateKind::Authority => Some(
             "Fizz does not renew what was added from files: add its successor with `fizz cert add`",
         ),
     };

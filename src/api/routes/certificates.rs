@@ -92,7 +92,9 @@ fn parse_added(
             crate::certificates::issue(&bundle, &name, now).map_err(|why| format!("pem: {why}"))?;
             CertificateId { name, kind: CertificateKind::Authority }
         }
-        (None, Some(name)) => CertificateId { name: name.clone(), kind: CertificateKind::Own },
+        (None, Some(name)) => {
+            CertificateId { name: name.clone(), kind: CertificateKind::UserProvided }
+        }
         (None, None) if bundle.is_authority => {
             return Err("pem: the first certificate is an authority's; name its domain with `--authority`, or put the server's certificate first".to_owned());
         }

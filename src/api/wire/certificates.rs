@@ -24,7 +24,7 @@ impl From<state::CertificateKind> for CertificateKind {
     fn from(kind: state::CertificateKind) -> Self {
         match kind {
             state::CertificateKind::Managed => Self::Managed,
-            state::CertificateKind::Own => Self::Own,
+            state::CertificateKind::UserProvided => Self::Own,
             state::CertificateKind::Authority => Self::Authority,
         }
     }
@@ -37,7 +37,7 @@ impl<'a> TryFrom<&'a CertificateKind> for state::CertificateKind {
     fn try_from(kind: &'a CertificateKind) -> Result<Self, &'a str> {
         match kind {
             CertificateKind::Managed => Ok(Self::Managed),
-            CertificateKind::Own => Ok(Self::Own),
+            CertificateKind::Own => Ok(Self::UserProvided),
             CertificateKind::Authority => Ok(Self::Authority),
             CertificateKind::Other(text) => Err(text),
         }

@@ -74,7 +74,7 @@ pub(in crate::daemon) fn collect(
                 acme_account = Some(SecretValue(open_secret("the ACME account".to_owned())?))
             }
             // A new cluster creates its own keys and join tokens, and starts without `fizz secret lock`.
-            SecretPath::Token(_) | SecretPath::ClusterKey(..) | SecretPath::Lock(_) => {}
+            SecretPath::JoinToken(_) | SecretPath::ClusterKey(..) | SecretPath::Lock(_) => {}
         }
     }
     let (external_secrets, mut project_secrets) = by_owner(secrets);

@@ -131,7 +131,7 @@ fn cluster(vault: &Vault) -> ClusterState {
             b"\xffcorrect horse",
         ),
         secret(SecretPath::Registry("docker.io".into()), login),
-        secret(SecretPath::Token(crate::model::TokenId(1)), b"token"),
+        secret(SecretPath::JoinToken(crate::model::TokenId(1)), b"token"),
         secret(external_secret.current_path(), b"staple"),
         Change::Secret(
             SecretPath::PastVersion(external_secret, earlier.version()),

@@ -122,7 +122,7 @@ impl MeshController {
             return false;
         }
         // Sending fails only while the daemon stops.
-        let _ = events.send(Event::AnswersOverIpv6(container, serves_over_ipv6)).await;
+        let _ = events.send(Event::Ipv6SupportChanged(container, serves_over_ipv6)).await;
         true
     }
 }

@@ -138,7 +138,7 @@ pub(super) fn enqueue_affected_projects(store: &mut Store, event: &Event) {
         | Event::Underlay(_)
         | Event::ProbeMembers(_)
         | Event::IngressHealth(..)
-        | Event::AnswersOverIpv6(..)
+        | Event::Ipv6SupportChanged(..)
         | Event::Tick => {}
     }
 }

@@ -86,7 +86,7 @@ impl CertificateSource {
         dns_hook: Option<ServiceKey>,
     ) -> Self {
         let of_kind = |kind| added.iter().filter(move |(key, _)| key.kind == kind);
-        let covering = of_kind(CertificateKind::Own)
+        let covering = of_kind(CertificateKind::UserProvided)
             .filter(|(_, names)| names.iter().any(|name| name.covers(host.as_str())));
         // As in the proxy, an exact name comes before a wildcard.
         let own = covering.min_by_key(|(_, names)| !names.contains(host));
@@ -213,7 +213,7 @@ impl NodeView {
         let added = added_certificates(&self.state, now).into_iter().map(|(key, _)| key);
         let stored = records.iter().map(|(key, _)| key);
         // The key of an authority never reaches the proxy.
-        let own = added.filter(|key| key.kind == CertificateKind::Own);
+        let own = added.filter(|key| key.kind == CertificateKind::UserProvided);
         let managed = stored.filter(|key| key.kind == CertificateKind::Managed && is_needed(key));
         own.chain(managed).cloned().collect()
     }

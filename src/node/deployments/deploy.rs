@@ -63,6 +63,7 @@ pub(in crate::node) fn deploy(
         None => Arc::new(ParsedCompose::parse(&request.model)?),
     };
     let ParsedCompose { project, definitions, .. } = &*parsed_compose;
+    // The host ports and container names that programs other than Fizz use on this machine.
     if let Some(taken) = &request.taken_ports_and_names {
         store.host.advertised_inventory.update_taken_ports_and_names(taken, &store.projects);
     }
@@ -131,8 +132,8 @@ pub(in crate::node) fn deploy(
     Ok(Response::Planned(Box::new(planned)))
 }
 
-/// The Compose files of a new deployment. While it has orphans (deployed services that the model lacks), it keeps the
-/// files of other folders, so that a client can still tell where the orphans came from.
+/// The paths of the Compose files of a new deployment. While it has orphans (deployed services that the model lacks), it
+/// keeps earlier paths outside its working directory, so that a client can still tell where the orphans came from.
 fn compose_files(
     store: &Store,
     project: &ProjectSpec,
@@ -168,6 +169,7 @@ fn deployment_errors(
     let deployed = store.projects.iter().map(|(_, parsed)| &*parsed.spec);
     let has_secret = |name: &str| has_external_secret(&store.state, &project.name, name);
     errors.extend(backup_errors(&store.state, project, deployed, has_secret));
+    // Cluster images are those that the nodes store themselves, instead of a registry.
     errors.extend(cluster_image_errors(store, request));
     // Standby copies are copies of local volumes on other nodes, for failover.
     errors.extend(standby_copy_errors(store, project));
@@ -230,7 +232,8 @@ fn decide(
         base_hash: unchanged.map_or(base, |service| service.template.base_hash),
         hash,
         image,
-        // Only older templates keep their own copy of the networks, volumes, configs and secrets that they refer to.
+        // Set once a later deployment replaces this template: a copy of the networks, volumes, configs and secrets that
+        // it refers to, for a rollback.
         old_resource_definitions: None,
     };
     let is_running = is_running(current, &template);
@@ -345,7 +348,7 @@ fn template_hash_with(
     if contents.peek().is_none() {
         return definition.template_hash;
     }
-    definition.hash.template_hash(contents)
+    definition.hasher.template_hash(contents)
 }
 
 /// The desired state of a service after a request.

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::{definition, parsed_project::ParsedProject};
 use crate::{
-    compose::{diff::DefinitionHash, init},
+    compose::{diff::DefinitionHasher, init},
     model::{
         ClusterImage, ImageId, ServiceKey, ServiceName, Slot, TemplateHash, spec::ProjectSpec,
     },
@@ -36,7 +36,8 @@ pub struct ParsedCompose {
 pub(in crate::node) struct Definition {
     /// The definition as JSON.
     pub(in crate::node) text: Arc<str>,
-    pub(in crate::node) hash: DefinitionHash,
+    /// Has hashed the definition, and can continue with the contents of configs and secrets.
+    pub(in crate::node) hasher: DefinitionHasher,
     /// The hash that decides whether its containers are replaced, if the service mounts no configs and no secrets.
     pub(in crate::node) template_hash: TemplateHash,
     /// Why its containers cannot be named, if so.
@@ -82,11 +83,11 @@ impl Definition {
         let spec = project.services.get(&service);
         let key = ServiceKey { project: project.name.clone(), service };
         let name = spec.map(|spec| definition::container_name(&key, Slot(u32::MAX), spec));
-        let hash = DefinitionHash::of(value);
+        let hasher = DefinitionHasher::of(value);
         Self {
             text: value.to_string().into(),
-            template_hash: hash.template_hash(std::iter::empty()),
-            hash,
+            template_hash: hasher.template_hash(std::iter::empty()),
+            hasher,
             name_error: name.and_then(Result::err).map(|error| error.to_string()),
         }
     }

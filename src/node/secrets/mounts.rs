@@ -219,7 +219,7 @@ pub fn external_secrets(state: &ClusterState) -> impl Iterator<Item = (&SecretSc
         SecretPath::External(scope, name) => Some((scope, name)),
         SecretPath::Project(..)
         | SecretPath::Registry(_)
-        | SecretPath::Token(_)
+        | SecretPath::JoinToken(_)
         | SecretPath::ClusterKey(..)
         | SecretPath::PastVersion(..)
         | SecretPath::Lock(_)

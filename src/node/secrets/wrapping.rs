@@ -86,7 +86,7 @@ pub(super) fn is_wrapped_by_keys(path: &SecretPath) -> bool {
     match path {
         SecretPath::Project(..)
         | SecretPath::Registry(_)
-        | SecretPath::Token(_)
+        | SecretPath::JoinToken(_)
         | SecretPath::External(..)
         | SecretPath::PastVersion(..)
         | SecretPath::Lock(_)

@@ -194,7 +194,7 @@ impl Store {
             SecretPath::ClusterKey(..)
             | SecretPath::Project(..)
             | SecretPath::Registry(_)
-            | SecretPath::Token(_)
+            | SecretPath::JoinToken(_)
             | SecretPath::External(..)
             | SecretPath::PastVersion(..)
             | SecretPath::Lock(_)

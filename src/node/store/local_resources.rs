@@ -40,7 +40,7 @@ impl Store {
 
     /// Writes this node's record if other programs use different ports and names than before. This happens before
     /// anything is placed.
-    pub(in crate::node) fn advertise_taken_ports_and_names(&mut self, now: Now) {
+    pub(in crate::node) fn advertise_taken_ports_and_container_names(&mut self, now: Now) {
         let record = self.state.nodes().get(&self.me).map(AsRef::as_ref);
         if self.host.advertised_inventory.has_unadvertised_ports_or_names(record) {
             self.write_own_record(now);

@@ -88,11 +88,11 @@ fn a_containers_ipv6_address_is_allocated_only_while_its_programs_answer_there()
     let mut node = node(&mut now);
     let (v4, v6) = (IpAddr::V4(ADDRESS), IpAddr::V6(plan().v6(ADDRESS)));
     assert_eq!(allocated(&node), [v4]);
-    node.handle(Event::AnswersOverIpv6(WEB, true), now);
+    node.handle(Event::Ipv6SupportChanged(WEB, true), now);
     assert_eq!(allocated(&node), [v4, v6]);
-    node.handle(Event::AnswersOverIpv6(WEB, false), now);
+    node.handle(Event::Ipv6SupportChanged(WEB, false), now);
     assert_eq!(allocated(&node), [v4]);
-    node.handle(Event::AnswersOverIpv6(WEB, true), now);
+    node.handle(Event::Ipv6SupportChanged(WEB, true), now);
     // After a restart of the daemon with both allocations, the container has its IPv4 address.
     let state = ClusterState::clone(node.state());
     let restarted = Node::new(ME, (**node.state().nodes().get(&ME).unwrap()).clone(), state, 2);

@@ -5,7 +5,7 @@
 //!
 //! A busy node answers with a *referral*: the nodes that it sends the blob to. Those are asked next, and wait
 //! a moment before they answer if their own download has only just started. If none of them sends the blob, the busy
-//! node is asked again, and may not refer this time.
+//! node is asked again, and must then send the blob itself.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},

@@ -13,7 +13,7 @@ pub enum SecretPath {
     /// The credentials for a registry, by its domain.
     Registry(String),
     /// The record of a join token.
-    Token(TokenId),
+    JoinToken(TokenId),
     /// A key of the cluster, by its epoch (generation), encrypted for one node.
     ClusterKey(u32, NodeId),
     /// A secret of `fizz secret create`, by its scope (cluster, project or service) and name.
@@ -58,7 +58,7 @@ impl SecretPath {
             Self::External(scope, name) => Some(MountedSecret::External(scope, name)),
             Self::PastVersion(secret, _) => Some(secret),
             Self::Registry(_)
-            | Self::Token(_)
+            | Self::JoinToken(_)
             | Self::ClusterKey(..)
             | Self::Lock(_)
             | Self::Certificate(_)
@@ -73,7 +73,7 @@ impl SecretPath {
             Self::PastVersion(secret, version) => Some((secret, *version)),
             Self::Project(..)
             | Self::Registry(_)
-            | Self::Token(_)
+            | Self::JoinToken(_)
             | Self::ClusterKey(..)
             | Self::External(..)
             | Self::Lock(_)
@@ -89,7 +89,7 @@ impl SecretPath {
             Self::Project(project, _)
             | Self::PastVersion(MountedSecret::Project(project, _), _) => Some(project),
             Self::Registry(_)
-            | Self::Token(_)
+            | Self::JoinToken(_)
             | Self::ClusterKey(..)
             | Self::External(..)
             | Self::PastVersion(MountedSecret::External(..), _)

@@ -418,7 +418,7 @@ fn event_name(event: &Event) -> &'static str {
         | Event::Underlay(_)
         | Event::ProbeMembers(_)
         | Event::IngressHealth(..)
-        | Event::AnswersOverIpv6(..) => "other",
+        | Event::Ipv6SupportChanged(..) => "other",
     }
 }
 

@@ -39,7 +39,7 @@ impl ClusterHandle {
                  token create`"
             ));
         }
-        let path = SecretPath::Token(fields.id);
+        let path = SecretPath::JoinToken(fields.id);
         let stored = state.secrets().get(&path).and_then(|secret| self.read_token(&path, secret));
         match stored {
             Some(stored) if stored.revoked => {
@@ -86,7 +86,7 @@ impl ClusterHandle {
         let (newest, uses) = (self.keys().newest(), state.token_uses());
         let now = self.clock.now().wall;
         let token_status = |(path, sealed): (&SecretPath, &Arc<SealedSecret>)| {
-            let SecretPath::Token(id) = path else { return None };
+            let SecretPath::JoinToken(id) = path else { return None };
             let stored = self.read_token(path, sealed)?;
             let expires = WallTime(stored.expires.saturating_mul(1000));
             Some(TokenStatus {
@@ -106,7 +106,7 @@ impl ClusterHandle {
 
     pub(super) async fn revoke_join_token(&self, id: TokenId) -> Result<(), Refusal> {
         self.require_cluster()?;
-        let path = SecretPath::Token(id);
+        let path = SecretPath::JoinToken(id);
         let state = self.state();
         let missing = || Refusal::NotFound { what: "token", name: id.to_string() };
         let sealed = state.secrets().get(&path).ok_or_else(missing)?;
@@ -121,7 +121,7 @@ impl ClusterHandle {
 
     async fn store_token(&self, id: TokenId, stored: &StoredToken) -> Result<(), Refusal> {
         let conflict = |error: String| Refusal::Conflict(error);
-        let path = SecretPath::Token(id);
+        let path = SecretPath::JoinToken(id);
         let bytes = postcard::to_stdvec(stored).map_err(|error| conflict(error.to_string()))?;
         let sealed = self.vault.seal(&path, &bytes).map_err(|error| conflict(error.to_string()))?;
         self.ask_local_node(Request::PutSecret(path, Some(sealed))).await.map(drop)

@@ -171,8 +171,10 @@ fn a_host_is_served_by_an_added_certificate_or_a_wildcard_before_it_gets_its_own
     let routes = hosts.map(|host| json!(host)).into_iter().chain([wildcard, plain]);
     let mut cluster = Cluster::with_routes(routes.collect());
     let key = |name: &str, kind| CertificateId { name: name.parse().unwrap(), kind };
-    let (own, authority) =
-        (key("b.example.com", CertificateKind::Own), key("home.arpa", CertificateKind::Authority));
+    let (own, authority) = (
+        key("b.example.com", CertificateKind::UserProvided),
+        key("home.arpa", CertificateKind::Authority),
+    );
     for added in [&own, &authority] {
         cluster.send(
             0,
@@ -208,7 +210,10 @@ fn a_host_is_served_by_an_added_certificate_or_a_wildcard_before_it_gets_its_own
 fn an_added_wildcard_replaces_a_managed_certificate_until_it_expires() {
     let mut cluster = Cluster::with_routes(json!([host().as_str()]));
     let managed = CertificateId::managed(&host());
-    let own = CertificateId { name: "*.example.com".parse().unwrap(), kind: CertificateKind::Own };
+    let own = CertificateId {
+        name: "*.example.com".parse().unwrap(),
+        kind: CertificateKind::UserProvided,
+    };
     cluster.send(
         0,
         CertificateRequest::Issued(host(), info(host().as_str(), cluster.wall()), sealed()),
@@ -230,7 +235,10 @@ fn the_certificate_of_a_former_route_does_not_hide_that_of_a_wildcard() {
         0,
         CertificateRequest::Issued(host(), info(host().as_str(), cluster.wall()), sealed()),
     );
-    let own = CertificateId { name: "*.example.com".parse().unwrap(), kind: CertificateKind::Own };
+    let own = CertificateId {
+        name: "*.example.com".parse().unwrap(),
+        kind: CertificateKind::UserProvided,
+    };
     let added = info("*.example.com", cluster.wall());
     cluster.send(0, CertificateRequest::Add(own.clone(), added, sealed()));
     let web = json!({"image": "web", "scale": 0, "expose": ["80"], "x-fizz": {"http": ["*.example.com"]}});
