@@ -5,9 +5,9 @@
 //! writes a member has; SWIM's acks carry a digest of it. An *exchange* is one comparison with a peer, in packets. A
 //! *fetch* gets the missing writes over a stream instead.
 //!
-//! A tombstone may be garbage-collected once the vectors of all members cover it. A vector does not cover writes that
-//! arrived after a gap, and the gap may never close if their writer has left. A member with such a write clears
-//! `allows_tombstone_gc`, so that the others do not rely on its vector.
+//! A tombstone may be garbage-collected once the vectors of all members cover it. A vector covers each writer's writes
+//! only up to the first missing sequence number, which may never arrive if the writer has left. A member with later
+//! writes of such a writer clears `allows_tombstone_gc`, so that the others do not rely on its vector.
 
 use std::sync::Arc;
 

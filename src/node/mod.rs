@@ -193,8 +193,8 @@ impl Node {
             Event::IngressHealth(container, health) => {
                 return ingress_health_changed(store, container, health, now);
             }
-            Event::Ipv6SupportChanged(container, answers) => {
-                agent.ipv6_support_changed(store, container, answers, now);
+            Event::Ipv6SupportChanged(container, accepts_ipv6) => {
+                agent.ipv6_support_changed(store, container, accepts_ipv6, now);
                 return false;
             }
             Event::Tick if store.cluster.is_joined() => {
@@ -249,6 +249,7 @@ impl Node {
             agent.reconcile_projects(store, now);
         }
         store.write_own_record(now);
+        // The copies, moves and deletions of volumes that the daemon is to carry out.
         volumes.update_volume_tasks(store, agent);
         agent.start_checks(store, now);
     }

@@ -54,11 +54,7 @@ impl ContainerView<'_> {
     }
 
     /// Whether it was created from this template and need not be replaced.
-    pub(super) fn is_up_to_date_and_usable(
-        &self,
-        template: &Template,
-        restart: RestartSpec,
-    ) -> bool {
+    pub(super) fn needs_no_replacement(&self, template: &Template, restart: RestartSpec) -> bool {
         self.matches_template(template) && !self.must_be_replaced(restart)
     }
 

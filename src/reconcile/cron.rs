@@ -94,7 +94,7 @@ pub(super) fn runs<'a>(
     let duplicates: Vec<&ContainerRecord> =
         pending.iter().filter_map(|slot| finished.get(slot)).copied().collect();
     pending.retain(|slot| !finished.contains_key(slot));
-    if let Some(after) = service.cron_runs_after
+    if let Some(after) = service.cron_start_time
         && service.desired_state == DesiredState::Run
         && service.replicas != 0
     {

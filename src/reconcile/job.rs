@@ -224,7 +224,7 @@ fn steps_to_run(
 pub(super) fn is_ready(view: &ServiceView<'_>) -> bool {
     let restart = view.spec.deploy.restart;
     let is_up_to_date = |container: &ContainerView<'_>| {
-        container.is_up_to_date_and_usable(&view.record.template, restart)
+        container.needs_no_replacement(&view.record.template, restart)
             && (container.is_healthy() || container.is_completed())
             && container.has_handled_start_and_restart_requests(view.record)
     };

@@ -189,7 +189,7 @@ fn dependency_status(
                 .record
                 .previous
                 .as_ref()
-                .is_some_and(|previous| container.is_up_to_date_and_usable(previous, restart))
+                .is_some_and(|previous| container.needs_no_replacement(previous, restart))
     };
     // Unplaced replicas are ignored if others are placed. But a job has completed only if all its replicas have.
     let is_considered =
@@ -208,7 +208,7 @@ fn dependency_status(
         container.record.one_off.is_none()
             && is_considered(container.record.node)
             && view.has_assignment(container.record)
-            && (container.is_up_to_date_and_usable(&view.record.template, restart)
+            && (container.needs_no_replacement(&view.record.template, restart)
                 || counts_as_current(container))
             && container.has_handled_start_and_restart_requests(view.record)
     });

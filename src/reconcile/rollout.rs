@@ -80,8 +80,8 @@ pub(super) type ContainersByReplica<'a> = BTreeMap<Replica, Vec<ContainerView<'a
 /// The progress of a replica's update.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ReplicaStatus {
-    /// Its container is up to date, and has been in its state for this time. During a rollout it is also healthy, or
-    /// has completed.
+    /// Its container is up to date. During a rollout it is also healthy, or has completed. The value is how long it has
+    /// been in its current state.
     Ready(Millis),
     /// Its new container exists, but has not been healthy for long enough, or an old one still runs.
     Updating,
@@ -407,7 +407,7 @@ fn replica_status(
         .iter()
         .filter(|container| {
             container.record.node == assignment.node
-                && container.is_up_to_date_and_usable(&view.record.template, restart)
+                && container.needs_no_replacement(&view.record.template, restart)
         })
         .min_by_key(|container| container.record.created);
     let Some(current) = current else {

@@ -276,7 +276,7 @@ fn is_ready(view: &ServiceView<'_>) -> bool {
         DesiredState::Run if view.spec.deploy.mode.is_job() => job::is_ready(view),
         DesiredState::Run => {
             let is_up_to_date = |container: &ContainerView<'_>| {
-                container.is_up_to_date_and_usable(&view.record.template, view.spec.deploy.restart)
+                container.needs_no_replacement(&view.record.template, view.spec.deploy.restart)
                     && (container.is_healthy() || container.is_done(view.spec.deploy.restart))
                     && container.has_handled_start_and_restart_requests(view.record)
                     && view.has_assignment(container.record)

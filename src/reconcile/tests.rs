@@ -42,7 +42,7 @@ fn service(replicas: u32) -> ServiceRecord {
         previous: None,
         rollout: Rollout::default(),
         target_nodes: BTreeMap::new(),
-        cron_runs_after: None,
+        cron_start_time: None,
         completed_job_slots: BTreeSet::new(),
         replicas,
         desired_state: DesiredState::Run,
@@ -242,7 +242,7 @@ fn time_at(minute: u32, seconds: u64) -> WallTime {
 
 /// The pending runs of a scheduled service, as minutes after [`BASE_MINUTE`].
 fn pending_runs(spec: &ServiceSpec, containers: &[ContainerRecord], now: WallTime) -> Vec<u32> {
-    let record = ServiceRecord { cron_runs_after: Some(ScheduledTime(BASE_MINUTE)), ..service(1) };
+    let record = ServiceRecord { cron_start_time: Some(ScheduledTime(BASE_MINUTE)), ..service(1) };
     let runs = job_runs(&record, spec, containers.iter(), now).unwrap();
     runs.pending.iter().map(|slot| slot.0 - BASE_MINUTE).collect()
 }
@@ -288,7 +288,7 @@ fn only_an_unfinished_run_of_a_dead_node_continues_elsewhere() {
         container(3, 1, ME, S::Running, None),
     ];
     let record =
-        ServiceRecord { cron_runs_after: Some(ScheduledTime(BASE_MINUTE - 30)), ..service(1) };
+        ServiceRecord { cron_start_time: Some(ScheduledTime(BASE_MINUTE - 30)), ..service(1) };
     let runs = |policy: &str, record: &ServiceRecord| {
         job_runs(record, &scheduled(policy, "skip"), containers.iter(), time_at(BASE_MINUTE, 1))
             .unwrap()

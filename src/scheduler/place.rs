@@ -223,10 +223,13 @@ impl<'s, 'a> PlacedGroup<'s, 'a> {
         let (fitting, node) = (colocation.fitting_slots(index), self.id(index));
         for (request_index, slot) in fitting.assignments {
             // When the group stays on its node, a slot without a container there counts as newly chosen.
-            let is_held =
+            let is_existing_container =
                 |container: &ExistingContainer| container.slot == slot && container.node == node;
             let is_new = reason == PlacementReason::Kept
-                && !self.context.requests[request_index].containers.iter().any(is_held);
+                && !self.context.requests[request_index]
+                    .containers
+                    .iter()
+                    .any(is_existing_container);
             let reason = if is_new { PlacementReason::Chosen } else { reason };
             placement.assignments.push(Assignment {
                 service: name(request_index),

@@ -34,8 +34,9 @@ impl Swim {
             self.probe_timed_out(probe_number, now);
         }
         if self.schedule.next_probe <= now.monotonic {
-            let period = self.schedule.schedule_probe(&self.config, self.local_health_score, now);
-            if let Some(target) = self.members.target(period) {
+            let period_number =
+                self.schedule.schedule_probe(&self.config, self.local_health_score, now);
+            if let Some(target) = self.members.target(period_number) {
                 self.probe(target, Purpose::Regular { indirect_probes: 0 }, now);
             }
         }

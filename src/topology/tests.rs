@@ -175,7 +175,7 @@ fn service_record(current: TemplateHash, stage: Stage) -> ServiceRecord {
         previous: Some(Arc::new(template(OLD))),
         rollout: Rollout { stage, last_failure: None },
         target_nodes: BTreeMap::new(),
-        cron_runs_after: None,
+        cron_start_time: None,
         completed_job_slots: BTreeSet::new(),
         replicas: 4,
         desired_state: DesiredState::Run,

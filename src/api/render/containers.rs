@@ -242,7 +242,7 @@ mod tests {
             previous: None,
             rollout: Rollout::default(),
             target_nodes: BTreeMap::new(),
-            cron_runs_after: None,
+            cron_start_time: None,
             completed_job_slots: BTreeSet::new(),
             replicas: 1,
             desired_state: DesiredState::Run,

@@ -209,7 +209,7 @@ fn saved_service(record: &ServiceRecord, desired_state: ServiceIntent) -> SavedS
     SavedService {
         intent: desired_state,
         replicas: record.replicas,
-        cron: record.cron_runs_after.is_some(),
+        cron: record.cron_start_time.is_some(),
         template: saved_template(&record.template),
     }
 }

@@ -37,7 +37,7 @@ fn service(desired_state: DesiredState) -> ServiceRecord {
         previous: Some(Arc::new(template(1))),
         rollout: Rollout { stage: Stage::Paused, last_failure: None },
         target_nodes: BTreeMap::from([(Slot(1), NodeId(1))]),
-        cron_runs_after: None,
+        cron_start_time: None,
         completed_job_slots: [Slot(1)].into(),
         replicas: 3,
         desired_state,
@@ -102,7 +102,7 @@ fn cluster(vault: &Vault) -> ClusterState {
         service: name.parse().unwrap(),
     };
     let scheduled =
-        ServiceRecord { cron_runs_after: Some(ScheduledTime(1)), ..service(DesiredState::Run) };
+        ServiceRecord { cron_start_time: Some(ScheduledTime(1)), ..service(DesiredState::Run) };
     let secret = |path: SecretPath, value: &[u8]| {
         let sealed = vault.seal(&path, value).unwrap();
         Change::Secret(path, Some(Arc::new(sealed)))
@@ -249,7 +249,7 @@ fn restored_services_start_without_containers_and_rollout_history() {
     };
     assert_eq!(***web, new_service);
     assert_eq!(
-        (report.cron_runs_after, report.rollout.stage),
+        (report.cron_start_time, report.rollout.stage),
         (Some(ScheduledTime::from_time(NOW)), Stage::Done)
     );
     assert_eq!(restored.containers().count(), 0);

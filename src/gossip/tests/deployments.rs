@@ -47,7 +47,7 @@ fn service_change(name: &str, version: u64) -> Change {
         previous: None,
         rollout: Rollout::default(),
         target_nodes: BTreeMap::new(),
-        cron_runs_after: None,
+        cron_start_time: None,
         completed_job_slots: [].into(),
         replicas: 1,
         desired_state: DesiredState::Run,

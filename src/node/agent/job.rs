@@ -71,9 +71,9 @@ pub(super) fn save_completed_job_slots(store: &mut Store, containers: &[Containe
         let is_global =
             store.projects.spec_of(&key).is_none_or(|service| service.deploy.mode.is_global());
         let last_run = slots.iter().filter_map(|slot| ScheduledTime::from_slot(*slot)).max();
-        store.update_service_status(&key, now, |record| match record.cron_runs_after {
+        store.update_service_status(&key, now, |record| match record.cron_start_time {
             Some(after) => {
-                record.cron_runs_after = Some(last_run.map_or(after, |time| time.max(after)))
+                record.cron_start_time = Some(last_run.map_or(after, |time| time.max(after)))
             }
             None if is_global => {}
             None => record.completed_job_slots.extend(slots),

@@ -11,7 +11,7 @@ use crate::{
     node::{
         Now,
         placement::{
-            inputs::{binding_volumes, is_owner_alive},
+            inputs::{is_owner_alive, node_bound_volumes},
             services::{colocation_group_of, colocation_groups},
         },
         store::Store,
@@ -36,7 +36,7 @@ impl ContainerAgent {
         let parsed = store.projects.get(project).filter(|_| store.state.volumes().next().is_some());
         let Some(parsed) = parsed else { return };
         for group in colocation_groups(store, project, parsed).iter() {
-            let volumes = binding_volumes(store, project, group);
+            let volumes = node_bound_volumes(store, project, group);
             if volumes.iter().all(|volume| volume.is_usable_on(store.me)) {
                 continue;
             }
@@ -107,7 +107,7 @@ pub(super) fn save_completion_before_data_moves(
     let project = &record.service.project;
     let Some(parsed) = store.projects.get(project) else { return };
     let volumes =
-        binding_volumes(store, project, &colocation_group_of(store, &record.service, parsed));
+        node_bound_volumes(store, project, &colocation_group_of(store, &record.service, parsed));
     let service = store.state.services().get(&record.service);
     if volumes.iter().any(|volume| has_moved_away(store, volume))
         && service.is_some_and(|service| record.matches_template(&service.template))

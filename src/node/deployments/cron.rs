@@ -33,7 +33,7 @@ pub(in crate::node) fn next_cron_check(
 
 /// The time after which a service that is deployed now runs on its schedule; `None` without a schedule. An enabled
 /// service with an unchanged schedule keeps its value, so that it misses no run.
-pub(in crate::node) fn cron_runs_after(
+pub(in crate::node) fn cron_start_time(
     store: &Store,
     key: &ServiceKey,
     spec: &ServiceSpec,
@@ -46,7 +46,7 @@ pub(in crate::node) fn cron_runs_after(
     let is_same_schedule =
         store.projects.spec_of(key).and_then(|service| service.x_fizz.cron.as_ref()) == Some(cron);
     let unchanged =
-        enabled.and_then(|service| service.cron_runs_after).filter(|_| is_same_schedule);
+        enabled.and_then(|service| service.cron_start_time).filter(|_| is_same_schedule);
     Some(
         unchanged
             .unwrap_or_else(|| ScheduledTime::from_time(store.cluster.skew_corrected_time(now))),
@@ -56,6 +56,6 @@ pub(in crate::node) fn cron_runs_after(
 /// Makes a suspended service follow its schedule from `time` on, so that it does not catch up on earlier runs.
 pub(super) fn resume_cron_schedule(time: WallTime, record: &mut ServiceRecord) {
     if record.desired_state != DesiredState::Run || record.replicas == 0 {
-        record.cron_runs_after = record.cron_runs_after.map(|_| ScheduledTime::from_time(time));
+        record.cron_start_time = record.cron_start_time.map(|_| ScheduledTime::from_time(time));
     }
 }

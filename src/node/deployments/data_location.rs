@@ -249,7 +249,7 @@ pub(super) fn choose_nodes_for_new_volumes(
     let mut records: BTreeMap<ServiceName, &mut ServiceRecord> = decisions
         .iter_mut()
         // A service with a cron schedule has a new slot for each run.
-        .filter(|decision| decision.record.cron_runs_after.is_none())
+        .filter(|decision| decision.record.cron_start_time.is_none())
         .map(|decision| (decision.plan.service.clone(), &mut decision.record))
         .collect();
     let has_volumes = |service: &ServiceName| {
@@ -317,7 +317,7 @@ pub(super) fn set_target_nodes(
         let Some(node) = *starts_on else { continue };
         let decision = decisions.iter_mut().find(|decision| decision.plan.service == *service);
         // A scheduled service has a new slot for each run.
-        let decision = decision.filter(|decision| decision.record.cron_runs_after.is_none());
+        let decision = decision.filter(|decision| decision.record.cron_start_time.is_none());
         if let Some(ServiceDecision { record, .. }) = decision {
             record.target_nodes.extend((1..=record.replicas).map(|number| (Slot(number), node)));
         }

@@ -12,7 +12,7 @@ use std::{
 
 use super::{
     completed_init::skip_completed_init_containers,
-    cron::cron_runs_after,
+    cron::cron_start_time,
     data_location::{choose_nodes_for_new_volumes, node_bound_services, set_target_nodes},
     decision::{NewDeployment, ServiceDecision, apply, next_rollout, orphans},
     http_routes::route_errors,
@@ -133,7 +133,7 @@ pub(in crate::node) fn deploy(
 }
 
 /// The paths of the Compose files of a new deployment. While it has orphans (deployed services that the model lacks), it
-/// keeps earlier paths outside its working directory, so that a client can still tell where the orphans came from.
+/// also lists the earlier files that were in other directories, so that a client can tell where the orphans came from.
 fn compose_files(
     store: &Store,
     project: &ProjectSpec,
@@ -255,7 +255,7 @@ fn decide(
         rollout,
         // The node that each replica is to be placed on, if a rebalance or its data has chosen one.
         target_nodes: current.map(|service| service.target_nodes.clone()).unwrap_or_default(),
-        cron_runs_after: cron_runs_after(store, &key, spec, now),
+        cron_start_time: cron_start_time(store, &key, spec, now),
         completed_job_slots: completed_job_slots.unwrap_or_default(),
         replicas,
         desired_state,
@@ -264,7 +264,7 @@ fn decide(
         grace: request.grace,
         renew_volumes: request.renew_volumes,
     };
-    store.reset_rollout_if_empty(&key, &mut record);
+    store.reset_rollout_if_no_containers(&key, &mut record);
     record.renew_volumes &= record.rollout.stage != Stage::Done;
     let plan = planned_service(store, &key, current.map(AsRef::as_ref), &record);
     Ok(ServiceDecision { plan, record })

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::{
     completed_init::skip_completed_init_containers,
-    cron::cron_runs_after,
+    cron::cron_start_time,
     decision::{NewDeployment, ServiceDecision, apply, next_rollout, orphans},
     init::{obsolete_init_containers, roll_back_init_containers},
     lookup::{refuse_during_removal, service_keys},
@@ -187,7 +187,7 @@ pub(super) fn decide_rollback(
         previous,
         rollout,
         target_nodes: BTreeMap::new(),
-        cron_runs_after: cron_runs_after(store, key, spec, now),
+        cron_start_time: cron_start_time(store, key, spec, now),
         completed_job_slots: BTreeSet::new(),
         replicas: definition::replica_count(spec.deploy.mode),
         desired_state: DesiredState::Run,
@@ -210,7 +210,7 @@ pub(super) fn decide_rollback(
             ..new_record
         },
     };
-    store.reset_rollout_if_empty(key, &mut record);
+    store.reset_rollout_if_no_containers(key, &mut record);
     let plan = planned_service(store, key, current, &record);
     ServiceDecision { plan, record }
 }

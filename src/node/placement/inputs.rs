@@ -124,7 +124,7 @@ pub(super) fn placement_inputs(
     group: &[ServiceName],
     now: Now,
 ) -> Vec<PlacementInput> {
-    let volumes = binding_volumes(store, project, group);
+    let volumes = node_bound_volumes(store, project, group);
     let inputs = group.iter().filter_map(|service| {
         let key = ServiceKey { project: project.clone(), service: service.clone() };
         let record = store.state.services().get(&key)?.clone();
@@ -226,7 +226,7 @@ pub(super) fn frozen_replicas<'a>(
 /// (have their data). Global services are not tied, as they have their own data on each node. A service with
 /// `partition: available` is not tied to a dead owner, unless other nodes keep standby copies of its data for a
 /// failover.
-pub(in crate::node) fn binding_volumes<'a>(
+pub(in crate::node) fn node_bound_volumes<'a>(
     store: &'a Store,
     project: &ProjectName,
     group: &[ServiceName],

@@ -13,7 +13,7 @@ impl Store {
     /// Resets the rollout of a service that was scaled to 0 or removed, and now gets containers again. As for a new
     /// service, they are all created from the current definition and image, after its init containers have completed.
     /// `next` is the service's new record.
-    pub(in crate::node) fn reset_rollout_if_empty(
+    pub(in crate::node) fn reset_rollout_if_no_containers(
         &self,
         key: &ServiceKey,
         next: &mut ServiceRecord,
@@ -41,7 +41,7 @@ impl Store {
     ) {
         let record = self.changed_service_record(key, |record| {
             change(record);
-            self.reset_rollout_if_empty(key, record);
+            self.reset_rollout_if_no_containers(key, record);
         });
         if let Some(record) = record {
             self.write(Change::Service(key.clone(), Some(record)), now);

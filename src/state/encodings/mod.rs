@@ -44,7 +44,7 @@ pub(super) struct ServiceEncoding {
     rollout_stage: u8,
     last_failure: Option<(u128, String)>,
     target_nodes: List<(u32, u128)>,
-    cron_runs_after: Option<u32>,
+    cron_start_time: Option<u32>,
     completed_job_slots: List<u32>,
     replicas: u32,
     desired_state: DesiredStateEncoding,
@@ -154,7 +154,7 @@ impl From<&ServiceRecord> for ServiceEncoding {
             target_nodes: List(
                 service.target_nodes.iter().map(|(slot, node)| (slot.0, node.0)).collect(),
             ),
-            cron_runs_after: service.cron_runs_after.map(|cron_time| cron_time.0),
+            cron_start_time: service.cron_start_time.map(|cron_time| cron_time.0),
             completed_job_slots: List(
                 service.completed_job_slots.iter().map(|slot| slot.0).collect(),
             ),
@@ -201,7 +201,7 @@ impl ServiceEncoding {
                 .into_iter()
                 .map(|(slot, id)| (Slot(slot), NodeId(id)))
                 .collect(),
-            cron_runs_after: self.cron_runs_after.map(ScheduledTime),
+            cron_start_time: self.cron_start_time.map(ScheduledTime),
             completed_job_slots: self.completed_job_slots.0.into_iter().map(Slot).collect(),
             replicas: self.replicas,
             desired_state,

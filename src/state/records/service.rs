@@ -24,7 +24,7 @@ pub struct ServiceRecord {
     pub target_nodes: BTreeMap<Slot, NodeId>,
     /// For a service with a cron schedule: only scheduled times after this one get a run. A run has its time as its
     /// slot.
-    pub cron_runs_after: Option<ScheduledTime>,
+    pub cron_start_time: Option<ScheduledTime>,
     /// For a job: the completed replicas whose container records were deleted with their nodes. A new template or a
     /// restart clears them.
     pub completed_job_slots: BTreeSet<Slot>,

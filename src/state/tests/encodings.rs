@@ -72,7 +72,7 @@ fn service() -> ServiceRecord {
             last_failure: Some((TemplateHash(2), "no".into())),
         },
         target_nodes: BTreeMap::from([(crate::model::Slot(2), NodeId(1))]),
-        cron_runs_after: Some(ScheduledTime(8)),
+        cron_start_time: Some(ScheduledTime(8)),
         completed_job_slots: [crate::model::Slot(1)].into(),
         replicas: 3,
         desired_state: DesiredState::RemoveContainers { volumes: true },
