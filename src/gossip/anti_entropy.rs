@@ -5,9 +5,9 @@
 //! writes a member has; SWIM's acks carry a digest of it. An *exchange* is one comparison with a peer, in packets. A
 //! *fetch* gets the missing writes over a stream instead.
 //!
-//! A tombstone may be garbage-collected once the vectors of all members cover it. A vector covers each writer's writes
-//! only up to the first missing sequence number, which may never arrive if the writer has left. A member with later
-//! writes of such a writer clears `allows_tombstone_gc`, so that the others do not rely on its vector.
+//! A tombstone may be garbage-collected once the vectors of all members cover it. Each node numbers its writes, and a
+//! vector covers them only up to the first missing number. If that node has left, the missing write may never arrive.
+//! A member in that situation clears `allows_tombstone_gc`, so that the others do not rely on its vector.
 
 use std::sync::Arc;
 
@@ -123,7 +123,8 @@ impl Gossip {
         allows_tombstone_gc: bool,
         state: &ClusterState,
     ) {
-        self.check_for_restored_backup(peer_vector.last_sequence(state.writer_id()));
+        // If the peer has more writes of this member than this member has, its disk was restored from a backup.
+        self.detect_own_lost_writes(peer_vector.last_sequence(state.writer_id()));
         if allows_tombstone_gc {
             let known = self.acknowledged_vectors.entry(peer).or_default();
             // While no member writes, all vectors are the same and shared.

@@ -39,7 +39,7 @@ impl Gossip {
         } else {
             write.past.last_sequence(writer_id)
         };
-        self.check_for_restored_backup(last_own_write);
+        self.detect_own_lost_writes(last_own_write);
         if project_of(&write.change).is_some() {
             self.last_change_at = now.monotonic;
             self.hold_back.hold(write.clone(), now.monotonic);

@@ -238,7 +238,7 @@ impl Gossip {
             }
             Packet::CompareReply { number, versions, needs_stream, last_seen_of_receiver } => {
                 self.reported_last_write.insert(sender);
-                self.check_for_restored_backup(last_seen_of_receiver);
+                self.detect_own_lost_writes(last_seen_of_receiver);
                 let exchange_id = ExchangeId::initiated_here(sender, number);
                 let local = self.local_state(state);
                 let output = self.exchanges.handle_compare_reply(

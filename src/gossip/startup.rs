@@ -60,7 +60,7 @@ impl Gossip {
 
     /// Checks the last of this member's writes that another member has. If it is newer than the last one on disk, the
     /// data directory was restored from a backup.
-    pub(super) fn check_for_restored_backup(&mut self, last_write: u64) {
+    pub(super) fn detect_own_lost_writes(&mut self, last_write: u64) {
         if self.startup_phase != StartupPhase::Comparing || last_write <= self.last_own_write {
             return;
         }

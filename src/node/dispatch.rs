@@ -5,6 +5,7 @@
 
 use super::{
     Node, Now, Refusal, Request, Response,
+    access_tokens::{create_grant, revoke_grant},
     certificates::requests::change_certificate,
     deployments::{
         commands::{apply_verb, down},
@@ -12,7 +13,6 @@ use super::{
         migrate::migrate,
         rollout::{control_rollout, roll_back},
     },
-    grants::{create_grant, revoke_grant},
     membership::{admit, readmit, remove_node, rotate_cluster_key, set_labels},
     placement::{rebalance::rebalance, services::explain},
     secrets::{

@@ -4,6 +4,7 @@
 //! its *effects* (actions such as starting a container) and reports the results as events. After each event, the node
 //! reconciles the desired with the observed state and starts the health checks that are due.
 
+mod access_tokens;
 mod agent;
 mod certificates;
 mod cluster;
@@ -13,7 +14,6 @@ mod dispatch;
 mod effect;
 mod event;
 mod gc;
-mod grants;
 mod host;
 mod membership;
 mod placement;
@@ -190,6 +190,7 @@ impl Node {
             Event::ProbeMembers(nodes) => {
                 return store.handle_gossip(Input::ProbeMembers(nodes), now);
             }
+            // The load balancer of published ports has seen a container accept, refuse or ignore a connection.
             Event::IngressHealth(container, health) => {
                 return ingress_health_changed(store, container, health, now);
             }

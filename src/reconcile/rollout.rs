@@ -217,8 +217,8 @@ fn replicas(
     replicas
 }
 
-/// Decides which replicas wait for a port. If a replica moves to a node whose port is used by another that is moving
-/// away, the other moves first. In a cycle no replica could move first, so none waits.
+/// Decides which replicas wait for a port. If replica A needs a port that replica B uses, and B is moving away from
+/// that node, B moves first. In a cycle no replica could move first, so none waits.
 fn wait_for_ports(replicas: &mut [ReplicaProgress]) {
     let unblocked =
         replicas.iter().filter(|replica| replica.is_moving && replica.port_users.is_empty());

@@ -223,8 +223,8 @@ impl Vault {
         }
     }
 
-    /// The plaintext for a value at a path. Fails with [`VaultError::WrongPath`] for the record of a lock, which is
-    /// never sealed.
+    /// The plaintext for a value at a path. Fails with [`VaultError::WrongPath`] for the public metadata of
+    /// `fizz secret lock`, which is never sealed.
     fn plaintext<'a>(
         &'a self,
         path: &'a SecretPath,
@@ -313,10 +313,10 @@ impl Plaintext<'_> {
             }
             Self::Registry { cluster, registry, .. } => cluster.len() + registry.len(),
             Self::Certificate { cluster, name, .. } => cluster.len() + name.len(),
-            Self::Token { cluster, .. }
+            Self::JoinToken { cluster, .. }
             | Self::ClusterKey { cluster, .. }
             | Self::AcmeAccount { cluster, .. } => cluster.len(),
-            Self::Named { cluster, project, service, name, .. } => {
+            Self::External { cluster, project, service, name, .. } => {
                 let scope = [project, service].into_iter().flatten().map(|name| name.len());
                 cluster.len() + name.len() + scope.sum::<usize>()
             }

@@ -5,7 +5,8 @@
 //! a removal. The others remain as conflicts until the next write of the key supersedes them. Concurrent writes of a
 //! key are *siblings*.
 //!
-//! A *version vector* has the number of the last write seen from each writer.
+//! A *writer* is a node, with a new id after each restore of its disk. A *version vector* has the number of the
+//! last write seen from each writer.
 
 use std::sync::Arc;
 

@@ -50,7 +50,7 @@ impl ExecutorState {
             image = self.ensure_images(launch) => image?,
             () = self.until_removed(launch) => return Ok(()),
         };
-        // Runtimes mount volumes already to create a container, to copy the image's files into them.
+        // A runtime mounts the volumes when it creates a container, as it copies the image's files into them.
         self.probe_nfs_and_cifs_servers(launch).await?;
         let created = {
             let _permit = self.worker_permits.acquire().await;

@@ -127,7 +127,10 @@ impl Connection {
     }
 
     /// Sends a request that takes longer, such as one that changes a container.
-    pub(super) async fn call_slow<C: Call>(&self, call: C) -> Result<C::Response, CallError> {
+    pub(super) async fn call_with_long_timeout<C: Call>(
+        &self,
+        call: C,
+    ) -> Result<C::Response, CallError> {
         self.call_with_timeout(call, CHANGE_TIMEOUT, None).await
     }
 

@@ -97,7 +97,7 @@ async fn remove_interrupted_attempts(connection: &Connection) {
     for directory in directories {
         let id = directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let (snapshotter, key) = (SNAPSHOTTER.to_owned(), id);
-        let _ = connection.call_slow(RemoveSnapshot { snapshotter, key }).await;
+        let _ = connection.call_with_long_timeout(RemoveSnapshot { snapshotter, key }).await;
         if let Err(error) = mounts::remove(&directory).await {
             tracing::debug!(%error, "files of an interrupted attempt to create a container cannot be removed");
         }
@@ -141,7 +141,7 @@ impl CreateAttempt<'_> {
         {
             return check_existing(&existing, self.request);
         }
-        match connection.call_slow(NewContainer { container: Some(container) }).await {
+        match connection.call_with_long_timeout(NewContainer { container: Some(container) }).await {
             Ok(_) => Ok(RuntimeId(self.id.as_str().into())),
             Err(CallError::Other(why)) => Err(context.failed(why)),
             Err(error) => Err(connection.error(error, context)),
@@ -152,7 +152,7 @@ impl CreateAttempt<'_> {
     /// failed.
     async fn clean_up(&self, connection: &Connection) {
         let (snapshotter, key) = (SNAPSHOTTER.to_owned(), self.id.clone());
-        let _ = connection.call_slow(RemoveSnapshot { snapshotter, key }).await;
+        let _ = connection.call_with_long_timeout(RemoveSnapshot { snapshotter, key }).await;
         let _ = mounts::remove(&connection.container_directory(&self.id)).await;
         for volume in &self.volumes {
             let _ = volumes::remove(connection, volume).await;

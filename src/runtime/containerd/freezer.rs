@@ -23,9 +23,9 @@ async fn try_set_paused(
 ) -> Result<(), RuntimeError> {
     let container_id = id.to_owned();
     let (verb, result) = if is_paused {
-        ("pause", connection.call_slow(PauseTask { container_id }).await)
+        ("pause", connection.call_with_long_timeout(PauseTask { container_id }).await)
     } else {
-        ("unpause", connection.call_slow(ResumeTask { container_id }).await)
+        ("unpause", connection.call_with_long_timeout(ResumeTask { container_id }).await)
     };
     let Err(error) = result else { return Ok(()) };
     // containerd refuses if there is nothing to do.

@@ -318,7 +318,7 @@ pub(super) async fn remove(connection: &Connection, text: &str) -> Result<(), Ru
     }
     for name in removed {
         let call = DeleteImage { name: name.clone(), sync: true };
-        match connection.call_slow(call).await {
+        match connection.call_with_long_timeout(call).await {
             Ok(_) | Err(CallError::NotFound(_)) => {}
             Err(error) => return Err(connection.error(error, &error_context)),
         }

@@ -111,15 +111,15 @@ async fn start_task(
         terminal: metadata.terminal,
         options: None,
     };
-    connection.call_slow(create).await.map_err(to_runtime_error)?;
+    connection.call_with_long_timeout(create).await.map_err(to_runtime_error)?;
     let started = async {
         metadata::record_start(connection, id, metadata::current_time()).await?;
         let start = StartTask { container_id: id.to_owned(), exec_id: String::new() };
-        connection.call_slow(start).await
+        connection.call_with_long_timeout(start).await
     };
     if let Err(error) = started.await {
         // Errors of the cleanup are ignored, so that the caller sees why the start failed.
-        let _ = connection.call_slow(DeleteTask { container_id: id.to_owned() }).await;
+        let _ = connection.call_with_long_timeout(DeleteTask { container_id: id.to_owned() }).await;
         let status = ExitStatus { code: 127, oom_killed: false, at: metadata::current_time() };
         let _ = metadata::record_exit(connection, id, status).await;
         return Err(to_runtime_error(error));
@@ -244,7 +244,7 @@ async fn send_signal(
 ) -> Result<(), CallError> {
     let container_id = id.to_owned();
     let call = KillTask { container_id, exec_id: String::new(), signal: number, all };
-    connection.call_slow(call).await.map(drop)
+    connection.call_with_long_timeout(call).await.map(drop)
 }
 
 pub(super) async fn kill(
@@ -281,7 +281,7 @@ pub(super) async fn stop(
         Status::Paused | Status::Pausing => {
             let resume = ResumeTask { container_id: id.to_owned() };
             connection
-                .call_slow(resume)
+                .call_with_long_timeout(resume)
                 .await
                 .map_err(|error| connection.error(error, &context))?;
         }
@@ -346,22 +346,27 @@ pub(super) async fn remove(
         match task.status() {
             Status::Stopped => {}
             Status::Paused | Status::Pausing => {
-                let _ = connection.call_slow(ResumeTask { container_id: id.to_owned() }).await;
+                let _ = connection
+                    .call_with_long_timeout(ResumeTask { container_id: id.to_owned() })
+                    .await;
                 kill_task(connection, id, &context).await?;
             }
             Status::Running | Status::Created | Status::Unknown => {
                 kill_task(connection, id, &context).await?;
             }
         }
-        match connection.call_slow(DeleteTask { container_id: id.to_owned() }).await {
+        match connection.call_with_long_timeout(DeleteTask { container_id: id.to_owned() }).await {
             Ok(_) | Err(CallError::NotFound(_)) => {}
             Err(error) => return Err(connection.error(error, &context)),
         }
     }
     let results = [
-        connection.call_slow(DeleteContainer { id: id.to_owned() }).await.map(drop),
+        connection.call_with_long_timeout(DeleteContainer { id: id.to_owned() }).await.map(drop),
         connection
-            .call_slow(RemoveSnapshot { snapshotter: SNAPSHOTTER.to_owned(), key: id.to_owned() })
+            .call_with_long_timeout(RemoveSnapshot {
+                snapshotter: SNAPSHOTTER.to_owned(),
+                key: id.to_owned(),
+            })
             .await
             .map(drop),
     ];

@@ -45,7 +45,7 @@ pub(super) async fn delete_task(
             Err(error) => return Err(connection.error(error, context)),
         }
     }
-    match connection.call_slow(DeleteTask { container_id: id.clone() }).await {
+    match connection.call_with_long_timeout(DeleteTask { container_id: id.clone() }).await {
         Ok(_) | Err(CallError::NotFound(_)) => {}
         Err(error) => return Err(connection.error(error, context)),
     }

@@ -137,7 +137,10 @@ pub(super) async fn exec(
         }),
         exec_id: process.exec_id.clone(),
     };
-    connection.call_slow(call).await.map_err(|error| connection.error(error, &context))?;
+    connection
+        .call_with_long_timeout(call)
+        .await
+        .map_err(|error| connection.error(error, &context))?;
     // The pipes are open before the command starts, so that no output is lost.
     let receivers = [log::STDOUT_PIPE, log::STDERR_PIPE].map(|name| pipes.receiver(name));
     let [stdout, stderr] = receivers;
@@ -147,7 +150,7 @@ pub(super) async fn exec(
     );
     let start =
         StartTask { container_id: process.container_id.clone(), exec_id: process.exec_id.clone() };
-    let pid = match connection.call_slow(start).await {
+    let pid = match connection.call_with_long_timeout(start).await {
         Ok(started) => started.pid,
         Err(error) => {
             process.delete().await;
@@ -287,7 +290,7 @@ async fn kill(process: Process, pid: u32, context: ErrorContext) -> Result<(), R
         signal: Signal::SIGKILL as u32,
         all: false,
     };
-    match process.connection.call_slow(call).await {
+    match process.connection.call_with_long_timeout(call).await {
         Ok(_) | Err(CallError::NotFound(_)) => exit_code(process, context).await.map(drop),
         Err(error) => Err(process.connection.error(error, &context)),
     }
@@ -319,7 +322,7 @@ impl Process {
             container_id: self.container_id.clone(),
             exec_id: self.exec_id.clone(),
         };
-        if let Err(error) = self.connection.call_slow(call).await {
+        if let Err(error) = self.connection.call_with_long_timeout(call).await {
             tracing::debug!(%error, "a command's process is deleted with its container");
         }
     }

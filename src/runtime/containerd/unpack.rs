@@ -98,7 +98,7 @@ async fn unpack_layers(
         if let Err(error) = result {
             let remove = RemoveSnapshot { snapshotter: SNAPSHOTTER.to_owned(), key };
             // Errors of this removal are ignored, so that the caller sees why the unpacking failed.
-            let _ = connection.call_slow(remove).await;
+            let _ = connection.call_with_long_timeout(remove).await;
             match error {
                 // Another task has unpacked the layer meanwhile.
                 CallError::AlreadyExists(_) => {}
