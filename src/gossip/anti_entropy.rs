@@ -7,7 +7,7 @@
 //!
 //! A tombstone may be garbage-collected once the vectors of all members cover it. Each node numbers its writes, and a
 //! vector covers them only up to the first missing number. If that node has left, the missing write may never arrive.
-//! A member in that situation clears `allows_tombstone_gc`, so that the others do not rely on its vector.
+//! A member with such a gap clears `allows_tombstone_gc`: the others then keep their tombstones.
 
 use std::sync::Arc;
 
@@ -123,7 +123,7 @@ impl Gossip {
         allows_tombstone_gc: bool,
         state: &ClusterState,
     ) {
-        // If the peer has more writes of this member than this member has, its disk was restored from a backup.
+        // If the peer has more writes of this member than this member itself, this member's disk was restored from a backup.
         self.detect_own_lost_writes(peer_vector.last_sequence(state.writer_id()));
         if allows_tombstone_gc {
             let known = self.acknowledged_vectors.entry(peer).or_default();

@@ -297,10 +297,10 @@ impl Node {
                 .iter()
                 .map(|(name, parsed)| (name.clone(), parsed.spec.clone()))
                 .collect(),
-            template_specs: store
+            old_specs_with_routes: store
                 .projects
                 .iter()
-                .flat_map(|(_, parsed)| parsed.old_templates_with_routes())
+                .flat_map(|(_, parsed)| parsed.old_specs_with_routes())
                 .collect(),
             activities: agent.activities(),
             checks: agent.checks(),

@@ -27,7 +27,7 @@ pub struct NodeView {
     /// The decoded Compose definitions (specs) of the deployments.
     pub projects: BTreeMap<ProjectName, Arc<ProjectSpec>>,
     /// The specs of earlier versions of services with HTTP routes, as containers of these versions may still run.
-    pub template_specs: TemplateSpecs,
+    pub old_specs_with_routes: TemplateSpecs,
     /// What is being done with each container, if anything: pulling, starting, waiting.
     pub activities: BTreeMap<ContainerId, Activity>,
     /// The last health checks of each container, the newest last.

@@ -95,7 +95,7 @@ impl<'s, 'a> Colocation<'s, 'a> {
                         let index = self.context.node_table.index(container.node)?;
                         let schedulability =
                             self.context.node_table.entries()[index].node_info.schedulability;
-                        let is_suitable = self.meets_rules(index)
+                        let is_suitable = self.meets_constraints(index)
                             && !self.lacks_image(index)
                             && !self.lacks_devices(index)
                             && !self.has_external_conflict(index);
@@ -139,8 +139,8 @@ impl<'s, 'a> Colocation<'s, 'a> {
     }
 
     /// Whether a node meets the rules of all services.
-    fn meets_rules(&self, index: usize) -> bool {
-        self.context.requests.iter().all(|request| self.context.meets_rules(request, index))
+    fn meets_constraints(&self, index: usize) -> bool {
+        self.context.requests.iter().all(|request| self.context.meets_constraints(request, index))
     }
 
     /// Whether a node has too few devices even for one container of a service that does not run there as it is.
@@ -198,7 +198,7 @@ impl<'s, 'a> Colocation<'s, 'a> {
                 .iter()
                 .all(|request| self.context.has_image_and_data(request, index))
         };
-        self.context.is_schedulable(index) && self.meets_rules(index) && has_images_and_data()
+        self.context.is_schedulable(index) && self.meets_constraints(index) && has_images_and_data()
     }
 
     /// The slots that fit on a node. Existing containers are placed first.
@@ -244,8 +244,8 @@ impl<'s, 'a> Colocation<'s, 'a> {
             Rejection::Colocated(service, Box::new(rejection))
         };
         let requests = self.context.requests.iter().enumerate();
-        let rule_and_availability_rejections = requests.flat_map(|(position, request)| {
-            let rejections = self.context.rule_and_availability_rejections(request, index);
+        let constraint_and_availability_rejections = requests.flat_map(|(position, request)| {
+            let rejections = self.context.constraint_and_availability_rejections(request, index);
             rejections.into_iter().map(move |rejection| report(position, rejection))
         });
         let mut reported: Vec<Rejection> = Vec::new();
@@ -254,7 +254,7 @@ impl<'s, 'a> Colocation<'s, 'a> {
             .unplaced
             .into_iter()
             .map(|(position, _, rejection)| report(position, rejection));
-        for rejection in rule_and_availability_rejections.chain(unplaced) {
+        for rejection in constraint_and_availability_rejections.chain(unplaced) {
             if !reported.contains(&rejection) {
                 reported.push(rejection);
             }

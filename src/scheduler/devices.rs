@@ -127,7 +127,7 @@ impl DeviceClaim {
         });
         let shortages =
             devices.chain(generic).filter(|shortage| shortage.free < shortage.requested);
-        shortages.min_by_key(|shortage| !shortage.is_missing())
+        shortages.min_by_key(|shortage| !shortage.node_has_too_few())
     }
 
     /// Whether a container gets only devices that none of the `others` on the node uses.
@@ -173,7 +173,7 @@ pub struct Shortage {
 
 impl Shortage {
     /// Whether the node has too few even for one container.
-    pub(super) fn is_missing(&self) -> bool {
+    pub(super) fn node_has_too_few(&self) -> bool {
         self.total < self.requested
     }
 }

@@ -153,12 +153,12 @@ impl<'a> PlacementContext<'a> {
     }
 
     /// Whether a node meets all rules of a service.
-    pub(super) fn meets_rules(&self, request: &PlacementRequest<'a>, index: usize) -> bool {
+    pub(super) fn meets_constraints(&self, request: &PlacementRequest<'a>, index: usize) -> bool {
         request.rules.violations(&self.node_table.entries()[index]).next().is_none()
     }
 
     /// The reasons against a node that do not depend on what runs there.
-    pub(super) fn rule_and_availability_rejections(
+    pub(super) fn constraint_and_availability_rejections(
         &self,
         request: &PlacementRequest<'a>,
         index: usize,
@@ -322,7 +322,7 @@ impl<'a> PlacementContext<'a> {
         let shortage =
             claim.shortage(&capacity.node.devices, capacity.count, self.device_claims(capacity))?;
         let may_stay = container.is_some_and(|container| {
-            container.is_up_to_date() && (container.is_up() || !shortage.is_missing())
+            container.is_up_to_date() && (container.is_up() || !shortage.node_has_too_few())
         });
         (!may_stay).then_some(Rejection::Devices(shortage))
     }

@@ -268,7 +268,7 @@ impl<'s, 'a> PlacedGroup<'s, 'a> {
                 GroupKind::Global(..) if !slots.is_empty() => Vec::new(),
                 GroupKind::Global(request, _) => {
                     let mut rejections =
-                        self.context.rule_and_availability_rejections(request, index);
+                        self.context.constraint_and_availability_rejections(request, index);
                     rejections
                         .extend(self.context.rejections(request, &self.context.capacity(index)));
                     rejections
@@ -294,7 +294,7 @@ fn place_global<'a>(
             node_info.schedulability.keeps_containers(),
             node_info.schedulability == Schedulability::Schedulable,
         );
-        if !keeps_containers || !context.meets_rules(request, index) {
+        if !keeps_containers || !context.meets_constraints(request, index) {
             return GlobalStatus::Excluded;
         }
         let capacity = context.capacity(index);
@@ -317,7 +317,9 @@ fn place_global<'a>(
         match context.rejection(request, &capacity, None) {
             _ if !is_schedulable => GlobalStatus::Excluded,
             None => GlobalStatus::Placed(PlacementReason::Chosen),
-            Some(Rejection::Devices(shortage)) if shortage.is_missing() => GlobalStatus::Excluded,
+            Some(Rejection::Devices(shortage)) if shortage.node_has_too_few() => {
+                GlobalStatus::Excluded
+            }
             Some(rejection) => GlobalStatus::Unplaced(rejection),
         }
     };

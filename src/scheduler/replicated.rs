@@ -98,7 +98,7 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
 
     fn may_stay(&mut self, container: &ExistingContainer, index: usize) -> bool {
         self.context.node_table.entries()[index].node_info.schedulability.keeps_containers()
-            && self.context.meets_rules(self.request, index)
+            && self.context.meets_constraints(self.request, index)
             && !self.lacks_volume(container, index)
             && !self.lacks_image(container, index)
             && self.fits(index, Some(container))
@@ -120,7 +120,7 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
     /// Whether a node accepts new containers, meets the service's rules, and has its image and data.
     fn is_eligible(&self, index: usize) -> bool {
         self.context.is_schedulable(index)
-            && self.context.meets_rules(self.request, index)
+            && self.context.meets_constraints(self.request, index)
             && self.context.has_image_and_data(self.request, index)
     }
 
@@ -188,7 +188,7 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
             let is_draining = self.context.node_table.entries()[index].node_info.schedulability
                 == Schedulability::Draining;
             let may_stay = is_draining
-                && self.context.meets_rules(self.request, index)
+                && self.context.meets_constraints(self.request, index)
                 && self.fits(index, Some(container));
             may_stay.then_some((container.slot, index))
         });
@@ -199,7 +199,8 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
 
     /// The reasons against one more container on a node.
     pub(super) fn rejections(&self, index: usize) -> Vec<Rejection> {
-        let mut rejections = self.context.rule_and_availability_rejections(self.request, index);
+        let mut rejections =
+            self.context.constraint_and_availability_rejections(self.request, index);
         let new_capacity = || self.context.capacity(index);
         let capacity = self.capacities[index].clone().unwrap_or_else(new_capacity);
         rejections.extend(self.context.rejections(self.request, &capacity));

@@ -197,7 +197,7 @@ pub(super) mod tests {
             me: NodeId(1),
             state: Arc::new(cluster_state),
             projects: BTreeMap::new(),
-            template_specs: BTreeMap::new(),
+            old_specs_with_routes: BTreeMap::new(),
             activities: BTreeMap::new(),
             checks: BTreeMap::new(),
             stuck: BTreeMap::new(),

@@ -21,7 +21,8 @@ pub(super) fn desired(view: &NodeView, settings: &HttpSettings) -> Routes {
     let mesh = view
         .address_plan
         .map(|plan| TopologyView::new(plan, view.me, &view.state, &view.projects, &unreachable));
-    let backends = HttpBackends::new(view.me, &view.state, &view.template_specs, mesh.as_ref());
+    let backends =
+        HttpBackends::new(view.me, &view.state, &view.old_specs_with_routes, mesh.as_ref());
     let routes = deployed.iter().map(|deployed| route(deployed, &backends.pool(deployed), view.me));
     Routes {
         routes: routes.collect(),

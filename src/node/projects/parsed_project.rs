@@ -268,7 +268,7 @@ impl ParsedProject {
     }
 
     /// The specs of the other templates that have HTTP routes.
-    pub(in crate::node) fn old_templates_with_routes(
+    pub(in crate::node) fn old_specs_with_routes(
         &self,
     ) -> impl Iterator<Item = ((ServiceKey, TemplateHash), Arc<ServiceSpec>)> {
         self.other_templates.iter().filter_map(|((service, hash), template)| {

@@ -226,7 +226,7 @@ fn view(node: fizz::model::NodeId, cluster: &ClusterState) -> NodeView {
         me: node,
         state: Arc::new(cluster.clone()),
         projects: BTreeMap::new(),
-        template_specs: BTreeMap::new(),
+        old_specs_with_routes: BTreeMap::new(),
         activities: BTreeMap::new(),
         checks: BTreeMap::new(),
         stuck: BTreeMap::new(),
