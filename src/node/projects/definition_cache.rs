@@ -17,6 +17,12 @@ use crate::{
     state::{ClusterState, DeploymentRecord, Template},
 };
 
+/// The maximum number of definitions from other nodes that one step of the event loop decodes.
+pub(in crate::node) const DEFINITIONS_MAX: usize = 64;
+
+/// Parsing a project takes as long as decoding one definition for this many of its services.
+const SERVICES_PARSED_PER_DEFINITION: usize = 16;
+
 /// The decoded definitions of a deployment.
 #[derive(Debug)]
 pub(in crate::node) struct DefinitionCache {
@@ -93,7 +99,9 @@ impl DefinitionCache {
     }
 
     /// Decodes at most `budget` missing definitions, and subtracts their number from it. Returns whether all are
-    /// decoded. It is an error if a current definition cannot be read; a previous one may be unreadable.
+    /// decoded, and the rest of the budget is enough to parse the project.
+    ///
+    /// It is an error if a current definition cannot be read; a previous one may be unreadable.
     pub(super) fn decode_missing(
         &mut self,
         state: &ClusterState,
@@ -119,7 +127,8 @@ impl DefinitionCache {
                 }
             }
         }
-        Ok(*budget != 0)
+        let parse_cost = self.services.len() / SERVICES_PARSED_PER_DEFINITION;
+        Ok(parse_cost.clamp(1, DEFINITIONS_MAX) <= *budget)
     }
 
     /// The definitions of these templates that are not decoded yet, at most `count_max`. With `with_unreadable`, those

@@ -25,6 +25,7 @@ use crate::{
     scheduler::{self, NodeDevices, PlacementRules, ResourceClaim, TakenPortOrName},
     state::{ClusterState, ContainerRecord},
 };
+pub(super) use definition_cache::DEFINITIONS_MAX;
 use definition_cache::DefinitionCache;
 use parsed_project::ParsedProject;
 

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use super::Store;
 use crate::{
     model::ProjectName,
-    node::{Now, projects::Decoding},
+    node::{
+        Now,
+        projects::{DEFINITIONS_MAX, Decoding},
+    },
 };
-
-/// The maximum number of definitions from other nodes that one step decodes.
-const DEFINITIONS_MAX: usize = 64;
 
 /// The number of services from which parsing a project takes a whole step.
 const LARGE_PROJECT_SERVICES: usize = 256;
