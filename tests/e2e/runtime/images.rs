@@ -348,8 +348,12 @@ async fn a_build_that_fails_names_the_failed_step() {
     );
 }
 
+/// Docker 20.10 can ask the session of another build for credentials, also after that has ended (moby/buildkit#2367).
+static ONE_BUILDKIT_BUILD: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
 #[tokio::test]
 async fn a_build_pulls_its_base_image_with_credentials() {
+    let _only_build = ONE_BUILDKIT_BUILD.lock().await;
     let fixture = Fixture::new();
     // With each of Docker's builders.
     for buildkit in [false, true] {
@@ -378,6 +382,7 @@ async fn a_build_pulls_its_base_image_with_credentials() {
 
 #[tokio::test]
 async fn a_build_by_buildkit_supports_its_own_instructions() {
+    let _only_build = ONE_BUILDKIT_BUILD.lock().await;
     let fixture = Fixture::new();
     let tag = format!("{}/kit:1", fixture.project);
     let request = BuildRequest {
