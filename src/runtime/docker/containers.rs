@@ -5,8 +5,8 @@ use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 use bollard::{
     models::{self, ContainerInspectResponse, NetworkConnectRequest},
     query_parameters::{
-        CreateContainerOptions, KillContainerOptions, ListContainersOptions,
-        RemoveContainerOptions, RenameContainerOptions, StopContainerOptions, TopOptions,
+        CreateContainerOptions, KillContainerOptions, RemoveContainerOptions,
+        RenameContainerOptions, StopContainerOptions, TopOptions,
     },
 };
 use futures_util::{StreamExt, stream};
@@ -17,6 +17,7 @@ use super::{
     errors::{CallError, error_context, missing_image},
     flavour::Flavour,
     images,
+    listing::list_containers,
     observed::observed_container,
     podman, podman_limits,
 };
@@ -64,13 +65,7 @@ pub(super) async fn list(
     node: NodeId,
 ) -> Result<Vec<ObservedContainer>, RuntimeError> {
     let label = format!("{}={node}", labels::NODE);
-    let options = ListContainersOptions {
-        all: true,
-        filters: Some([("label".to_owned(), vec![label])].into()),
-        ..ListContainersOptions::default()
-    };
-    let listed =
-        engine.with_timeout(QUERY_TIMEOUT, engine.client.list_containers(Some(options))).await;
+    let listed = list_containers(engine, Some(("label", &label))).await;
     let listed = listed.map_err(|error| {
         engine.error(error, error_context("list", "containers of node", node.short()))
     })?;
@@ -84,9 +79,7 @@ pub(super) async fn list(
 }
 
 pub(super) async fn summaries(engine: &Engine) -> Result<Vec<ContainerSummary>, RuntimeError> {
-    let options = ListContainersOptions { all: true, ..ListContainersOptions::default() };
-    let listed =
-        engine.with_timeout(QUERY_TIMEOUT, engine.client.list_containers(Some(options))).await;
+    let listed = list_containers(engine, None).await;
     let listed = listed
         .map_err(|error| engine.error(error, error_context("list", "containers of", "the node")))?;
     Ok(listed.into_iter().map(summary).collect())

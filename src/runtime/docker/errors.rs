@@ -66,9 +66,10 @@ impl CallError {
         }
     }
 
-    /// Whether the named object does not exist.
+    /// Whether the named object does not exist. Podman answers 500 for a container that is removed during the call.
     pub(super) fn is_missing(&self) -> bool {
         self.status() == Some(404)
+            || self.message().ends_with("does not exist in database: no such container")
     }
 
     /// Converts the error into the one that the caller sees.
@@ -366,5 +367,13 @@ mod tests {
             let error = error(message);
             assert!(matches!(error, RuntimeError::Failed { .. }), "{message}: {error}");
         }
+    }
+
+    #[test]
+    fn a_container_that_podman_removes_during_a_call_is_missing() {
+        assert!(
+            failed(500, "container a does not exist in database: no such container").is_missing()
+        );
+        assert!(!failed(500, "database is locked").is_missing());
     }
 }

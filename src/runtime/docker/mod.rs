@@ -20,6 +20,7 @@ mod frames;
 mod http_client;
 mod freezer;
 mod images;
+mod listing;
 mod logs;
 mod networks;
 mod observed;

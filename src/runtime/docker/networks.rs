@@ -7,7 +7,7 @@ use bollard::{
         ContainerSummary, ContainerSummaryStateEnum, Ipam, IpamConfig, NetworkCreateRequest,
         NetworkInspect,
     },
-    query_parameters::{ListContainersOptions, ListNetworksOptions},
+    query_parameters::ListNetworksOptions,
 };
 use ipnet::IpNet;
 use tokio::time::{Instant, sleep};
@@ -17,6 +17,7 @@ use super::{
     connect::{ApiVersion, CHANGE_TIMEOUT, Engine, QUERY_TIMEOUT},
     errors::{CallError, error_context},
     flavour::Flavour,
+    listing::list_containers,
 };
 use crate::{
     model::spec::{IpamPool, NetworkSpec},
@@ -331,13 +332,7 @@ fn is_unused(spec: &NetworkSpec, pool: &IpamPool) -> bool {
 /// The names of the containers in a network, including stopped ones, which could not start without it. Containers that
 /// are being removed are left out.
 async fn containers_in(engine: &Engine, name: &str) -> Result<Vec<String>, CallError> {
-    let options = ListContainersOptions {
-        all: true,
-        filters: Some([("network".to_owned(), vec![name.to_owned()])].into()),
-        ..ListContainersOptions::default()
-    };
-    let listed =
-        engine.with_timeout(QUERY_TIMEOUT, engine.client.list_containers(Some(options))).await?;
+    let listed = list_containers(engine, Some(("network", name))).await?;
     let is_being_removed = |container: &ContainerSummary| {
         use ContainerSummaryStateEnum::{DEAD, REMOVING};
         matches!(container.state, Some(REMOVING | DEAD))
