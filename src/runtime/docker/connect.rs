@@ -132,14 +132,14 @@ async fn find(selector: &EngineSelector) -> Result<Engine, RuntimeError> {
 }
 
 impl Engine {
-    /// Runs a call of bollard with a timeout.
-    pub(super) async fn with_timeout<T>(
+    /// Runs a call of the engine with a timeout.
+    pub(super) async fn with_timeout<T, E: Into<CallError>>(
         &self,
         limit: Duration,
-        call: impl Future<Output = Result<T, bollard::errors::Error>>,
+        call: impl Future<Output = Result<T, E>>,
     ) -> Result<T, CallError> {
         let result = match tokio::time::timeout(limit, call).await {
-            Ok(result) => result.map_err(CallError::from),
+            Ok(result) => result.map_err(Into::into),
             Err(_) => Err(CallError::Unavailable(timeout_message(limit))),
         };
         result.inspect_err(|error| self.note_unavailable(error))
@@ -158,19 +158,11 @@ impl Engine {
     /// Sends a DELETE request to Podman's own API.
     pub(super) async fn delete_libpod(&self, path: &str) -> Result<(), CallError> {
         let path = format!("{LIBPOD}{path}");
-        let response =
-            tokio::time::timeout(CHANGE_TIMEOUT, http_client::delete(&self.socket, &path)).await;
-        response
-            .unwrap_or_else(|_| Err(CallError::Unavailable(timeout_message(CHANGE_TIMEOUT))))
-            .inspect_err(|error| self.note_unavailable(error))
+        self.with_timeout(CHANGE_TIMEOUT, http_client::delete(&self.socket, &path)).await
     }
 
     async fn get_path(&self, path: String) -> Result<bytes::Bytes, CallError> {
-        let response =
-            tokio::time::timeout(QUERY_TIMEOUT, http_client::get(&self.socket, &path)).await;
-        response
-            .unwrap_or_else(|_| Err(CallError::Unavailable(timeout_message(QUERY_TIMEOUT))))
-            .inspect_err(|error| self.note_unavailable(error))
+        self.with_timeout(QUERY_TIMEOUT, http_client::get(&self.socket, &path)).await
     }
 
     /// If a request failed because the engine did not answer, marks its version as unknown.

@@ -26,13 +26,10 @@ pub(super) async fn list_containers(
             engine.with_timeout(QUERY_TIMEOUT, engine.client.list_containers(Some(options))).await
         }
         Flavour::Podman => {
-            let body = tokio::time::timeout(QUERY_TIMEOUT, read_list(engine, filter)).await;
-            let timed_out =
-                |_| CallError::Unavailable(format!("no answer in {} s", QUERY_TIMEOUT.as_secs()));
-            let body = body.map_err(timed_out).and_then(|body| body);
-            parse_podman_list(&body.inspect_err(|error| engine.note_unavailable(error))?).map_err(
-                |error| CallError::failed(format!("its answer is not understood: {error}")),
-            )
+            let body = engine.with_timeout(QUERY_TIMEOUT, read_list(engine, filter)).await?;
+            parse_podman_list(&body).map_err(|error| {
+                CallError::failed(format!("its answer is not understood: {error}"))
+            })
         }
     }
 }
