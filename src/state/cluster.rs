@@ -165,7 +165,7 @@ impl ClusterState {
             let (outcome, writer) = (self.collections.merge_outcome(&write), write.dot.writer);
             if !self.context.cloud_has_space_for(write.dot, &outcome) {
                 // The *dot cloud* is a bounded set of superseded writes that the version vector does not cover.
-                // Advancing the vector may make room in it.
+                // Advancing the vector may free capacity in it.
                 self.context.advance(writer, &mut update);
             }
             if !self.context.cloud_has_space_for(write.dot, &outcome) {
