@@ -221,17 +221,23 @@ end_to_end() {
 
 # What Podman and containerd do otherwise than Docker. `daemon::` and the like speak to the engine as Docker's clients do.
 other_engines() {
-    local engine only=()
+    local engine only=() alone=() name
     local -x RUST_TEST_THREADS=${RUST_TEST_THREADS:-$((2 * $(nproc)))}
     for engine in podman containerd; do
         only=(runtime::lifecycle:: runtime::networks:: runtime::sessions::)
         [[ -z $all ]] || only=(runtime::)
         [[ $engine != podman ]] || only+=(daemon::a_secret)
-        [[ -z $all || $engine != podman ]] || only+=(api:: daemon:: stacks:: --skip stacks::examples::)
+        alone=()
+        if [[ -n $all && $engine == podman ]]; then
+            only+=(api:: daemon:: stacks::)
+            # Podman starts several programs for each health check, and the checks of one example keep two cores busy.
+            # The others remove images, which can fail any build on the same engine (containers/buildah#5674).
+            alone=(stacks::examples:: runtime::images:: stacks::commands::built_images)
+        fi
+        for name in "${alone[@]}"; do only+=(--skip "$name"); done
         tests "e2e on $engine" "${TIMED[@]}" FIZZ_E2E_RUNTIME=$engine "$e2e" "${TIMES[@]}" "${only[@]}"
-        # Podman starts several programs for each health check, and the checks of one example keep two cores busy.
-        [[ -z $all || $engine != podman ]] || tests "examples on $engine" "${TIMED[@]}" FIZZ_E2E_RUNTIME=$engine \
-            "$e2e" "${TIMES[@]}" --test-threads 1 stacks::examples::
+        ((${#alone[@]} == 0)) || tests "alone on $engine" "${TIMED[@]}" FIZZ_E2E_RUNTIME=$engine \
+            "$e2e" "${TIMES[@]}" --test-threads 1 "${alone[@]}"
         # Apart from the others, which restart the test process on containerd and would leave these labs behind.
         [[ -z $all ]] || tests "labs on $engine" "${TIMED[@]}" FIZZ_E2E_RUNTIME=$engine "$e2e" "${TIMES[@]}" \
             cluster::devices:: cluster::network_volumes:: cluster::locked_secrets::locked_secrets
