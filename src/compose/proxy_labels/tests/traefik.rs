@@ -214,6 +214,8 @@ fn a_redirect_that_restricts_nothing_is_left_out_of_the_route() {
     let (ignored, refused) = ("regex: is ignored", "may restrict access to");
     project("Host(`a`)", "/.well-known/x", other).assert(&["web a 8080 off"], &[ignored]);
     project("Host(`a`)", "/admin", other).assert(&[], &["no `redirectregex`"]);
+    project("Host(`a`)", "/.well-known/x", &format!("{other}\nM.m.redirectregex.permanant=true"))
+        .assert(&[], &["has `redirectregex.permanant`, which is not"]);
     project("Host(`a`) || Host(`www.a`)", r"^http://www\.(.+)", other)
         .assert(&["web a 8080 off"], &[ignored, "access to `www.a/`"]);
     project("PathPrefix(`/app`)", "^(.*/app)$", strip).assert(&["web /app 8080 off"], &[ignored]);

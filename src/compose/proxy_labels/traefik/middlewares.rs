@@ -206,6 +206,12 @@ fn redirect_regex<'a>(
     pipeline: &mut Pipeline,
     warnings: &mut Warnings<'a>,
 ) -> Result<(), String> {
+    let is_known = |option: &str| {
+        matches!(option.strip_prefix("redirectregex."), Some("regex" | "replacement" | "permanent"))
+    };
+    if let Some(option) = options.keys().find(|option| !is_known(option)) {
+        return Err(format!("has `{option}`, which is not `regex`, `replacement` or `permanent`"));
+    }
     let unsupported = || "Fizz's proxy has no `redirectregex`".to_owned();
     let regex = options.get("redirectregex.regex").ok_or_else(unsupported)?;
     let replacement = options.get("redirectregex.replacement").map_or("", |label| label.value);
