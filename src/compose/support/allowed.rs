@@ -5,27 +5,11 @@ use std::{fmt, net::IpAddr};
 
 use crate::{
     compose::tree::{Map, Node},
-    model::{ProjectName, spec::INIT_SERVICE_LABEL},
+    model::{
+        ProjectName,
+        spec::{DEFAULT_CAPABILITIES, INIT_SERVICE_LABEL},
+    },
 };
-
-/// The capabilities that Docker gives every container. They are allowed, as users who drop all capabilities add some of
-/// these again.
-const CAPABILITIES: [&str; 14] = [
-    "AUDIT_WRITE",
-    "CHOWN",
-    "DAC_OVERRIDE",
-    "FOWNER",
-    "FSETID",
-    "KILL",
-    "MKNOD",
-    "NET_BIND_SERVICE",
-    "NET_RAW",
-    "SETFCAP",
-    "SETGID",
-    "SETPCAP",
-    "SETUID",
-    "SYS_CHROOT",
-];
 
 /// The prefixes of labels that have a meaning to Fizz, Docker or Podman.
 const RESERVED_LABELS: [&str; 8] = [
@@ -126,7 +110,8 @@ impl AllowedValues {
             }),
             Self::Capabilities => items(&|text| {
                 let name = text.to_ascii_uppercase();
-                CAPABILITIES.contains(&name.strip_prefix("CAP_").unwrap_or(&name))
+                // Users who drop all capabilities add some of these again.
+                DEFAULT_CAPABILITIES.contains(&name.strip_prefix("CAP_").unwrap_or(&name))
             }),
             Self::Labels => keys(&|key| {
                 key == INIT_SERVICE_LABEL

@@ -39,7 +39,7 @@ pub use resource::{
     ConfigSpec, IpamPool, IpamSpec, NetworkSpec, SecretSpec, VolumeSpec, bind_source,
     is_node_local_volume,
 };
-pub use security::{NamespaceMode, Security};
+pub use security::{DEFAULT_CAPABILITIES, NamespaceMode, Security};
 pub use volume_backup::{
     BackupCredential, BackupHook, BackupRepository, BackupRepositoryKind, BackupSpec,
 };

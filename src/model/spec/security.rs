@@ -4,6 +4,24 @@ use std::collections::BTreeMap;
 
 use crate::model::ServiceName;
 
+/// The capabilities that Docker gives every container.
+pub const DEFAULT_CAPABILITIES: [&str; 14] = [
+    "AUDIT_WRITE",
+    "CHOWN",
+    "DAC_OVERRIDE",
+    "FOWNER",
+    "FSETID",
+    "KILL",
+    "MKNOD",
+    "NET_BIND_SERVICE",
+    "NET_RAW",
+    "SETFCAP",
+    "SETGID",
+    "SETPCAP",
+    "SETUID",
+    "SYS_CHROOT",
+];
+
 /// The security settings of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Security {

@@ -6,30 +6,12 @@ use serde_json::{Value, json};
 
 use super::super::{errors::unsupported, oci::ContainerDefaults, users::User};
 use crate::{
-    model::spec::{CommandLine, ContainerSpec, Ulimit},
+    model::spec::{CommandLine, ContainerSpec, DEFAULT_CAPABILITIES, Ulimit},
     runtime::RuntimeError,
 };
 
 /// The default value of `PATH` in containers.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-
-/// The default capabilities of containers, as in Docker.
-const DEFAULT_CAPABILITIES: [&str; 14] = [
-    "AUDIT_WRITE",
-    "CHOWN",
-    "DAC_OVERRIDE",
-    "FOWNER",
-    "FSETID",
-    "KILL",
-    "MKNOD",
-    "NET_BIND_SERVICE",
-    "NET_RAW",
-    "SETFCAP",
-    "SETGID",
-    "SETPCAP",
-    "SETUID",
-    "SYS_CHROOT",
-];
 
 /// All capabilities, in the order of their numbers (capabilities(7)).
 const ALL_CAPABILITIES: [&str; 41] = [
