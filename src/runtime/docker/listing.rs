@@ -10,6 +10,7 @@ use super::{
     errors::CallError,
     flavour::Flavour,
     http_client,
+    podman::docker_state,
 };
 use crate::model::url::percent_encode;
 
@@ -48,12 +49,7 @@ fn parse_podman_list(body: &[u8]) -> serde_json::Result<Vec<ContainerSummary>> {
     let containers: Vec<Value> = serde_json::from_slice(body)?;
     let convert = |mut container: Value| {
         if let Some(state) = container.get_mut("State") {
-            match state.as_str() {
-                Some("stopped") => *state = "exited".into(),
-                Some("configured" | "initialized") => *state = "created".into(),
-                Some("unknown") => *state = Value::Null,
-                Some(_) | None => {}
-            }
+            *state = state.as_str().filter(|state| *state != "unknown").map(docker_state).into();
         }
         serde_json::from_value(container)
     };

@@ -40,23 +40,25 @@ pub(super) fn convert_inspect_response(
     let text = |key: &str| state.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
     let (status, started) = (text("Status"), text("StartedAt"));
     let has_started = !started.is_empty() && !started.starts_with("0001-");
-    match status.as_str() {
-        // The process has ended, and its monitor (conmon) has not cleaned up yet.
-        "stopped" => {
-            state.insert("Status".to_owned(), "exited".into());
-        }
-        // It was running when the machine lost power. Its end was not recorded, so its start is the last known time.
-        "created" | "configured" if has_started => {
-            state.insert("Status".to_owned(), "exited".into());
-            state.insert("ExitCode".to_owned(), POWER_LOSS_EXIT_CODE.into());
-            state.insert("FinishedAt".to_owned(), started.into());
-        }
-        "initialized" | "configured" => {
-            state.insert("Status".to_owned(), "created".into());
-        }
-        _ => {}
+    // It was running when the machine lost power. Its end was not recorded, so its start is the last known time.
+    if has_started && matches!(status.as_str(), "created" | "configured") {
+        state.insert("Status".to_owned(), "exited".into());
+        state.insert("ExitCode".to_owned(), POWER_LOSS_EXIT_CODE.into());
+        state.insert("FinishedAt".to_owned(), started.into());
+    } else {
+        state.insert("Status".to_owned(), docker_state(&status).into());
     }
     serde_json::from_value(response)
+}
+
+/// Docker's name for a state of a container.
+pub(super) fn docker_state(state: &str) -> &str {
+    match state {
+        // The process has ended, and its monitor (conmon) has not cleaned up yet.
+        "stopped" => "exited",
+        "configured" | "initialized" => "created",
+        _ => state,
+    }
 }
 
 /// The health check of an image, which only Podman's own API returns.
