@@ -3,8 +3,9 @@
 
     sudo tests/bench/images.py target/release/fizz
 
-Both ways build on node a and end with `fizz up --wait`. The image has a large layer that stays, and a smaller one that
-changes in each round. Half of each layer's bytes are random, so that it can be compressed like a program.
+Both ways build on node a and end with `fizz up -d`, which returns when the new containers run. The image has a large
+layer that stays, and a smaller one that changes in each round. Half of each layer's bytes are random, so that it can be
+compressed like a program.
 
 With `--fan-out`, ten nodes take the image from an eleventh at once, and the bytes that each sends are counted.
 """
@@ -39,7 +40,7 @@ class Project:
         (self.folder / "compose.yaml").write_text(json.dumps({"services": {"web": service | keys}}))
 
     def up(self, *flags: str) -> None:
-        self.lab.fizz("-f", self.folder / "compose.yaml", "up", "--wait", *flags)
+        self.lab.fizz("-f", self.folder / "compose.yaml", "up", "-d", *flags)
 
     def save_and_load(self) -> None:
         """Builds with Docker, sends the image to both other nodes at once, and deploys it."""
