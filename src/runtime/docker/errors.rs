@@ -66,10 +66,9 @@ impl CallError {
         }
     }
 
-    /// Whether the named object does not exist. Podman answers 500 for a container that is removed during the call.
+    /// Whether the named object does not exist.
     pub(super) fn is_missing(&self) -> bool {
-        self.status() == Some(404)
-            || self.message().ends_with("does not exist in database: no such container")
+        self.status() == Some(404) || is_removed_during_call(self.message())
     }
 
     /// Converts the error into the one that the caller sees.
@@ -106,6 +105,13 @@ impl CallError {
         }
         self.into_error(identity, error_context)
     }
+}
+
+/// Whether a message says that the container is removed during the call. Podman then answers 500, and Docker answers
+/// 409 to a request for its logs.
+fn is_removed_during_call(message: &str) -> bool {
+    message.ends_with("does not exist in database: no such container")
+        || message == "can not get logs from container which is dead or marked for removal"
 }
 
 /// Whether a registry wants credentials, or other ones, by its error code or its HTTP status. Docker Hub and GHCR also
@@ -192,6 +198,9 @@ fn classify(status: u16, message: String, error_context: ErrorContext) -> Runtim
     }
     if let Some(error) = missing_object(&message, &lower) {
         return error;
+    }
+    if kind == "container" && is_removed_during_call(&message) {
+        return RuntimeError::NotFound { kind, name };
     }
     // Podman's messages for a container in the wrong state, and for an image with several tags.
     if contains("container state improper") || contains("with more than one tag") {
@@ -370,10 +379,17 @@ mod tests {
     }
 
     #[test]
-    fn a_container_that_podman_removes_during_a_call_is_missing() {
-        assert!(
-            failed(500, "container a does not exist in database: no such container").is_missing()
-        );
+    fn a_container_that_is_removed_during_a_call_is_missing() {
+        for error in [
+            failed(500, "container a does not exist in database: no such container"),
+            failed(409, "can not get logs from container which is dead or marked for removal"),
+        ] {
+            assert!(error.is_missing(), "{error:?}");
+            assert_eq!(
+                error.into_error(&identity(), error_context("read logs of", "container", "a")),
+                RuntimeError::NotFound { kind: "container", name: "a".into() }
+            );
+        }
         assert!(!failed(500, "database is locked").is_missing());
     }
 }
