@@ -18,6 +18,7 @@ mod extract;
 mod frames;
 mod host_status;
 mod stream_merge;
+mod log_position;
 mod lookup;
 mod member;
 pub mod metrics;

@@ -20,6 +20,7 @@ use crate::{
         app::App,
         extract::QueryParams,
         fan_out::{self, MemberStreamSource, MergedMemberStreams, Scope},
+        log_position::LogPosition,
         lookup::{self, Filter},
         problem::ApiResult,
         render,
@@ -79,7 +80,7 @@ pub(super) async fn get(
         let container_logs = ContainerLogs {
             runtime: Arc::clone(&app.backend.runtime),
             request,
-            last_line_ns: BTreeMap::new(),
+            positions: BTreeMap::new(),
         };
         let merged = MergedStreams::new(&app, filter.clone(), container_logs);
         let local_lines = stream::unfold(merged, |mut merged| async move {
@@ -235,7 +236,8 @@ impl MemberStreamSource for MemberLogs {
     fn path(&self, node: NodeId, is_reconnect: bool) -> String {
         let LogsRequest { follow, mut tail, mut since, until } = self.request;
         if let Some(last_ns) = self.last_line_ns.get(&node).filter(|_| is_reconnect) {
-            // Continues at the next millisecond. This may lose lines of the current one, but repeats none.
+            // Continues at the next millisecond. This may lose lines of the current one. It repeats none, except with
+            // Podman, whose times are in whole seconds.
             (tail, since) = (None, Some(WallTime(last_ns / NS_PER_MS + 1)));
         }
         let mut path = format!("/v1/logs?follow={follow}");
@@ -271,8 +273,7 @@ fn has_output(record: &ContainerRecord) -> bool {
 struct ContainerLogs {
     runtime: Arc<dyn Runtime>,
     request: LogsRequest,
-    /// The time of each container's last line, in nanoseconds since the Unix epoch.
-    last_line_ns: BTreeMap<ContainerId, u64>,
+    positions: BTreeMap<ContainerId, LogPosition>,
 }
 
 impl ContainerStreamSource for ContainerLogs {
@@ -293,20 +294,20 @@ impl ContainerStreamSource for ContainerLogs {
         if !is_initial {
             request.tail = None;
         }
-        let Some(&last_ns) = self.last_line_ns.get(&record.id) else {
+        let Some(position) = self.positions.get(&record.id) else {
             return self.runtime.logs(id, request);
         };
         // `since` has a resolution of milliseconds, so the runtime repeats lines of the last one. They are dropped.
-        request.since = Some(WallTime(last_ns / NS_PER_MS));
+        request.since = Some(WallTime(position.at_ns / NS_PER_MS));
         let lines = self.runtime.logs(id, request);
-        let is_new = move |line: &Result<LogLine, RuntimeError>| {
-            line.as_ref().map_or(true, |line| line.at_ns > last_ns)
-        };
-        lines.filter(move |line| std::future::ready(is_new(line))).boxed()
+        let mut is_new = position.clone().into_filter();
+        lines
+            .filter(move |line| std::future::ready(line.as_ref().map_or(true, &mut is_new)))
+            .boxed()
     }
 
     fn convert(&mut self, record: &ContainerRecord, line: LogLine) -> Option<wire::LogLine> {
-        self.last_line_ns.insert(record.id, line.at_ns);
+        self.positions.entry(record.id).or_default().advance(&line);
         Some(render::log_line(record, &line))
     }
 

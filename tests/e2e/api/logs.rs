@@ -80,13 +80,14 @@ async fn logs_of_several_containers_are_ordered_by_time() {
 async fn followed_logs_include_new_containers_and_restarts_without_duplicates() {
     let mut api = TestApi::new();
     let write_line = |container: &mut fizz::runtime::CreateContainer| {
-        container.spec.command = command_line(&["sh", "-c", "echo run; sleep 3600"]);
+        let script = "echo >>/runs; echo run $(wc -l </runs); sleep 3600";
+        container.spec.command = command_line(&["sh", "-c", script]);
     };
     let (name, id) = api.run(write_line).await;
     let path = format!("/v1/logs?project={}&follow=true", api.fixture.project);
     let mut logs = api.client.open_stream(request(Method::GET, &path, None)).await;
     let first: Value = serde_json::from_str(&logs.next().await.unwrap()).unwrap();
-    assert_eq!((&first["name"], &first["line"]), (&name.clone().into(), &"run".into()));
+    assert_eq!((&first["name"], &first["line"]), (&name.clone().into(), &"run 1".into()));
 
     let (other, _) = api
         .run(|request| request.spec.command = command_line(&["sh", "-c", "echo late; sleep 60"]))
@@ -105,8 +106,7 @@ async fn followed_logs_include_new_containers_and_restarts_without_duplicates() 
             (ContainerState::Running, WallTime(6), 1);
     });
     let third: Value = serde_json::from_str(&logs.next().await.unwrap()).unwrap();
-    assert_eq!((&third["name"], &third["line"]), (&name.into(), &"run".into()));
-    assert_ne!(first["at_ns"], third["at_ns"], "the line of the first run came again");
+    assert_eq!((&third["name"], &third["line"]), (&name.into(), &"run 2".into()));
 }
 
 #[tokio::test]
