@@ -2,7 +2,7 @@
 """PostgreSQL under pgbench while Fizz copies its data.
 
     sudo tests/bench/postgres.py target/release/fizz moves      # how long it commits nothing in `fizz volume mv`
-    sudo tests/bench/postgres.py target/release/fizz backups    # how many backups open without an error
+    sudo tests/bench/postgres.py target/release/fizz backups    # how many backups open without an error; some 7 s for each
 
 Both are this machine's programs, each in a service. pgbench finds the server by name, and reconnects after an error.
 """
