@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds the Debian and RPM packages for this machine's architecture, into target/packages/:
 #
-#   packaging/build.sh                   for a release: takes most of an hour
+#   packaging/build.sh                   for a release: takes twice as long as `cargo build --release`
 #   packaging/build.sh --profile dev     for tests; any of cargo's profiles
 #   packaging/build.sh --binary FILE     with an existing binary
 #
