@@ -1,6 +1,7 @@
 //! Scenarios of placement.
 
 mod stability;
+mod compatibility;
 mod rebalance;
 mod properties;
 mod rules;
