@@ -11,6 +11,7 @@ mod rules;
 mod node_loads;
 mod node_info;
 mod node_capacity;
+mod allocations;
 mod replicated;
 mod taken_ports_and_names;
 mod devices;

@@ -98,8 +98,8 @@ impl<'a> PlacementContext<'a> {
         let nodes = self.node_table.entries();
         let is_allowed = |index: &usize| {
             self.requests.iter().all(|request| {
-                let mut violations = request.rules.violations(&nodes[*index]);
-                violations.all(|violation| matches!(violation, RuleViolation::Runtime(_)))
+                let is_runtime = |violation| matches!(violation, RuleViolation::Runtime(_));
+                request.rules.allow(&nodes[*index], is_runtime)
                     && self.missing_data(request, *index).is_none()
             })
         };
@@ -154,7 +154,7 @@ impl<'a> PlacementContext<'a> {
 
     /// Whether a node meets all rules of a service.
     pub(super) fn meets_constraints(&self, request: &PlacementRequest<'a>, index: usize) -> bool {
-        request.rules.violations(&self.node_table.entries()[index]).next().is_none()
+        request.rules.allow(&self.node_table.entries()[index], |_| false)
     }
 
     /// The reasons against a node that do not depend on what runs there.
@@ -164,9 +164,11 @@ impl<'a> PlacementContext<'a> {
         index: usize,
     ) -> Vec<Rejection> {
         let node = &self.node_table.entries()[index];
-        let violations = request.rules.violations(node);
-        let mut rejections: Vec<_> =
-            violations.map(|violation| violation.rejection(request.rules, node)).collect();
+        let mut rejections = Vec::new();
+        request.rules.allow(node, |violation| {
+            rejections.push(violation.rejection(request.rules, node));
+            true
+        });
         rejections.extend(
             (!self.is_schedulable(index))
                 .then_some(Rejection::Unschedulable(node.node_info.schedulability)),
@@ -198,7 +200,7 @@ impl<'a> PlacementContext<'a> {
         index: usize,
     ) -> Option<Rejection> {
         let rules = request.rules;
-        if !self.colocated && request.count == Count::OnePerNode {
+        if !rules.has_local_data() || (!self.colocated && request.count == Count::OnePerNode) {
             return None;
         }
         let is_considered = |node: &&NodeInfo| {
@@ -521,10 +523,8 @@ fn external_conflicts<'a>(
 ) -> impl Iterator<Item = Rejection> + use<'a> {
     let has_resources =
         container.is_some_and(|container| container.is_up() && container.is_current);
-    let node = (!has_resources).then_some(capacity.node);
-    let rules = request.rules;
-    let conflicts =
-        node.into_iter().flat_map(move |node| node.external_conflicts(rules.resource_claim()));
+    let conflicts = capacity.node.external_conflicts(request.rules.resource_claim());
+    let conflicts = conflicts.filter(move |_| !has_resources);
     conflicts.map(|taken| Rejection::External(taken.clone()))
 }
 

@@ -6,23 +6,38 @@
 //! a spread label (`deploy.placement.preferences`), replicas are spread evenly, regardless of the weights of the nodes
 //! with each value, as Docker does it. The nodes with one value then share its replicas by weight.
 
-use std::{cmp::Ordering, collections::BTreeMap};
+use std::{
+    cmp::{Ordering, Reverse},
+    collections::BTreeMap,
+};
 
-use super::{hash::Score, node_capacity::PlacementContext, request::PlacementRequest};
+use super::{
+    hash::Score, node_capacity::PlacementContext, node_info::NodeEntry, request::PlacementRequest,
+};
 
 /// The number of a service's containers on each node and for each label value.
+#[derive(Clone)]
 pub(super) struct NodeLoads {
     /// The eligible nodes, sorted by id.
     pub(super) nodes: Vec<NodeLoad>,
     /// The positions in `nodes` of those that can take one more container.
-    pub(super) available: Vec<usize>,
-    /// For each spread label (a *level*), the number of containers in each group of nodes. A group has the nodes with
-    /// equal values of this label and of all labels before it.
-    levels: Vec<Vec<u64>>,
+    available: Vec<usize>,
+    /// One level for each spread label.
+    levels: Vec<Level>,
     /// The groups of the last spread label, or one group of all nodes without spread labels.
     pools: Vec<Pool>,
     /// Whether another service would have to leave any of the nodes, because of its anti-affinity for this one.
     any_would_evict: bool,
+}
+
+/// The groups of nodes for one spread label. A group has the nodes with equal values of this label and of all labels
+/// before it.
+#[derive(Clone)]
+struct Level {
+    /// The group of each eligible node, by its position in [`NodeLoads::nodes`].
+    groups: Vec<usize>,
+    /// The number of containers in each group.
+    counts: Vec<u64>,
 }
 
 /// Nodes that share their containers by weight.
@@ -35,6 +50,7 @@ struct Pool {
 }
 
 /// The number of a service's containers on one node.
+#[derive(Clone, Copy)]
 pub(super) struct NodeLoad {
     /// The node's position in the [`NodeTable`](super::NodeTable).
     pub(super) index: usize,
@@ -43,98 +59,117 @@ pub(super) struct NodeLoad {
     count: u64,
     /// Whether another service would have to leave the node.
     would_evict: bool,
-    /// The node's group on each level.
-    groups: Vec<usize>,
     pool: usize,
 }
 
+impl Level {
+    /// The levels of a service's spread labels. `counts` has the service's containers on each node of the table.
+    fn all(
+        labels: &[String],
+        nodes: &[NodeEntry],
+        eligible: &[usize],
+        counts: &[u64],
+    ) -> Vec<Self> {
+        let mut levels = Vec::new();
+        let mut node_groups = vec![Some(0); if labels.is_empty() { 0 } else { nodes.len() }];
+        for label in labels {
+            let value = |index: usize| nodes[index].node_info.labels.get(label).map(String::as_str);
+            let mut groups_by_value = BTreeMap::new();
+            let mut groups = Vec::with_capacity(eligible.len());
+            for index in eligible {
+                let next = groups_by_value.len();
+                let key = (node_groups[*index], value(*index));
+                groups.push(*groups_by_value.entry(key).or_insert(next));
+            }
+            // Containers on nodes that accept no new ones count for their label values too.
+            let mut level = Self { groups, counts: vec![0; groups_by_value.len()] };
+            for (index, group) in node_groups.iter_mut().enumerate() {
+                *group = groups_by_value.get(&(*group, value(index))).copied();
+                if let Some(group) = group {
+                    level.counts[*group] += counts[index];
+                }
+            }
+            levels.push(level);
+        }
+        levels
+    }
+
+    /// The number of containers in a node's group.
+    fn count(&self, position: usize) -> u64 {
+        self.counts[self.groups[position]]
+    }
+}
+
 impl NodeLoads {
-    /// The loads of the eligible nodes. `count` returns the number of the service's containers on a node.
+    /// The loads of the eligible nodes. `counts` has the service's containers on each node of the table.
     pub(super) fn new<'a>(
         context: &PlacementContext<'a>,
         request: &PlacementRequest<'a>,
         eligible: &[usize],
-        count: impl Fn(usize) -> u64,
+        counts: &[u64],
     ) -> Self {
-        let nodes = context.node_table.entries();
-        let mut levels = Vec::new();
-        let mut pools = vec![Some(0); nodes.len()];
-        let mut node_groups = vec![Vec::new(); nodes.len()];
-        for label in &request.rules.spread {
-            let value = |index: usize| nodes[index].node_info.labels.get(label).map(String::as_str);
-            let mut groups_by_value: BTreeMap<(Option<usize>, Option<&str>), usize> =
-                eligible.iter().map(|index| ((pools[*index], value(*index)), 0)).collect();
-            for (index, group) in groups_by_value.values_mut().enumerate() {
-                *group = index;
-            }
-            // Containers on nodes that accept no new ones count for their label values too.
-            let mut counts = vec![0; groups_by_value.len()];
-            for index in 0..nodes.len() {
-                pools[index] = groups_by_value.get(&(pools[index], value(index))).copied();
-                if let Some(group) = pools[index] {
-                    counts[group] += count(index);
-                    node_groups[index].push(group);
-                }
-            }
-            levels.push(counts);
+        let entries = context.node_table.entries();
+        let levels = Level::all(&request.rules.spread, entries, eligible, counts);
+        let mut pools = vec![Pool::default(); levels.last().map_or(1, |level| level.counts.len())];
+        let mut nodes = Vec::with_capacity(eligible.len());
+        for &index in eligible {
+            let NodeEntry { seed, weight, .. } = entries[index];
+            let (count, would_evict) = (counts[index], context.would_evict(request, index));
+            let pool = levels.last().map_or(0, |level| level.groups[nodes.len()]);
+            pools[pool].count += count;
+            pools[pool].weight += weight;
+            nodes.push(NodeLoad { index, seed, weight, count, would_evict, pool });
         }
-        let mut loads = Self {
-            nodes: Vec::new(),
-            available: Vec::new(),
-            levels,
-            pools: Vec::new(),
-            any_would_evict: false,
-        };
-        for index in eligible {
-            let (entry, pool) = (&nodes[*index], pools[*index].unwrap_or_default());
-            let node = NodeLoad {
-                index: *index,
-                seed: entry.seed,
-                weight: entry.weight,
-                count: count(*index),
-                would_evict: context.would_evict(request, *index),
-                groups: std::mem::take(&mut node_groups[*index]),
-                pool,
-            };
-            let pool_count = loads.pools.len().max(pool + 1);
-            loads.pools.resize(pool_count, Pool::default());
-            loads.pools[pool].count += node.count;
-            loads.pools[pool].weight += node.weight;
-            loads.any_would_evict |= node.would_evict;
-            loads.available.push(loads.nodes.len());
-            loads.nodes.push(node);
+        let any_would_evict = nodes.iter().any(|node| node.would_evict);
+        Self { nodes, available: Vec::new(), levels, pools, any_would_evict }
+    }
+
+    /// The loads without the containers on the eligible nodes. Those on other nodes still count for their label values.
+    pub(super) fn emptied(&self) -> Self {
+        let mut loads = self.clone();
+        for (position, node) in self.nodes.iter().enumerate().filter(|(_, node)| node.count != 0) {
+            loads.update_counts(position, |count| *count -= node.count);
         }
         loads
     }
 
-    /// The position of the node with the highest rendezvous-hash score for a slot (replica number), among the nodes
-    /// with the lowest load. Spread labels are compared first, and nodes that no other service has to leave are
-    /// preferred.
-    pub(super) fn best_node(&self, slot_seed: u64) -> Option<usize> {
+    /// Sets the nodes that can take one more container. `fits` gets a position in the node table.
+    pub(super) fn set_available(&mut self, fits: impl Fn(usize) -> bool) {
+        self.available = (0..self.nodes.len()).collect();
+        self.available.retain(|position| fits(self.nodes[*position].index));
+    }
+
+    /// Records that a node can take no more containers.
+    pub(super) fn set_full(&mut self, node: usize) {
+        self.available.retain(|position| *position != node);
+    }
+
+    /// The rendezvous-hash score of each node for a seed.
+    pub(super) fn scores(&self, seed: u64) -> Vec<Score> {
+        self.nodes.iter().map(|node| Score::new(seed, node.seed, node.weight)).collect()
+    }
+
+    /// The position of the node with the highest of these [`scores`](Self::scores), among the nodes with the lowest
+    /// load. Spread labels are compared first, and nodes that no other service has to leave are preferred.
+    pub(super) fn best_node(&self, scores: &[Score]) -> Option<usize> {
         let mut nodes = self.available.clone();
-        if self.any_would_evict && nodes.iter().any(|node| !self.nodes[*node].would_evict) {
-            nodes.retain(|node| !self.nodes[*node].would_evict);
+        self.avoid_evictions(&mut nodes);
+        for level in &self.levels {
+            let lowest_count = nodes.iter().map(|node| level.count(*node)).min()?;
+            nodes.retain(|node| level.count(*node) == lowest_count);
         }
-        for (level, counts) in self.levels.iter().enumerate() {
-            let count = |position: &usize| counts[self.nodes[*position].groups[level]];
-            let lowest_count = nodes.iter().map(count).min()?;
-            nodes.retain(|node| count(node) == lowest_count);
-        }
-        let mut best: Option<(u64, Score, usize)> = None;
+        let mut best = *nodes.first()?;
+        let mut lowest_excess = self.excess(&self.nodes[best]);
         for position in nodes {
-            let node = &self.nodes[position];
-            let excess = self.excess(node);
-            if best.is_some_and(|(lowest_excess, ..)| lowest_excess < excess) {
-                continue;
-            }
-            let score = Score::new(slot_seed, node.seed, node.weight);
-            if best.is_none_or(|(lowest_excess, highest_score, _)| {
-                excess < lowest_excess || highest_score < score
-            }) {
-                best = Some((excess, score, position));
+            let is_higher = scores[best] < scores[position];
+            if is_higher || lowest_excess != 0 {
+                let excess = self.excess(&self.nodes[position]);
+                if excess < lowest_excess || (excess == lowest_excess && is_higher) {
+                    (best, lowest_excess) = (position, excess);
+                }
             }
         }
-        best.map(|(.., position)| position)
+        Some(best)
     }
 
     /// The position of the node with the highest score for a slot, among the nodes below their quota: the number of
@@ -143,13 +178,18 @@ impl NodeLoads {
     pub(super) fn best_node_below_quota(&self, slot_seed: u64, quotas: &[u64]) -> Option<usize> {
         let is_below_quota = |position: &usize| self.nodes[*position].count < quotas[*position];
         let mut nodes: Vec<usize> = self.available.iter().copied().filter(is_below_quota).collect();
-        if nodes.iter().any(|node| !self.nodes[*node].would_evict) {
+        self.avoid_evictions(&mut nodes);
+        nodes.into_iter().max_by_key(|position| {
+            let node = &self.nodes[*position];
+            (Score::new(slot_seed, node.seed, node.weight), Reverse(*position))
+        })
+    }
+
+    /// Leaves out the nodes that another service would have to leave, unless all are such nodes.
+    fn avoid_evictions(&self, nodes: &mut Vec<usize>) {
+        if self.any_would_evict && nodes.iter().any(|node| !self.nodes[*node].would_evict) {
             nodes.retain(|node| !self.nodes[*node].would_evict);
         }
-        let score = |position: &usize| {
-            Score::new(slot_seed, self.nodes[*position].seed, self.nodes[*position].weight)
-        };
-        nodes.into_iter().max_by(|a, b| score(a).cmp(&score(b)).then(b.cmp(a)))
     }
 
     /// The number of containers on each node.
@@ -178,12 +218,12 @@ impl NodeLoads {
         self.update_counts(node, |count| *count -= 1);
     }
 
-    fn update_counts(&mut self, node: usize, update: impl Fn(&mut u64)) {
-        let node = &mut self.nodes[node];
+    fn update_counts(&mut self, position: usize, update: impl Fn(&mut u64)) {
+        let node = &mut self.nodes[position];
         update(&mut node.count);
         update(&mut self.pools[node.pool].count);
-        for (counts, group) in self.levels.iter_mut().zip(&node.groups) {
-            update(&mut counts[*group]);
+        for level in &mut self.levels {
+            update(&mut level.counts[level.groups[position]]);
         }
     }
 
@@ -194,9 +234,8 @@ impl NodeLoads {
 
     /// The numbers of containers of two nodes' groups, on the first level where the groups differ.
     fn diverging_counts(&self, from: usize, to: usize) -> Option<(u64, u64)> {
-        let [from, to] = [from, to].map(|index| &self.nodes[index].groups);
-        let mut levels = self.levels.iter().zip(from.iter().zip(to));
-        levels.find(|(_, (a, b))| a != b).map(|(counts, (a, b))| (counts[*a], counts[*b]))
+        let level = self.levels.iter().find(|level| level.groups[from] != level.groups[to])?;
+        Some((level.count(from), level.count(to)))
     }
 
     /// Compares the loads of two nodes, by the spread labels first.
@@ -204,7 +243,7 @@ impl NodeLoads {
         if let Some((a, b)) = self.diverging_counts(a, b).filter(|(a, b)| a != b) {
             return a.cmp(&b);
         }
-        let [a, b] = [a, b].map(|index| &self.nodes[index]);
+        let (a, b) = (&self.nodes[a], &self.nodes[b]);
         (a.count * b.weight).cmp(&(b.count * a.weight))
     }
 
@@ -213,7 +252,7 @@ impl NodeLoads {
         if let Some((from_count, to_count)) = self.diverging_counts(from, to) {
             return to_count + 1 < from_count;
         }
-        let [from, to] = [from, to].map(|index| &self.nodes[index]);
+        let (from, to) = (&self.nodes[from], &self.nodes[to]);
         (to.count + 1) * from.weight < from.count * to.weight
     }
 

@@ -141,6 +141,7 @@ impl<'s, 'a> PlacedGroup<'s, 'a> {
         match &self.kind {
             GroupKind::Replicated(request, replicated) => {
                 let mut shared_rejections = None;
+                placement.assignments.reserve(replicated.slots.len());
                 for (&slot, assignment) in replicated.slots.iter().zip(&replicated.assignments) {
                     let service = request.service.service.clone();
                     match assignment {

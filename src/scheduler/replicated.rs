@@ -6,8 +6,9 @@
 //! node of the next slot.
 
 use super::{
+    allocations::Allocations,
     hash::{service_seed, slot_seed},
-    node_capacity::{NodeCapacity, PlacementContext, Sharing},
+    node_capacity::PlacementContext,
     node_info::Schedulability,
     node_loads::NodeLoads,
     rejection::Rejection,
@@ -19,8 +20,7 @@ use crate::model::{NodeId, Slot};
 pub(super) struct ReplicatedPlacement<'s, 'a> {
     context: &'s PlacementContext<'a>,
     request: &'a PlacementRequest<'a>,
-    /// The capacity of each node, by the node's position. It is computed on demand.
-    capacities: Vec<Option<NodeCapacity<'a>>>,
+    allocations: Allocations<'s, 'a>,
     /// The service's slots, in order.
     pub(super) slots: Vec<Slot>,
     /// For each slot in `slots`, the position of its node and the reason.
@@ -35,11 +35,11 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
         context: &'s PlacementContext<'a>,
         request: &'a PlacementRequest<'a>,
     ) -> Self {
-        let capacities = context.node_table.entries().iter().map(|_| None).collect();
         let slots = request.slots();
+        let allocations = Allocations::new(context, request, slots.len());
         let assignments = vec![None; slots.len()];
         let waiting = Vec::new();
-        let mut placement = Self { context, request, capacities, slots, assignments, waiting };
+        let mut placement = Self { context, request, allocations, slots, assignments, waiting };
         let containers = request.containers();
         let slot_groups = || containers.chunk_by(|a, b| a.slot == b.slot);
         for group in
@@ -53,9 +53,11 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
             let group = slot_groups().find(|group| group[0].slot == *slot).unwrap_or_default();
             placement.apply_target_node(*slot, *node, group);
         }
-        placement.place_remaining();
-        for group in slot_groups() {
-            placement.keep_on_draining_nodes(group);
+        if placement.assignments.contains(&None) {
+            placement.place_remaining();
+            for group in slot_groups() {
+                placement.keep_on_draining_nodes(group);
+            }
         }
         placement
     }
@@ -67,22 +69,7 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
     fn assign(&mut self, slot: Slot, index: usize, reason: PlacementReason) {
         let Ok(position) = self.slots.binary_search(&slot) else { return };
         self.assignments[position] = Some((index, reason));
-        let (context, request) = (self.context, self.request);
-        self.capacities[index]
-            .get_or_insert_with(|| context.capacity(index))
-            .allocate(request, slot);
-    }
-
-    fn fits(&mut self, index: usize, container: Option<&ExistingContainer>) -> bool {
-        let (context, request) = (self.context, self.request);
-        let capacity = self.capacities[index].get_or_insert_with(|| context.capacity(index));
-        context.fits(request, capacity, container)
-    }
-
-    fn fits_in_pass(&mut self, index: usize, sharing: Sharing) -> bool {
-        let (context, request) = (self.context, self.request);
-        let capacity = self.capacities[index].get_or_insert_with(|| context.capacity(index));
-        context.fits_in_pass(request, capacity, sharing)
+        self.allocations.add(index, slot);
     }
 
     /// Keeps a slot on the node of the first container that may stay.
@@ -96,12 +83,12 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
         }
     }
 
-    fn may_stay(&mut self, container: &ExistingContainer, index: usize) -> bool {
+    fn may_stay(&self, container: &ExistingContainer, index: usize) -> bool {
         self.context.node_table.entries()[index].node_info.schedulability.keeps_containers()
             && self.context.meets_constraints(self.request, index)
             && !self.lacks_volume(container, index)
             && !self.lacks_image(container, index)
-            && self.fits(index, Some(container))
+            && self.allocations.fits(index, Some(container))
     }
 
     /// Whether the container has not been started yet and the service's volume is on another node. This applies only to
@@ -134,7 +121,7 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
             return;
         }
         match self.context.node_table.index(node) {
-            Some(index) if self.is_eligible(index) && self.fits(index, None) => {
+            Some(index) if self.is_eligible(index) && self.allocations.fits(index, None) => {
                 self.assign(slot, index, PlacementReason::Requested);
             }
             Some(_) | None => self.keep_placed_slot(containers),
@@ -155,24 +142,24 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
         if remaining.is_empty() {
             return;
         }
-        let quotas = self.quotas();
         let mut loads = self.node_loads();
+        let quotas = self.quotas(&loads);
         let service_seed = service_seed(self.request.service);
         let mut remaining = remaining.into_iter().peekable();
         for sharing in self.context.passes(self.request) {
-            let fits = |position: &usize| self.fits_in_pass(loads.nodes[*position].index, *sharing);
-            loads.available = (0..loads.nodes.len()).filter(fits).collect();
+            loads.set_available(|index| self.allocations.fits_in_pass(index, *sharing));
             while let Some(slot) = remaining.peek().copied() {
                 let seed = slot_seed(service_seed, slot);
-                let best =
-                    loads.best_node_below_quota(seed, &quotas).or_else(|| loads.best_node(seed));
+                let best = loads
+                    .best_node_below_quota(seed, &quotas)
+                    .or_else(|| loads.best_node(&loads.scores(seed)));
                 let Some(best) = best else { break };
                 let index = loads.nodes[best].index;
                 self.assign(slot, index, PlacementReason::Chosen);
                 loads.add_container(best);
                 remaining.next();
-                if !self.fits_in_pass(index, *sharing) {
-                    loads.available.retain(|position| *position != best);
+                if !self.allocations.fits_in_pass(index, *sharing) {
+                    loads.set_full(best);
                 }
             }
         }
@@ -189,7 +176,7 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
                 == Schedulability::Draining;
             let may_stay = is_draining
                 && self.context.meets_constraints(self.request, index)
-                && self.fits(index, Some(container));
+                && self.allocations.fits(index, Some(container));
             may_stay.then_some((container.slot, index))
         });
         if let Some((slot, index)) = kept {
@@ -201,44 +188,30 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
     pub(super) fn rejections(&self, index: usize) -> Vec<Rejection> {
         let mut rejections =
             self.context.constraint_and_availability_rejections(self.request, index);
-        let new_capacity = || self.context.capacity(index);
-        let capacity = self.capacities[index].clone().unwrap_or_else(new_capacity);
-        rejections.extend(self.context.rejections(self.request, &capacity));
+        rejections.extend(self.allocations.rejections(index));
         rejections
     }
 
     /// The quota of each eligible node: the number of containers that it would get if all slots were placed from
     /// scratch. It does not depend on the slots that are placed already, so that all nodes place the remaining slots
     /// alike.
-    fn quotas(&self) -> Vec<u64> {
-        let eligible: Vec<usize> =
-            (0..self.capacities.len()).filter(|index| self.is_eligible(*index)).collect();
-        let fixed_count = |index: usize| match self.is_eligible(index) {
-            true => 0,
-            false => {
-                self.capacities[index].as_ref().map_or(0, |capacity| u64::from(capacity.count))
-            }
-        };
-        let fixed_total: u64 = (0..self.capacities.len()).map(fixed_count).sum();
-        let mut loads = NodeLoads::new(self.context, self.request, &eligible, fixed_count);
-        let mut capacities: Vec<NodeCapacity<'_>> =
-            loads.nodes.iter().map(|node| self.context.capacity(node.index)).collect();
-        let service_seed = service_seed(self.request.service);
-        let mut slot = fixed_total;
+    fn quotas(&self, current_loads: &NodeLoads) -> Vec<u64> {
+        let mut loads = current_loads.emptied();
+        let mut allocations = Allocations::new(self.context, self.request, self.slots.len());
+        let scores = loads.scores(service_seed(self.request.service));
+        // Containers on nodes that are not eligible stay where they are.
+        let assigned = self.assignments.iter().flatten();
+        let mut slot = assigned.filter(|(index, _)| loads.position(*index).is_none()).count();
         for sharing in self.context.passes(self.request) {
-            let fits = |capacity: &NodeCapacity<'a>| {
-                self.context.fits_in_pass(self.request, capacity, *sharing)
-            };
-            loads.available =
-                (0..capacities.len()).filter(|position| fits(&capacities[*position])).collect();
-            while slot < self.assignments.len() as u64 {
-                let Some(best) = loads.best_node(service_seed) else { break };
+            loads.set_available(|index| allocations.fits_in_pass(index, *sharing));
+            while slot < self.assignments.len() {
+                let Some(best) = loads.best_node(&scores) else { break };
+                let index = loads.nodes[best].index;
                 loads.add_container(best);
-                capacities[best]
-                    .allocate(self.request, Slot(u32::try_from(slot).unwrap_or(u32::MAX)));
+                allocations.add(index, Slot(u32::try_from(slot).unwrap_or(u32::MAX)));
                 slot += 1;
-                if !fits(&capacities[best]) {
-                    loads.available.retain(|position| *position != best);
+                if !allocations.fits_in_pass(index, *sharing) {
+                    loads.set_full(best);
                 }
             }
         }
@@ -247,11 +220,9 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
 
     /// The number of the service's containers on each node and for each label value.
     pub(super) fn node_loads(&self) -> NodeLoads {
-        let nodes = 0..self.capacities.len();
-        let eligible: Vec<usize> = nodes.filter(|node| self.is_eligible(*node)).collect();
-        let count = |index: usize| {
-            self.capacities[index].as_ref().map_or(0, |capacity| u64::from(capacity.count))
-        };
-        NodeLoads::new(self.context, self.request, &eligible, count)
+        let counts = self.allocations.counts();
+        let eligible: Vec<usize> =
+            (0..counts.len()).filter(|node| self.is_eligible(*node)).collect();
+        NodeLoads::new(self.context, self.request, &eligible, &counts)
     }
 }

@@ -82,8 +82,8 @@ impl ExistingContainer {
 impl PlacementRequest<'_> {
     /// The containers of the slots to place, by slot, in each slot the one that should stay first.
     pub(super) fn containers(&self) -> Vec<&ExistingContainer> {
-        let mut containers: Vec<&ExistingContainer> =
-            self.containers.iter().filter(|container| self.includes(container.slot)).collect();
+        let mut containers: Vec<&ExistingContainer> = self.containers.iter().collect();
+        containers.retain(|container| self.includes(container.slot));
         let has_local_data = self.rules.has_local_data();
         containers.sort_unstable_by_key(|container| {
             (

@@ -8,7 +8,7 @@ use std::{
 use super::{
     devices::DeviceClaim,
     local_resources,
-    node_info::{NodeEntry, RuntimeAvailability, architecture},
+    node_info::{NodeEntry, NodeInfo, RuntimeAvailability, architecture},
     rejection::Rejection,
     usage::{HostPort, ResourceClaim},
 };
@@ -207,7 +207,7 @@ impl PlacementRules {
     /// Whether any local volume or path binds the service to a node.
     #[must_use]
     pub fn has_local_data(&self) -> bool {
-        self.local_volumes_and_paths().next().is_some()
+        !(self.volumes.is_empty() && self.external_volumes.is_empty() && self.paths.is_empty())
     }
 
     /// Whether the service's containers write to a local volume.
@@ -222,28 +222,27 @@ impl PlacementRules {
         self.partition != Some(NetworkPartitionMode::Available)
     }
 
-    /// The rules that a node violates, regardless of its containers.
-    pub(super) fn violations<'a>(
+    /// Whether a node meets all rules that do not depend on its containers, except those whose violation
+    /// `is_tolerated`. It is called for each violation in turn, until it returns `false`.
+    pub(super) fn allow<'a>(
         &'a self,
-        node: &'a NodeEntry,
-    ) -> impl Iterator<Item = RuleViolation<'a>> {
-        let runtime = (node.node_info.runtime != RuntimeAvailability::Available)
-            .then_some(RuleViolation::Runtime(node.node_info.runtime));
-        let platform = (!self.platform.runs_on(node)).then_some(RuleViolation::Platform);
-        let is_allowed = self.nodes.is_empty() || self.nodes.contains(&node.node_info.name);
-        let name = (!is_allowed).then_some(RuleViolation::Name);
-        let labels = self
-            .labels
-            .iter()
-            .filter(|(key, value)| node.node_info.labels.get(*key) != Some(value));
-        let constraints =
-            self.constraints.iter().filter(|constraint| !constraint_holds(constraint, node));
-        runtime
-            .into_iter()
-            .chain(platform)
-            .chain(name)
-            .chain(labels.map(|(key, value)| RuleViolation::Label(key, value)))
-            .chain(constraints.map(RuleViolation::Constraint))
+        node: &NodeEntry,
+        mut is_tolerated: impl FnMut(RuleViolation<'a>) -> bool,
+    ) -> bool {
+        let NodeInfo { runtime, name, labels, .. } = &node.node_info;
+        (*runtime == RuntimeAvailability::Available
+            || is_tolerated(RuleViolation::Runtime(*runtime)))
+            && (self.platform.runs_on(node) || is_tolerated(RuleViolation::Platform))
+            && (self.nodes.is_empty()
+                || self.nodes.contains(name)
+                || is_tolerated(RuleViolation::Name))
+            && self.labels.iter().all(|(key, value)| {
+                labels.get(key) == Some(value) || is_tolerated(RuleViolation::Label(key, value))
+            })
+            && self.constraints.iter().all(|constraint| {
+                constraint_holds(constraint, node)
+                    || is_tolerated(RuleViolation::Constraint(constraint))
+            })
     }
 }
 
