@@ -2,7 +2,7 @@
 # The checks and tests, from a bare Debian or Ubuntu with a Rust toolchain: sudo tests/run.sh [--all]
 #
 # Without --all, what a change is tested by: everything but the tests that DEEP names, on Docker, and fewer seeds. With it,
-# everything at full depth, which takes an hour. docs/testing.md says what is in which.
+# everything at full depth, which takes twice as long. docs/testing.md says what is in which.
 #
 # Installs the packages that are missing, builds once, and leaves nothing else behind. It ends with the slowest tests
 # and steps; the last line is the sum: `N passed, N failed`.
