@@ -30,8 +30,11 @@ mod secrets;
 #[path = "api/upgrades.rs"]
 mod upgrades;
 
-use client::request;
-use fizz::{api::wire, node::Event};
+use client::{TIMEOUT, request};
+use fizz::{
+    api::{Limits, wire},
+    node::Event,
+};
 use harness::Harness;
 use hyper::Method;
 use serde_json::{Value, json};
@@ -326,15 +329,14 @@ async fn metrics_have_help_texts_units_and_the_nodes_values() {
 
 #[tokio::test]
 async fn a_shutdown_ends_streams_and_completes_requests() {
-    let mut harness = Harness::new();
+    // If the server waited for streams as it does for requests, the test would give up first.
+    let mut harness =
+        Harness::with_limits(Limits { shutdown_timeout: 2 * TIMEOUT, ..Limits::default() });
     harness.deploy("shop", json!({"web": {"image": "web"}})).await;
     let mut events = harness.open_events("/v1/events", None).await;
     let mut logs =
         harness.open_stream(request(Method::GET, "/v1/logs?project=shop&follow=true", None)).await;
-    let started = tokio::time::Instant::now();
     harness.stop().await;
-    // Fizz waits up to five seconds for requests. Streams must not count.
-    assert!(started.elapsed() < std::time::Duration::from_secs(4), "a stream delayed the shutdown");
     while events.next().await.is_some() {}
     assert!(logs.ends_with_error().await, "the client would take the end for that of the logs");
 }

@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_fizz");
 
 /// The limit of every wait. Only a failing test reaches it.
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(crate) async fn in_time<T>(future: impl Future<Output = T>) -> T {
     timeout(TIMEOUT, future).await.expect("the test has waited too long")

@@ -159,6 +159,8 @@ mod tests {
             conflicts.update(&pools, &BTreeSet::new(), &runtime_published_ports, true).await;
             assert!(conflicts.contains(&published), "the program listens until it ends");
             assert_eq!(conflicts.programs().is_empty(), is_runtime);
+            // The record of a container loses its ports before the runtime closes them.
+            conflicts.update(&pools, &BTreeSet::new(), &BTreeSet::new(), true).await;
             drop(listener);
             conflicts.update(&pools, &BTreeSet::new(), &BTreeSet::new(), true).await;
             assert_eq!(conflicts.contains(&published), !is_runtime);

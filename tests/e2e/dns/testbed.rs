@@ -16,6 +16,7 @@ use fizz::{
     topology::zone::{AddressOrder, Addresses, NetworkName, Replica, Zone, ZoneInputs},
 };
 use nix::sched::{CloneFlags, setns};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -186,7 +187,7 @@ impl RunningServer {
             let clients = vec!["10.100.0.0/16".parse().unwrap(), "fd00::/16".parse().unwrap()];
             let (server, zones) = Server::new(Config { sockets, clients, resolv_conf }, zone);
             zones_sender.send(zones).unwrap();
-            server.run(cancelled).await;
+            run_until_cancelled(server, cancelled).await;
             // Tasks that were aborted are dropped at their next poll.
             for _ in 0..100 {
                 tokio::task::yield_now().await;
@@ -207,6 +208,20 @@ impl Drop for RunningServer {
     fn drop(&mut self) {
         self.stop.cancel();
     }
+}
+
+/// Runs a server, and expects that it stops without waiting for anything, such as a silent resolver.
+async fn run_until_cancelled(server: Server, cancelled: CancellationToken) {
+    let stop = CancellationToken::new();
+    let pause_and_stop = async {
+        cancelled.cancelled().await;
+        // From now on, time passes only if the server waits.
+        tokio::time::pause();
+        stop.cancel();
+        Instant::now()
+    };
+    let ((), stopped_at) = tokio::join!(server.run(stop.clone()), pause_and_stop);
+    assert_eq!(Instant::now(), stopped_at, "the server waited before it stopped");
 }
 
 /// Runs a future on a new thread in a network namespace.

@@ -138,8 +138,10 @@ async fn a_replica_whose_link_is_down_is_ejected_after_its_answer_timeout() {
         sleep(Duration::from_millis(500));
         testbed.container(1).run(&["ip", "link", "set", "eth0", "down"]);
         cut_at = Instant::now();
+        wait_until(|| !testbed.ejected(1).is_empty());
         for count in &mut routed {
-            sleep(Duration::from_secs(4));
+            // Long enough for TCP to send lost SYNs again.
+            sleep(Duration::from_secs(2));
             *count = testbed.routed_connections(1, 1);
         }
     });
@@ -160,7 +162,7 @@ async fn a_replica_whose_link_is_down_is_ejected_after_its_answer_timeout() {
     );
     // On a busy machine, requests to the other replica may be slow, too. So the programs' counter decides.
     assert!(0 < retried && 0 < routed[0], "no request was routed to the replica");
-    assert_eq!(routed[0], routed[1], "the replica still gets connections 4 s after the cut");
+    assert_eq!(routed[0], routed[1], "the replica still gets connections after its ejection");
     assert_eq!(failed, 0, "requests after the cut");
 }
 

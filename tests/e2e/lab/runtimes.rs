@@ -3,7 +3,10 @@
 use std::{fs, thread::sleep, time::Duration};
 
 use super::test_lab::TestLab;
-use crate::harness::{busybox_archive, busybox_tar};
+use crate::{
+    harness::{busybox_archive, busybox_tar},
+    wait::TIMEOUT,
+};
 
 /// The commands of a container engine's own command line. `NAME` and `SECONDS` are replaced.
 struct EngineCommands {
@@ -108,13 +111,15 @@ fn a_node_without_a_runtime_reports_that_and_is_idle() {
         "{}",
         lab.shell("a", "fizz nodes")
     );
-    let file = lab.run_dir().join("compose.yaml");
-    fs::write(&file, "name: x\nservices: {web: {image: busybox}}\n").unwrap();
-    let command =
-        format!("fizz -f - up -d --wait 2>&1 <<'END'\n{}END\n", fs::read_to_string(file).unwrap());
-    let output =
-        lab.command(&["exec", "a", "--", "timeout", "20", "sh", "-c", &command]).output().unwrap();
-    let output = String::from_utf8_lossy(&output.stdout);
+    // The command waits for a node that can run the service. It is ended once it has given the reason.
+    let script = format!(
+        r#"output=$(mktemp)
+        echo 'services: {{web: {{image: busybox}}}}' | fizz -p x -f - up -d --wait >"$output" 2>&1 &
+        timeout {} sh -c "until grep -q runtime.kind $output; do sleep 0.1; done"
+        kill $!; cat "$output"; rm "$output""#,
+        TIMEOUT.as_secs()
+    );
+    let output = lab.shell("a", &script);
     assert!(output.contains("a: it has no container runtime (runtime.kind: none)"), "{output}");
     lab.shell("a", "fizz -p x down");
 

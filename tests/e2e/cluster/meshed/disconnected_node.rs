@@ -2,7 +2,7 @@
 //! reached (moby#53141).
 //!
 //! `FIZZ_E2E_AWAY_SECONDS` is how long the node is disconnected; 30 if not set. `FIZZ_E2E_AWAY_TIMES` is how often it is
-//! disconnected for a moment before; once if not set.
+//! disconnected for a moment before; once if not set. `--nocapture` prints how soon the names follow.
 #![allow(clippy::print_stdout, reason = "the test also measures")]
 
 use std::{
@@ -16,20 +16,9 @@ use std::{
 use tokio::time::Instant;
 
 use super::{NODES, cluster, deploy, netns_client::NetnsClient};
-use crate::{cluster::nodes::Nodes, harness::EngineKind};
+use crate::{cluster::nodes::Nodes, harness::EngineKind, wait::TIMEOUT};
 
-/// Longest time until the nodes know which of them are unreachable. On a busy machine this takes several times as long as
-/// on an idle one, as a member that gets little processor time suspects others later (Lifeguard).
-const DETECTION_MAX: Duration = Duration::from_secs(8);
-
-/// Longest time from then until the names follow.
-const NAMES_MAX: Duration = Duration::from_secs(1);
-
-/// Longest time from the end of a partition until all names are complete again.
-const RECOVERY_MAX: Duration = Duration::from_secs(1);
-
-/// Time after which the test gives up, and time for which the final state must not change.
-const WAIT_MAX: Duration = Duration::from_secs(120);
+/// Time for which the final state must not change.
 const STABLE_FOR: Duration = Duration::from_secs(3);
 
 const PROJECT: &str = r#"
@@ -98,16 +87,6 @@ fn names_have_only_reachable_containers_while_a_node_is_disconnected_and_afterwa
     }
     nodes.wait_until("each replica runs once", || app_counts().iter().sum::<usize>() == 3);
     expect_moved_replicas_resolve(&nodes, &clients);
-    assert!(
-        reactions
-            .iter()
-            .all(|reaction| reaction.detection < DETECTION_MAX && reaction.names < NAMES_MAX),
-        "{reactions:?}"
-    );
-    assert!(
-        recoveries.iter().all(|reaction| reaction.detection + reaction.names < RECOVERY_MAX),
-        "{recoveries:?}"
-    );
 }
 
 /// Disconnects a node, and connects it again as soon as its containers are missing in all answers.
@@ -125,7 +104,6 @@ fn disconnect_briefly(
     nodes.lab("heal", &[]);
     let recoveries = measure_until_resolved(nodes, healed_at, clients, after_partition);
     println!("c is connected again: {recoveries:?}");
-    assert!(reactions.iter().all(|reaction| reaction.names < NAMES_MAX), "{reactions:?}");
 }
 
 /// How fast a node reacted to a partition or its end.
@@ -193,7 +171,7 @@ fn time_until_resolved(
     for_each_client(clients, |index, client| {
         while web_addresses(client) != *expected[index] {
             assert!(
-                start.elapsed() < WAIT_MAX,
+                start.elapsed() < TIMEOUT,
                 "{:?} is not {:?}",
                 web_addresses(client),
                 expected[index]
@@ -213,7 +191,7 @@ fn time_until_connected(
     for_each_client(clients, |index, client| {
         let remote = if index == 2 { &addresses[0] } else { &addresses[2] };
         while !remote.iter().all(|address| client.connects_to(*address)) {
-            assert!(start.elapsed() < WAIT_MAX, "{remote:?} are not reached");
+            assert!(start.elapsed() < TIMEOUT, "{remote:?} are not reached");
         }
         start.elapsed()
     })

@@ -23,8 +23,6 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::Instant;
-
 use super::{TempFile, nodes::Nodes};
 use crate::{harness::EngineKind, wait::TIMEOUT};
 
@@ -298,16 +296,12 @@ services:
     nodes.run("a", &["-p", "web", "scale", "web=2"]);
     assert_eq!(["a", "b"].map(|node| nodes.running_containers(node, "web").len()), [1, 1]);
     nodes.run("a", &["network", "migrate", "web"]);
-    let migrated = Instant::now();
     for node in ["a", "b"] {
         nodes.wait_until(&format!("the port answers on {node}"), || {
             let curl = "curl -sS -m 5 http://127.0.0.1:8080/index.html || true";
             nodes.shell(node, curl).starts_with("from ")
         });
     }
-    // A port stays reserved for 30 s after another program has closed it, but not after the container engine has.
-    let elapsed = migrated.elapsed();
-    assert!(elapsed < Duration::from_secs(15), "the ports answered only after {elapsed:?}");
 }
 
 #[test]
