@@ -16,7 +16,6 @@ use fizz::{
     network::dns::{DnsError, Sockets},
     topology::zone::Zone,
 };
-use tokio::time::Instant;
 
 use crate::network::Netns;
 use crate::wait::TIMEOUT;
@@ -206,27 +205,19 @@ async fn a_container_with_too_many_queries_to_resolvers_is_refused_and_others_ar
     let testbed = DnsTestbed::new().await;
     let _resolver =
         testbed.start_resolver(&testbed.outside, RESOLVER, &["--address=/example.com/192.0.2.77"]);
-    let _server = testbed.start_server(&zone_inputs(0));
+    let server = testbed.start_server(&zone_inputs(0));
     wait_until(|| query(&testbed.db, GATEWAY, &["warm.example.com"]) == "192.0.2.77");
-    // The limit is per second. If sending the queries took too long, none is refused, and the test tries again.
-    let refused = (0..10).any(|_| {
-        let started = Instant::now();
-        let codes =
-            spawn_in_netns(&testbed.web, async || flood("example.com", 600)).join().unwrap();
-        let seconds = started.elapsed().as_secs_f64();
-        let answered = f64::from(codes.get(&0).copied().unwrap_or_default());
-        assert!(answered <= 100.0 + 100.0 * seconds + 1.0, "{codes:?} in {seconds} s");
-        codes.get(&5).is_some_and(|count| 100 <= *count)
+    let flood_from_web = |domain: &'static str| {
+        spawn_in_netns(&testbed.web, async move || flood(domain, 200)).join().unwrap()
+    };
+    // The limit is per second, and none passes.
+    server.with_paused_clock(|| {
+        let codes = flood_from_web("example.com");
+        assert_eq!(codes.get(&5), Some(&100), "all but a burst are refused: {codes:?}");
+        let codes = flood_from_web("shop.fizz.internal");
+        assert_eq!(codes, [(3, 200)].into(), "the limit does not apply to the cluster's names");
+        assert_eq!(query(&testbed.db, GATEWAY, &["calm.example.com"]), "192.0.2.77");
     });
-    assert!(refused, "nothing was refused");
-    assert_eq!(query(&testbed.db, GATEWAY, &["calm.example.com"]), "192.0.2.77");
-    let codes =
-        spawn_in_netns(&testbed.web, async || flood("shop.fizz.internal", 600)).join().unwrap();
-    assert_eq!(
-        codes,
-        BTreeMap::from([(3, 600)]),
-        "the limit does not apply to the cluster's names"
-    );
 }
 
 /// Sends queries for this many names below a domain. Returns how often each response code came back.

@@ -16,7 +16,7 @@ use fizz::{
     topology::zone::{AddressOrder, Addresses, NetworkName, Replica, Zone, ZoneInputs},
 };
 use nix::sched::{CloneFlags, setns};
-use tokio::time::Instant;
+use tokio::{runtime::Handle, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -154,6 +154,7 @@ impl Drop for Resolver {
 /// A DNS server on a thread in its network namespace.
 pub(super) struct RunningServer {
     pub(super) zones: ZoneHandle,
+    runtime: Handle,
     pub(super) stop: CancellationToken,
     /// Returns how many of the server's tasks were still alive when it ended.
     pub(super) thread: Option<thread::JoinHandle<usize>>,
@@ -180,21 +181,41 @@ impl RunningServer {
         let socket_address = |text: &&str| SocketAddr::new(text.parse().unwrap(), 53);
         let addresses: Vec<SocketAddr> = addresses.iter().map(socket_address).collect();
         let (zone, resolv_conf) = (Arc::new(Zone::new(zone_inputs)), resolv_conf.to_owned());
-        let (stop, (zones_sender, zones_receiver)) = (CancellationToken::new(), mpsc::channel());
+        let (stop, (handles_sender, handles)) = (CancellationToken::new(), mpsc::channel());
         let cancelled = stop.clone();
         let thread = spawn_in_netns(net, async move || {
             let sockets = Sockets::adopt(inherited, &addresses).await.unwrap();
             let clients = vec!["10.100.0.0/16".parse().unwrap(), "fd00::/16".parse().unwrap()];
             let (server, zones) = Server::new(Config { sockets, clients, resolv_conf }, zone);
-            zones_sender.send(zones).unwrap();
+            handles_sender.send((zones, Handle::current())).unwrap();
             run_until_cancelled(server, cancelled).await;
             // Tasks that were aborted are dropped at their next poll.
             for _ in 0..100 {
                 tokio::task::yield_now().await;
             }
-            tokio::runtime::Handle::current().metrics().num_alive_tasks()
+            Handle::current().metrics().num_alive_tasks()
         });
-        Self { zones: zones_receiver.recv().unwrap(), stop, thread: Some(thread) }
+        let (zones, runtime) = handles.recv().unwrap();
+        Self { zones, runtime, stop, thread: Some(thread) }
+    }
+
+    /// Runs `work` while no time passes for the server.
+    pub(super) fn with_paused_clock(&self, work: impl FnOnce()) {
+        let ((switched_sender, switched), (done_sender, done)) =
+            (mpsc::channel(), mpsc::channel::<()>());
+        self.runtime.spawn(async move {
+            tokio::time::pause();
+            // Tokio does not advance a paused clock while a blocking task runs.
+            let blocked = tokio::task::spawn_blocking(move || done.recv());
+            switched_sender.send(()).unwrap();
+            blocked.await.unwrap().unwrap_err();
+            tokio::time::resume();
+            switched_sender.send(()).unwrap();
+        });
+        switched.recv().unwrap();
+        work();
+        drop(done_sender);
+        switched.recv().unwrap();
     }
 
     /// Stops the server, and returns how many of its tasks were still alive then.
