@@ -44,6 +44,15 @@ pub(crate) async fn poll_until_async(mut condition: impl AsyncFnMut() -> bool) -
     false
 }
 
+/// A shell command that runs `condition` until it succeeds. The shell exits with 1 once [`TIMEOUT`] has passed.
+pub(crate) fn shell_poll_until(condition: &str) -> String {
+    format!(
+        "deadline=$(($(date +%s) + {})); \
+         until {condition}; do [ $(date +%s) -lt $deadline ] || exit 1; sleep 0.05; done",
+        TIMEOUT.as_secs()
+    )
+}
+
 fn pause_after(started: Instant) -> Duration {
     (started.elapsed() * PAUSE_PER_CHECK).max(PAUSE_MIN)
 }

@@ -5,7 +5,7 @@ use hyper::Method;
 use serde_json::Value;
 
 use super::{TestApi, client::request};
-use crate::harness::command_line;
+use crate::{harness::command_line, wait::poll_until_async};
 
 fn parse_lines(body: &[u8]) -> Vec<Value> {
     body.split(|byte| *byte == b'\n')
@@ -23,16 +23,15 @@ async fn logs_of_several_containers_are_ordered_by_time() {
     let api = TestApi::new();
     let path = format!("/v1/logs?project={}", api.fixture.project);
     let wait_for_lines = async |count: usize| {
-        for _ in 0..600 {
+        let mut lines = vec![];
+        let has_all = poll_until_async(async || {
             let response = api.client.get(&path).await;
             assert_eq!(response.headers["content-type"], "application/x-ndjson");
-            let lines = parse_lines(&response.body);
-            if lines.len() == count {
-                return lines;
-            }
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-        }
-        panic!("timed out waiting for {count} lines");
+            lines = parse_lines(&response.body);
+            lines.len() == count
+        });
+        assert!(has_all.await, "timed out waiting for {count} lines: {lines:?}");
+        lines
     };
     // A container writes its next line only after the lines before have arrived.
     let (mut names, mut ids) = (Vec::new(), Vec::new());

@@ -5,6 +5,7 @@ use std::process::{Command, Output, Stdio};
 use serde_json::Value;
 
 use super::{check_result, cures};
+use crate::wait::shell_poll_until;
 
 /// Runs a shell script on a machine with one network link, a default route, and mounts of its own. `$fizz` in the script is
 /// `fizz doctor`.
@@ -74,21 +75,21 @@ fn the_command_examines_a_machine_without_a_daemon_and_says_so() {
 
 #[test]
 fn a_port_in_use_is_reported_with_the_program_and_its_pid() {
-    let script = "python3 -c '
+    let program = "python3 -c '
 import socket, time
 sockets = [socket.socket(socket.AF_INET, kind) for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM)]
 [s.bind((\"127.0.0.1\", 7780)) for s in sockets]
 sockets[1].listen()
-time.sleep(60)' &
-        for i in $(seq 200); do grep -q :1E64 /proc/net/tcp && break; sleep 0.05; done";
-    let report = examine(script, "");
+time.sleep(600)'";
+    let script = format!("{program} & {}", shell_poll_until("grep -q :1E64 /proc/net/tcp"));
+    let report = examine(&script, "");
     let (state, faults) = check_result(&report, "udp");
     assert_eq!((state.as_str(), faults.len()), ("failed", 2), "{faults:?}");
     assert!(faults[0].starts_with("UDP port 7780 is taken by python3 (process "), "{faults:?}");
     assert!(faults[1].starts_with("TCP port 7780 is taken by python3 (process "), "{faults:?}");
     assert!(cures(&report, "udp").contains("set `cluster.listen`"));
     // The ports are in use at another address than this one.
-    assert_eq!(check_result(&examine(script, "--cluster-listen 192.0.2.7:7780"), "udp").0, "ok");
+    assert_eq!(check_result(&examine(&script, "--cluster-listen 192.0.2.7:7780"), "udp").0, "ok");
 }
 
 #[test]
@@ -186,8 +187,8 @@ fn a_missing_a_silent_and_an_outdated_runtime_are_reported() {
     let report = examine("true", "--runtime docker --runtime-socket /nowhere.sock");
     assert_eq!(check_result(&report, "runtime"), failed("the container runtime does not answer"));
     let script = format!(
-        "mount -t tmpfs none /run; python3 -c '{OLD_DOCKER}' & \
-         for i in $(seq 100); do [ -S /run/d.sock ] && break; sleep 0.05; done"
+        "mount -t tmpfs none /run; python3 -c '{OLD_DOCKER}' & {}",
+        shell_poll_until("[ -S /run/d.sock ]")
     );
     let report = examine(&script, "--runtime docker --runtime-socket /run/d.sock");
     assert_eq!(check_result(&report, "runtime"), failed("the container runtime will not do"));

@@ -19,7 +19,7 @@ use fizz::{
 use futures_util::{StreamExt, stream::BoxStream};
 
 use super::{Engine, EngineKind, Options};
-use crate::wait::poll_until_async;
+use crate::wait::{poll_until_async, shell_poll_until};
 
 /// Registry with a login, on the engine's loopback. User and password are both `plain`.
 pub(crate) const REGISTRY: &str = "127.0.0.1:5000";
@@ -164,9 +164,7 @@ impl Fixture {
 
     /// Waits until a container's first process runs this program. The runtime's own init process may be there before.
     pub(crate) async fn wait_for_process(&self, id: &RuntimeId, program: &str) {
-        let check = format!("grep -q {program} /proc/1/comm && exit; sleep 0.05");
-        self.sh(id, &format!("for i in $(seq 600); do {check}; done; cat /proc/1/comm; exit 1"))
-            .await;
+        self.sh(id, &shell_poll_until(&format!("grep -q {program} /proc/1/comm"))).await;
     }
 
     /// Waits until a container's state meets a condition.

@@ -25,6 +25,7 @@ use super::{
 use crate::{
     mesh::{DEVICE, node, open_packet_socket, plan, receive_frames},
     network::Netns,
+    wait::poll_until,
 };
 
 /// Ids of two DNS servers in answers: the node's own, and the host's resolver.
@@ -50,15 +51,13 @@ async fn a_host_takes_no_default_route_from_a_container() {
     // Accept router advertisements on the link, as some administrators do on all links.
     host.run(&["sysctl", "-qw", "net.ipv6.conf.fz1.accept_ra=2"]);
     let gets_default_route = || {
-        (0..30).any(|_| {
-            container.run(&["python3", "-c", ADVERTISE_ROUTER]);
-            sleep(Duration::from_millis(100));
-            !host.run(&["ip", "-6", "route", "show", "default"]).is_empty()
-        })
+        container.run(&["python3", "-c", ADVERTISE_ROUTER]);
+        sleep(Duration::from_millis(100));
+        !host.run(&["ip", "-6", "route", "show", "default"]).is_empty()
     };
-    assert!(!gets_default_route());
+    assert!(!(0..30).any(|_| gets_default_route()));
     delete_firewall(host);
-    assert!(gets_default_route(), "the advertisement did not arrive");
+    assert!(poll_until(gets_default_route), "the advertisement did not arrive");
 }
 
 #[tokio::test]
@@ -173,7 +172,7 @@ async fn packets_from_outside_with_a_nodes_address_are_dropped() {
     delete_firewall(host);
     let mut sources = BTreeSet::new();
     // The first packets are lost while neighbours are resolved.
-    let has_all = (0..20).any(|_| {
+    let has_all = poll_until(|| {
         sources.append(&mut received_sources());
         sources.len() == forged.len()
     });

@@ -5,7 +5,7 @@ use std::{fs, thread::sleep, time::Duration};
 use super::test_lab::TestLab;
 use crate::{
     harness::{busybox_archive, busybox_tar},
-    wait::TIMEOUT,
+    wait::shell_poll_until,
 };
 
 /// The commands of a container engine's own command line. `NAME` and `SECONDS` are replaced.
@@ -115,9 +115,9 @@ fn a_node_without_a_runtime_reports_that_and_is_idle() {
     let script = format!(
         r#"output=$(mktemp)
         echo 'services: {{web: {{image: busybox}}}}' | fizz -p x -f - up -d --wait >"$output" 2>&1 &
-        timeout {} sh -c "until grep -q runtime.kind $output; do sleep 0.1; done"
+        ({})
         kill $!; cat "$output"; rm "$output""#,
-        TIMEOUT.as_secs()
+        shell_poll_until(r#"grep -q runtime.kind "$output""#)
     );
     let output = lab.shell("a", &script);
     assert!(output.contains("a: it has no container runtime (runtime.kind: none)"), "{output}");

@@ -10,7 +10,10 @@ use fizz::{
 };
 use serde_json::{Value, json};
 
-use crate::harness::{Fixture, join_networks};
+use crate::{
+    harness::{Fixture, join_networks},
+    wait::shell_poll_until,
+};
 
 async fn ensure_network(fixture: &Fixture, spec: &NetworkSpec) -> Result<(), RuntimeError> {
     fixture.runtime.ensure_network(spec, &fixture.project_labels()).await
@@ -22,10 +25,9 @@ fn inspect_network(fixture: &Fixture, name: &str) -> Value {
     networks[0].clone()
 }
 
-/// Expects that a name or an address answers within some seconds: the engine's DNS and the links need a moment.
+/// Waits until a name or an address answers: the engine's DNS and the links need a moment.
 async fn expect_ping(fixture: &Fixture, id: &RuntimeId, name: &str) {
-    let check = format!("ping -c 1 -W 2 {name} && exit; sleep 0.5");
-    fixture.sh(id, &format!("for i in $(seq 20); do {check}; done; exit 1")).await;
+    fixture.sh(id, &shell_poll_until(&format!("ping -c 1 -W 2 {name}"))).await;
 }
 
 #[tokio::test]

@@ -8,7 +8,10 @@ use fizz::{
     runtime::{ObservedPort, RuntimeError},
 };
 
-use crate::harness::{Fixture, command_line};
+use crate::{
+    harness::{Fixture, command_line},
+    wait::shell_poll_until,
+};
 
 fn port(target: u16, published: PublishedPorts) -> PortSpec {
     PortSpec {
@@ -22,12 +25,9 @@ fn port(target: u16, published: PublishedPorts) -> PortSpec {
     }
 }
 
-/// The content at a URL. Tries again for ten seconds, as a container is running before its server listens.
+/// The content at a URL. Waits for it, as a container is running before its server listens.
 fn fetch(fixture: &Fixture, url: &str) -> String {
-    let request = format!("busybox wget -qO- {url} 2>/tmp/refused && exit");
-    let script =
-        format!("for i in $(seq 100); do {request}; sleep 0.1; done; cat /tmp/refused; exit 1");
-    fixture.engine.shell(&script)
+    fixture.engine.shell(&shell_poll_until(&format!("busybox wget -qO- {url}")))
 }
 
 #[tokio::test]

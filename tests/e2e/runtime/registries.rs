@@ -3,7 +3,7 @@
 use fizz::runtime::RuntimeError;
 use tokio::sync::mpsc;
 
-use crate::harness::Fixture;
+use crate::{harness::Fixture, wait::shell_poll_until};
 
 /// A registry on loopback that accepts only tokens of a separate server.
 const TOKEN_REGISTRY: &str = "127.0.0.1:5002";
@@ -37,12 +37,6 @@ setsid busybox httpd -f -p 127.0.0.1:5003 -h tokens < /dev/null > /dev/null 2>&1
 for name in tokens tls; do
   setsid docker-registry serve $name.yml < /dev/null > $name.log 2>&1 &
 done
-for attempt in $(seq 200); do
-  curl -so /dev/null "http://$TOKENS/v2/" && curl -sko /dev/null "https://$TLS/v2/" && exit
-  sleep 0.05
-done
-cat tokens.log tls.log
-exit 1
 "#;
 
 /// Trusts the certificate of the registry with TLS. The mount is visible in the tests' namespaces only.
@@ -72,6 +66,8 @@ async fn images_are_pulled_from_registries_with_tokens_and_with_tls() {
             .shell(&format!("DIR={dir} TOKENS={TOKEN_REGISTRY} TLS={TLS_REGISTRY}\n{script}"));
     };
     run_script(START_REGISTRIES);
+    let answer = shell_poll_until("curl -s http://$TOKENS/v2/ && curl -sk https://$TLS/v2/");
+    run_script(&format!("({answer}) || ! cat $DIR/tokens.log $DIR/tls.log >&2"));
     pull(&fixture, &format!("{TOKEN_REGISTRY}/open:2")).await.unwrap();
     let error = pull(&fixture, &format!("{TOKEN_REGISTRY}/other:1")).await.unwrap_err();
     assert!(

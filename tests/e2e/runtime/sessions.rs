@@ -6,7 +6,7 @@ use futures_util::StreamExt;
 
 use crate::{
     harness::{Fixture, command_line, text},
-    wait::TIMEOUT,
+    wait::{TIMEOUT, shell_poll_until},
 };
 
 fn exec_request(args: &[&str]) -> ExecRequest {
@@ -94,9 +94,8 @@ async fn the_size_of_a_terminal_can_change() {
     read_output(&mut exec.session).await;
     assert_eq!(exec.exit_code.await.unwrap(), Some(3));
     // Before version 1.42 of its API, Docker sets the size only after the command has started.
-    let has_size = "[ \"$(stty size 2>/dev/null)\" = '31 101' ] && break; sleep 0.05";
-    let script =
-        format!("for i in $(seq 400); do {has_size}; done; stty size; printf '\\001\\000\\002'");
+    let has_size = shell_poll_until("[ \"$(stty size 2>/dev/null)\" = '31 101' ]");
+    let script = format!("{has_size}; stty size; printf '\\001\\000\\002'");
     let request = ExecRequest { tty: Some((101, 31)), ..exec_request(&["sh", "-c", &script]) };
     let mut exec = fixture.runtime.exec(&id, request).await.unwrap();
     let output = read_output(&mut exec.session).await.0;
@@ -113,7 +112,7 @@ async fn a_detached_command_continues_without_a_session() {
     let mut exec = fixture.runtime.exec(&id, request).await.unwrap();
     assert!(exec.session.output.next().await.is_none());
     assert_eq!(exec.exit_code.await.unwrap(), None);
-    fixture.sh(&id, "while [ ! -s /tmp/done ]; do sleep 0.05; done").await;
+    fixture.sh(&id, &shell_poll_until("[ -s /tmp/done ]")).await;
 }
 
 #[tokio::test]
@@ -125,9 +124,7 @@ async fn a_command_continues_after_its_session_is_closed() {
     let mut exec = fixture.runtime.exec(&id, exec_request(&["sh", "-c", writes])).await.unwrap();
     exec.session.output.next().await.unwrap().unwrap();
     drop(exec);
-    fixture
-        .sh(&id, "for attempt in $(seq 200); do [ -s /tmp/done ] && exit; sleep 0.05; done; exit 1")
-        .await;
+    fixture.sh(&id, &shell_poll_until("[ -s /tmp/done ]")).await;
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::*;
+use crate::wait::shell_poll_until;
 
 const NETWORKS: &str = r#"
 services:
@@ -192,8 +193,8 @@ fn external_networks_and_volumes_are_used_and_never_removed() {
     engine().docker(&["volume", "create", "kept-volume"]);
     stack.up();
     // The name resolves and the link is up shortly after the container starts.
-    let ping = format!("ping -c 1 -W 2 {name} && exec touch /kept/it; sleep 0.5");
-    let output = stack.exec("web-1", &format!("for i in $(seq 20); do {ping}; done; exit 1"));
+    let ping = shell_poll_until(&format!("ping -c 1 -W 2 {name}"));
+    let output = stack.exec("web-1", &format!("{ping}; touch /kept/it"));
     assert!(output.contains("1 packets received"), "{output}");
     stack.down();
     assert_eq!(engine().docker(&["network", "rm", "given-network"]), "given-network");

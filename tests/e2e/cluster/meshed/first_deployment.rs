@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::cluster;
-use crate::{cluster::TempFile, harness::EngineKind};
+use crate::{cluster::TempFile, harness::EngineKind, wait::shell_poll_until};
 
 /// The check of `db` connects to its own name. That of `cache` has no verdict for an hour.
 const CHAT: &str = r#"
@@ -31,9 +31,8 @@ fn a_first_run_finds_its_dependencies_and_the_next_up_keeps_them() {
     let nodes = cluster(2, EngineKind::from_env());
     let file = TempFile::new(&format!("{}.yaml", nodes.name));
     fs::write(&file.0, CHAT).unwrap();
-    let fetch =
-        "for n in $(seq 200); do wget -qO- http://cache/hostname && exit; sleep 1; done; false";
-    nodes.run("a", &["-f", &file.0, "run", "--rm", "-T", "app", "sh", "-c", fetch]);
+    let fetch = shell_poll_until("wget -qO- http://cache/hostname");
+    nodes.run("a", &["-f", &file.0, "run", "--rm", "-T", "app", "sh", "-c", &fetch]);
 
     let db = || nodes.run("a", &["-p", "chat", "ps", "-q", "db"]);
     let before = db();
