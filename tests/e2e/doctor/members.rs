@@ -131,7 +131,8 @@ fn dropped_large_packets_are_reported_with_the_size_that_passes() {
 #[test]
 fn every_node_can_report_the_faults_of_another_node() {
     let nodes = Nodes::cluster(3, "none");
-    nodes.shell("b", "ip route add 10.100.7.0/24 dev eth0");
+    // With a metric, as a node may have drawn this block, and then there is a route to it already.
+    nodes.shell("b", "ip route add 10.100.7.0/24 dev eth0 metric 100");
     nodes.shell("c", "sysctl -qw net.ipv4.ip_forward=0");
     let output = nodes.fizz("a", &["doctor", "--node", "b"]).output().unwrap();
     let stdout = String::from_utf8(output.stdout).unwrap();
