@@ -35,6 +35,8 @@ mod lifecycle;
 mod locks;
 #[path = "sim/machine.rs"]
 mod machine;
+#[path = "sim/migrations.rs"]
+mod migrations;
 #[path = "sim/network.rs"]
 mod network;
 #[path = "sim/workload.rs"]
@@ -237,6 +239,23 @@ fn secrets_survive_rotations_on_both_sides_of_a_partition_and_a_removed_node_ope
     let report = format!("\n{:>12} seeds\n{}", seeds.len(), counters.report());
     std::io::stderr().write_all(report.as_bytes()).unwrap();
     assert_eq!(failed, Vec::<String>::new());
+}
+
+/// The seeds of a short run of the scenarios with migrations.
+const MIGRATION_SEEDS: &[u64] = &[0, 1, 2, 3];
+
+#[test]
+fn a_completed_job_of_a_superseded_version_never_starts() {
+    let seeds = seeds("FIZZ_SIM_MIGRATION_SEEDS", MIGRATION_SEEDS);
+    let log = std::env::var("FIZZ_SIM_LOG").is_ok();
+    let (failed, counters) = run_seeds(&seeds, log, "superseded", |seed, log| {
+        run_scenario(2 + Random::new(!seed).below(2), seed, log, Simulation::run_migrations)
+    });
+    assert!(failed.is_empty(), "{} of {} failed", failed.len(), seeds.len());
+    if must_cover_all_faults(&seeds, MIGRATION_SEEDS) {
+        let missing = counters.missing(migrations::REQUIRED);
+        assert_eq!(missing, Vec::<&str>::new(), "these never happened");
+    }
 }
 
 /// The seeds of a short run of the scenarios with volumes.

@@ -176,6 +176,9 @@ fn restart_reason(
     service: &ServiceRecord,
     ctx: ReplicaContext<'_>,
 ) -> Option<StartReason> {
+    if container.is_superseded_run(service, ctx.restart) {
+        return None;
+    }
     if !container.has_handled_start_and_restart_requests(service) {
         return Some(StartReason::Wanted);
     }

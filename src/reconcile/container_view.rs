@@ -8,7 +8,7 @@ use crate::{
         ContainerId, ContainerState, Millis, WallTime,
         spec::{RestartCondition, RestartSpec},
     },
-    state::{ContainerRecord, DesiredState, ServiceRecord, Template},
+    state::{ContainerRecord, DesiredState, ServiceRecord, Stage, Template},
 };
 
 /// A container's record, with what this node knows about the container.
@@ -121,6 +121,20 @@ impl ContainerView<'_> {
     /// Whether it has completed and its restart policy does not restart it.
     pub(super) fn is_done(&self, restart: RestartSpec) -> bool {
         self.is_completed() && restart.condition != RestartCondition::Always
+    }
+
+    /// Whether it has ended by itself, and its service has a newer version. Start and restart requests are then meant
+    /// for its successor: it may be a migration, whose earlier version must not run again. While the rollout waits for
+    /// a user no successor comes, so a failed container can still be started.
+    pub(super) fn is_superseded_run(&self, service: &ServiceRecord, restart: RestartSpec) -> bool {
+        let waits_for_user = matches!(service.rollout.stage, Stage::Canary | Stage::Paused);
+        let has_failed = self.record.state == ContainerState::Failed && !waits_for_user;
+        // The runs of a cron schedule keep their template, and other outdated jobs are removed at once.
+        !self.is_job
+            && !self.matches_template(&service.template)
+            && !self.record.stopped_on_request
+            && !self.record.is_withdrawn()
+            && (self.is_done(restart) || (has_failed && !restarts_by_policy(self.record, restart)))
     }
 }
 

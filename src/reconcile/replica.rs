@@ -10,9 +10,13 @@
 use super::{
     Assignment, ContainerView, StartReason, Step, TemplateVersion,
     container_step::{ReplicaContext, create_step, new_container_step, next_step, remove_step},
+    container_view::restarts_by_policy,
     singleton_gate::blocks_start,
 };
-use crate::state::{DesiredState, ServiceRecord};
+use crate::{
+    model::ContainerState,
+    state::{DesiredState, ServiceRecord},
+};
 
 /// This node's steps for an assigned replica.
 pub(super) fn steps(
@@ -187,7 +191,11 @@ fn record_step(
     let has_no_usable_container = containers
         .iter()
         .all(|container| !container.alive || container.must_be_replaced(ctx.restart));
+    // A new container of the previous version would repeat what the old one has done.
+    let would_repeat = !ctx.update.may_update
+        && containers.iter().any(|container| container.is_superseded_run(service, ctx.restart));
     let may_create = assignment.node == ctx.me
+        && !would_repeat
         && !is_in_backoff
         && (ctx.update.may_surge || has_no_usable_container);
     let template_version = match (ctx.update.may_update, &service.previous) {
@@ -225,10 +233,15 @@ fn old_container_step(
     let is_waiting = ctx.blocked.is_some() && !current.is_healthy();
     // A singleton, which must never run twice, starts on one node only.
     let may_start = all_stopped && (current.record.node == ctx.me || ctx.singleton_gate.is_none());
+    // A request to start is meant for the new container. It does not start an old one that a user has stopped.
+    let is_interrupted = container.record.state == ContainerState::Failed
+        || container.has_handled_start_and_restart_requests(service);
     let may_continue = container.record.state.has_ended()
+        && is_interrupted
+        && restarts_by_policy(container.record, ctx.restart)
         && !container.record.is_withdrawn()
         && !container.must_be_replaced(ctx.restart);
-    // Until the new container may start, the old one is kept running, and restarted if it ends.
+    // Until the new container may start, the old one is kept running, and its restart policy applies.
     if is_waiting && may_start && may_continue {
         let unblocked = ReplicaContext { blocked: None, restart_waits_for: None, ..ctx };
         return next_step(container, service, unblocked);

@@ -29,6 +29,8 @@ impl Simulation {
         let run_id = run.id;
         let is_deployment = matches!(event, Event::Requested(_, Request::Deploy(_)));
         let effects = run.node.handle(event, time);
+        self.check_starts(index, &effects);
+        let Some(run) = self.machines[index].run.as_mut() else { return false };
         let (mut deferred, mut immediate_sends, mut writes, mut has_sent) =
             (vec![], vec![], vec![], false);
         for effect in effects {

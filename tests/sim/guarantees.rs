@@ -7,12 +7,14 @@ use fizz::{
         ContainerId, ContainerState, NodeId, ProjectName, RuntimeState, ScheduledTime, ServiceKey,
         Slot, TemplateHash,
     },
+    node::Effect,
     state::ContainerRecord,
 };
 
 use crate::{
     queue::{Micros, SECOND},
     simulation::Simulation,
+    slow_runtime::TASK,
     stacks::ServiceKind,
 };
 
@@ -26,6 +28,8 @@ pub(crate) struct Guarantees {
     last_machines: BTreeMap<(ProjectName, Slot), usize>,
     /// The containers that have completed each replica of a job.
     completed: BTreeMap<JobReplica, BTreeSet<ContainerId>>,
+    /// The containers whose last run has completed.
+    completed_containers: BTreeSet<ContainerId>,
     /// The tick after which each scheduled service must run.
     pub(crate) scheduled_since: BTreeMap<ProjectName, ScheduledTime>,
 }
@@ -34,6 +38,10 @@ pub(crate) struct Guarantees {
 type JobReplica = (ProjectName, Slot, Option<NodeId>, TemplateHash);
 
 impl Guarantees {
+    pub(crate) fn has_completed_containers(&self) -> bool {
+        !self.completed_containers.is_empty()
+    }
+
     /// Forgets the completed replicas of a project, because they may run again after a change.
     pub(crate) fn reset_project(&mut self, project: &ProjectName) {
         self.completed.retain(|replica, _| replica.0 != *project);
@@ -84,11 +92,36 @@ impl Simulation {
         }
     }
 
+    /// Checks the effects that a node has just returned: a completed job of a superseded version never starts.
+    pub(crate) fn check_starts(&mut self, index: usize, effects: &[Effect]) {
+        let (Some(run), Some(workload)) = (&self.machines[index].run, &self.workload) else {
+            return;
+        };
+        let repeated = effects.iter().find_map(|effect| {
+            let (Effect::Start(launch) | Effect::Launch(launch)) = effect else { return None };
+            let service = run.node.state().services().get(&launch.service)?;
+            let is_repeated = !launch.no_start
+                && launch.spec.image.contains(TASK)
+                && launch.template_hash != service.template.hash
+                && workload.guarantees.completed_containers.contains(&launch.container);
+            is_repeated.then(|| launch.name.clone())
+        });
+        if let Some(name) = repeated {
+            self.fail(format!("{name} had completed, and starts again in a superseded version"));
+        }
+    }
+
     /// Records that a node has written a container's record. A job must not complete twice.
     pub(crate) fn record_completion(&mut self, container: &ContainerRecord) {
         let kind = self.kind_of(&container.service);
         if container.liveness_failed {
             self.counters.count("containers with failed liveness checks");
+        }
+        let completed_containers = &mut self.workload().guarantees.completed_containers;
+        if has_completed(container) && !container.is_withdrawn() {
+            completed_containers.insert(container.id);
+        } else {
+            completed_containers.remove(&container.id);
         }
         if !kind.is_job() || !has_completed(container) {
             return;

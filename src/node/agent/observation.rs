@@ -396,10 +396,14 @@ impl ContainerAgent {
         // if it is still needed, and does not count as completed.
         let must_withdraw =
             is_expected && stopped_by_node && desired_state == Some(DesiredState::Run);
+        // A job that was asked to stop has not completed, even if it exits with status 0. Any service that is not always
+        // restarted may be one.
+        let may_be_job = restart_condition != RestartCondition::Always;
+        let is_interrupted =
+            is_expected && (is_job || (may_be_job && desired_state == Some(DesiredState::Stop)));
         store.update_container_record(id, now, |record| {
             (record.exit_code, record.consecutive_restarts) = (Some(exit.code), attempts);
-            // A job that was asked to stop has not completed, even if it exits with status 0.
-            record.stopped_on_request |= is_job && is_expected && exit.code == 0;
+            record.stopped_on_request |= is_interrupted && exit.code == 0;
             if must_withdraw {
                 record.withdraw();
             }

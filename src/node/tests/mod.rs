@@ -18,6 +18,7 @@ mod random_events;
 mod restarts;
 mod secrets;
 mod secrets_lock;
+mod superseded;
 mod updates;
 mod volumes;
 mod dependencies;

@@ -316,3 +316,26 @@ fn a_past_version_belongs_to_its_secret() {
         (None, Some(named))
     );
 }
+
+#[test]
+fn a_rotation_does_not_run_the_old_migration_again() {
+    let mut harness = Harness::new();
+    harness.exit_immediately("migrate", 0);
+    create_secret(&mut harness, "*", "one");
+    let secrets = &web("web")["web"]["secrets"];
+    let check = json!({"test": ["CMD", "ok"], "interval": "1s"});
+    let services = json!({
+        "db": {"image": "db", "secrets": secrets, "healthcheck": check},
+        "migrate": {"image": "migrate", "secrets": secrets,
+            "depends_on": {"db": {"condition": "service_healthy", "required": true}}},
+    });
+    deploy(&mut harness, services, json!({"name": "db", "external": true}), |_| ()).unwrap();
+    harness.advance(10_000);
+    harness.clear_log();
+    rotate_secret(&mut harness, "two", false).unwrap();
+    harness.advance(10_000);
+    let mut starts = harness.log();
+    starts.retain(|line| line.starts_with("start"));
+    assert_eq!(starts, ["start shop-db-1", "start shop-migrate-1"]);
+    assert_eq!(harness.secrets("shop-migrate-1"), ["two"]);
+}
