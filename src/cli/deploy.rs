@@ -20,7 +20,7 @@ use super::{
     image_catalog::ImageCatalog,
     invocation::Invocation,
     output::ProgressMode,
-    pins, plan,
+    pins, plan, plan_reasons,
     project::Project,
     pull::{self, ImageFlags, ImageSources, PullWhen},
     watch::ProjectWatcher,
@@ -161,7 +161,9 @@ pub(super) async fn deploy(
         }
         plan_result = plan_with_files(invocation, project, &mut request).await;
     }
-    let plan = plan_result?;
+    let mut plan = plan_result?;
+    let has_build = |name: &str| project.service(name).is_ok_and(|service| service.has_build);
+    plan_reasons::forget_images(&mut plan, |name| flags.build && has_build(name));
     note_other_folder(invocation, &request, &plan).await?;
     let ignored =
         if plan.overlay { &project.ignored_with_overlay } else { &project.ignored_without_overlay };
@@ -383,11 +385,18 @@ fn differences(planned: &Plan, deployed: &Plan) -> Vec<String> {
     let different = deployed.services.iter().filter(|plan| {
         action(&plan.service) != Some(&plan.action) && plan.action != PlannedAction::Keep
     });
+    let warnings = deployed.services.iter().filter_map(|plan| {
+        let mut known = planned.services.iter().filter(|known| known.rolled_back.is_some());
+        let is_new = !known.any(|known| known.service == plan.service);
+        let warning = plan_reasons::rollback_warning(plan).filter(|_| is_new)?;
+        Some(format!("  ! service {}: {warning}", plan.service))
+    });
     different
         .map(|plan| match plan.action == PlannedAction::Replace {
             true => format!("  ~ service {}: replaced, its image changed", plan.service),
             false => format!("  ~ service {}: {}", plan.service, plan.action),
         })
+        .chain(warnings)
         .collect()
 }
 

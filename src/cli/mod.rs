@@ -59,6 +59,7 @@ mod output;
 mod project_files;
 mod pins;
 mod plan;
+mod plan_reasons;
 mod port;
 mod ports;
 mod printf;

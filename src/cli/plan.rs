@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::{
     client::Client,
     output::{BOLD, FAINT, GREEN, RED, Style, YELLOW, styled},
-    placement_notes,
+    placement_notes, plan_reasons,
 };
 use crate::api::wire::{FieldChange, Plan, PlannedAction, ServicePlan};
 
@@ -104,8 +104,14 @@ fn service_lines(service: &ServicePlan, colour: bool) -> Vec<String> {
     };
     let heading = format!("service {name}: {word}{}", replicas_text(service));
     let mut lines = vec![marked_line(colour, style, mark, &heading)];
-    let width = service.changes.iter().map(|change| change.path.chars().count()).max().unwrap_or(0);
-    lines.extend(service.changes.iter().map(|change| change_line(change, width, colour)));
+    let changes = service.changes.iter().map(|change| (change.path.clone(), change_text(change)));
+    let rows: Vec<(String, String)> = changes.chain(plan_reasons::rows(service)).collect();
+    let width = rows.iter().map(|(subject, _)| subject.chars().count()).max().unwrap_or(0);
+    lines.extend(rows.iter().map(|(subject, text)| {
+        format!("      {}  {text}", styled(colour, FAINT, &format!("{subject:width$}")))
+    }));
+    let warning = plan_reasons::rollback_warning(service);
+    lines.extend(warning.map(|text| format!("    {}", marked_line(colour, RED, '!', &text))));
     lines
 }
 
@@ -125,16 +131,14 @@ fn replicas_text(service: &ServicePlan) -> String {
     }
 }
 
-fn change_line(change: &FieldChange, width: usize, colour: bool) -> String {
-    let path = format!("{:width$}", change.path);
+fn change_text(change: &FieldChange) -> String {
     let text = |value: &Value| value_text(&change.path, value);
-    let change = match (&change.before, &change.after) {
+    match (&change.before, &change.after) {
         (Some(before), Some(after)) => format!("{} -> {}", text(before), text(after)),
         (None, Some(after)) => format!("+ {}", text(after)),
         (Some(before), None) => format!("- {}", text(before)),
         (None, None) => "changes".into(),
-    };
-    format!("      {}  {change}", styled(colour, FAINT, &path))
+    }
 }
 
 fn marked_line(colour: bool, style: Style, mark: char, text: &str) -> String {
@@ -213,6 +217,7 @@ mod tests {
             replicas_before: before,
             replicas_after: after,
             changes,
+            ..ServicePlan::default()
         };
         let plan = Plan {
             project: "shop".into(),

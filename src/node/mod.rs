@@ -66,7 +66,7 @@ pub use request::{
 };
 pub use response::{
     DataLocation, DeploymentPlan, NodeBoundService, PlacementExplanation, PlannedAction,
-    PlannedService, Response,
+    PlannedService, ReplaceReason, Response, RolledBack,
 };
 pub use secrets::{
     mounts::{

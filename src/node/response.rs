@@ -7,7 +7,10 @@ use serde_json::Value;
 use super::FieldError;
 use crate::{
     compose::diff::{self, Change},
-    model::{ContainerId, NodeId, ProjectName, SecretsLockId, ServiceName, Slot},
+    model::{
+        ContainerId, ImageId, NodeId, ProjectName, SecretsLockId, ServiceName, Slot,
+        spec::FileMount,
+    },
     scheduler::Move,
 };
 
@@ -83,18 +86,78 @@ pub struct PlannedService {
     pub definition_before: Option<Arc<str>>,
     /// Its definition after.
     pub definition_after: Option<Arc<str>>,
+    /// The reasons to replace its containers that its definition does not show. [`Self::reasons`] has all.
+    pub other_reasons: Vec<ReplaceReason>,
+    /// The rollback of the version that it changes to, if that version was deployed before and rolled back.
+    pub rolled_back: Option<RolledBack>,
+}
+
+/// Why the containers of a service are replaced.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReplaceReason {
+    /// Fields of its definition change that a running container cannot change.
+    Definition,
+    /// Its image changes.
+    Image {
+        /// The image of the current containers.
+        before: ImageId,
+        /// The image of the new containers.
+        after: ImageId,
+    },
+    /// The contents of a config change, which may be a file of the project's folder.
+    Config(FileMount),
+    /// The value of a secret changes.
+    Secret(FileMount),
+    /// Its networks change from those of one node to those that span the nodes.
+    Network,
+    /// It is a job that runs before each version of this service, which changes.
+    Dependent(ServiceName),
+    /// The new or the current containers are those of `--force-recreate`.
+    Forced,
+    /// Its containers were created from an earlier definition, as `--no-recreate` has kept them.
+    Outdated,
+}
+
+/// A version of a service that was rolled back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RolledBack {
+    /// The last version of the deployment that had it.
+    pub version: u64,
+    /// Why its rollout failed, if that is known.
+    pub failure: Option<Arc<str>>,
 }
 
 impl PlannedService {
     /// The changes of its definition, field by field. None if the service is created or removed.
     #[must_use]
     pub fn changes(&self) -> Vec<Change> {
-        if self.definition_before == self.definition_after {
+        let definitions = self.changed_definitions();
+        definitions.map(|(before, after)| diff::changes(&before, &after)).unwrap_or_default()
+    }
+
+    /// Why its containers are replaced: at least one reason if they are, and otherwise none. This parses the
+    /// definitions, so it is not done in the event loop.
+    #[must_use]
+    pub fn reasons(&self) -> Vec<ReplaceReason> {
+        if self.action != PlannedAction::Replace {
             return vec![];
         }
+        let hash = |definition: &Value| diff::template_hash(definition, std::iter::empty());
+        let definitions = self.changed_definitions();
+        let definition = definitions
+            .filter(|(before, after)| hash(before) != hash(after))
+            .map(|_| ReplaceReason::Definition);
+        let reasons: Vec<_> = definition.into_iter().chain(self.other_reasons.clone()).collect();
+        if reasons.is_empty() { vec![ReplaceReason::Outdated] } else { reasons }
+    }
+
+    /// Its definitions before and after, if they differ.
+    fn changed_definitions(&self) -> Option<(Value, Value)> {
+        if self.definition_before == self.definition_after {
+            return None;
+        }
         let read = |definition: &Option<Arc<str>>| definition.as_ref()?.parse::<Value>().ok();
-        let definitions = read(&self.definition_before).zip(read(&self.definition_after));
-        definitions.map(|(before, after)| diff::changes(&before, &after)).unwrap_or_default()
+        read(&self.definition_before).zip(read(&self.definition_after))
     }
 }
 

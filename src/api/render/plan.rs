@@ -3,8 +3,11 @@
 
 use super::super::wire;
 use crate::{
-    model::NodeId,
-    node::{DeploymentPlan, FieldError, NodeBoundService, NodeView, PlannedAction, PlannedService},
+    model::{NodeId, spec::FileMount},
+    node::{
+        DeploymentPlan, FieldError, NodeBoundService, NodeView, PlannedAction, PlannedService,
+        ReplaceReason,
+    },
 };
 
 /// The changes that a deployment makes.
@@ -27,6 +30,11 @@ pub(in crate::api) fn plan(
                 after: change.new,
             })
             .collect(),
+        reasons: plan.reasons().into_iter().map(replace_reason).collect(),
+        rolled_back: plan.rolled_back.map(|rolled_back| wire::RolledBack {
+            version: rolled_back.version,
+            failure: rolled_back.failure.map(|failure| failure.to_string()),
+        }),
     };
     wire::Plan {
         project,
@@ -68,6 +76,32 @@ fn tied_services(
     let data = data.map(|data| tied_service(data.node, data.paths, data.is_new));
     let image = image.map(|image| tied_service(image, vec![], false));
     data.into_iter().chain(image)
+}
+
+fn replace_reason(reason: ReplaceReason) -> wire::ReplaceReason {
+    use wire::ReplaceCause as Cause;
+    let plain = |cause| wire::ReplaceReason { cause, ..wire::ReplaceReason::default() };
+    let file = |cause, mount: FileMount| wire::ReplaceReason {
+        name: Some(mount.source),
+        target: Some(mount.target),
+        ..plain(cause)
+    };
+    match reason {
+        ReplaceReason::Definition => plain(Cause::Definition),
+        ReplaceReason::Image { before, after } => wire::ReplaceReason {
+            before: Some(before.to_string()),
+            after: Some(after.to_string()),
+            ..plain(Cause::Image)
+        },
+        ReplaceReason::Config(mount) => file(Cause::Config, mount),
+        ReplaceReason::Secret(mount) => file(Cause::Secret, mount),
+        ReplaceReason::Network => plain(Cause::Network),
+        ReplaceReason::Dependent(service) => {
+            wire::ReplaceReason { name: Some(service.to_string()), ..plain(Cause::Dependent) }
+        }
+        ReplaceReason::Forced => plain(Cause::Forced),
+        ReplaceReason::Outdated => plain(Cause::Outdated),
+    }
 }
 
 fn action(action: PlannedAction) -> wire::PlannedAction {

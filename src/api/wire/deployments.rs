@@ -32,6 +32,28 @@ text_enum! {
 }
 
 text_enum! {
+    /// What makes a deployment replace the containers of a service.
+    pub enum ReplaceCause {
+        /// Fields of the service change that a running container cannot change.
+        Definition = "definition",
+        /// The image changes.
+        Image = "image",
+        /// The contents of a config change, or of a mounted file that is copied to the nodes.
+        Config = "config",
+        /// The value of a secret changes.
+        Secret = "secret",
+        /// The networks of one node become networks that span the nodes.
+        Network = "network",
+        /// The service is a job that runs before each version of another service, which changes.
+        Dependent = "dependent",
+        /// The new or the current containers are those of `force_recreate`.
+        Forced = "forced",
+        /// The containers were created from an earlier definition, as `no_recreate` has kept them.
+        Outdated = "outdated",
+    }
+}
+
+text_enum! {
     /// The images that are removed with a deployment.
     pub enum RemovedImages {
         /// Images of services without `image` in the Compose file, which were built.
@@ -179,6 +201,40 @@ pub struct ServicePlan {
     pub replicas_after: u32,
     /// The fields that change.
     pub changes: Vec<FieldChange>,
+    /// Why the containers are replaced. At least one reason if the action is `replace`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reasons: Vec<ReplaceReason>,
+    /// Set if the service changes to a version that was deployed before and rolled back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rolled_back: Option<RolledBack>,
+}
+
+/// One reason why the containers of a service are replaced.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ReplaceReason {
+    /// What changes.
+    pub cause: ReplaceCause,
+    /// The key of the config or the secret, or the name of the dependent service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The path of the config or the secret in the container.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<String>,
+    /// The digest or id of the current image.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before: Option<String>,
+    /// The digest or id of the new image.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+}
+
+/// A version of a service that was rolled back.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct RolledBack {
+    /// The last version of the deployment that had it.
+    pub version: u64,
+    /// Why its rollout failed, if that is known.
+    pub failure: Option<String>,
 }
 
 /// One field that changes.

@@ -61,7 +61,8 @@ pub use containers::{
 pub use credentials::{Expiry, RegistryCredentials};
 pub use deployments::{
     Accepted, Deploy, Deployed, Deployment, FieldChange, Plan, PlanError, PlannedAction,
-    RemoveDeployment, RemovedImages, ServicePlan, TiedService,
+    RemoveDeployment, RemovedImages, ReplaceCause, ReplaceReason, RolledBack, ServicePlan,
+    TiedService,
 };
 pub use doctor::{
     Check, CheckName, CheckState, Examination, Examiner, Finding, PeerCheck, PeerCheckQuery,

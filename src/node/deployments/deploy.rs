@@ -17,11 +17,12 @@ use super::{
     decision::{NewDeployment, ServiceDecision, apply, next_rollout, orphans},
     http_routes::route_errors,
     init::{self, obsolete_init_containers},
-    lookup::refuse_during_removal,
+    lookup::{dependents_by_job, refuse_during_removal},
     overlay::can_use_overlay,
     placement_checks::check_placement,
     planned_services::{planned_service, planned_services},
     ports::conflicts,
+    replace_reasons::explain_replacements,
 };
 use crate::{
     model::{
@@ -90,6 +91,7 @@ pub(in crate::node) fn deploy(
         decisions.push(decide(store, &model, service, definition, request, overlay, now)?);
     }
     skip_completed_init_containers(store, project, &mut decisions);
+    explain_replacements(store, project, overlay, &mut decisions);
     let parsed = parsed_compose.parsed_project(&images_of(&decisions), overlay);
     // These can run only on the node that has their data or their built image.
     let node_bound_services = node_bound_services(store, &parsed, &selected, request);
@@ -388,17 +390,6 @@ fn images_of(decisions: &[ServiceDecision]) -> BTreeMap<&ServiceName, &ImageId> 
             Some((&decision.plan.service, decision.record.template.image.as_ref()?))
         })
         .collect()
-}
-
-/// The pre-rollout jobs, each with the services that wait for it.
-fn dependents_by_job(project: &ProjectSpec) -> BTreeMap<&ServiceName, Vec<&ServiceSpec>> {
-    let mut dependents: BTreeMap<&ServiceName, Vec<&ServiceSpec>> = BTreeMap::new();
-    for service in project.services.values() {
-        for job in service.pre_rollout_jobs() {
-            dependents.entry(job).or_default().push(service);
-        }
-    }
-    dependents
 }
 
 /// The services to apply: the requested ones with their dependencies.

@@ -1,7 +1,9 @@
-//! Finds the services that a request names, and whether their project is being removed.
+//! Finds the services that a request names, those that wait for a job, and whether their project is being removed.
+
+use std::collections::BTreeMap;
 
 use crate::{
-    model::{ProjectName, ServiceKey, ServiceName},
+    model::{ProjectName, ServiceKey, ServiceName, spec::{ProjectSpec, ServiceSpec}},
     node::{Refusal, store::Store},
     state::{ClusterState, Removal},
 };
@@ -44,3 +46,17 @@ pub(in crate::node) fn service_keys(
     let is_selected = |key: &ServiceKey| services.is_empty() || services.contains(&key.service);
     Ok(keys.into_iter().filter(is_selected).collect())
 }
+
+/// The `pre_deploy` jobs and init containers, each with the services that wait for it.
+pub(super) fn dependents_by_job(
+    project: &ProjectSpec,
+) -> BTreeMap<&ServiceName, Vec<&ServiceSpec>> {
+    let mut dependents: BTreeMap<&ServiceName, Vec<&ServiceSpec>> = BTreeMap::new();
+    for service in project.services.values() {
+        for job in service.pre_rollout_jobs() {
+            dependents.entry(job).or_default().push(service);
+        }
+    }
+    dependents
+}
+

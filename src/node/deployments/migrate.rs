@@ -10,6 +10,7 @@ use super::{
     lookup::refuse_during_removal,
     overlay::overlay_unavailable_reason,
     ports::conflicts,
+    replace_reasons::explain_replacements,
     rollout::{decide_rollback, deployment_at_version},
 };
 use crate::{
@@ -55,7 +56,10 @@ pub(in crate::node) fn migrate(
         let spec = spec.as_ref()?.services.get(&key.service)?;
         Some(decide_migration(store, key, record, spec, now))
     });
-    let decisions: Vec<ServiceDecision> = decisions.collect();
+    let mut decisions: Vec<ServiceDecision> = decisions.collect();
+    if let Some(spec) = &spec {
+        explain_replacements(store, spec, true, &mut decisions);
+    }
     let planned = DeploymentPlan {
         version_before: version,
         version: version + 1,

@@ -1,6 +1,6 @@
 //! The planned change of each service of a deployment, which users can read before they apply it.
 
-use super::{decision::ServiceDecision, init::init_container_of};
+use super::{decision::ServiceDecision, init::init_container_of, replace_reasons::replaced_image};
 use crate::{
     model::ServiceKey,
     node::{PlannedAction, PlannedService, store::Store},
@@ -18,10 +18,8 @@ pub(super) fn planned_service(
 ) -> PlannedService {
     let current = current
         .filter(|service| !matches!(service.desired_state, DesiredState::DeleteService { .. }));
-    let image_changes = record.template.image.as_ref().is_some_and(|wanted| {
-        let mut containers = store.containers.of_service(key);
-        containers.any(|container| !container.is_for_image(wanted))
-    });
+    let image_changes =
+        current.is_some_and(|current| replaced_image(store, key, current, record).is_some());
     let mut planned = PlannedService {
         service: key.service.clone(),
         action: PlannedAction::Keep,
@@ -29,6 +27,8 @@ pub(super) fn planned_service(
         replicas_after: record.replicas,
         definition_before: current.map(|service| service.template.definition.clone()),
         definition_after: Some(record.template.definition.clone()),
+        other_reasons: vec![],
+        rolled_back: None,
     };
     planned.action = match current {
         None => PlannedAction::Create,
@@ -63,5 +63,7 @@ fn planned_removal(key: &ServiceKey, state: &ClusterState) -> PlannedService {
         replicas_after: 0,
         definition_before: None,
         definition_after: None,
+        other_reasons: vec![],
+        rolled_back: None,
     }
 }

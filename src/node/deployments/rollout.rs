@@ -15,10 +15,12 @@ use super::{
     completed_init::skip_completed_init_containers,
     cron::cron_start_time,
     decision::{NewDeployment, ServiceDecision, apply, next_rollout, orphans},
+    failed_versions::{failed_template, is_other_version},
     init::{obsolete_init_containers, roll_back_init_containers},
     lookup::{refuse_during_removal, service_keys},
     planned_services::{planned_service, planned_services},
     ports::conflicts,
+    replace_reasons::explain_replacements,
 };
 use crate::{
     model::{ProjectName, ServiceKey, ServiceName, spec::ServiceSpec},
@@ -123,6 +125,7 @@ pub(in crate::node) fn roll_back(
         }
     }
     skip_completed_init_containers(store, &target_spec, &mut decisions);
+    explain_replacements(store, &target_spec, deployment.overlay, &mut decisions);
     let applied = decisions.iter().map(|decision| decision.plan.service.clone()).collect();
     removed.extend(obsolete_init_containers(store, &target_spec, &applied));
     let replicas =
@@ -213,29 +216,6 @@ pub(super) fn decide_rollback(
     store.reset_rollout_if_no_containers(key, &mut record);
     let plan = planned_service(store, key, current, &record);
     ServiceDecision { plan, record }
-}
-
-/// Whether two templates differ in their definitions, or are pinned to different images.
-fn is_other_version(first: &Template, second: &Template) -> bool {
-    let images = first.image.as_ref().zip(second.image.as_ref());
-    first.hash != second.hash || images.is_some_and(|(first, second)| first != second)
-}
-
-/// The template of a service's last failed rollout. The record has only its hash, which does not cover the image: a
-/// rebuilt image that fails has the hash of the one that worked.
-fn failed_template(state: &ClusterState, key: &ServiceKey) -> Option<Template> {
-    let record = state.services().get(key)?;
-    let (hash, _) = record.rollout.last_failure.as_ref()?;
-    if record.rollout.stage == Stage::Paused && record.template.hash == *hash {
-        return Some(record.template.clone());
-    }
-    let templates = state
-        .revisions_of(&key.project)
-        .filter_map(|(_, revision)| revision.services.get(&key.service));
-    templates
-        .filter(|template| template.hash == *hash && is_other_version(template, &record.template))
-        .last()
-        .cloned()
 }
 
 /// The version to roll back to: the requested one, or else the last one that differs from the current version.

@@ -257,7 +257,7 @@ impl ParsedProject {
 
     /// The specs from which the containers of a service with this template hash are made: that of the project, and that
     /// of the service. If the hash is neither the current nor the previous one, these are the current specs.
-    pub(super) fn specs_of_template(
+    pub(in crate::node) fn specs_of_template(
         &self,
         service: &ServiceName,
         template_hash: TemplateHash,

@@ -19,6 +19,7 @@ mod restarts;
 mod secrets;
 mod secrets_lock;
 mod superseded;
+mod plans;
 mod updates;
 mod volumes;
 mod dependencies;

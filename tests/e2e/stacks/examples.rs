@@ -54,7 +54,7 @@ fn the_shop_example_can_be_used_changed_scaled_and_removed() {
     // A changed config file replaces the web server.
     let before = shop.running();
     shop.edit("compose.yaml", "<p>The goods:", "<p>All goods:");
-    shop.up().stderr_contains(&["~ service web: replaced"]);
+    shop.up().stderr_contains(&["~ service web: replaced", "its contents changed"]);
     assert_eq!(changed_shop_containers(&shop, &before), ["shop-web-1"]);
     assert!(http_get(&[&url]).contains("All goods"));
 
