@@ -12,11 +12,13 @@ use super::{
     containers, deployments,
     error::CliError,
     invocation::Invocation,
-    operation,
+    lost_containers, operation,
     readiness::{ConditionStatus, ServiceFilter, Snapshot, ready, started, stopped},
     watch::ProjectWatcher,
 };
-use crate::api::wire::{Accepted, Container, ContainerState, ServiceAction, ServiceVerb};
+use crate::api::wire::{
+    Accepted, Container, ContainerState, Service, ServiceAction, ServiceIntent, ServiceVerb,
+};
 
 /// `fizz start`.
 #[derive(Args, Debug)]
@@ -124,7 +126,14 @@ async fn request_and_wait(
     let event = request_action(invocation, &project, action).await?;
     let filter: ServiceFilter = action.services.iter().cloned().collect();
     watch.filter.clone_from(&filter);
-    watch.wait_until(event, timeout, |snapshot| condition(snapshot, &filter)).await.map(|_| ())
+    let snapshot =
+        watch.wait_until(event, timeout, |snapshot| condition(snapshot, &filter)).await?;
+    if action.action == ServiceVerb::Kill {
+        for warning in lost_containers::missed_signals(&snapshot, &filter) {
+            invocation.output.warn(&warning);
+        }
+    }
+    Ok(())
 }
 
 /// `fizz start`.
@@ -214,7 +223,7 @@ pub(super) async fn rm(invocation: &Invocation, args: RmArgs) -> Result<(), CliE
     let client = &invocation.client;
     let deployment = deployments::get_with_services(client, &project, &args.services).await?;
     let containers = containers::list_of_deployment(client, &deployment, &[], true).await?;
-    let removed_containers = removable(&containers, &args);
+    let removed_containers = removable(&deployment.services, &containers, &args);
     let output = &invocation.output;
     if removed_containers.is_empty() {
         output.note("No stopped containers");
@@ -240,9 +249,20 @@ pub(super) async fn rm(invocation: &Invocation, args: RmArgs) -> Result<(), CliE
     .await
 }
 
-/// The containers that `rm` removes. All containers of a service are removed together, with its init containers.
-fn removable<'a>(containers: &'a [Container], args: &RmArgs) -> Vec<&'a Container> {
-    let running_services = containers.iter().filter(|container| containers::is_running(container));
+/// The containers that `rm` removes. All containers of a service are removed together, with its init containers. A
+/// container on a dead node counts as running until its service is stopped.
+fn removable<'a>(
+    services: &[Service],
+    containers: &'a [Container],
+    args: &RmArgs,
+) -> Vec<&'a Container> {
+    let should_run = |name: &str| {
+        services.iter().any(|service| service.name == name && service.intent == ServiceIntent::Run)
+    };
+    let running_services = containers.iter().filter(|container| {
+        containers::is_running(container)
+            || (container.state.is_up() && should_run(&container.service))
+    });
     let running_services: BTreeSet<&str> =
         running_services.map(|container| container.service.as_str()).collect();
     let is_named = |service: &str| {
@@ -330,7 +350,7 @@ mod tests {
             let services = services.iter().map(|service| (*service).to_owned()).collect();
             let args = RmArgs { services, force: false, stop, volumes: false };
             let containers = containers(web);
-            removable(&containers, &args)
+            removable(&[], &containers, &args)
                 .into_iter()
                 .map(|container| container.service.clone())
                 .collect()

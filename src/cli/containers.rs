@@ -137,7 +137,13 @@ pub(super) fn belongs_to(container: &Container, is_wanted: impl Fn(&str) -> bool
 #[must_use]
 pub(super) fn is_running(container: &Container) -> bool {
     // The containers of a dead node count as ended, as other nodes replace them.
-    container.state.is_up() && container.node_state != Some(NodeState::Dead)
+    container.state.is_up() && !is_lost(container)
+}
+
+/// Whether a container's node is dead, so that its state is only the last one that is known.
+#[must_use]
+pub(super) fn is_lost(container: &Container) -> bool {
+    container.node_state == Some(NodeState::Dead)
 }
 
 /// Containers for tests.

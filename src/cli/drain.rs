@@ -22,7 +22,8 @@ use super::{
     progress_row::{Row, Severity},
 };
 use crate::api::wire::{
-    Availability, Container, ContainerState, Node, NodeAvailability, ServiceAction, ServiceVerb,
+    Availability, Container, ContainerState, Node, NodeAvailability, NodeState, ServiceAction,
+    ServiceVerb,
 };
 
 /// The exit status of a drain that leaves containers that cannot move to another node.
@@ -175,6 +176,13 @@ impl Drain<'_> {
         loop {
             let client = &self.invocation.client;
             let node: Node = client.get(&Route::new(&["nodes", &self.node.id])).await?;
+            if node.state == NodeState::Dead {
+                return Err(CliError::Failed(format!(
+                    "node `{}` died while it was draining\n  hint: `fizz ps -a` shows which of its containers run \
+                     on other nodes",
+                    node.name
+                )));
+            }
             // The queried node may not know of the drain yet.
             let is_draining = node.availability == NodeAvailability::Draining;
             has_started |= is_draining;

@@ -50,6 +50,7 @@ mod inspect;
 mod invocation;
 mod lab;
 mod logs;
+mod lost_containers;
 mod manual;
 mod network;
 mod nodes;

@@ -23,7 +23,11 @@ const NAMED_MAX: usize = 5;
 pub(super) fn text(snapshot: &Snapshot, filter: &ServiceFilter) -> String {
     let mut reasons: Vec<String> = Vec::new();
     for service in snapshot.services(filter).filter(|service| !service.ready) {
-        let service_reasons = container_reasons(service, &snapshot.containers);
+        let mut service_reasons = container_reasons(service, &snapshot.containers);
+        // Without other containers, the service waits for the dead node or for a replacement.
+        if service_reasons.is_empty() && service.intent == ServiceIntent::Run {
+            service_reasons = container_reasons(service, &snapshot.lost);
+        }
         if service_reasons.is_empty() {
             let reason = service.stuck.clone().unwrap_or_else(|| match service.intent {
                 ServiceIntent::Remove => "being removed".into(),
@@ -37,6 +41,15 @@ pub(super) fn text(snapshot: &Snapshot, filter: &ServiceFilter) -> String {
     }
     if reasons.is_empty() && snapshot.deployed && snapshot.services.is_empty() {
         return "its networks and volumes to be removed".into();
+    }
+    if reasons.is_empty() {
+        // The services are ready, so the command waits for a container to change.
+        let is_selected = |service: &str| filter.is_empty() || filter.contains(service);
+        let selected =
+            snapshot.containers.iter().filter(|container| is_selected(&container.service));
+        reasons.extend(selected.map(|container| {
+            format!("{} ({} on {})", container.name, container.state, container.node_name)
+        }));
     }
     let more = reasons.len().saturating_sub(NAMED_MAX);
     reasons.truncate(NAMED_MAX);
@@ -138,6 +151,16 @@ mod tests {
         assert_eq!(text(&snapshot(removed, vec![]), &all), "service web (being removed)");
         let gone = Snapshot { deployed: true, ..Snapshot::default() };
         assert_eq!(text(&gone, &all), "its networks and volumes to be removed");
+    }
+
+    #[test]
+    fn a_text_names_dead_nodes_and_the_containers_of_ready_services() {
+        let all = ServiceFilter::new();
+        let lost = container("web", 1, "running", json!({"node_state": "dead", "node_name": "b"}));
+        let waiting = Snapshot { lost: vec![lost], ..snapshot(json!({}), vec![]) };
+        assert_eq!(text(&waiting, &all), "shop-web-1 (its node b is dead)");
+        let ready = reasons_of(json!({"ready": true}), "running", json!({"node_name": "a"}));
+        assert_eq!(ready, "shop-web-1 (running on a)");
     }
 
     #[test]

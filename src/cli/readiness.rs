@@ -24,8 +24,10 @@ pub(super) struct Snapshot {
     pub(super) deployed: bool,
     /// The project's services.
     pub(super) services: Vec<Service>,
-    /// The project's containers, including those that have ended.
+    /// The project's containers, including those that have ended, but not those of dead nodes.
     pub(super) containers: Vec<Container>,
+    /// The project's containers on dead nodes. No condition waits for them, as they change only if their node returns.
+    pub(super) lost: Vec<Container>,
     /// The ids of containers that had ended before the watch began, and have not changed since.
     pub(super) ended_before: BTreeSet<String>,
 }

@@ -4,7 +4,7 @@ use clap::Args;
 
 use super::{
     client::Route,
-    containers::list_of_services,
+    containers::{is_lost, list_of_services},
     down::{DownArgs, down},
     error::{CliError, exit_with},
     invocation::Invocation,
@@ -27,12 +27,14 @@ pub(super) async fn wait(invocation: &Invocation, args: WaitArgs) -> Result<(), 
     let project = invocation.project_name()?;
     let client = &invocation.client;
     let containers = list_of_services(client, &project, &args.services, true).await?;
-    let containers: Vec<_> =
-        containers.into_iter().filter(|container| !container.one_off).collect();
+    let containers = awaited(&containers);
     if containers.is_empty() {
         return Err(CliError::Failed(format!("no containers for project \"{project}\"")));
     }
-    let waits = containers.iter().map(|container| async move {
+    let waits = containers.into_iter().map(|container| async move {
+        if let Some(exit_code) = container.exit_code.filter(|_| is_lost(container)) {
+            return Ok((container, exit_code));
+        }
         let route = Route::new(&["containers", &container.id, "wait"]);
         client.get::<Ended>(&route).await.map(|ended| (container, ended.exit_code))
     });
@@ -51,6 +53,17 @@ pub(super) async fn wait(invocation: &Invocation, args: WaitArgs) -> Result<(), 
         last_exit_code = exit_code;
     }
     exit_with(last_exit_code)
+}
+
+/// The containers to wait for. One of a dead node is left out if another has taken its slot (replica number).
+fn awaited(containers: &[Container]) -> Vec<&Container> {
+    let replicas = || containers.iter().filter(|container| !container.one_off);
+    let is_replaced = |lost: &Container| {
+        replicas().any(|other| {
+            !is_lost(other) && (&other.service, other.slot) == (&lost.service, lost.slot)
+        })
+    };
+    replicas().filter(|container| !(is_lost(container) && is_replaced(container))).collect()
 }
 
 fn ended_text(container: &Container, code: i64) -> String {

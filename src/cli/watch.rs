@@ -16,6 +16,7 @@ use super::{
     follow::PartialLines,
     format,
     invocation::Invocation,
+    lost_containers,
     output::{FAINT, styled},
     pending_reasons, progress,
     progress_display::ProgressDisplay,
@@ -143,6 +144,10 @@ impl<'a> ProjectWatcher<'a> {
                 ConditionStatus::Waiting => self.report_pending(&snapshot),
                 ConditionStatus::Done => {
                     self.show_missed_changes(&snapshot);
+                    self.display.finish();
+                    for warning in lost_containers::postponed_changes(&snapshot, &self.filter) {
+                        self.invocation.output.warn(&warning);
+                    }
                     return Ok(snapshot);
                 }
                 ConditionStatus::Failed { service, reason } => {
@@ -270,10 +275,11 @@ pub(super) async fn read_snapshot(
         deployments::get_optional(client, &Route::new(&["deployments", project])).await?;
     // The containers are read after the services, so that they include everything that the services report.
     let containers = containers::list(client, project, true).await?;
+    let (lost, containers) = containers.into_iter().partition(containers::is_lost);
     let deployed = deployment.is_some();
     let services = deployment.map(|deployment| deployment.services).unwrap_or_default();
     let taken_at = format::now();
-    Ok(Snapshot { taken_at, deployed, services, containers, ended_before: BTreeSet::new() })
+    Ok(Snapshot { taken_at, deployed, services, containers, lost, ended_before: BTreeSet::new() })
 }
 
 /// Shows the last log lines and health checks of a service's failing containers.

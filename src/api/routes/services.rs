@@ -20,7 +20,7 @@ use crate::{
         problem::{ApiError, ApiResult},
         render, wire,
     },
-    model::{Millis, ServiceKey},
+    model::{Millis, NodeState, ServiceKey},
     node::{Request, ServiceVerb},
 };
 
@@ -87,12 +87,19 @@ pub(super) async fn apply_action(
         app.send_change(Request::Services(project.clone(), services.clone(), stop)).await?;
     }
     app.send_change(Request::Services(project.clone(), services.clone(), verb)).await?;
+    let mut warnings = vec![];
     if is_kill && scope == Scope::Cluster {
         // A signal is not part of the replicated state, so the request is sent to each node that has containers.
         let view = app.backend.view();
         let services = services.into_iter().collect();
         let filter = Filter { project: Some(project.clone()), services, ..Filter::default() };
         let nodes = fan_out::nodes_with_containers(&view, &filter, |record| record.state.is_up());
+        let (dead, nodes): (Vec<_>, Vec<_>) = nodes
+            .into_iter()
+            .partition(|node| view.unreachable_state(*node) == Some(NodeState::Dead));
+        warnings.extend(
+            dead.into_iter().map(|node| fan_out::no_answer_warning(&view, node, "it is dead")),
+        );
         let path = format!("/v1/deployments/{project}/actions");
         let requests = nodes.into_iter().map(|node| {
             let (app, path, payload) = (&app, &path, &payload);
@@ -100,7 +107,8 @@ pub(super) async fn apply_action(
         });
         join_all(requests).await.into_iter().collect::<ApiResult<Vec<_>>>()?;
     }
-    Ok((StatusCode::ACCEPTED, Json(wire::Accepted { event })).into_response())
+    let headers = fan_out::warning_headers(&warnings);
+    Ok((StatusCode::ACCEPTED, headers, Json(wire::Accepted { event })).into_response())
 }
 
 /// Converts an action for the node. A field that does not apply to the action is a problem, and never ignored.

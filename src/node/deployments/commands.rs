@@ -142,15 +142,7 @@ pub(in crate::node) fn apply_verb(
                 record.completed_job_slots.clear();
             }),
             ServiceVerb::Remove { force, volumes } => {
-                // An init container is not removed while its service runs.
-                let initialized = init_container_of(store, &key).map(str::to_owned);
-                let is_up = store.containers.of_project(project).any(|container| {
-                    let service = &container.service.service;
-                    let is_relevant =
-                        *service == key.service || initialized.as_deref() == Some(service.as_str());
-                    is_relevant && container.state.is_up()
-                });
-                if *force || !is_up {
+                if *force || !is_running(store, &key) {
                     let desired_state = DesiredState::RemoveContainers { volumes: *volumes };
                     store.update_service(&key, now, |record| {
                         record.desired_state = desired_state;
@@ -168,6 +160,21 @@ pub(in crate::node) fn apply_verb(
         restart_services(store, project, dependents, grace, now);
     }
     Ok(Response::Done)
+}
+
+/// Whether a service has a running container. An init container counts as running while its service does. A container
+/// on a dead node counts until its service is stopped, as the node stops it when it returns.
+fn is_running(store: &Store, key: &ServiceKey) -> bool {
+    let initialized = init_container_of(store, key);
+    store.containers.of_project(&key.project).any(|container| {
+        let service = &container.service.service;
+        let is_relevant = *service == key.service || initialized == Some(service.as_str());
+        let record = store.state.services().get(&container.service);
+        let may_run = container.node == store.me
+            || store.cluster.is_alive(container.node)
+            || record.is_some_and(|record| record.desired_state == DesiredState::Run);
+        is_relevant && container.state.is_up() && may_run
+    })
 }
 
 /// The services that a verb applies to. Refuses a start if others use a port or name that the services need.

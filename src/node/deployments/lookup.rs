@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    model::{ProjectName, ServiceKey, ServiceName, spec::{ProjectSpec, ServiceSpec}},
+    model::{
+        ProjectName, ServiceKey, ServiceName,
+        spec::{ProjectSpec, ServiceSpec},
+    },
     node::{Refusal, store::Store},
     state::{ClusterState, Removal},
 };
@@ -59,4 +62,3 @@ pub(super) fn dependents_by_job(
     }
     dependents
 }
-

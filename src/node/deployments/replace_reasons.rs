@@ -117,4 +117,3 @@ fn changed_files(
     let configs = configs.cloned().map(ReplaceReason::Config);
     configs.chain(secrets.cloned().map(ReplaceReason::Secret)).collect()
 }
-
