@@ -9,11 +9,12 @@ use clap::Args;
 
 use super::{
     client::Route,
-    containers, deployments,
+    containers, deployments, edited_files,
     error::CliError,
     invocation::Invocation,
     lost_containers, operation,
     readiness::{ConditionStatus, ServiceFilter, Snapshot, ready, started, stopped},
+    replica_counts::parse_scale,
     watch::ProjectWatcher,
 };
 use crate::api::wire::{
@@ -121,7 +122,8 @@ async fn request_and_wait(
     condition: impl Fn(&Snapshot, &ServiceFilter) -> ConditionStatus,
 ) -> Result<(), CliError> {
     let project = invocation.project_name()?;
-    deployments::get_with_services(&invocation.client, &project, &action.services).await?;
+    let deployment =
+        deployments::get_with_services(&invocation.client, &project, &action.services).await?;
     let mut watch = ProjectWatcher::begin(invocation, &project).await?;
     let event = request_action(invocation, &project, action).await?;
     let filter: ServiceFilter = action.services.iter().cloned().collect();
@@ -133,7 +135,17 @@ async fn request_and_wait(
             invocation.output.warn(&warning);
         }
     }
+    if rereads_files(action) {
+        edited_files::warn(invocation, &deployment, &action.services).await;
+    }
     Ok(())
+}
+
+/// Whether users expect containers to read their files again after an action. Many programs do on SIGHUP.
+fn rereads_files(action: &ServiceAction) -> bool {
+    let signal = action.signal.as_deref().unwrap_or_default().to_ascii_uppercase();
+    matches!(action.action, ServiceVerb::Start | ServiceVerb::Restart)
+        || matches!(signal.as_str(), "SIGHUP" | "HUP" | "1")
 }
 
 /// `fizz start`.
@@ -307,33 +319,10 @@ fn is_scaled(snapshot: &Snapshot, scale: &BTreeMap<String, u32>) -> bool {
     })
 }
 
-/// Parses several values of `SERVICE=REPLICAS`.
-pub(super) fn parse_scale(texts: &[String]) -> Result<BTreeMap<String, u32>, CliError> {
-    let parse_one = |text: &String| {
-        let (name, count) = text.split_once('=')?;
-        (!name.is_empty()).then_some((name.to_owned(), count.parse().ok()?))
-    };
-    let parsed = texts.iter().map(|text| {
-        parse_one(text).ok_or_else(|| {
-            CliError::Usage(format!("`{text}` is no scale: use SERVICE=REPLICAS, as in web=3"))
-        })
-    });
-    parsed.collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::{super::containers::tests::container, *};
     use serde_json::json;
-
-    #[test]
-    fn a_scale_names_a_service_and_a_number() {
-        let scale = parse_scale(&["web=3".into(), "db=0".into()]).unwrap();
-        assert_eq!(scale, BTreeMap::from([("web".into(), 3), ("db".into(), 0)]));
-        for text in ["web", "web=", "=1", "web=-1", "web=many"] {
-            assert!(parse_scale(&[text.into()]).is_err(), "{text}");
-        }
-    }
 
     #[test]
     fn init_containers_are_removed_with_their_service_and_stay_while_it_runs() {

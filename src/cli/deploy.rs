@@ -12,7 +12,6 @@ use std::{
 use clap::Args;
 
 use super::{
-    actions::parse_scale,
     client::Route,
     credentials, deployments,
     error::{CliError, problem_lines},
@@ -23,6 +22,7 @@ use super::{
     pins, plan, plan_reasons,
     project::Project,
     pull::{self, ImageFlags, ImageSources, PullWhen},
+    replica_counts::parse_scale,
     watch::ProjectWatcher,
 };
 use crate::{

@@ -172,8 +172,9 @@ impl ProjectFiles {
             }));
             let is_file = mounted_files.iter().any(|file| file.relative_path.as_os_str().is_empty());
             if !is_file {
-                // An empty file system hides the image's files at this path, as the mount of the folder does.
-                *mount = json!({"type": "tmpfs", "target": target, "tmpfs": {"mode": "0755"}});
+                // An empty file system hides the image's files at this path, as the mount of the folder does. The
+                // runtime makes it read-only after it has mounted the files in it.
+                *mount = json!({"type": "tmpfs", "target": target, "read_only": true, "tmpfs": {"mode": "0755"}});
             }
             !is_file
         });
@@ -342,7 +343,7 @@ mod tests {
         let volumes = json!([folder.mount("conf", "/etc/nginx", true), large]);
         let model = attach(&folder, &volumes).unwrap();
         let web = &model["services"]["web"];
-        let cover = json!({"type": "tmpfs", "target": "/etc/nginx", "tmpfs": {"mode": "0755"}});
+        let cover = json!({"type": "tmpfs", "target": "/etc/nginx", "read_only": true, "tmpfs": {"mode": "0755"}});
         assert_eq!(web["volumes"], json!([cover, large]));
         let targets: Vec<&Value> =
             web["configs"].as_array().unwrap().iter().map(|config| &config["target"]).collect();

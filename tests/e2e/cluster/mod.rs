@@ -4,6 +4,7 @@ mod access;
 mod backups;
 mod compose_keys;
 mod contexts;
+mod copied_files;
 mod dead_node;
 mod devices;
 mod engines;

@@ -357,3 +357,19 @@ async fn mounts_that_an_old_engine_lacks_are_refused_by_name() {
     let error = fixture.runtime.create(&relative).await.unwrap_err();
     assert!(matches!(error, RuntimeError::Failed { .. }), "{error}");
 }
+
+#[tokio::test]
+async fn a_read_only_tmpfs_has_the_files_that_are_mounted_in_it() {
+    let fixture = Fixture::new();
+    let source = fixture.engine.dir().join(format!("{}-page", fixture.project));
+    std::fs::write(&source, "hello").unwrap();
+    let kind = MountKind::Tmpfs { size_bytes: None, mode: Some(0o755) };
+    let id = fixture
+        .run_with(|request| {
+            request.spec.mounts = vec![mount("/site", true, kind)];
+            request.files = vec![MountedFile { source, target: "/site/en/page".to_owned() }];
+        })
+        .await;
+    assert_eq!(fixture.sh(&id, "cat /site/en/page").await, "hello");
+    assert_ne!(fixture.try_sh(&id, "touch /site/new").await.1, 0);
+}

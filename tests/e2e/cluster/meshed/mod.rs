@@ -255,6 +255,7 @@ fn a_project_moves_into_the_mesh_when_its_networks_are_migrated() {
     };
     let before = ids(&get_web_containers());
     let plan = nodes.run("b", &["network", "migrate", "shop", "--dry-run"]);
+    assert!(plan.contains("networks  they now span the nodes"), "{plan}");
     assert!(plan.contains("web"), "{plan}");
     assert_eq!(ids(&get_web_containers()), before, "a plan changes nothing");
     nodes.run("b", &["network", "migrate", "shop"]);
