@@ -10,7 +10,7 @@ use super::{
     operation,
     readiness::{ServiceFilter, Snapshot},
 };
-use crate::api::wire::{Container, ContainerState, Service, ServiceIntent};
+use crate::api::wire::{Container, ContainerState, RolloutStage, Service, ServiceIntent};
 
 /// How long a command waits before it prints what it waits for, and before it prints that again if it has changed.
 pub(super) const NOTICE_INTERVAL: Duration = Duration::from_secs(10);
@@ -43,18 +43,36 @@ pub(super) fn text(snapshot: &Snapshot, filter: &ServiceFilter) -> String {
         return "its networks and volumes to be removed".into();
     }
     if reasons.is_empty() {
-        // The services are ready, so the command waits for a container to change.
-        let is_selected = |service: &str| filter.is_empty() || filter.contains(service);
-        let selected =
-            snapshot.containers.iter().filter(|container| is_selected(&container.service));
-        reasons.extend(selected.map(|container| {
-            format!("{} ({} on {})", container.name, container.state, container.node_name)
-        }));
+        reasons = reasons_of_ready_services(snapshot, filter);
     }
     let more = reasons.len().saturating_sub(NAMED_MAX);
     reasons.truncate(NAMED_MAX);
     let more = if more == 0 { String::new() } else { format!(" and {more} more") };
     reasons.join(", ") + &more
+}
+
+/// What a command can wait for although its services are ready: the monitor period of an update, or else a change of
+/// one of their containers.
+fn reasons_of_ready_services(snapshot: &Snapshot, filter: &ServiceFilter) -> Vec<String> {
+    let updating = snapshot.services(filter).filter(|service| {
+        service.intent == ServiceIntent::Run
+            && matches!(service.stage, RolloutStage::Progressing | RolloutStage::RollingBack)
+    });
+    let monitored: Vec<String> = updating
+        .map(|service| format!("service {} (its new containers are being monitored)", service.name))
+        .collect();
+    if !monitored.is_empty() {
+        return monitored;
+    }
+    let selected = snapshot
+        .containers
+        .iter()
+        .filter(|container| filter.is_empty() || filter.contains(&container.service));
+    selected
+        .map(|container| {
+            format!("{} ({} on {})", container.name, container.state, container.node_name)
+        })
+        .collect()
 }
 
 /// The containers that keep a service from being ready, each with the reason.
@@ -161,6 +179,8 @@ mod tests {
         assert_eq!(text(&waiting, &all), "shop-web-1 (its node b is dead)");
         let ready = reasons_of(json!({"ready": true}), "running", json!({"node_name": "a"}));
         assert_eq!(ready, "shop-web-1 (running on a)");
+        let updated = reasons_of(json!({"ready": true, "stage": "going"}), "running", json!({}));
+        assert_eq!(updated, "service web (its new containers are being monitored)");
     }
 
     #[test]
