@@ -31,11 +31,8 @@ pub(super) fn admit(
     let has_same_name = |(id, record): (&NodeId, &Arc<NodeRecord>)| {
         *id != node && record.name == name && !store.state.has_left(*id)
     };
-    if store.state.nodes().iter().any(has_same_name) {
-        return Err(Refusal::Conflict(format!(
-            "a node named `{name}` is in the cluster already: give one of them another name \
-             (`node.name` in its configuration)"
-        )));
+    if let Some((namesake, _)) = store.state.nodes().iter().find(|node| has_same_name(*node)) {
+        return Err(name_conflict(store, *namesake, &name));
     }
     let (release, encoding_version) = EncodingVersion::parse_advertised(&version);
     if encoding_version < store.state.encoding_version() {
@@ -60,6 +57,30 @@ pub(super) fn admit(
     store.write(Change::Node(node, Some(Arc::new(record))), now);
     store.notify_node_state(node, NodeState::Joining);
     Ok(Response::Done)
+}
+
+/// The refusal of a joining node whose name belongs to another member. A reinstalled machine must keep its name, as
+/// placement rules refer to it. So another name is advised only if the member is known to run.
+fn name_conflict(store: &Store, namesake: NodeId, name: &NodeName) -> Refusal {
+    let state = match store.cluster.node_state(namesake) {
+        _ if namesake == store.me => None,
+        Some(NodeState::Alive) => None,
+        Some(NodeState::Unreachable) => Some("it is unreachable"),
+        Some(NodeState::Dead | NodeState::Left) => Some("it is dead"),
+        Some(NodeState::Joining | NodeState::JoinFailed) | None => {
+            Some("it has not finished joining")
+        }
+    };
+    Refusal::Conflict(match state {
+        Some(state) => format!(
+            "the cluster already has a node named `{name}`, and {state}: if this machine replaces it, run \
+             `fizz node rm {name}` on a member, and join again with a new token"
+        ),
+        None => format!(
+            "the cluster already has a node named `{name}`, and it is alive: give this machine another name \
+             (`node.name` in its configuration)"
+        ),
+    })
 }
 
 /// The settings of a joining node from its earlier membership, if it had one. A node that is known only from a

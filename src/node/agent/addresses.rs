@@ -151,18 +151,28 @@ impl ContainerAgent {
         store.pending_output.extend(effects);
     }
 
-    /// Assigns an overlay address to a container that needs one before it is created. Returns whether the container can
-    /// be created now; otherwise it waits for an address.
+    /// Assigns an overlay address to a container that needs one before it is created or started. Returns whether the
+    /// container can be created or started now; otherwise it waits for an address.
     pub(super) fn ensure_address(&mut self, store: &mut Store, id: ContainerId, now: Now) -> bool {
-        let has_address =
-            self.containers.get(&id).is_some_and(|container| container.address.is_some());
-        if has_address || !needs_first_address(store, id) || self.assign_address(store, id, now) {
+        if !self.lacks_address(store, id) || self.assign_address(store, id, now) {
             return true;
         }
         let local_container = self.containers.entry(id);
         local_container.activity = Some(Activity::Waiting(NO_ADDRESS.into()));
         local_container.operation_backoff_until = Some(now.monotonic + CLAIM_DELAY);
         false
+    }
+
+    /// Whether a container needs an overlay address and has none. It is new, or its address was recorded only in a data
+    /// directory that was replaced by an older copy.
+    fn lacks_address(&self, store: &Store, id: ContainerId) -> bool {
+        let local = self.containers.get(&id);
+        let is_in_sandbox = local.is_some_and(|container| container.is_outside_runtime_networks);
+        local.is_none_or(|container| container.address.is_none())
+            && store.state.container(id).is_some_and(|record| {
+                (record.runtime_id.is_none() || is_in_sandbox)
+                    && uses_overlay_networks(store, record)
+            })
     }
 
     /// Assigns an address from this node's blocks to a container, which may replace an old one. Returns whether there
@@ -207,16 +217,30 @@ impl ContainerAgent {
         free_address(store, address, id, now);
     }
 
-    /// Restores the addresses of this node's containers from the state, after a start of the node.
-    pub(in crate::node) fn restore_addresses(&mut self, store: &Store) {
+    /// Restores the addresses of this node's containers from the state, after a start of the node. Returns whether
+    /// any of them was not known before.
+    pub(in crate::node) fn restore_addresses(&mut self, store: &Store) -> bool {
+        let mut has_changed = false;
         for allocation in store.state.ip_allocations() {
             let is_own = store
                 .state
                 .container(allocation.container)
                 .is_some_and(|container| container.node == store.me);
             if let Some(address) = allocation.v4().filter(|_| is_own) {
-                self.containers.entry(allocation.container).address = Some(address);
+                let known = self.containers.entry(allocation.container).address.replace(address);
+                has_changed |= known != Some(address);
             }
+        }
+        has_changed
+    }
+
+    /// Restores the addresses that the other members have recorded and this node's disk lacks, because its data
+    /// directory was replaced by an older copy. They may be in blocks that this node no longer claims.
+    pub(super) fn restore_fetched_addresses(&mut self, store: &mut Store) {
+        if self.restore_addresses(store)
+            && let Some(allocator) = &mut store.host.address_allocator
+        {
+            allocator.set_needs_reassignment(true);
         }
     }
 }
@@ -291,12 +315,6 @@ fn has_lost_address(store: &Store, id: ContainerId) -> bool {
             && container.addresses.is_empty()
             && uses_overlay_networks(store, container)
     })
-}
-
-/// Whether a container was not created yet and needs an overlay address.
-fn needs_first_address(store: &Store, id: ContainerId) -> bool {
-    let record = store.state.container(id).filter(|container| container.runtime_id.is_none());
-    record.is_some_and(|container| uses_overlay_networks(store, container))
 }
 
 /// Whether a container's networks span the nodes.

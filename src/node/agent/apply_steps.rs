@@ -111,7 +111,11 @@ impl ContainerAgent {
         if record.runtime_id.is_none() {
             return self.launch_container(store, id, true, cause, now);
         }
-        if record.state.has_ended() {
+        let has_ended = record.state.has_ended();
+        if !self.ensure_address(store, id, now) {
+            return;
+        }
+        if has_ended {
             self.begin_run(store, id, cause == StartReason::RestartPolicy, now);
         } else {
             mark_starts_applied(store, id, true, now);

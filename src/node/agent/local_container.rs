@@ -64,6 +64,8 @@ pub(super) struct LocalContainer {
     pub(super) activity: Option<Activity>,
     /// The container's overlay address, if it has one.
     pub(super) address: Option<Ipv4Addr>,
+    /// Whether the runtime connects it to none of its own networks, as with every container of the overlay.
+    pub(super) is_outside_runtime_networks: bool,
     /// Whether its process is alive.
     pub(super) alive: bool,
     /// Whether its process is paused, as by `docker pause`.

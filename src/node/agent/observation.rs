@@ -53,6 +53,9 @@ impl ContainerAgent {
         let listed: BTreeSet<ContainerId> =
             list.iter().map(|container| container.container).collect();
         let is_first_listing = self.containers.begin_listing(&listed);
+        if is_first_listing {
+            self.restore_fetched_addresses(store);
+        }
         for container in list {
             let image_health = health.get(&container.image).cloned();
             self.apply_container_state(
@@ -211,6 +214,7 @@ impl ContainerAgent {
                 let local_container = self.containers.entry(id);
                 local_container.image_health = image_health.or(local_container.image_health.take());
                 local_container.namespace_owners.clone_from(&observed.namespace_owners);
+                local_container.is_outside_runtime_networks = observed.networks.is_none();
                 // In the overlay network, this node allocates addresses and ports, not the runtime.
                 let is_in_overlay = local_container.address.is_some();
                 store.update_container_record(id, now, |record| {

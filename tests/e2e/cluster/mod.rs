@@ -15,6 +15,7 @@ mod http;
 mod images;
 mod key_rotation;
 mod locked_secrets;
+mod machines;
 mod meshed;
 mod network_volumes;
 pub(crate) mod nodes;

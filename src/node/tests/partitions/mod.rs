@@ -11,6 +11,7 @@ mod jobs;
 mod keys;
 mod init;
 mod node_labels;
+mod machines;
 mod merge;
 mod rolling_upgrade;
 mod failover;
