@@ -102,6 +102,7 @@ impl ProgressTracker {
             | EventKind::NodeChanged
             | EventKind::NodeQuorum
             | EventKind::NodeSetBack
+            | EventKind::NodeDuplicate
             | EventKind::ClusterKey
             | EventKind::RuntimeState
             | EventKind::VolumeBackup

@@ -23,6 +23,7 @@ mod database;
 mod devices;
 mod disk;
 pub mod doctor;
+mod duplicate;
 mod executor;
 mod mesh;
 pub mod host_info;
@@ -77,6 +78,7 @@ use tracing::{info, warn};
 use crate::{
     access::Authority,
     api::{self, Limits, RemoteClient},
+    state::ClusterState,
 };
 use api_listener::{CertificateSource, Certificates};
 use args::DaemonArgs;
@@ -208,8 +210,21 @@ async fn run_node(config: &Config, clock: Clock) -> Result<Option<Candidate>, Da
     let mut socket = socket::listen(&config.api)?;
     let (mut outage, pending_candidate) = (None, PendingCandidate::default());
     loop {
-        match run_incarnation(config, clock, &mut socket, &pending_candidate, outage.take()).await?
-        {
+        let (data, state) = DataDirectory::open(config)?;
+        // After a failed write, and in the trial of an upgrade, this machine was the node a moment ago.
+        let hold = match outage.is_none() && !upgrade::is_trial() {
+            true => duplicate::find(config, &data, &state).await,
+            false => None,
+        };
+        let stop_reason = match hold {
+            Some(hold) => run_hold(config, hold, &socket).await?,
+            None => {
+                let (disk, outage) = ((data, state), outage.take());
+                run_incarnation(config, clock, disk, &mut socket, &pending_candidate, outage)
+                    .await?
+            }
+        };
+        match stop_reason {
             StopReason::Restart => match pending_candidate.take() {
                 Some(candidate) => return Ok(Some(candidate)),
                 None => info!("the node restarts"),
@@ -225,16 +240,31 @@ async fn run_node(config: &Config, clock: Clock) -> Result<Option<Candidate>, Da
     Ok(None)
 }
 
+/// Keeps a daemon from running its node, because another machine does.
+async fn run_hold(
+    config: &Config,
+    hold: duplicate::Hold,
+    socket: &ApiSocket,
+) -> Result<StopReason, DaemonError> {
+    let tasks = Tasks::new(LASTING_TASKS_MAX);
+    listen_for_signals(&tasks)?;
+    let doctor = Arc::new(doctor::Doctor::without_daemon(config.clone()));
+    hold.run(config, socket, doctor, &tasks).await;
+    let is_stopping = tasks.stopping().is_cancelled();
+    tasks.stop(STOP_TIMEOUT).await;
+    Ok(if is_stopping { StopReason::Stopped } else { StopReason::Restart })
+}
+
 /// Runs one incarnation of the node. If it stops for a trial, it puts the binary into `pending_candidate`. `outage` is
 /// the write that failed in the previous incarnation, if there was one.
 async fn run_incarnation(
     config: &Config,
     clock: Clock,
+    (data, state): (DataDirectory, ClusterState),
     socket: &mut ApiSocket,
     pending_candidate: &PendingCandidate,
     outage: Option<FailedWrite>,
 ) -> Result<StopReason, DaemonError> {
-    let (data, state) = DataDirectory::open(config)?;
     let me = data.identity.id();
     let tasks = Tasks::new(LASTING_TASKS_MAX);
     let Components {
@@ -254,6 +284,7 @@ async fn run_incarnation(
         VolumeManager::new(context.clone(), &backend, &config.data_dir, clock).start(&tasks);
         tasks.spawn("upgrade", Upgrader { context, view: view.clone(), binaries, candidate }.run());
         tasks.spawn("certificates", certificate_manager.run());
+        tasks.spawn("duplicates", duplicate::watch(config.clone(), Arc::clone(&admin)));
     }
     tasks.spawn("http", http_loop.run(view.clone()));
     if let Some(mesh) = mesh.clone() {

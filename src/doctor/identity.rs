@@ -1,5 +1,7 @@
 //! Duplicate machine identity: a copied disk has the machine id of the original, and may have the keys of its node.
 
+use std::net::IpAddr;
+
 use super::{Check, FactResult, Finding, Peer, finding::join_names};
 
 const NAME: &str = "identity";
@@ -9,10 +11,45 @@ const NAME: &str = "identity";
 pub struct IdentityFacts {
     /// A hash of its machine id (machine-id(5)), if it has one.
     pub machine_id_hash: FactResult<Option<String>>,
+    /// Why the daemon runs no node, if this machine is a copy of another one.
+    pub held_copy: Option<HeldCopy>,
+    /// The names of nodes, with the addresses of copies of them that are kept out of the cluster.
+    pub refused_copies: Vec<(String, IpAddr)>,
+}
+
+/// A machine whose daemon runs no node, because another machine runs with the same data directory.
+#[derive(Clone, Debug)]
+pub struct HeldCopy {
+    /// Which node runs at which address, as a sentence.
+    pub cause: String,
+    /// The path of the data directory.
+    pub data_dir: String,
+    /// The path of the file that holds the daemon back.
+    pub marker: String,
+}
+
+impl HeldCopy {
+    /// What a person can do about it.
+    #[must_use]
+    pub fn ways_out(&self) -> [String; 2] {
+        let Self { data_dir, marker, .. } = self;
+        [
+            format!(
+                "to make this machine a new node, stop Fizz, run `mv {data_dir} {data_dir}.copy`, start Fizz, and \
+                 run `fizz join`"
+            ),
+            format!(
+                "to replace the other machine, turn that off permanently and run `rm {marker}` here"
+            ),
+        ]
+    }
 }
 
 pub(super) fn check(facts: &IdentityFacts, peers: &FactResult<Vec<Peer>>) -> Check {
     let mut findings: Vec<Finding> = peers.iter().flatten().filter_map(duplicate_node).collect();
+    findings.extend(facts.held_copy.iter().map(held_copy));
+    findings
+        .extend(facts.refused_copies.iter().map(|(name, address)| refused_copy(name, *address)));
     match &facts.machine_id_hash {
         Ok(Some(id_hash)) => findings.extend(duplicate_machine_id(id_hash, peers.iter().flatten())),
         Ok(None) => findings.push(no_machine_id()),
@@ -23,6 +60,20 @@ pub(super) fn check(facts: &IdentityFacts, peers: &FactResult<Vec<Peer>>) -> Che
         Ok(_) | Err(_) => "this machine has an id",
     };
     Check::new(NAME, summary, findings)
+}
+
+fn held_copy(copy: &HeldCopy) -> Finding {
+    let finding = Finding::failed(copy.cause.clone())
+        .seen("another daemon proved that it has this node's key")
+        .why("two machines cannot be one node, so Fizz starts and changes nothing on this one");
+    copy.ways_out().into_iter().fold(finding, Finding::cure)
+}
+
+fn refused_copy(name: &str, address: IpAddr) -> Finding {
+    Finding::warning(format!("the machine at {address} is a copy of node {name}"))
+        .seen(format!("its daemon proved that it has the key of {name}, which runs elsewhere"))
+        .why("it is kept out of the cluster and runs nothing, but it has the cluster's keys")
+        .cure("turn that machine off, or run `fizz doctor` on it to see how it becomes a new node")
 }
 
 /// The finding if several machines have the keys of one node.
@@ -81,7 +132,8 @@ mod tests {
         let mut peer = healthy_peer("b");
         configure(&mut peer);
         let machine_id_hash = machine_id_hash.map(|id_hash| id_hash.map(str::to_owned));
-        check(&IdentityFacts { machine_id_hash }, &Ok(vec![peer, healthy_peer("c")]))
+        let facts = IdentityFacts { machine_id_hash, held_copy: None, refused_copies: vec![] };
+        check(&facts, &Ok(vec![peer, healthy_peer("c")]))
     }
 
     #[test]

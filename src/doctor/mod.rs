@@ -27,7 +27,7 @@ pub use dns::{DnsFacts, DnsServerStatus, Resolver};
 pub use finding::{Check, FactResult, Finding, Severity};
 pub use forwarding::ForwardingFacts;
 pub use http::{CertificateProblem, HttpFacts};
-pub use identity::IdentityFacts;
+pub use identity::{HeldCopy, IdentityFacts};
 pub use mtu::MtuFacts;
 pub use peer::{MeshPath, Peer, PeerReport};
 pub use range::{RangeFacts, Route};

@@ -220,6 +220,20 @@ impl PacketOpener {
         with_prefix(known_senders, header.sender_prefix).first().map(|sender| sender.id)
     }
 
+    /// The sender and the incarnation that a datagram claims, unverified, if datagrams of an earlier incarnation of
+    /// that sender were opened. `known_senders` is as in [`PacketOpener::open`].
+    #[must_use]
+    pub fn claimed_restart(
+        &self,
+        datagram: &[u8],
+        known_senders: &[AuthorizedSender],
+    ) -> Option<(NodeId, u32)> {
+        let (header, _) = Header::decode(datagram).ok()?;
+        let node = with_prefix(known_senders, header.sender_prefix).first()?.id;
+        let known = self.senders.get(&node)?;
+        (known.incarnation < header.incarnation).then_some((node, header.incarnation))
+    }
+
     /// Removes the replay window of a node that is no longer a member.
     pub fn forget(&mut self, node: NodeId) {
         self.senders.remove(&node);

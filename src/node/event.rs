@@ -3,7 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::Arc,
 };
 
@@ -59,6 +59,8 @@ pub enum Event {
     Underlay(Box<Underlay>),
     /// Probe these members now, for the checks of `fizz doctor`.
     ProbeMembers(Vec<NodeId>),
+    /// The machine at this address has a copy of the data directory of a node that runs elsewhere.
+    DuplicateFound(NodeId, IpAddr),
     /// A container has begun or ceased to accept the connections to its published ports.
     IngressHealth(ContainerId, IngressHealth),
     /// A container of this node answers over IPv6 now, or no longer does.
@@ -90,6 +92,7 @@ impl Event {
             | Self::SecretsLockKeyReceived(..)
             | Self::Underlay(_)
             | Self::ProbeMembers(_)
+            | Self::DuplicateFound(..)
             | Self::IngressHealth(..)
             | Self::Ipv6SupportChanged(..)
             | Self::Tick => false,

@@ -190,6 +190,7 @@ impl Node {
             Event::ProbeMembers(nodes) => {
                 return store.handle_gossip(Input::ProbeMembers(nodes), now);
             }
+            Event::DuplicateFound(node, address) => store.duplicate_found(node, address, now),
             // The load balancer of published ports has seen a container accept, refuse or ignore a connection.
             Event::IngressHealth(container, health) => {
                 return ingress_health_changed(store, container, health, now);

@@ -162,6 +162,8 @@ pub struct LastContact {
     /// The addresses that sent datagrams of an earlier start of the member's daemon, as a copy of its machine does,
     /// with the arrival of the last one. Such datagrams may be replayed, so the sender is not proven.
     pub replay_sources: BTreeMap<SocketAddr, MonotonicTime>,
+    /// The addresses of machines that have proven to have a copy of its data directory, and when they last did.
+    pub duplicates: BTreeMap<std::net::IpAddr, MonotonicTime>,
 }
 
 /// The status of a member.

@@ -64,6 +64,8 @@ text_enum! {
         NodeQuorum = "node.quorum",
         /// A node's data directory was restored from a backup.
         NodeSetBack = "node.set_back",
+        /// A machine with a copy of a running node's data directory was kept out of the cluster.
+        NodeDuplicate = "node.duplicate",
         /// The cluster's key was rotated.
         /// State: `rotated`.
         ClusterKey = "cluster.key",

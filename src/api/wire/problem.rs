@@ -62,6 +62,8 @@ text_enum! {
         Stopping = "urn:fizz:stopping",
         /// The node can't serve requests yet.
         NotReady = "urn:fizz:not-ready",
+        /// The daemon does nothing, because another machine runs with the same data directory.
+        DuplicateNode = "urn:fizz:duplicate-node",
         /// An internal error.
         Internal = "urn:fizz:internal",
         /// The container runtime does not answer, or there is none.

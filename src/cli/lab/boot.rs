@@ -30,7 +30,7 @@ use super::{
     switch,
 };
 use crate::{
-    api::wire::Version,
+    api::wire::{ProblemKind, Version},
     cli::{
         client::{Client, Route},
         error::CliError,
@@ -181,7 +181,12 @@ pub(super) async fn wait_until_ready(paths: &LabPaths, node: LabNode) -> Result<
         // A daemon that was stopped by a signal accepts the connection, but never answers.
         let route = Route::new(&["version"]);
         let version = tokio::time::timeout(POLL_INTERVAL * 40, client.get::<Version>(&route)).await;
-        if version.is_ok_and(|answer| answer.is_ok_and(|version| version.runtime.is_some())) {
+        let is_ready = version.is_ok_and(|answer| match answer {
+            Ok(version) => version.runtime.is_some(),
+            // The daemon of a cloned node gets no further.
+            Err(error) => error.is_kind(&ProblemKind::DuplicateNode),
+        });
+        if is_ready {
             return Ok(());
         }
         let machine_log = fs::read_to_string(paths.log_file(node, "machine")).unwrap_or_default();

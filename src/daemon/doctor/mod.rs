@@ -133,13 +133,21 @@ impl Doctor {
                 ahead_ms,
             },
             range,
-            identity: doctor::IdentityFacts { machine_id_hash: machine::machine_id_hash() },
+            identity: self.identity_facts(),
             disks: machine::file_systems(config, &runtime_root),
             runtime,
             forwarding,
             dns,
             http: self.http_facts().await,
             file_servers,
+        }
+    }
+
+    fn identity_facts(&self) -> doctor::IdentityFacts {
+        doctor::IdentityFacts {
+            machine_id_hash: machine::machine_id_hash(),
+            held_copy: super::duplicate::held_copy(&self.config),
+            refused_copies: self.daemon.iter().flat_map(DaemonContext::refused_copies).collect(),
         }
     }
 

@@ -1,7 +1,10 @@
 //! The checks of `fizz doctor` for the other members (the cluster's nodes): each gets a request by UDP datagram and by
 //! TCP stream, and answers with its observations of this node.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 
 use futures_util::{StreamExt, stream};
 use tokio::time::{sleep, timeout};
@@ -38,6 +41,17 @@ const REPLAY_AGE_MAX: Millis = Millis(60_000);
 impl DaemonContext {
     pub(super) fn clock_error_ms(&self) -> Option<i64> {
         self.admin.view().cluster.as_ref()?.clock_error_ms
+    }
+
+    /// The names of nodes, with the addresses of their copies that were seen recently.
+    pub(super) fn refused_copies(&self) -> Vec<(String, IpAddr)> {
+        let (view, now) = (self.admin.view(), self.clock.now().monotonic);
+        let mut copies = vec![];
+        for (node, contact) in view.cluster.iter().flat_map(|cluster| &cluster.contacts) {
+            let recent = contact.duplicates.iter().filter(|(_, at)| now - **at <= REPLAY_AGE_MAX);
+            copies.extend(recent.map(|(address, _)| (view.name_of(*node), *address)));
+        }
+        copies
     }
 
     /// Checks all other members.

@@ -10,6 +10,7 @@ mod confirmation;
 mod context;
 mod lock_key;
 mod order_confirmation;
+mod presence;
 mod binary_transfer;
 mod sync;
 mod volume_transfer;
@@ -30,6 +31,7 @@ use tracing::{debug, error, info, warn};
 
 pub(super) use cluster_admin::ClusterHandle;
 pub(super) use context::MemberContext;
+pub(super) use presence::PresenceCheck;
 pub(super) use volume_transfer::{OutgoingPass, Source};
 
 use super::{
@@ -306,6 +308,9 @@ async fn serve(
             context.images.registry().serve_peer(Box::new(secure_stream)).await;
             Ok(())
         }
+        Purpose::Presence if admin.is_admitted(peer.id) => {
+            presence::serve(&context, secure_stream, peer.id).await
+        }
         Purpose::LockKey if admin.is_admitted(peer.id) => {
             lock_key::serve(&context, secure_stream).await
         }
@@ -318,6 +323,7 @@ async fn serve(
         | Purpose::WithdrawEndpoint
         | Purpose::Binary
         | Purpose::Images
+        | Purpose::Presence
         | Purpose::LockKey
         | Purpose::ConfirmOrder => Err("it is no member".to_owned()),
     };

@@ -45,6 +45,8 @@ pub enum Purpose {
     Volume,
     /// To fetch the blobs of images.
     Images,
+    /// To find out whether another machine runs as the same node.
+    Presence,
 }
 
 /// The secret that the initiator of a stream knows.
@@ -197,6 +199,7 @@ impl Purpose {
             Self::ConfirmOrder => 6,
             Self::Volume => 7,
             Self::Images => 8,
+            Self::Presence => 10,
         }
     }
 
@@ -211,6 +214,7 @@ impl Purpose {
             6 => Some(Self::ConfirmOrder),
             7 => Some(Self::Volume),
             8 => Some(Self::Images),
+            10 => Some(Self::Presence),
             _ => None,
         }
     }
@@ -228,6 +232,7 @@ impl fmt::Display for Purpose {
             Self::ConfirmOrder => "confirm order",
             Self::Volume => "volume",
             Self::Images => "images",
+            Self::Presence => "presence",
         })
     }
 }

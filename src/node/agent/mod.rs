@@ -137,6 +137,7 @@ pub(super) fn enqueue_affected_projects(store: &mut Store, event: &Event) {
         | Event::SecretsLockKeyReceived(..)
         | Event::Underlay(_)
         | Event::ProbeMembers(_)
+        | Event::DuplicateFound(..)
         | Event::IngressHealth(..)
         | Event::Ipv6SupportChanged(..)
         | Event::Tick => {}

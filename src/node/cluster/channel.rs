@@ -4,11 +4,15 @@
 //!
 //! A node's *incarnation* grows with each start of its daemon.
 
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+};
 
+use super::takeover::{Takeover, Takeovers};
 use crate::{
     gossip::{AuthorizedSender, Epoch, Keyring, Packet, PacketOpener, PacketSealer, RejectReason},
-    model::{MonotonicTime, NodeId},
+    model::{Millis, MonotonicTime, NodeId},
     node::{LastContact, Traffic},
     state::NodeRecord,
 };
@@ -16,9 +20,16 @@ use crate::{
 /// The maximum number of stored addresses per member that have replayed its datagrams.
 const REPLAY_SOURCES_MAX: usize = 4;
 
+/// The maximum number of stored addresses per node that have a copy of its data directory.
+const DUPLICATES_MAX: usize = 8;
+
+/// A copy of a node that was not seen for so long counts as a new one.
+const DUPLICATE_AGE_MAX: Millis = Millis::from_secs(600);
+
 /// The encrypted channel between this node and the other members.
 #[derive(Debug)]
 pub(super) struct Channel {
+    me: NodeId,
     pub(in crate::node) keys: Keyring,
     sealer: PacketSealer,
     opener: PacketOpener,
@@ -31,11 +42,13 @@ pub(super) struct Channel {
     pub(in crate::node) traffic: Traffic,
     /// The number of packets to each member for which its key was not known.
     key_guesses: BTreeMap<NodeId, usize>,
+    pub(super) takeovers: Takeovers,
 }
 
 impl Channel {
     pub(in crate::node) fn new(me: NodeId, incarnation: u32, keys: Keyring) -> Self {
         Self {
+            me,
             keys,
             sealer: PacketSealer::new(me, incarnation),
             opener: PacketOpener::new(me),
@@ -44,6 +57,7 @@ impl Channel {
             contacts: BTreeMap::new(),
             traffic: Traffic::default(),
             key_guesses: BTreeMap::new(),
+            takeovers: Takeovers::default(),
         }
     }
 
@@ -59,6 +73,7 @@ impl Channel {
                 self.endpoints.remove(&id);
                 self.contacts.remove(&id);
                 self.key_guesses.remove(&id);
+                self.takeovers.forget(id);
                 self.opener.forget(id);
             }
             (Err(_), None) => {}
@@ -138,6 +153,25 @@ impl Channel {
         }
         self.traffic.count_rejected(RejectReason::UnsupportedFormat);
         None
+    }
+
+    /// The takeover that a datagram would be if it were opened. Changes nothing.
+    pub(super) fn takeover(&self, from: SocketAddr, datagram: &[u8]) -> Option<Takeover> {
+        let (node, incarnation) = self.opener.claimed_restart(datagram, &self.peers)?;
+        if self.endpoints.get(&node)?.ip() == from.ip() {
+            return None;
+        }
+        let (sender, _) =
+            PacketOpener::new(self.me).open(datagram, &self.peers, &self.keys).ok()?;
+        (sender == node).then_some(Takeover { node, incarnation, from: from.ip() })
+    }
+
+    /// Records that the machine at an address has a copy of a node's data directory. Returns whether that is news.
+    pub(super) fn note_duplicate(&mut self, node: NodeId, at: IpAddr, now: MonotonicTime) -> bool {
+        let duplicates = &mut self.contacts.entry(node).or_default().duplicates;
+        duplicates.retain(|_, seen_at| now < *seen_at + DUPLICATE_AGE_MAX);
+        let has_room = duplicates.len() < DUPLICATES_MAX || duplicates.contains_key(&at);
+        has_room && duplicates.insert(at, now).is_none()
     }
 
     /// Records an address that replays a member's datagrams.

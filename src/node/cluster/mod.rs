@@ -11,10 +11,11 @@
 mod channel;
 pub(super) mod keys;
 pub(super) mod quorum;
+pub(super) mod takeover;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::Arc,
 };
 
@@ -28,6 +29,7 @@ use crate::{
 };
 use channel::Channel;
 use quorum::GOSSIP_PROPAGATION_TIME;
+use takeover::{Takeover, Verdict};
 
 /// The maximum time that this node waits for the state of a member that was dead and is alive again.
 const CATCH_UP_MAX: Millis = Millis::from_secs(15);
@@ -170,6 +172,30 @@ impl Cluster {
 
 /// Packets from and to the other members.
 impl Cluster {
+    /// Decides about a datagram that would let another machine take the place of a member that is alive. `None` for
+    /// all other datagrams.
+    pub(super) fn check_takeover(
+        &mut self,
+        from: SocketAddr,
+        datagram: &[u8],
+        now: MonotonicTime,
+    ) -> Option<(Takeover, Verdict)> {
+        let Member { channel, gossip, .. } = &mut **self.0.as_mut()?;
+        let takeover = channel.takeover(from, datagram)?;
+        if gossip.membership().state(takeover.node) != Some(NodeState::Alive) {
+            channel.takeovers.forget(takeover.node);
+            return None;
+        }
+        let contact = channel.contacts.get(&takeover.node);
+        let last_heard = contact.and_then(|contact| contact.last_datagram);
+        Some((takeover, channel.takeovers.decide(takeover, last_heard, now)))
+    }
+
+    /// Records that the machine at an address has a copy of a node's data directory. Returns whether that is news.
+    pub(super) fn note_duplicate(&mut self, node: NodeId, at: IpAddr, now: MonotonicTime) -> bool {
+        self.0.as_mut().is_some_and(|member| member.channel.note_duplicate(node, at, now))
+    }
+
     /// Decrypts a datagram.
     pub(super) fn open(
         &mut self,

@@ -5,14 +5,17 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
 };
 
 use super::Store;
 use crate::{
     gossip::{Epoch, Input, Output},
     model::{ContainerId, NodeId, NodeState, ProjectName},
-    node::{Effect, EventSubject, Now, cluster::Cluster},
+    node::{
+        Effect, EventSubject, Now,
+        cluster::{Cluster, takeover::Verdict},
+    },
     state::{ChangedRecord, SecretPath, StateUpdate, WriterId},
 };
 
@@ -24,8 +27,33 @@ impl Store {
         datagram: &[u8],
         now: Now,
     ) -> bool {
+        if let Some((takeover, verdict)) =
+            self.cluster.check_takeover(from, datagram, now.monotonic)
+            && verdict != Verdict::Restarted
+        {
+            if verdict == Verdict::Duplicate {
+                self.duplicate_found(takeover.node, takeover.from, now);
+            }
+            return self.handle_gossip(Input::ProbeNow(takeover.node), now);
+        }
         let opened = self.cluster.open(from, datagram, now.monotonic);
         opened.is_some_and(|(node, packet)| self.handle_gossip(Input::Packet(node, packet), now))
+    }
+
+    /// Reports that the machine at an address has a copy of the data directory of a running node.
+    pub(in crate::node) fn duplicate_found(&mut self, node: NodeId, at: IpAddr, now: Now) {
+        let Some(name) = self.state.nodes().get(&node).map(|record| record.name.clone()) else {
+            return;
+        };
+        let at = at.to_canonical();
+        if self.cluster.note_duplicate(node, at, now.monotonic) {
+            let reason = format!(
+                "the machine at {at} has a copy of this node's data directory, and is kept out of the \
+                 cluster; run `fizz doctor` on that machine"
+            );
+            let subject = EventSubject::Peer(node, name);
+            self.pending_output.notify("node.duplicate", subject, None, Some(reason.into()));
+        }
     }
 
     /// Passes an input to the gossip protocol, and carries out its outputs. Returns whether a reconcile pass is needed.

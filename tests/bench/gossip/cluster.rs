@@ -417,6 +417,7 @@ fn event_name(event: &Event) -> &'static str {
         | Event::SecretsLockKeyReceived(..)
         | Event::Underlay(_)
         | Event::ProbeMembers(_)
+        | Event::DuplicateFound(..)
         | Event::IngressHealth(..)
         | Event::Ipv6SupportChanged(..) => "other",
     }

@@ -195,31 +195,6 @@ fn a_duplicate_machine_id_is_reported_with_both_names() {
     wait_for_result(&nodes, "c", "identity", "ok", &[summary]);
 }
 
-#[test]
-fn a_copied_data_directory_is_reported_as_one_node_on_two_machines() {
-    let nodes = Nodes::cluster(3, "none");
-    let (first, second) = (nodes.address("b"), nodes.address("c"));
-    nodes.lab("kill", &["b", "c"]);
-    fs::remove_dir_all(nodes.data_dir("c")).unwrap();
-    let status =
-        Command::new("cp").arg("-a").args([nodes.data_dir("b"), nodes.data_dir("c")]).status();
-    assert!(status.unwrap().success());
-    nodes.lab("start", &["b"]);
-    nodes.wait_until("a lists b as alive", || {
-        nodes.member_states("a").contains(&("b".into(), "alive".into()))
-    });
-    nodes.lab("start", &["c"]);
-    // The copy started later, so other members use its address.
-    let is_duplicate = |fault: &str| {
-        fault.starts_with("two machines are node ")
-            && fault.contains(&format!(": {second} and {first}"))
-    };
-    nodes.wait_until("a reports both addresses", || {
-        let (state, faults) = check_result(&examine(&nodes, "a"), "identity");
-        state == "failed" && faults.iter().any(|fault| is_duplicate(fault))
-    });
-}
-
 /// Makes this the only resolver in a node's `/etc/resolv.conf`.
 fn set_resolver(nodes: &Nodes, node: &str, address: &str) {
     let script = format!(

@@ -270,7 +270,7 @@ impl ClusterHandle {
     }
 
     /// Opens a stream to a member at this address.
-    async fn open_stream_at(
+    pub(super) async fn open_stream_at(
         &self,
         node: NodeId,
         address: Option<SocketAddr>,

@@ -194,6 +194,16 @@ impl Cluster {
         self.boot_daemon(index, millis);
     }
 
+    /// Turns a machine off, and gives it a copy of the data directory of another one, which keeps running if it does.
+    pub(super) fn copy_disk(&mut self, from: usize, to: usize) {
+        self.power_off(to);
+        let original = &self.machines[from];
+        let state = original.node.as_ref().map_or(&original.state, |node| &**node.state()).clone();
+        let (id, run_id) = (original.id, original.run_id + self.machines[to].run_id);
+        let copy = &mut self.machines[to];
+        (copy.id, copy.state, copy.run_id) = (id, state, run_id);
+    }
+
     /// Adds a volume to a machine.
     pub(super) fn add_volume(&mut self, index: usize, name: &str) {
         let project_volumes = [name.to_owned()].into();
@@ -502,7 +512,8 @@ impl Cluster {
             }
             Effect::Reply(_, reply) => drop(reply.unwrap()),
             Effect::Notify(api_event) => {
-                if api_event.kind.starts_with("deployment.") || api_event.kind == "node.changed" {
+                let is_of_node = ["node.changed", "node.duplicate"].contains(&api_event.kind);
+                if api_event.kind.starts_with("deployment.") || is_of_node {
                     let state = api_event.state.unwrap_or_else(|| "-".to_owned());
                     self.machines[index].api_events.push(format!("{} {state}", api_event.kind));
                 }
