@@ -14,7 +14,7 @@ CARGO_DENY=0.20.2
 CORPUS=../shared/compose-corpus
 PACKAGES=(
     cc:gcc clang:clang ld:binutils /usr/include/stdio.h:libc6-dev git:git python3:python3 curl:curl
-    dockerd:docker.io docker:docker.io docker-registry:docker-registry skopeo:skopeo
+    dockerd:docker.io docker:docker.io docker-compose:docker-compose docker-registry:docker-registry skopeo:skopeo
     podman:podman /usr/lib/podman/netavark:netavark /usr/lib/podman/aardvark-dns:aardvark-dns
     catatonit:catatonit runc:runc containerd:containerd ps:procps
     busybox:busybox-static openssl:openssl

@@ -75,6 +75,14 @@ pub(super) enum ApiError {
     /// The request is not possible in the object's current state.
     #[error("{0}")]
     Conflict(String),
+    /// Containers of Docker Compose prevent the request.
+    #[error("{detail}")]
+    ComposeProject {
+        /// Which containers, and why.
+        detail: String,
+        /// What to do.
+        hint: String,
+    },
     /// A backup or restore of a volume failed.
     #[error("{0}")]
     BackupFailed(String),
@@ -237,6 +245,7 @@ impl ApiError {
                 (S::BAD_GATEWAY, K::NodeUnreachable, "its node does not answer", SEE_NODES.into())
             }
             Self::Conflict(_) => (S::CONFLICT, K::Conflict, "not in its state", CHECK_STATE.into()),
+            Self::ComposeProject { hint, .. } => compose_problem(hint),
             Self::BackupFailed(_) => (S::CONFLICT, K::Conflict, "not done", SEE_BACKUPS.into()),
             Self::NoOtherNode => (S::CONFLICT, K::Conflict, "no other node", CREATE_CLUSTER.into()),
             Self::NoMesh => (S::CONFLICT, K::Conflict, "no mesh", ENABLE_MESH.into()),
@@ -266,12 +275,7 @@ impl ApiError {
             }
             Self::Denied { .. } => denied_problem(GET_RIGHT),
             Self::LeavesProject { .. } => denied_problem(GET_TRUSTED),
-            Self::NeedsUpgrade => (
-                S::UPGRADE_REQUIRED,
-                K::Upgrade,
-                "needs an upgrade",
-                format!("send `Connection: Upgrade` and `Upgrade: {}`", wire::frame::PROTOCOL),
-            ),
+            Self::NeedsUpgrade => upgrade_problem(),
             Self::Frame(_) => bad_request(K::Frame, "bad frame", SEE_DOCUMENT),
             Self::TooManyStreams(_) => {
                 (S::SERVICE_UNAVAILABLE, K::TooManyStreams, "busy", CLOSE_STREAMS.into())
@@ -320,6 +324,15 @@ const CHECK_BEFORE_RETRY: &str =
 const RETRY_AFTER_START: &str = "ask again once the daemon runs";
 const REPAIR: &str = "wait, or repair what is listed";
 const CHECK_STATE: &str = "look at the container with `fizz ps --all`";
+
+fn upgrade_problem() -> ProblemType {
+    let hint = format!("send `Connection: Upgrade` and `Upgrade: {}`", wire::frame::PROTOCOL);
+    (StatusCode::UPGRADE_REQUIRED, K::Upgrade, "needs an upgrade", hint)
+}
+
+fn compose_problem(hint: &str) -> ProblemType {
+    (StatusCode::CONFLICT, K::ComposeProject, "a project of Docker Compose", hint.to_owned())
+}
 
 /// How to name one of several objects of this kind.
 fn disambiguation_hint(kind: &str) -> &'static str {

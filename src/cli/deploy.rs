@@ -135,10 +135,24 @@ pub(super) fn affected_services<'a>(
 pub(super) async fn deploy(
     invocation: &Invocation,
     project: &Project,
-    mut request: Deploy,
+    request: Deploy,
     flags: &DeployFlags,
     watch: &mut ProjectWatcher<'_>,
 ) -> Result<Option<Deployed>, CliError> {
+    match prepare(invocation, project, request, flags, watch).await? {
+        Some((request, plan)) => submit(invocation, &request, &plan).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+/// Does all of [`deploy`] that changes no container. Returns the complete request and its plan.
+pub(super) async fn prepare(
+    invocation: &Invocation,
+    project: &Project,
+    mut request: Deploy,
+    flags: &DeployFlags,
+    watch: &mut ProjectWatcher<'_>,
+) -> Result<Option<(Deploy, Plan)>, CliError> {
     let affected = affected_services(project, &request.services, request.no_deps)?;
     request.credentials = pull::credentials_for(invocation, &affected).await?;
     credentials::warn_of_expiry(invocation, &request.credentials).await?;
@@ -184,10 +198,19 @@ pub(super) async fn deploy(
         pull::prepare(invocation, project, &affected, &image_flags, sources, &watch.display)
             .await?;
     request.if_version = Some(plan.version);
-    let deployed = invocation.client.post(&Route::new(&["deployments"]), &request).await;
-    let deployed: Deployed = explain_conflict(invocation, &project.name, &plan, deployed).await?;
-    note_differences(invocation, &plan, &deployed.plan);
-    Ok(Some(deployed))
+    Ok(Some((request, plan)))
+}
+
+/// Deploys a prepared request.
+pub(super) async fn submit(
+    invocation: &Invocation,
+    request: &Deploy,
+    plan: &Plan,
+) -> Result<Deployed, CliError> {
+    let deployed = invocation.client.post(&Route::new(&["deployments"]), request).await;
+    let deployed: Deployed = explain_conflict(invocation, &plan.project, plan, deployed).await?;
+    note_differences(invocation, plan, &deployed.plan);
+    Ok(deployed)
 }
 
 /// The deployed services whose profiles are now inactive.

@@ -3,6 +3,7 @@
 
 mod access;
 mod actions;
+mod adopt;
 mod archive;
 mod args;
 mod attached;

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use clap::Args;
 
 use super::{
+    adopt::Adoption,
     client::Route,
     deploy::{self, DeployFlags, UpOptions},
     deployments,
@@ -31,6 +32,12 @@ pub(super) struct UpArgs {
     /// Options that `create` has too.
     #[command(flatten)]
     pub(super) flags: DeployFlags,
+    /// Replace the project's containers of Docker Compose on this node, and keep all their data. Implies --wait
+    #[arg(long, conflicts_with_all = [
+        "services", "no_deps", "no_start", "renew_anon_volumes", "abort_on_container_exit",
+        "abort_on_container_failure", "exit_code_from",
+    ])]
+    pub(super) adopt: bool,
     /// Don't start linked services
     #[arg(long)]
     pub(super) no_deps: bool,
@@ -105,7 +112,8 @@ pub(super) async fn create(invocation: &Invocation, args: CreateArgs) -> Result<
 }
 
 /// `fizz up`.
-pub(super) async fn up(invocation: &Invocation, args: UpArgs) -> Result<(), CliError> {
+pub(super) async fn up(invocation: &Invocation, mut args: UpArgs) -> Result<(), CliError> {
+    args.wait |= args.adopt;
     let project = deploy::load_project(invocation, &args.services, &args.flags)?;
     for name in args.exit_code_from.iter().chain(&args.attach).chain(&args.no_attach) {
         project.service(name)?;
@@ -117,19 +125,26 @@ pub(super) async fn up(invocation: &Invocation, args: UpArgs) -> Result<(), CliE
     let before = deployments::get_optional(&invocation.client, &route).await?;
     let mut rollout_wait =
         RolloutWait::from(&before.map(|deployment| deployment.services).unwrap_or_default());
-    let deployed = deploy::deploy(invocation, &project, request, &args.flags, &mut watch).await?;
+    rollout_wait.until_complete = args.wait;
+    let deployed = match args.adopt {
+        true => adopt(invocation, &project, request, &args, &mut watch, &mut rollout_wait).await?,
+        false => deploy::deploy(invocation, &project, request, &args.flags, &mut watch).await?,
+    };
     let Some(deployed) = deployed else { return Ok(()) };
     rollout_wait.expect_changes(&deployed.plan);
-    rollout_wait.until_complete = args.wait;
     let filter = services_to_wait_for(&project, &args.services, args.no_deps)?;
     watch.filter.clone_from(&filter);
     let is_detached = args.detach || args.wait || args.no_start;
     if is_detached {
-        watch.set_continues_after_interrupt();
-        let snapshot = wait_until_up(&mut watch, &args, &deployed, &filter, &rollout_wait).await?;
-        progress::canary_hints(&snapshot, &filter)
-            .iter()
-            .for_each(|text| invocation.output.note(text));
+        // An adoption has waited already.
+        if !args.adopt {
+            watch.set_continues_after_interrupt();
+            let snapshot =
+                wait_until_up(&mut watch, &args, &deployed, &filter, &rollout_wait).await?;
+            progress::canary_hints(&snapshot, &filter)
+                .iter()
+                .for_each(|text| invocation.output.note(text));
+        }
         return ingress::warn_of_port_conflicts(invocation, &deployed.plan).await;
     }
     let foreground = Foreground {
@@ -150,6 +165,31 @@ pub(super) async fn up(invocation: &Invocation, args: UpArgs) -> Result<(), CliE
         },
     };
     foreground.run(&mut watch, &deployed, start_time, &filter, &rollout_wait).await
+}
+
+/// Deploys a project in place of its containers of Docker Compose, and waits until it is ready. `None` in a dry run.
+async fn adopt(
+    invocation: &Invocation,
+    project: &Project,
+    request: Deploy,
+    args: &UpArgs,
+    watch: &mut ProjectWatcher<'_>,
+    rollout_wait: &mut RolloutWait,
+) -> Result<Option<Deployed>, CliError> {
+    let adoption = Adoption::read(invocation, project).await?;
+    let request = Deploy { adopt: true, ..request };
+    let prepared = deploy::prepare(invocation, project, request, &args.flags, watch).await?;
+    adoption.print_plan(args.flags.dry_run)?;
+    let Some((request, plan)) = prepared else { return Ok(None) };
+    let replace = async {
+        adoption.set_aside(&watch.display).await?;
+        let deployed = deploy::submit(invocation, &request, &plan).await?;
+        rollout_wait.expect_changes(&deployed.plan);
+        wait_until_up(watch, args, &deployed, &ServiceFilter::new(), rollout_wait).await?;
+        Ok(deployed)
+    };
+    let result = replace.await;
+    adoption.conclude(result, watch).await.map(Some)
 }
 
 /// The request for the deployment that the options describe.

@@ -24,11 +24,12 @@ mod weak_map;
 pub use crate::model::{ObservedContainer, ObservedPort, RuntimeId, RuntimeState};
 pub use containerd::{Containerd, run_container_subprogram};
 pub use contract::{
-    AttachRequest, BuildRequest, ContainerStats, ContainerSummary, CreateContainer, Credentials,
-    ExecRequest, ExecSession, ImageInfo, LogLine, LogsRequest, MountedFile, PauseContainer,
-    ProcessList, Progress, Reply, ResolvedNetwork, Runtime, RuntimeError, RuntimeEvent,
-    RuntimeEventKind, RuntimeInfo, Sandbox, SandboxRequest, Session, SessionInput, SessionOutput,
-    StreamKind, VolumeInfo, labels, loopback_registry,
+    AttachRequest, BuildRequest, ComposeChange, ComposeContainer, ComposeMount, ComposeMountKind,
+    ContainerStats, ContainerSummary, CreateContainer, Credentials, ExecRequest, ExecSession,
+    ImageInfo, LogLine, LogsRequest, MountedFile, PauseContainer, ProcessList, Progress, Reply,
+    ResolvedNetwork, Runtime, RuntimeError, RuntimeEvent, RuntimeEventKind, RuntimeInfo, Sandbox,
+    SandboxRequest, Session, SessionInput, SessionOutput, StreamKind, VolumeInfo, labels,
+    loopback_registry,
 };
 pub use docker::{Docker, Flavour};
 pub use find::find;

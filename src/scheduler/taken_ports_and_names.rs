@@ -78,7 +78,7 @@ impl fmt::Display for TakenPortOrName {
         match self {
             Self::Name(name) => write!(
                 f,
-                "the name `{name}` is taken by a container that is not Fizz's (remove or rename that, or \
+                "the name `{name}` is taken by a container that is not Fizz's (remove that, or \
                  choose another `container_name`)"
             ),
             Self::Port { port: HostPort { port, protocol, .. }, owner } => write!(

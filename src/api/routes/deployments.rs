@@ -22,7 +22,7 @@ use serde_json::Value;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
-use super::{http_checks, networks, preflight, volumes};
+use super::{compose_checks, http_checks, networks, preflight, volumes};
 use crate::{
     api::{
         app::App,
@@ -74,7 +74,10 @@ pub(super) async fn deploy(
     trust: Trust,
     extract::Json(deploy): extract::Json<wire::Deploy>,
 ) -> ApiResult<Response> {
-    let dry_run = deploy.dry_run;
+    let (dry_run, adopt) = (deploy.dry_run, deploy.adopt);
+    if adopt {
+        trust.require_trusted("adopting the containers of Docker Compose")?;
+    }
     let (project, mut request) = deploy_request(deploy, &app.backend.seal)?;
     let state = &app.backend.view().state;
     pin_secret_versions(state, &project, &mut request.model, &request.secrets);
@@ -90,6 +93,7 @@ pub(super) async fn deploy(
         request.model = Value::Null;
     }
     request.parsed_compose = parsed_compose.clone();
+    let mut warnings = vec![];
     if let Some(spec) = &spec {
         // The host ports and container names that programs other than Fizz use on this machine.
         let taken_ports_and_names =
@@ -98,6 +102,7 @@ pub(super) async fn deploy(
         request.taken_ports_and_names = taken_ports_and_names.ok().and_then(Result::ok);
         let volumes = timeout(RUNTIME_TIMEOUT, external_volumes(&app, spec)).await;
         request.external_volumes = volumes.unwrap_or_default();
+        warnings = compose_checks::check(&app, spec, &mut request, adopt).await?;
     }
     let has_runtime = request.taken_ports_and_names.is_some();
     let event = app.backend.events.last();
@@ -116,10 +121,9 @@ pub(super) async fn deploy(
         let errors = preflight::check(&app, spec, &planned).await;
         planned.errors.extend(errors);
     }
-    let mut warnings = match spec.filter(|_| violations.is_empty()) {
-        Some(spec) => http_checks::warnings(&app, spec).await,
-        None => vec![],
-    };
+    if let Some(spec) = spec.filter(|_| violations.is_empty()) {
+        warnings.extend(http_checks::warnings(&app, spec).await);
+    }
     // About standby copies, which volumes can have on other nodes for failover.
     warnings.extend(spec.and_then(|spec| standby_copy_warning(state, spec)));
     planned.errors.extend(violations);
@@ -223,6 +227,7 @@ fn deploy_request(deploy: wire::Deploy, seal: &Sealer) -> ApiResult<(ProjectName
         dry_run: deploy.dry_run,
         taken_ports_and_names: None,
         external_volumes: BTreeSet::new(),
+        adopted_replicas: BTreeSet::new(),
     };
     Ok((project, request))
 }

@@ -10,6 +10,8 @@ mod archive;
 mod certificates;
 mod cluster;
 mod cluster_images;
+mod compose_checks;
+mod compose_projects;
 mod containers;
 mod deployments;
 mod doctor;
@@ -55,6 +57,7 @@ pub(super) fn table() -> Vec<Route> {
     table.extend(nodes());
     table.extend(deployments());
     table.extend(rollouts());
+    table.extend(compose_projects::routes());
     table.extend(containers());
     table.extend(resources());
     table.extend(volume_moves::routes());

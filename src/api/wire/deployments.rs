@@ -129,6 +129,10 @@ pub struct Deploy {
     /// The model's texts have `$$` for each `$`, as `fizz config` prints them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub escaped: bool,
+    /// Take over the data of the project's containers of Docker Compose on this node. Unless `dry_run` is set, they
+    /// must have been set aside.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub adopt: bool,
 }
 
 /// What a deployment changes.

@@ -10,6 +10,7 @@ mod backup;
 mod certificates;
 mod cluster;
 mod cluster_images;
+mod compose_projects;
 mod containers;
 mod credentials;
 mod deployments;
@@ -54,6 +55,7 @@ pub use cluster::{
     Token, TokenState,
 };
 pub use cluster_images::{ClusterImage, ClusterImageName, PrunedImages, ShareImage};
+pub use compose_projects::{ComposeContainer, RestoreComposeContainer};
 pub use containers::{
     Container, ContainerState, Created, Ended, Exec, HealthResult, Port, Protocol, RunOneOff,
     Stats, Top,

@@ -20,6 +20,8 @@ text_enum! {
         Conflict = "urn:fizz:conflict",
         /// Another change was made since the plan.
         VersionConflict = "urn:fizz:overtaken",
+        /// Containers of Docker Compose prevent the request.
+        ComposeProject = "urn:fizz:compose-project",
         /// The API has no such path.
         NoRoute = "urn:fizz:no-route",
         /// The path does not support the method.

@@ -79,6 +79,7 @@ impl ExecutorState {
                 .is_some_and(|container| matches!(container.state, RuntimeState::Running { .. }));
             if !is_running {
                 servers_reachable?;
+                self.refuse_second_writer(launch).await?;
                 let lacks_network = |container: &ObservedContainer| {
                     container.lacks_network(&launch.project, &launch.spec)
                 };
@@ -149,7 +150,11 @@ impl ExecutorState {
         if launch.has_temporary_name {
             request.name = temporary_name(launch)?;
         }
-        if let Some(replaced) = &launch.replaced_container
+        let replaced = match &launch.replaced_container {
+            Some(replaced) => Some(replaced.clone()),
+            None => self.adopted_container(launch).await?,
+        };
+        if let Some(replaced) = &replaced
             && launch.keep_volumes
         {
             match self.context.runtime.inspect(replaced).await {

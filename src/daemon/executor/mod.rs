@@ -8,6 +8,7 @@
 
 mod cleanup;
 mod cluster_image;
+mod compose;
 mod devices;
 mod draining;
 mod failure;

@@ -12,6 +12,7 @@ use std::{
 
 use super::{
     completed_init::skip_completed_init_containers,
+    compose_adoption::place_adopted_replicas,
     cron::cron_start_time,
     data_location::{choose_nodes_for_new_volumes, node_bound_services, set_target_nodes},
     decision::{NewDeployment, ServiceDecision, apply, next_rollout, orphans},
@@ -70,20 +71,13 @@ pub(in crate::node) fn deploy(
     }
     let name = project.name.clone();
     let current = store.state.deployments().get(&name).cloned();
-    let version = current.as_ref().map_or(0, |deployment| deployment.version);
-    refuse_during_removal(store, &name)?;
-    if let Some(planned) = request.if_version.filter(|number| *number != version) {
-        return Err(Refusal::VersionConflict { project: name, version, planned });
-    }
+    let version = version_to_change(store, project, request)?;
     let selected = selected_services(project, request)?;
     // Networks change only for all services at once, as a service in the old network could not reach the others.
     let applies_all = selected.len() == project.services.len() && !request.no_recreate;
     let overlay = current.as_ref().is_some_and(|deployment| deployment.overlay)
         || ((applies_all || current.is_none()) && can_use_overlay(store));
-    let errors = deployment_errors(store, project, &selected, request, overlay);
-    if !request.dry_run {
-        preflight::refuse_errors(&errors)?;
-    }
+    let mut errors = deployment_errors(store, project, &selected, request, overlay);
     let mut decisions = vec![];
     let model = Model { project, definitions, dependents_by_job: dependents_by_job(project) };
     for service in &selected {
@@ -93,6 +87,10 @@ pub(in crate::node) fn deploy(
     skip_completed_init_containers(store, project, &mut decisions);
     explain_replacements(store, project, overlay, &mut decisions);
     let parsed = parsed_compose.parsed_project(&images_of(&decisions), overlay);
+    errors.extend(place_adopted_replicas(store, &parsed, &mut decisions, request, now));
+    if !request.dry_run {
+        preflight::refuse_errors(&errors)?;
+    }
     // These can run only on the node that has their data or their built image.
     let node_bound_services = node_bound_services(store, &parsed, &selected, request);
     let (orphans, mut removed) =
@@ -132,6 +130,21 @@ pub(in crate::node) fn deploy(
         apply(store, &name, deployment, decisions, &removed, now);
     }
     Ok(Response::Planned(Box::new(planned)))
+}
+
+/// The current version of a project's deployment, if a request may change it. It is 0 if there is none.
+fn version_to_change(
+    store: &Store,
+    project: &ProjectSpec,
+    request: &DeployRequest,
+) -> Result<u64, Refusal> {
+    let name = &project.name;
+    let version = store.state.deployments().get(name).map_or(0, |deployment| deployment.version);
+    refuse_during_removal(store, name)?;
+    match request.if_version.filter(|number| *number != version) {
+        Some(planned) => Err(Refusal::VersionConflict { project: name.clone(), version, planned }),
+        None => Ok(version),
+    }
 }
 
 /// The paths of the Compose files of a new deployment. While it has orphans (deployed services that the model lacks), it

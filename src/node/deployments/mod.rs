@@ -1,5 +1,6 @@
 //! Users' requests about deployments: their checks, their plans, and their writes to the state.
 
+mod compose_adoption;
 pub(super) mod commands;
 mod completed_init;
 pub(super) mod cron;

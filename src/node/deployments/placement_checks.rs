@@ -102,14 +102,17 @@ fn replica_name_conflicts(
     let project = &next.spec.name;
     let errors = decisions.iter().filter_map(|decision| {
         let service = &decision.plan.service;
-        let spec = next.spec.services.get(service).filter(|service| service.container_name.is_none())?;
+        let spec =
+            next.spec.services.get(service).filter(|service| service.container_name.is_none())?;
         let key = ServiceKey { project: project.clone(), service: service.clone() };
         let slots = (1..=decision.record.replicas).map(Slot);
         let mut names = slots.filter_map(|slot| definition::container_name(&key, slot, spec).ok());
-        let name = names.find(|name| store.host.advertised_inventory.is_taken(&TakenPortOrName::Name(name.clone())))?;
+        let name = names.find(|name| {
+            store.host.advertised_inventory.is_taken(&TakenPortOrName::Name(name.clone()))
+        })?;
         let message = format!(
-            "the name `{name}` is taken by a container that is not Fizz's; remove that, with `docker compose down` \
-             if it is of this project, or choose another project name with `-p`"
+            "the name `{name}` is taken by a container that is not Fizz's; remove that, or \
+             choose another project name with `-p`"
         );
         Some(FieldError::new(&["services", service.as_str()], message))
     });

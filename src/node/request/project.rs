@@ -8,7 +8,7 @@ use std::{
 use serde_json::Value;
 
 use crate::{
-    model::{ContainerName, ImageId, Millis, ProjectName, ServiceName, spec::ServiceSpec},
+    model::{ContainerName, ImageId, Millis, ProjectName, ServiceName, Slot, spec::ServiceSpec},
     node::ParsedCompose,
     scheduler::TakenPortOrName,
     state::{SealedSecret, SecretPath, Stage},
@@ -65,6 +65,8 @@ pub struct DeployRequest {
     pub taken_ports_and_names: Option<BTreeSet<TakenPortOrName>>,
     /// The external volumes of the project whose data is only on this machine.
     pub external_volumes: BTreeSet<String>,
+    /// The replicas that take over data from containers of Docker Compose on this machine, and so must run here.
+    pub adopted_replicas: BTreeSet<(ServiceName, Slot)>,
 }
 
 impl DeployRequest {

@@ -3,6 +3,7 @@
 //! Calls are idempotent: starting a running container, stopping a stopped one and removing a missing one succeed. Every
 //! stream ends when its receiver is dropped.
 
+mod compose;
 mod container;
 mod error;
 mod image;
@@ -11,6 +12,7 @@ mod sandbox;
 mod session;
 pub mod loopback_registry;
 
+pub use compose::{ComposeChange, ComposeContainer, ComposeMount, ComposeMountKind};
 pub(super) use container::container_from_labels;
 pub use container::{
     ContainerStats, ContainerSummary, CreateContainer, MountedFile, ProcessList, ResolvedNetwork,
@@ -31,7 +33,8 @@ use futures_util::stream::BoxStream;
 use tokio::sync::mpsc;
 
 use crate::model::{
-    ContainerId, ContainerName, ImageId, Millis, NodeId, ObservedContainer, RuntimeId, WallTime,
+    ContainerId, ContainerName, ImageId, Millis, NodeId, ObservedContainer, ProjectName, RuntimeId,
+    WallTime,
     spec::{NetworkSpec, VolumeSpec},
 };
 
@@ -87,6 +90,18 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// All containers, whether Fizz created them or not.
     fn container_summaries(&self) -> Reply<'_, Vec<ContainerSummary>>;
+
+    /// The containers that Docker Compose has created for a project, running or not. There are none in a runtime that
+    /// Compose cannot use.
+    fn compose_containers(&self, _project: &ProjectName) -> Reply<'_, Vec<ComposeContainer>> {
+        Box::pin(async { Ok(vec![]) })
+    }
+
+    /// Sets one of [`Runtime::compose_containers`] aside, or restores it.
+    fn change_compose_container(&self, id: &RuntimeId, _change: ComposeChange) -> Reply<'_, ()> {
+        let name = id.to_string();
+        Box::pin(async { Err(RuntimeError::NotFound { kind: "container", name }) })
+    }
 
     /// The state of a container; `None` if it does not exist.
     fn observe(&self, id: &RuntimeId) -> Reply<'_, Option<ObservedContainer>>;

@@ -242,7 +242,8 @@ async fn resolve_name_conflict(
             other.service, other.project
         ))),
         None => Err(RuntimeError::Conflict(format!(
-            "the name {name} is taken by a container that is not Fizz's; rename or remove it"
+            "the name {name} is taken by a container that is not Fizz's; remove it, or run `fizz up --adopt` if \
+             Docker Compose created it"
         ))),
     }
 }

@@ -10,6 +10,7 @@ mod archive;
 mod build;
 mod build_query;
 mod buildkit;
+mod compose;
 mod connect;
 mod containers;
 mod create;
@@ -47,13 +48,14 @@ use self::{
     flavour::EngineSelector,
 };
 use super::{
-    AttachRequest, BuildRequest, ContainerStats, ContainerSummary, CreateContainer, Credentials,
-    ExecRequest, ExecSession, ImageInfo, LogLine, LogsRequest, ObservedContainer, PauseContainer,
-    ProcessList, Progress, Reply, Runtime, RuntimeError, RuntimeEvent, RuntimeId, RuntimeInfo,
-    Sandbox, SandboxRequest, Session, VolumeInfo, cdi::CdiDirs,
+    AttachRequest, BuildRequest, ComposeChange, ComposeContainer, ContainerStats, ContainerSummary,
+    CreateContainer, Credentials, ExecRequest, ExecSession, ImageInfo, LogLine, LogsRequest,
+    ObservedContainer, PauseContainer, ProcessList, Progress, Reply, Runtime, RuntimeError,
+    RuntimeEvent, RuntimeId, RuntimeInfo, Sandbox, SandboxRequest, Session, VolumeInfo,
+    cdi::CdiDirs,
 };
 use crate::model::{
-    ContainerId, ContainerName, ImageId, Millis, NodeId,
+    ContainerId, ContainerName, ImageId, Millis, NodeId, ProjectName,
     spec::{NetworkSpec, VolumeSpec},
 };
 
@@ -124,6 +126,18 @@ impl Runtime for Docker {
 
     fn container_summaries(&self) -> Reply<'_, Vec<ContainerSummary>> {
         Box::pin(async move { containers::summaries(&*self.connection.engine().await?).await })
+    }
+
+    fn compose_containers(&self, project: &ProjectName) -> Reply<'_, Vec<ComposeContainer>> {
+        let project = project.clone();
+        Box::pin(async move { compose::list(&*self.connection.engine().await?, &project).await })
+    }
+
+    fn change_compose_container(&self, id: &RuntimeId, change: ComposeChange) -> Reply<'_, ()> {
+        let id = id.clone();
+        Box::pin(
+            async move { compose::change(&*self.connection.engine().await?, &id.0, change).await },
+        )
     }
 
     fn observe(&self, id: &RuntimeId) -> Reply<'_, Option<ObservedContainer>> {

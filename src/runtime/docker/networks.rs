@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::{
+    compose,
     connect::{ApiVersion, CHANGE_TIMEOUT, Engine, QUERY_TIMEOUT},
     errors::{CallError, error_context},
     flavour::Flavour,
@@ -63,7 +64,12 @@ pub(super) async fn ensure(
     if spec.external {
         return Ok(());
     }
-    let existing_project = existing.labels.as_ref().and_then(|label| label.get(labels::PROJECT));
+    // The network that Docker Compose has created for a project of the same name is used as it is, as the containers
+    // that Fizz replaces could not be started again without it.
+    let existing_project = existing
+        .labels
+        .as_ref()
+        .and_then(|label| label.get(labels::PROJECT).or_else(|| label.get(compose::PROJECT_LABEL)));
     if existing_project != labels.get(labels::PROJECT) {
         return Err(RuntimeError::Conflict(format!(
             "network {} is there already and belongs to {}; remove it, name this one otherwise, or declare it `external: true`",
@@ -240,12 +246,14 @@ fn differences(flavour: Flavour, spec: &NetworkSpec, existing: &NetworkInspect) 
     let bool_text = |value: Option<bool>| value.unwrap_or(false).to_string();
     compare("driver", driver(spec), existing.driver.as_deref().unwrap_or("bridge"));
     compare("internal", &spec.internal.to_string(), &bool_text(existing.internal));
+    let is_of_fizz =
+        existing.labels.as_ref().is_none_or(|all| !all.contains_key(compose::PROJECT_LABEL));
     match flavour {
-        Flavour::Docker => {
+        Flavour::Docker if is_of_fizz => {
             compare("attachable", &spec.attachable.to_string(), &bool_text(existing.attachable));
         }
-        // All networks of Podman are attachable, and Podman does not report that.
-        Flavour::Podman => {}
+        // All networks of Compose 1 and of Podman are attachable, and Podman does not report that.
+        Flavour::Docker | Flavour::Podman => {}
     }
     compare("enable_ipv6", &bool_text(spec.enable_ipv6), &bool_text(existing.enable_ipv6));
     if let Some(desired) = spec.enable_ipv4 {

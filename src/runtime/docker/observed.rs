@@ -89,7 +89,7 @@ fn state(state: &ContainerState) -> RuntimeState {
     }
 }
 
-fn ports(map: PortMap) -> Vec<ObservedPort> {
+pub(super) fn ports(map: PortMap) -> Vec<ObservedPort> {
     let mut ports = Vec::new();
     for (key, bindings) in map {
         let (target, protocol) = key.split_once('/').unwrap_or((&key, "tcp"));

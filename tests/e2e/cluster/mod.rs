@@ -10,6 +10,7 @@ mod devices;
 mod engines;
 mod faults;
 mod forwarded_commands;
+mod from_compose;
 mod health;
 mod http;
 mod images;
