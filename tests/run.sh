@@ -58,6 +58,8 @@ DEEP=(
     cluster::devices::
     # The API's tests filter logs and lists by project, and unit tests have members that hang.
     cluster::access::logs_and_stats cluster::locked_secrets::a_restarted_node
+    # The other test of each file takes the same steps; the node's tests have a clone that other members ignore.
+    cluster::from_compose::a_single_node cluster::machines::a_clone_that_boots
     # daemon::disk::a_full_disk takes the same way.
     daemon::disk::a_disk_that_became_read_only
     # runtime:: is what an engine must do for Fizz, and runs on each of them.
