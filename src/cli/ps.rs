@@ -13,7 +13,7 @@ use super::{
     containers::{engine_id, find_or_empty, init_container_service, is_running},
     deployments,
     error::CliError,
-    format::now,
+    format::{now, rfc3339},
     invocation::Invocation,
     operation,
     project::Project,
@@ -117,13 +117,14 @@ pub(super) async fn ps(invocation: &Invocation, args: PsArgs) -> Result<(), CliE
     }
     // A standby copy is a copy of a volume on another node. It is used when the volume's own node is dead.
     for container in &containers {
-        let Some(age) =
-            container.standby_age_ms.map(|ms| crate::model::Millis::from_secs(ms / 1000))
-        else {
-            continue;
+        let copy = match (container.standby_copy_ms, container.standby_age_ms) {
+            (Some(time), _) => format!("from {}", rfc3339(time / 1000, "")),
+            // A daemon of release 0.2 reports only the age.
+            (None, Some(age)) => format!("that was {} s old at the failover", age / 1000),
+            (None, None) => continue,
         };
         output.warn(&format!(
-            "{} was started with a standby copy of its data that was {age} old",
+            "{} was started with a standby copy of its data {copy}; later writes are lost",
             container.name
         ));
     }

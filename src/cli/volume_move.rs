@@ -21,6 +21,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// for the old node to rename its copy.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// How long the command is silent before it says what it waits for.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+
 /// `fizz volume mv`.
 #[derive(Args, Debug)]
 pub(super) struct MoveArgs {
@@ -123,6 +126,30 @@ fn progress_text(volume_move: &VolumeMove) -> Option<String> {
     }
 }
 
+/// What a move waits for while it shows no progress.
+fn waiting_text(volume_move: &VolumeMove) -> String {
+    let (from, to) = (&volume_move.from_name, &volume_move.to_name);
+    let unready = volume_move.services.iter().find(|moved| !moved.ready);
+    match (&volume_move.state, unready) {
+        (MoveState::Copying, _) if volume_move.pass == 0 => format!(
+            "Waiting for {to} to pull images and check the services, or for other copies from {from} to end"
+        ),
+        (MoveState::Copying, _) => format!("Waiting for {from} and {to} to compare their files"),
+        (MoveState::Finishing, _) => {
+            "Waiting for the services to stop, and for the rest to be copied and verified"
+                .to_owned()
+        }
+        (MoveState::Installing, _) => format!("Waiting for {to} to put the copy into place"),
+        (MoveState::Done, Some(moved)) => {
+            let reason = moved.stuck.as_ref().or(moved.waiting.as_ref());
+            let reason = reason.map_or("it is not ready yet", String::as_str);
+            format!("Waiting for {}: {reason}", moved.service)
+        }
+        (MoveState::Done, None) => format!("Waiting for {from} to rename its copy"),
+        (MoveState::Failed | MoveState::Other(_), _) => "Waiting for the move to end".to_owned(),
+    }
+}
+
 /// The result of a move whose services are ready again.
 fn summary(done: &VolumeMove) -> String {
     let mut text = format!("Moved {} to {}.", decimal_bytes(done.total_bytes), done.to_name);
@@ -155,6 +182,7 @@ impl MoveWatcher<'_> {
         let (output, mut last_text) = (&self.invocation.output, None);
         // When the move was last seen in progress.
         let mut last_progress = Instant::now();
+        let (mut last_output, mut last_wait) = (Instant::now(), None);
         loop {
             sleep(POLL_INTERVAL).await;
             let is_stalled = STALL_TIMEOUT <= last_progress.elapsed();
@@ -171,6 +199,7 @@ impl MoveWatcher<'_> {
                 progress_text(&volume_move).filter(|text| last_text.as_ref() != Some(text))
             {
                 output.note(last_text.insert(text));
+                last_output = Instant::now();
             }
             let stuck = volume_move
                 .services
@@ -191,6 +220,11 @@ impl MoveWatcher<'_> {
                 }
                 None if !is_ready => last_progress = Instant::now(),
                 Some(_) | None => {}
+            }
+            let wait = waiting_text(&volume_move);
+            if SILENCE_MAX <= last_output.elapsed() && last_wait.as_ref() != Some(&wait) {
+                output.note(last_wait.insert(wait));
+                last_output = Instant::now();
             }
         }
     }
@@ -222,6 +256,20 @@ impl MoveWatcher<'_> {
 mod tests {
     use super::*;
     use crate::api::wire::MovedService;
+
+    #[test]
+    fn a_wait_for_a_service_has_the_reason_of_its_container() {
+        let waiting = Some("shop-db-1 is pending: the pull has failed".to_owned());
+        let services = vec![
+            MovedService { service: "shop/web".into(), ready: true, ..MovedService::default() },
+            MovedService { service: "shop/db".into(), waiting, ..MovedService::default() },
+        ];
+        let done = VolumeMove { state: MoveState::Done, services, ..VolumeMove::default() };
+        assert_eq!(
+            waiting_text(&done),
+            "Waiting for shop/db: shop-db-1 is pending: the pull has failed"
+        );
+    }
 
     #[test]
     fn a_summary_has_the_downtime_of_the_slowest_service_and_the_kept_copy() {

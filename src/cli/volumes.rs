@@ -195,11 +195,9 @@ fn standby_text(standby: &Standby) -> String {
         standby.copies_ms.iter().map(|(node, time)| format!("{node} ({})", ago(now(), *time)));
     let mut parts: Vec<String> = copies.collect();
     parts.extend(parts.is_empty().then(|| "no copy".to_owned()));
-    parts.extend(
-        standby
-            .restored_from_ms
-            .map(|time| format!("restored from the copy of {}", rfc3339(time / 1000, ""))),
-    );
+    parts.extend(standby.restored_from_ms.map(|time| {
+        format!("restored from the copy of {}, later writes are lost", rfc3339(time / 1000, ""))
+    }));
     parts.extend(standby.failure.clone());
     parts.join("; ")
 }

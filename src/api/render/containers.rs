@@ -27,6 +27,7 @@ pub(in crate::api) fn container(view: &NodeView, record: &ContainerRecord) -> wi
     let image = definition["image"].as_str().map(str::to_owned);
     let activity = activity(view, record);
     let description = activity.as_ref().map(Activity::describe);
+    let failover = super::volumes::failover_times(view, record);
     wire::Container {
         id: record.id.to_string(),
         name: record.name.to_string(),
@@ -35,7 +36,8 @@ pub(in crate::api) fn container(view: &NodeView, record: &ContainerRecord) -> wi
         node_name: node.map(|node| node.name.to_string()).unwrap_or_default(),
         node_state: view.unreachable_state(record.node).map(wire::NodeState::from),
         runtime_away: view.is_runtime_down(record.node),
-        standby_age_ms: super::volumes::standby_age_ms(view, record),
+        standby_age_ms: failover.map(|(copy, since)| since.0.saturating_sub(copy.0)),
+        standby_copy_ms: failover.map(|(copy, _)| copy.0),
         project: record.service.project.to_string(),
         service: record.service.service.to_string(),
         slot: record.slot.0,

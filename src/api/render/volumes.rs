@@ -6,8 +6,8 @@
 
 use super::super::wire;
 use crate::{
-    model::{Millis, NodeId, ServiceKey, spec::MountKind},
-    node::{NodeView, leftover_data_name},
+    model::{Millis, NodeId, ServiceKey, WallTime, spec::MountKind},
+    node::{Activity, NodeView, leftover_data_name},
     scheduler::{NodeDevices, TakenPortOrName, is_image},
     state::{ContainerRecord, MovePhase, VolumeMove, VolumeRecord},
 };
@@ -70,8 +70,11 @@ pub(super) fn standby(view: &NodeView, name: &str, node: NodeId) -> Option<wire:
 /// How long after a failover a new container counts as started by it.
 const FAILOVER_TIME_MAX: Millis = Millis::from_secs(10 * 60);
 
-/// The age of the standby copy from which a container was started, in milliseconds.
-pub(super) fn standby_age_ms(view: &NodeView, container: &ContainerRecord) -> Option<u64> {
+/// The time of the standby copy from which a container was started, and the time of that failover.
+pub(super) fn failover_times(
+    view: &NodeView,
+    container: &ContainerRecord,
+) -> Option<(WallTime, WallTime)> {
     view.state.volumes().next()?;
     let project = view.projects.get(&container.service.project)?;
     project.services.get(&container.service.service)?.container.mounts.iter().find_map(|mount| {
@@ -79,10 +82,7 @@ pub(super) fn standby_age_ms(view: &NodeView, container: &ContainerRecord) -> Op
         let record = view.state.volume(&project.volumes.get(key)?.name)?;
         let is_first =
             record.owner == container.node && container.created <= record.since + FAILOVER_TIME_MAX;
-        record
-            .failover_copy_time
-            .filter(|_| is_first)
-            .map(|copy| record.since.0.saturating_sub(copy.0))
+        record.failover_copy_time.filter(|_| is_first).map(|copy| (copy, record.since))
     })
 }
 
@@ -90,6 +90,22 @@ fn owned_location(view: &NodeView, name: &str, record: &VolumeRecord) -> wire::V
     wire::VolumeLocation {
         last_move: record.last_move.as_ref().map(|last_move| volume_move(view, record, last_move)),
         ..location(view, name, record.owner)
+    }
+}
+
+/// Why a service that moves to a node is not ready there.
+fn waiting_reason(view: &NodeView, key: &ServiceKey, node: NodeId) -> String {
+    let containers = view.state.containers().filter(|it| it.service == *key && it.node == node);
+    let Some(container) = containers.min_by_key(|container| container.is_serving()) else {
+        return format!("it has no container on {} yet", view.name_of(node));
+    };
+    let activity = view.activities.get(&container.id).map(Activity::describe);
+    let reason = container.reason.as_ref().map(ToString::to_string).or(activity);
+    let (name, state) = (&container.name, container.state);
+    match reason {
+        Some(reason) => format!("{name} is {state}: {reason}"),
+        None if state.is_up() => format!("{name} is {state}, but not ready yet"),
+        None => format!("{name} is {state}"),
     }
 }
 
@@ -118,6 +134,7 @@ fn volume_move(view: &NodeView, record: &VolumeRecord, moving: &VolumeMove) -> w
             ready_since_ms: running.map(|container| container.state_since.0).max(),
             ready: view.ready.contains(key),
             stuck: view.stuck.get(key).map(ToString::to_string),
+            waiting: (!view.ready.contains(key)).then(|| waiting_reason(view, key, moving.to)),
         }
     };
     wire::VolumeMove {

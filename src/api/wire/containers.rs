@@ -97,9 +97,13 @@ pub struct Container {
     /// Whether its node's container runtime does not answer. The other fields are then the last known values.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub runtime_away: bool,
-    /// If it was started with a standby copy of its data: how old that copy was, in milliseconds.
+    /// If it was started with a standby copy of its data: how old that copy was at the failover, in milliseconds. That
+    /// includes the wait for the failover, in which nothing was written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standby_age_ms: Option<u64>,
+    /// If it was started with a standby copy of its data: the time of that copy. Later writes are lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby_copy_ms: Option<u64>,
     /// Its project.
     pub project: String,
     /// Its service.

@@ -106,4 +106,6 @@ pub struct MovedService {
     pub ready_since_ms: Option<u64>,
     /// Why it will not become ready without help.
     pub stuck: Option<String>,
+    /// Why it is not ready on the new node yet.
+    pub waiting: Option<String>,
 }

@@ -8,7 +8,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
-    model::{Millis, NodeId},
+    model::NodeId,
     node::{ApiEvent, EventSubject},
     state::{ClusterState, MovePhase, VolumeRecord},
 };
@@ -55,10 +55,10 @@ fn describe_change(
     if let Some((copy, previous)) = after.failover_copy_time.zip(after.previous_owner)
         && before.is_none_or(|before| before.since != after.since)
     {
-        let age = Millis::from_secs(after.since.0.saturating_sub(copy.0) / 1000);
-        let (previous, owner) = (name(previous), name(after.owner));
-        let reason =
-            format!("{previous} is gone: {owner} continues with its copy, which is {age} old");
+        let (previous, owner, time) = (name(previous), name(after.owner), copy.utc());
+        let reason = format!(
+            "{previous} is gone: {owner} continues with its standby copy of {time}; writes after that time are lost"
+        );
         return Some(("failed_over", reason));
     }
     if let Some(failure) = &after.standby_copy_failure
