@@ -11,6 +11,8 @@ source "$(dirname "${BASH_SOURCE[0]}")/machine.sh"
 
 DISK_GIB=8
 CARGO_DENY=0.20.2
+# With `--sparse` and `--inplace` this version writes wrong bytes, and reports success.
+OLD_RSYNC=3.2.7
 CORPUS=../shared/compose-corpus
 PACKAGES=(
     cc:gcc clang:clang ld:binutils /usr/include/stdio.h:libc6-dev git:git python3:python3 curl:curl
@@ -92,6 +94,8 @@ main() {
     for name in "${DEEP[@]}"; do not_deep+=(--skip "$name"); done
     if [[ -n $all ]]; then at_full_depth; else skipped=("${not_deep[@]}"); fi
 
+    old_rsync
+
     check "format" as_user cargo fmt --check
     step "build and lints" build || {
         echo "0 passed, 1 failed"
@@ -103,9 +107,28 @@ main() {
 
     echo
     slowest
+    [[ ! -f $work/untested ]] || sed 's/^/not tested: /' "$work/untested"
     [[ ! -f $work/complaints ]] || sed 's/^/failed: /' "$work/complaints"
     awk '{ passed += $1; failed += $2 } END { print passed " passed, " failed " failed"; exit failed != 0 }' "$work/counts"
 }
+
+# Unpacks the distribution's package of the old rsync beside the installed one, for the tests of copies.
+old_rsync() {
+    [[ -z ${FIZZ_E2E_OLD_RSYNC:-} ]] || return 0
+    if [[ $(rsync --version) == *"version $OLD_RSYNC "* ]]; then
+        echo "an rsync newer than $OLD_RSYNC; set FIZZ_E2E_OLD_RSYNC to the path of one" | tee -a "$work/untested" | sed 's/^/not tested: /'
+    elif download_old_rsync >"$work/old-rsync" 2>&1 || { apt-get -q update && download_old_rsync; } >"$work/old-rsync" 2>&1; then
+        export FIZZ_E2E_OLD_RSYNC=$work/rsync/usr/bin/rsync
+    else
+        echo "rsync $OLD_RSYNC, which apt-get can't download here; set FIZZ_E2E_OLD_RSYNC to its path" | tee -a "$work/untested" | sed 's/^/not tested: /'
+    fi
+}
+
+download_old_rsync() (
+    cd "$work" &&
+        version=$(apt-cache madison rsync | awk -v old="$OLD_RSYNC-" '!found && index($3, old) == 1 { print $3; found = 1 }') &&
+        [[ -n $version ]] && apt-get -q download "rsync=$version" && dpkg -x rsync_*.deb rsync && rsync/usr/bin/rsync --version
+)
 
 # End-to-end tests wait for engines and containers for much of their time, and the rest only computes.
 short_run() {

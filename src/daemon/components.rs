@@ -85,8 +85,9 @@ pub(super) async fn assemble(
         HttpController::new(config, me, Arc::clone(&vault), Arc::clone(&log), clock);
     let volumes = Arc::new(VolumeStore::new(me, Arc::clone(&runtime)));
     let images = NodeImages::new(images::open_registry(config, &admin)?, Arc::clone(&runtime));
-    let context =
-        MemberContext { admin, events: events.clone(), mesh: mesh.clone(), http, volumes, images };
+    let (start_checks, start_check_receiver) = mpsc::channel(REQUESTS_QUEUED_MAX);
+    let context = MemberContext { admin, events, mesh, http, volumes, images, start_checks };
+    let (events, mesh) = (context.events.clone(), context.mesh.clone());
     let executor_context = ExecutorContext {
         node: me,
         runtime: Arc::clone(&runtime),
@@ -108,12 +109,14 @@ pub(super) async fn assemble(
     start_image_tasks(config, &executor_context, tasks);
     let (members, listener) =
         open_members(config, data, context.clone(), datagrams, tasks).await?.unzip();
+    let executor = Executor::new(executor_context, tasks);
+    tasks.spawn("start checks", executor.clone().serve_start_checks(start_check_receiver));
     let event_loop = EventLoop {
         node,
         name: config.node.name.clone(),
         commits: Commits::new(Arc::clone(&data.store), Arc::clone(&backend.metrics)),
         members,
-        executor: Executor::new(executor_context, tasks),
+        executor,
         prober: Prober::new(Arc::clone(&runtime), events.clone(), tasks),
         view: view_sender,
         log,

@@ -63,6 +63,7 @@ mod file_servers;
 pub mod tasks;
 mod upgrade;
 mod volume_manager;
+pub mod volume_pass;
 mod volume_backups;
 mod yaml;
 

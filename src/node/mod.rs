@@ -24,6 +24,7 @@ mod request;
 mod response;
 mod secrets;
 mod store;
+mod trial_launch;
 mod upgrade;
 mod view;
 mod volumes;

@@ -1,31 +1,24 @@
 //! The directory in which a node keeps the copies of a volume that it receives. All functions block.
 //!
-//! A *pass* is one run of rsync over the volume. Passes write to the *partial* copy. If the sender's files did not
-//! change during a pass, the copy is *complete*. It can then be *installed*: renamed to the volume's own path.
+//! A *pass* is one run of rsync over the volume. Passes write to the *partial* copy. Once it is verified against files
+//! that do not change, the copy is *complete*. It can then be *installed*: renamed to the volume's own path.
 //!
 //! ```text
-//! partial/data          the files that rsync writes
-//! partial/pass.json     describes the latest pass; exists only once that pass has ended and is on the disk
-//! complete-TIME/        a complete copy, with the same two entries; TIME is the start of its last pass
+//! partial/data               the files that rsync writes
+//! complete-TIME/data         a complete copy; TIME is the start of its last pass
+//! complete-TIME/pass.json    describes that pass
 //! ```
 //!
 //! Each change of state is one rename(2), so a crash leaves either the old or the new state.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     fs::{self, File, Metadata},
     io::{self, ErrorKind},
-    os::unix::fs::{DirBuilderExt, MetadataExt},
+    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 
-use nix::{
-    fcntl::AT_FDCWD,
-    sys::{
-        stat::{UtimensatFlags, utimensat},
-        time::TimeSpec,
-    },
-};
 use serde::{Deserialize, Serialize};
 
 use crate::model::WallTime;
@@ -35,17 +28,16 @@ pub(super) const DATA: &str = "data";
 const PASS_FILE: &str = "pass.json";
 const PARTIAL: &str = "partial";
 
-/// A file that was modified less than this long before a pass may change again and keep its modification time. For a
-/// memory mapping, the kernel updates the time only on a write to a clean page, and it cleans pages after 30 to 35 s.
-const UNTRUSTED_AGE_SECONDS: u64 = 45;
-
-/// The content of `pass.json`: the latest pass that wrote to a copy.
+/// The content of `pass.json`: the last pass of a complete copy.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Pass {
     /// When it began, by the sender's clock.
     pub(super) began_ms: u64,
     /// The labels of the sender's volume.
     pub(super) labels: BTreeMap<String, String>,
+    /// Whether the copy was compared with the sender's files. Fizz 0.2 did not do that.
+    #[serde(default)]
+    pub(super) is_verified: bool,
 }
 
 /// The copies of one volume.
@@ -75,30 +67,29 @@ impl Copies {
             if partial.exists() { remove(&path)? } else { fs::rename(path, &partial)? }
         }
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&partial)?;
-        let last_pass = read_pass(&partial).ok();
-        remove(&partial.join(PASS_FILE))?;
-        File::open(&partial)?.sync_all()?;
         let data = partial.join(DATA);
+        // Beside `pass.json`, there may be a temporary file of an rsync that was killed.
+        for entry in fs::read_dir(&partial)?.collect::<io::Result<Vec<_>>>()? {
+            if entry.path() != data {
+                remove(&entry.path())?;
+            }
+        }
+        File::open(&partial)?.sync_all()?;
         if metadata(&data)?.is_some_and(|metadata| metadata.is_dir() != is_directory) {
             remove(&data)?;
         }
-        let trusted_until =
-            last_pass.map(|pass| (pass.began_ms / 1000).saturating_sub(UNTRUSTED_AGE_SECONDS));
-        prepare_files(&data, trusted_until)?;
         Ok(partial)
     }
 
-    /// Makes a pass durable. If `time` is given, the partial copy becomes the complete copy of that time.
-    pub(super) fn end_pass(&self, pass: &Pass, time: Option<WallTime>) -> io::Result<()> {
+    /// Makes the partial copy the complete copy of its last pass. Its files must be on the disk.
+    pub(super) fn end_last_pass(&self, pass: &Pass) -> io::Result<()> {
         let partial = self.0.join(PARTIAL);
         fs::symlink_metadata(partial.join(DATA))?;
-        rustix::fs::syncfs(File::open(&partial)?)?;
         let mut file = File::create(partial.join(PASS_FILE))?;
         io::Write::write_all(&mut file, &serde_json::to_vec(pass)?)?;
-        let Some(time) = time else { return Ok(()) };
         file.sync_all()?;
         File::open(&partial)?.sync_all()?;
-        rename_durably(&partial, &self.complete(time))
+        rename_durably(&partial, &self.complete(WallTime(pass.began_ms)))
     }
 
     /// Returns a complete copy's last pass and the path of its files. The path is `None` once the copy is installed.
@@ -110,30 +101,6 @@ impl Copies {
 
 fn read_pass(directory: &Path) -> io::Result<Pass> {
     Ok(serde_json::from_slice(&fs::read(directory.join(PASS_FILE))?)?)
-}
-
-/// Prepares a copy so that the next pass makes it exact. rsync skips files whose size and modification time match, and
-/// writes the others in place. That needs two precautions:
-///
-/// - Files modified at or after `trusted_until` (Unix seconds) get a dummy modification time, so that rsync compares
-///   their content. With `None`, all files do.
-/// - All hard links to a file but one are removed, and rsync recreates them. The sender may have replaced a link with
-///   a separate file, and a write in place would then change the other links, too.
-fn prepare_files(data: &Path, trusted_until: Option<u64>) -> io::Result<()> {
-    let mut linked = BTreeSet::new();
-    for_each_file(data, |path, metadata| {
-        if linked.contains(&metadata.ino()) {
-            return fs::remove_file(path);
-        }
-        linked.extend((1 < metadata.nlink()).then(|| metadata.ino()));
-        let modified = u64::try_from(metadata.mtime()).unwrap_or_default();
-        if !metadata.is_file() || trusted_until.is_some_and(|until| modified < until) {
-            return Ok(());
-        }
-        let other_time = TimeSpec::new(i64::from(modified != 1), 1);
-        let flags = UtimensatFlags::NoFollowSymlink;
-        Ok(utimensat(AT_FDCWD, path, &TimeSpec::UTIME_OMIT, &other_time, flags)?)
-    })
 }
 
 /// Visits every non-directory at or below a path. Does not follow symbolic links, and skips files that vanish.
@@ -210,8 +177,6 @@ fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, UNIX_EPOCH};
-
     use super::*;
 
     /// Copies in a temporary directory, which is removed with them.
@@ -223,13 +188,15 @@ mod tests {
             Self(Copies(std::env::temp_dir().join(name)))
         }
 
-        /// A pass that began at 1,000 s and writes a file. Returns the directory of the files.
+        /// A pass that writes a file. Returns the directory of the files.
         fn pass(&self, keep: Option<u64>, content: &str, complete: Option<u64>) -> PathBuf {
             let data = self.0.begin_pass(true, keep.map(WallTime)).unwrap().join(DATA);
             fs::create_dir_all(&data).unwrap();
             fs::write(data.join("file"), content).unwrap();
-            let pass = Pass { began_ms: 1_000_000, labels: BTreeMap::new() };
-            self.0.end_pass(&pass, complete.map(WallTime)).unwrap();
+            if let Some(began_ms) = complete {
+                let pass = Pass { began_ms, labels: BTreeMap::new(), is_verified: true };
+                self.0.end_last_pass(&pass).unwrap();
+            }
             data
         }
 
@@ -257,20 +224,13 @@ mod tests {
     }
 
     #[test]
-    fn recent_files_are_compared_again_and_after_an_interrupted_pass_all_are() {
-        let scratch = Scratch::new("times");
-        let data = scratch.pass(None, "", None);
-        for (name, seconds) in [("old", 900), ("recent", 990)] {
-            let file = File::create(data.join(name)).unwrap();
-            file.set_modified(UNIX_EPOCH + Duration::from_secs(seconds)).unwrap();
-        }
-        fs::hard_link(data.join("file"), data.join("link")).unwrap();
-        let times = || ["old", "recent"].map(|name| fs::metadata(data.join(name)).unwrap().mtime());
-        scratch.0.begin_pass(true, None).unwrap();
-        assert_eq!(times(), [900, 1]);
-        assert_ne!(data.join("file").exists(), data.join("link").exists());
-        scratch.0.begin_pass(true, None).unwrap();
-        assert_ne!(times()[0], 900);
+    fn a_copy_of_release_0_2_opens_as_unverified() {
+        let scratch = Scratch::new("released");
+        scratch.pass(None, "old", Some(7));
+        let released = r#"{"began_ms":7,"labels":{"a":"b"}}"#;
+        fs::write(scratch.0.complete(WallTime(7)).join(PASS_FILE), released).unwrap();
+        assert!(!scratch.0.open(WallTime(7)).unwrap().0.is_verified);
+        assert_eq!(scratch.content(7).as_deref(), Some("old"));
     }
 
     #[test]

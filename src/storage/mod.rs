@@ -2,8 +2,18 @@
 //! what happens to the data.
 
 mod copies;
+mod digest;
+mod job;
+mod listing;
 pub mod restic;
 pub mod rsync;
+#[cfg(test)]
+mod tests;
+mod tree;
 mod volumes;
 
+pub use digest::Digest;
+pub use job::DISK_TIMEOUT;
+pub use listing::{Entry, Listing, Writers};
+pub use tree::{Job, Tree};
 pub use volumes::{LockedVolume, VolumeMetadata, VolumeStore};

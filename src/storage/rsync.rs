@@ -18,6 +18,7 @@ use nix::{
     sys::signal::{Signal, killpg},
     unistd::Pid,
 };
+use serde::{Deserialize, Serialize};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::{UnixListener, UnixStream},
@@ -25,22 +26,21 @@ use tokio::{
     time::timeout,
 };
 
-use super::copies::DATA;
+use super::{copies::DATA, digest::LOCAL_ATTRIBUTES};
 
 /// The first argument of this binary as rsync's remote shell, and the variable with the path of the daemon's socket.
 const SHELL_ARGUMENT: &str = "--rsync-shell";
 const SOCKET_VARIABLE: &str = "FIZZ_RSYNC_SOCKET";
 
-/// The options of the sender. They keep all attributes, and compare times to the nanosecond. Files are changed in place,
-/// so that a small change of a large file is a small write.
-const OPTIONS: [&str; 11] = [
+/// The options of the sender. They keep all attributes, and compare times to the nanosecond. The second `--xattrs`
+/// includes the attributes that another rsync has stored in the volume, `user.rsync.%*`.
+const OPTIONS: [&str; 10] = [
     "--archive",
     "--hard-links",
     "--acls",
     "--xattrs",
-    "--sparse",
+    "--xattrs",
     "--numeric-ids",
-    "--inplace",
     "--delete",
     "--modify-window=-1",
     "--timeout=60",
@@ -58,6 +58,35 @@ const ERROR_BYTES_MAX: u64 = 512;
 /// rsync's exit statuses if some files were not copied, and if some have vanished.
 const PARTIAL: i32 = 23;
 const VANISHED: i32 = 24;
+
+/// How the receiver writes files. The two ways must not be combined: rsync 3.1.3 then makes holes in the wrong places,
+/// and 3.2.7 keeps the old bytes of a file that now ends in zeros.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WriteMode {
+    /// A small change of a large file is a small write, but new holes are filled with zeros.
+    InPlace,
+    /// A changed file is written anew, with holes.
+    Sparse,
+}
+
+/// The programs that a copy needs.
+#[derive(Clone, Debug)]
+pub struct Programs {
+    /// The rsync program.
+    pub rsync: PathBuf,
+    /// The path of a Fizz binary, which is rsync's remote shell. It has no quotes in it.
+    pub shell: String,
+    /// The directory below which the remote shell's socket is created.
+    pub run_dir: PathBuf,
+}
+
+impl Programs {
+    /// The machine's rsync, and the running binary.
+    #[must_use]
+    pub fn installed(run_dir: &Path) -> Self {
+        Self { rsync: "rsync".into(), shell: own_binary(), run_dir: run_dir.to_owned() }
+    }
+}
 
 /// The result of a run of rsync that has not failed altogether. The variants are ordered from best to worst.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -130,14 +159,24 @@ pub struct Sender {
 }
 
 impl Sender {
-    /// Starts rsync for a directory or a file. Its socket is created below `run_dir`.
-    pub async fn start(source: &Path, is_directory: bool, run_dir: &Path) -> Result<Self, String> {
+    /// Starts rsync for a directory or a file.
+    pub async fn start(
+        programs: &Programs,
+        source: &Path,
+        is_directory: bool,
+        mode: WriteMode,
+    ) -> Result<Self, String> {
         let failed = |error: io::Error| format!("can't connect to rsync: {error}");
-        let socket = Socket::bind(run_dir).map_err(failed)?;
+        let socket = Socket::bind(&programs.run_dir).map_err(failed)?;
         let mut source = source.as_os_str().to_owned();
         source.push(if is_directory { "/" } else { "" });
-        let mut command = Command::new("rsync");
-        command.args(OPTIONS).arg("-e").arg(format!("'{}' {SHELL_ARGUMENT}", own_binary()));
+        let mut command = Command::new(&programs.rsync);
+        command.args(OPTIONS).arg(match mode {
+            WriteMode::InPlace => "--inplace",
+            WriteMode::Sparse => "--sparse",
+        });
+        command.args(attribute_filters("s"));
+        command.arg("-e").arg(format!("'{}' {SHELL_ARGUMENT}", programs.shell));
         command.arg(source).arg(format!("node:{DATA}")).env(SOCKET_VARIABLE, &socket.path);
         let mut process = Process::spawn(command.stdin(Stdio::null()).stdout(Stdio::null()))?;
         let connected = async {
@@ -169,6 +208,7 @@ impl Sender {
 
 /// Receives files into the entry `data` of a directory. The outer error is one of the stream, the inner of rsync.
 pub async fn receive(
+    programs: &Programs,
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin + Send),
     options: &[String],
     directory: &Path,
@@ -178,14 +218,22 @@ pub async fn receive(
     {
         return Err(io::Error::other(format!("these are no options of a receiver: {options:?}")));
     }
-    let mut command = Command::new("rsync");
-    command.args(options).args([".", DATA]).current_dir(directory);
+    let mut command = Command::new(&programs.rsync);
+    command.args(options).args(attribute_filters("")).args([".", DATA]).current_dir(directory);
     let process = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
     let mut process = process.map_err(io::Error::other)?;
     let pipes = process.0.stdout.take().zip(process.0.stdin.take());
     let (output, input) = pipes.ok_or(io::ErrorKind::BrokenPipe)?;
     let (ended, sent_bytes) = (async { Ok(process.wait().await) }, AtomicU64::new(0));
     Ok(tokio::try_join!(relay(stream, output, input, &sent_bytes), ended)?.1)
+}
+
+/// The rules that leave out the extended attributes of a machine. They replace rsync's own rule for `system.*`.
+///
+/// Each side sets them itself, and the modifier `s` keeps the sender from passing them on: rsync 3.1.3 would turn them
+/// into rules for the names of files.
+fn attribute_filters(modifier: &str) -> [String; LOCAL_ATTRIBUTES.len()] {
+    LOCAL_ATTRIBUTES.map(|prefix| format!("--filter=-x{modifier} {prefix}*"))
 }
 
 /// Connects the output and the input of a local rsync to the stream, until both sides have ended.

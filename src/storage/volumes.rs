@@ -7,6 +7,7 @@
 use std::{
     collections::BTreeMap,
     io,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -14,7 +15,10 @@ use std::{
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use super::copies::{self, Copies, Pass};
+use super::{
+    copies::{self, Copies, DATA, Pass},
+    tree::{DigestCache, Tree},
+};
 use crate::{
     model::{NodeId, WallTime, spec::VolumeSpec},
     runtime::{KeyedLocks, Runtime, VolumeInfo, is_mount_point, labels},
@@ -42,6 +46,7 @@ pub struct VolumeStore {
     runtime: Arc<dyn Runtime>,
     locks: KeyedLocks<String>,
     pause_lock: Arc<Mutex<()>>,
+    digests: Arc<DigestCache>,
 }
 
 /// A locked volume or data path. Its errors are text for users, without the node's name.
@@ -56,7 +61,14 @@ impl VolumeStore {
     /// The store of a node with this runtime.
     #[must_use]
     pub fn new(node: NodeId, runtime: Arc<dyn Runtime>) -> Self {
-        Self { node, runtime, locks: KeyedLocks::default(), pause_lock: Arc::default() }
+        let (locks, pause_lock, digests) = Default::default();
+        Self { node, runtime, locks, pause_lock, digests }
+    }
+
+    /// The files of a volume, at the path from [`LockedVolume::open_source`].
+    #[must_use]
+    pub fn source_tree(&self, name: &str, root: PathBuf) -> Tree {
+        Tree { root, key: (name.to_owned(), None), cache: Arc::clone(&self.digests), guard: None }
     }
 
     /// Waits until nobody else works on a volume or path.
@@ -192,33 +204,43 @@ impl LockedVolume<'_> {
         }
     }
 
-    /// Prepares a pass, and returns the directory for [`super::rsync::receive`]. The complete copy from the time `keep`
-    /// is untouched.
+    /// Prepares a pass, and returns the directory for [`super::rsync::receive`] and the files in it. The complete copy
+    /// from the time `keep` is untouched.
     pub async fn begin_pass(
         &self,
         facts: &VolumeMetadata,
         keep: Option<WallTime>,
-    ) -> Result<PathBuf, String> {
+    ) -> Result<(PathBuf, Tree), String> {
         let copies =
             Copies(self.store.ensure(&self.copies_name(), project_label(&facts.labels)).await?);
         let is_directory = facts.is_directory;
-        self.blocking("prepare the copy of", move || copies.begin_pass(is_directory, keep)).await
+        let begin = move || {
+            let directory = copies.begin_pass(is_directory, keep)?;
+            Ok((directory.metadata()?.ino(), directory))
+        };
+        let (inode, directory) = self.blocking("prepare the copy of", begin).await?;
+        let tree = Tree {
+            root: directory.join(DATA),
+            key: (self.name.clone(), Some(inode)),
+            cache: Arc::clone(&self.store.digests),
+            guard: Some(Arc::clone(&self.guard)),
+        };
+        Ok((directory, tree))
     }
 
-    /// Makes a successful pass durable. `began` is its start by the sender's clock. If `is_complete`, the copy becomes
-    /// a complete copy, which `began` identifies.
-    pub async fn end_pass(
-        &self,
-        facts: VolumeMetadata,
-        began: WallTime,
-        is_complete: bool,
-    ) -> Result<(), String> {
-        let (copies, pass) =
-            (self.copies().await?, Pass { began_ms: began.0, labels: facts.labels });
-        self.blocking("store the copy of", move || {
-            copies.end_pass(&pass, is_complete.then_some(began))
-        })
-        .await
+    /// Makes the copy a complete one, once it is verified and on the disk. `began`, the start of the last pass by the
+    /// sender's clock, identifies it.
+    pub async fn end_pass(&self, facts: VolumeMetadata, began: WallTime) -> Result<(), String> {
+        let copies = self.copies().await?;
+        let pass = Pass { began_ms: began.0, labels: facts.labels, is_verified: true };
+        self.blocking("store the copy of", move || copies.end_last_pass(&pass)).await
+    }
+
+    /// Whether the complete copy of this time exists, and was verified.
+    pub async fn has_verified_copy(&self, time: WallTime) -> bool {
+        let Ok(copies) = self.copies().await else { return false };
+        let opened = self.blocking("find the copy of", move || copies.open(time)).await;
+        opened.is_ok_and(|(pass, data)| pass.is_verified && data.is_some())
     }
 
     async fn copies(&self) -> Result<Copies, String> {
@@ -237,6 +259,7 @@ impl LockedVolume<'_> {
 
     /// Renames the data to `new_name`, with a number appended if that name is taken. An empty volume is only removed.
     pub async fn set_aside(&self, new_name: &str) -> Result<(), String> {
+        self.store.digests.forget(&self.name, false);
         if is_path(&self.name) {
             return self.rename_files(self.name.clone().into(), new_name, BTreeMap::new()).await;
         }
@@ -276,6 +299,7 @@ impl LockedVolume<'_> {
 
     /// Removes all received copies.
     pub async fn discard_copies(&self) -> Result<(), String> {
+        self.store.digests.forget(&self.name, true);
         let name = self.copies_name();
         match is_path(&name) {
             true => {

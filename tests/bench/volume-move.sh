@@ -1,10 +1,11 @@
 #!/bin/bash
-# Measures `fizz volume mv` in a lab of two nodes with Docker, as root: tests/bench/volume-move.sh FIZZ [FILES [MB_EACH]]
+# Measures `fizz volume mv` in a lab of two nodes with Docker, as root:
+# tests/bench/volume-move.sh FIZZ [FILES [MB_EACH [MOVES]]]
 #
-# A volume moves while its service is stopped, which is a cold copy, and then back while the service keeps rewriting 1 %
-# of the data.
+# A volume moves while its service is stopped, which is a cold copy, and then back and forth while the service keeps
+# rewriting 1 % of the data. The cost of verification is the difference from a binary of release 0.2, which has none.
 set -euo pipefail
-fizz=$(realpath "$1") files=${2:-1000} megabytes=${3:-1}
+fizz=$(realpath "$1") files=${2:-1000} megabytes=${3:-1} moves=${4:-1}
 lab=bench-move-$$ work=$(mktemp -d)
 trap '"$fizz" lab down --name "$lab" >/dev/null 2>&1; rm -rf "$work"' EXIT
 on() { "$fizz" lab exec --name "$lab" "$1" -- "${@:2}"; }
@@ -42,4 +43,9 @@ start=$(date +%s%3N)
 ask volume mv bench_data "$second" 2>/dev/null
 echo "cold copy: $(($(date +%s%3N) - start)) ms"
 ask -p bench start --wait 2>/dev/null
-ask volume mv bench_data "$first"
+for _ in $(seq "$moves"); do
+    on "$first" sh -c 'docker volume ls -q | grep -F .before- | xargs -r docker volume rm' >/dev/null
+    sync
+    ask volume mv bench_data "$first" 2>&1 | grep -v '^Copying'
+    read -r first second <<<"$second $first"
+done

@@ -9,6 +9,7 @@
 
 mod api;
 mod cluster;
+mod copies;
 mod daemon;
 mod dns;
 mod doctor;

@@ -230,7 +230,7 @@ impl ExecutorState {
         ])
     }
 
-    async fn write_files(
+    pub(super) async fn write_files(
         &self,
         launch: &Launch,
     ) -> Result<Vec<crate::runtime::MountedFile>, Failure> {

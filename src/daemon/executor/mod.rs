@@ -20,6 +20,7 @@ mod pull;
 mod request;
 mod sandbox;
 mod shared_pulls;
+mod start_check;
 
 use std::{collections::BTreeMap, num::NonZero, path::PathBuf, sync::Arc};
 

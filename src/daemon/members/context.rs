@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use minisign_verify::PublicKey;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::cluster_admin::ClusterHandle;
 use crate::{
     daemon::{http::HttpController, mesh::MeshController},
-    model::{NodeId, NodeState},
+    model::{NodeId, NodeState, ServiceKey},
     node::{Event, Refusal, Request, Response},
     registry::NodeImages,
     storage::VolumeStore,
@@ -29,6 +29,17 @@ pub(in crate::daemon) struct MemberContext {
     pub(in crate::daemon) volumes: Arc<VolumeStore>,
     /// This node's copies of the images that the cluster stores itself.
     pub(in crate::daemon) images: NodeImages,
+    /// Sends checks to the executor.
+    pub(in crate::daemon) start_checks: mpsc::Sender<StartCheck>,
+}
+
+/// Asks whether this node could start a service.
+pub(in crate::daemon) struct StartCheck {
+    pub(in crate::daemon) service: ServiceKey,
+    /// The volumes and paths that the node would get first.
+    pub(in crate::daemon) data: Vec<String>,
+    /// Gets the reason if it could not.
+    pub(in crate::daemon) reply: oneshot::Sender<Result<(), String>>,
 }
 
 impl MemberContext {

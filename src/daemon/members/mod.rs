@@ -30,7 +30,7 @@ use tokio::{
 use tracing::{debug, error, info, warn};
 
 pub(super) use cluster_admin::ClusterHandle;
-pub(super) use context::MemberContext;
+pub(super) use context::{MemberContext, StartCheck};
 pub(super) use presence::PresenceCheck;
 pub(super) use volume_transfer::{OutgoingPass, Source};
 

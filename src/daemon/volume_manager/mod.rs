@@ -7,12 +7,17 @@
 mod outgoing;
 mod standby;
 
-use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    path::Path,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::{
     sync::{Semaphore, watch},
-    time::sleep,
+    time::{Instant, sleep},
 };
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -20,7 +25,7 @@ use tracing::{info, warn};
 use super::{clock::Clock, members::MemberContext, pauses::Pauses, tasks::Tasks};
 use crate::{
     api::DaemonHandle,
-    model::WallTime,
+    model::{Millis, NodeId, ServiceKey, WallTime},
     node::{NodeView, Request, VolumeAction, VolumeRequest, VolumeTask, leftover_data_name},
     runtime::Runtime,
     storage::LockedVolume,
@@ -49,6 +54,18 @@ pub(super) struct VolumeManager {
     cleanup_permits: Semaphore,
     runtime: Arc<dyn Runtime>,
     pauses: Pauses,
+    /// When the node with each standby copy of a group last passed its check. A task ends with each new copy, and
+    /// these times outlast it.
+    holder_checks: Mutex<BTreeMap<(Vec<String>, NodeId), Instant>>,
+}
+
+/// A task with the fields of its [`VolumeAction::Refresh`].
+struct Refresh<'a> {
+    task: &'a VolumeTask,
+    to: NodeId,
+    previous: Option<WallTime>,
+    every: Millis,
+    services: &'a [ServiceKey],
 }
 
 impl VolumeManager {
@@ -70,6 +87,7 @@ impl VolumeManager {
                 file: data_dir.join("paused-for-standby"),
             },
             runtime,
+            holder_checks: Mutex::default(),
         }
     }
 
@@ -153,15 +171,14 @@ impl VolumeManager {
         match task.action {
             VolumeAction::Precopy { to, .. } => {
                 let _permit = unlisted.run_until_cancelled(self.copy_permits.acquire()).await?;
-                let copied = unlisted.run_until_cancelled(self.precopy(task, to)).await?;
-                Some(copied.map(|_| self.clock.now().wall))
+                let copied = unlisted.run_until_cancelled(self.prepare_move(task, to)).await?;
+                Some(copied.map(|()| self.clock.now().wall))
             }
             VolumeAction::LastPass { to, .. } => {
                 unlisted.run_until_cancelled(self.last_pass(task, to)).await
             }
             VolumeAction::Refresh { to, previous, every, ref services } => {
-                let due = previous.map_or(WallTime::default(), |time| time + every);
-                self.refresh(task, (to, due, services), unlisted).await
+                self.refresh(&Refresh { task, to, previous, every, services }, unlisted).await
             }
             VolumeAction::Install { copy } => {
                 self.for_each_volume(task, |volume| async move { volume.install(copy).await }).await

@@ -1,7 +1,7 @@
 //! Sends a volume group (the volumes and paths that move together) to another node.
 //!
 //! A *pass* is one run of rsync over each volume. *Pre-copy* passes run while the services write. The *last pass* runs
-//! while they are stopped or paused, and completes the copy.
+//! while they are stopped or paused, and verifies and completes the copy.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -12,7 +12,10 @@ use tokio::time::sleep;
 
 use super::VolumeManager;
 use crate::{
-    daemon::members::{OutgoingPass, Source},
+    daemon::{
+        members::{OutgoingPass, Source},
+        volume_pass::PassKind,
+    },
     model::{Millis, NodeId, WallTime},
     node::{VolumeAction, VolumeRequest, VolumeTask},
     state::CopyProgress,
@@ -29,13 +32,26 @@ const SHORT_PASS: Millis = Millis::from_secs(1);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 impl VolumeManager {
-    /// Copies the files while the services write to them, until passes stop getting shorter. Returns the sources, and
-    /// the duration of the latest pass.
+    /// Does all that a move can do before its services stop: the new node gets the images and most of the data.
+    pub(super) async fn prepare_move(&self, task: &VolumeTask, to: NodeId) -> Result<(), String> {
+        let Some(volume) = task.group.first() else { return Ok(()) };
+        let view = self.view();
+        let moving = view.state.volume(volume).and_then(|record| record.last_move.as_ref());
+        let services = moving.map(|moving| moving.services.clone()).unwrap_or_default();
+        self.daemon.check_services(to, volume, &services).await?;
+        self.precopy(task, to, PassKind::Full).await?;
+        // The copy may have taken hours, in which a service was updated or an image removed.
+        self.daemon.check_services(to, volume, &services).await
+    }
+
+    /// Copies the files while the services write to them, until passes stop getting shorter. `kind` is that of the
+    /// first pass. Returns the duration of the latest pass.
     pub(super) async fn precopy(
         &self,
         task: &VolumeTask,
         to: NodeId,
-    ) -> Result<(Vec<Source>, Millis), String> {
+        mut kind: PassKind,
+    ) -> Result<Millis, String> {
         let local_error = self.daemon.prefix_with_node_name(self.view().me);
         rsync::check_installed().await.map_err(&local_error)?;
         let sources = self.open_sources(task).await?;
@@ -43,14 +59,15 @@ impl VolumeManager {
         for source in &sources {
             self.daemon.check_receiver(to, &source.volume).await?;
             let volume = self.daemon.volumes.lock(&source.volume).await;
-            progress.total_bytes += volume.measure(&source.path).await.map_err(&local_error)?;
+            progress.total_bytes +=
+                volume.measure(source.tree.root()).await.map_err(&local_error)?;
         }
         let mut previous = Millis(u64::MAX);
         loop {
             progress.pass += 1;
             let (start, sent_bytes) = (self.clock.now(), AtomicU64::new(0));
-            let pass =
-                OutgoingPass { to, began: start.wall, is_last: false, sent_bytes: &sent_bytes };
+            let pass = OutgoingPass { to, began: start.wall, kind, sent_bytes: &sent_bytes };
+            kind = PassKind::Changes;
             let outcome = self.send_with_progress(task, &sources, &pass, progress).await?;
             let duration = self.clock.now().monotonic - start.monotonic;
             let has_converged = duration <= SHORT_PASS || previous.0 / 3 * 2 < duration.0;
@@ -58,7 +75,7 @@ impl VolumeManager {
             match outcome {
                 Outcome::Partial(why) if is_last => return Err(why),
                 Outcome::Complete | Outcome::SourceFilesVanished if is_last || has_converged => {
-                    return Ok((sources, duration));
+                    return Ok(duration);
                 }
                 Outcome::Complete | Outcome::SourceFilesVanished | Outcome::Partial(_) => {
                     previous = duration
@@ -67,27 +84,16 @@ impl VolumeManager {
         }
     }
 
-    /// Completes the copy while nothing writes to the files. Returns its time.
+    /// Completes and verifies the copy while nothing writes to the files. Returns its time.
     pub(super) async fn last_pass(
         &self,
         task: &VolumeTask,
         to: NodeId,
     ) -> Result<WallTime, String> {
-        self.complete_copy(&self.open_sources(task).await?, to).await
-    }
-
-    pub(super) async fn complete_copy(
-        &self,
-        sources: &[Source],
-        to: NodeId,
-    ) -> Result<WallTime, String> {
+        let sources = self.open_sources(task).await?;
         let (began, sent_bytes) = (self.clock.now().wall, AtomicU64::new(0));
-        let pass = OutgoingPass { to, began, is_last: true, sent_bytes: &sent_bytes };
-        match self.send(sources, &pass).await? {
-            Outcome::Complete => Ok(began),
-            Outcome::SourceFilesVanished => Err("another program changes the files".to_owned()),
-            Outcome::Partial(why) => Err(why),
-        }
+        let pass = OutgoingPass { to, began, kind: PassKind::Last, sent_bytes: &sent_bytes };
+        self.send(&sources, &pass).await.map(|_| began)
     }
 
     async fn open_sources(&self, task: &VolumeTask) -> Result<Vec<Source>, String> {
@@ -96,7 +102,8 @@ impl VolumeManager {
             let opened = self.daemon.volumes.lock(volume).await.open_source().await;
             let (path, facts) =
                 opened.map_err(self.daemon.prefix_with_node_name(self.view().me))?;
-            sources.push(Source { volume: volume.clone(), path, facts });
+            let tree = self.daemon.volumes.source_tree(volume, path);
+            sources.push(Source { volume: volume.clone(), tree, facts });
         }
         Ok(sources)
     }

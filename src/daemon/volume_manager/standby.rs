@@ -1,57 +1,100 @@
 //! Refreshes a *standby copy*: a periodic copy of a volume on another node, for failover. Pre-copy *passes* (runs of
 //! rsync) send most of the data while the containers run. The last pass runs while they are paused, so the copy is
-//! crash-consistent.
+//! crash-consistent. Between two refreshes the *holder*, the node with the copy, is checked regularly.
 
-use std::time::Duration;
+use std::{sync::PoisonError, time::Duration};
 
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::VolumeManager;
+use super::{Refresh, VolumeManager};
 use crate::{
-    daemon::members::Source,
-    model::{Millis, NodeId, RuntimeId, RuntimeState, ServiceKey, WallTime},
-    node::VolumeTask,
+    daemon::volume_pass::PassKind,
+    model::{Millis, RuntimeId, RuntimeState, ServiceKey, WallTime},
+    node::VolumeRequest,
 };
 
 /// The longest time for which containers are paused.
 const PAUSE_MAX: Millis = Millis::from_secs(30);
 
+/// The time between two checks that a holder could start the services.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+
 impl VolumeManager {
-    /// Makes a new copy once it is `due`, and returns its time. `None` if `unlisted` is cancelled: the node no longer
+    /// Makes a new copy once it is due, and returns its time. `None` if `unlisted` is cancelled: the node no longer
     /// wants the task.
     pub(super) async fn refresh(
         &self,
-        task: &VolumeTask,
-        (to, due, services): (NodeId, WallTime, &[ServiceKey]),
+        refresh: &Refresh<'_>,
         unlisted: &CancellationToken,
     ) -> Option<Result<WallTime, String>> {
         let precopy = async {
-            sleep(Duration::from_millis(due.0.saturating_sub(self.clock.now().wall.0))).await;
+            self.wait_until_due(refresh).await;
             let _permit = self.copy_permits.acquire().await;
-            let (sources, duration) = self.precopy(task, to).await?;
+            let duration = self.precopy(refresh.task, refresh.to, PassKind::Changes).await?;
             if PAUSE_MAX < duration {
                 return Err(format!(
                     "a pass takes {duration}, and containers are paused for {PAUSE_MAX} at most"
                 ));
             }
-            Ok((sources, self.daemon.volumes.acquire_pause_mutex().await))
+            Ok(self.daemon.volumes.acquire_pause_mutex().await)
         };
-        let (sources, _guard) = match unlisted.run_until_cancelled(precopy).await? {
-            Ok(precopied) => precopied,
+        let _guard = match unlisted.run_until_cancelled(precopy).await? {
+            Ok(guard) => guard,
             Err(why) => return Some(Err(why)),
         };
-        let copied = self.copy_while_paused(&sources, to, services, unlisted).await;
+        let copied = self.copy_while_paused(refresh, unlisted).await;
         self.unpause().await;
         copied.transpose()
     }
 
+    /// Waits until the next copy is due and the holder could start the services, and reports why it could not. A copy
+    /// is due at once if the last one was not verified, and after a failed check, as only a new copy clears the failure.
+    async fn wait_until_due(&self, refresh: &Refresh<'_>) {
+        let mut due = refresh.previous.map_or(WallTime::default(), |time| time + refresh.every);
+        loop {
+            let delay = match self.check_holder(refresh).await {
+                Ok(true) if self.clock.now().wall < due => {
+                    Millis(due.0.saturating_sub(self.clock.now().wall.0))
+                }
+                Ok(_) => return,
+                Err(why) => {
+                    warn!(volumes = ?refresh.task.group, why, "a node cannot keep a standby copy");
+                    drop(
+                        self.report(VolumeRequest::Finished(refresh.task.clone(), Err(why))).await,
+                    );
+                    due = WallTime::default();
+                    refresh.every
+                }
+            };
+            sleep(Duration::from_millis(delay.0).min(CHECK_INTERVAL)).await;
+        }
+    }
+
+    /// Checks that the holder could take over, unless that was just done. Returns false if its copy is not verified.
+    async fn check_holder(&self, refresh: &Refresh<'_>) -> Result<bool, String> {
+        let Refresh { task, to, services, .. } = *refresh;
+        let checks = || self.holder_checks.lock().unwrap_or_else(PoisonError::into_inner);
+        checks().retain(|_, passed| passed.elapsed() < CHECK_INTERVAL);
+        let key = (task.group.clone(), to);
+        if checks().contains_key(&key) {
+            return Ok(true);
+        }
+        let mut is_verified = true;
+        for volume in &task.volumes_with_files {
+            is_verified &= self.daemon.check_receiver(to, volume).await?;
+        }
+        if let Some(volume) = task.group.first() {
+            self.daemon.check_services(to, volume, services).await?;
+        }
+        checks().insert(key, Instant::now());
+        Ok(is_verified)
+    }
+
     async fn copy_while_paused(
         &self,
-        sources: &[Source],
-        to: NodeId,
-        services: &[ServiceKey],
+        &Refresh { task, to, services, .. }: &Refresh<'_>,
         unlisted: &CancellationToken,
     ) -> Result<Option<WallTime>, String> {
         let is_running = |(_, state): &(RuntimeId, RuntimeState)| {
@@ -62,7 +105,7 @@ impl VolumeManager {
         self.pauses.pause(&running).await.map_err(|error| error.to_string())?;
         let copy = async {
             let before = self.states_of(services).await?;
-            let time = self.complete_copy(sources, to).await?;
+            let time = self.last_pass(task, to).await?;
             if before.iter().any(is_running) || self.states_of(services).await? != before {
                 return Err("a container has started during the last pass".to_owned());
             }

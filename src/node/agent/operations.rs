@@ -10,8 +10,11 @@ use super::{
     local_container::{LocalContainer, Operation},
 };
 use crate::{
-    model::{ContainerId, ContainerState, Millis, spec::PullPolicy},
-    node::{Activity, Effect, Launch, Now, deployments::lookup::removal_of, store::Store},
+    model::{ContainerId, ContainerState, Millis},
+    node::{
+        Activity, Effect, Launch, Now, deployments::lookup::removal_of, store::Store,
+        trial_launch::image_policy,
+    },
     scheduler::local_image_key,
     state::{ContainerRecord, DesiredState, ServiceRecord},
 };
@@ -107,6 +110,7 @@ impl ContainerAgent {
         let parsed = store.projects.get(&record.service.project)?;
         let has_image_id = record.desired_image.as_ref().and_then(local_image_key).is_some();
         let is_built = has_image_id && parsed.has_local_image(&record.service.service);
+        let (pull, requires_exact_image) = image_policy(service, is_built);
         Some(Launch {
             container: id,
             name: record.name.clone(),
@@ -117,24 +121,9 @@ impl ContainerAgent {
             no_start,
             spec,
             project: project.clone(),
-            // `fizz up` has already asked the registry if the policy requires that, so the node pulls only a missing
-            // image. It never pulls a built image: a registry may have a different image of the same name.
-            pull: match service.pull {
-                PullPolicy::Never => PullPolicy::Never,
-                PullPolicy::Missing
-                | PullPolicy::Always
-                | PullPolicy::Build
-                | PullPolicy::OlderThanSeconds(_) => {
-                    if is_built {
-                        PullPolicy::Build
-                    } else {
-                        PullPolicy::Missing
-                    }
-                }
-            },
+            pull,
             image: record.desired_image.clone(),
-            requires_exact_image: is_built
-                && (service.has_build || service.pull != PullPolicy::Never),
+            requires_exact_image,
             address: self.containers.get(&id).and_then(|container| container.address),
             runtime_id: record.runtime_id.clone(),
             has_temporary_name: !same_name_containers.is_empty(),

@@ -442,7 +442,7 @@ fn limits_placement(image: &ImageId, is_local: bool) -> bool {
 
 /// The services whose image the project builds or never pulls, except those whose image is in a registry or in the
 /// image store of the cluster's nodes. `pinned_image` is the image that a service is pinned to.
-fn local_image_services<'a>(
+pub(in crate::node) fn local_image_services<'a>(
     project: &ProjectSpec,
     pinned_image: impl Fn(&ServiceName) -> Option<&'a ImageId>,
 ) -> BTreeSet<ServiceName> {

@@ -249,3 +249,60 @@ services:
     assert_eq!(query("b", balance), "0");
     nodes.retry_exec_in_service("b", "db", "pg_amcheck --install-missing --heapallindexed");
 }
+
+#[test]
+fn data_goes_only_to_a_node_that_could_start_its_service() {
+    let nodes = Nodes::cluster(2, "docker");
+    nodes.load_busybox(&["a", "b"].map(str::to_owned));
+    // Nothing listens on that port of the node.
+    let image = "127.0.0.1:9/only-on-a:1";
+    let import = |node: &str, change: &str| {
+        let files = "docker export $(docker create --name files busybox true)";
+        nodes.shell(node, &format!("{files} | docker import {change} - {image}; docker rm files"));
+    };
+    let command = r#"-c 'CMD ["sleep", "9999"]'"#;
+    import("a", command);
+    nodes.shell("a", "mkdir /run/settings");
+    let file = TempFile::new("only-on-a.yaml");
+    let deploy = |volume: &str| {
+        let settings = "{type: bind, source: /run/settings, target: /s, read_only: true, bind: {create_host_path: false}}";
+        let compose = format!(
+            "name: shop\nvolumes: {{data: {volume}}}\nservices:\n  \
+             db: {{image: '{image}', stop_signal: SIGKILL, volumes: ['data:/d', {settings}]}}"
+        );
+        fs::write(&file.0, compose).unwrap();
+        nodes.run("a", &["-f", &file.0, "up", "--wait"]);
+    };
+    nodes.run("a", &["cordon", "b"]);
+    nodes.wait_until("a knows of the cordon", || nodes.run("a", &["nodes"]).contains("cordoned"));
+    deploy("{}");
+    nodes.run("a", &["uncordon", "b"]);
+    nodes.wait_until("a knows of its end", || !nodes.run("a", &["nodes"]).contains("cordoned"));
+    let started = || nodes.shell("a", "docker inspect -f '{{.State.StartedAt}}' shop-db-1");
+    let first_start = started();
+    let expect_refusal = |reason: &str| {
+        let error = nodes.expect_error("a", &["volume", "mv", "shop_data", "b"]);
+        assert!(error.contains("stays on a: on b: shop/db could not start: "), "{error}");
+        assert!(error.contains(reason), "{error}");
+        assert_eq!(started(), first_start);
+    };
+    expect_refusal("only-on-a");
+    import("b", "");
+    expect_refusal("can't use `/run/settings`");
+    nodes.shell("b", "mkdir /run/settings");
+    expect_refusal("command specified");
+
+    nodes.shell("b", &format!("docker rmi {image}"));
+    deploy("{x-fizz: {standby: {every: 5s}}}");
+    let volumes = || nodes.run("a", &["volume", "ls"]);
+    nodes.wait_until("the list has the reason", || {
+        volumes().contains("no copy; on b: shop/db could not start: ")
+    });
+    import("b", command);
+    nodes.wait_until("b has a copy", || {
+        volumes().contains("b (") && !volumes().contains("could not")
+    });
+    nodes.run("a", &["volume", "mv", "shop_data", "b"]);
+    assert_eq!(nodes.running_containers("b", "db").len(), 1);
+    assert!(!nodes.shell("b", "docker ps -a").contains("fizz-trial"));
+}
