@@ -32,7 +32,7 @@ DEEP=(
     # The simulator has these faults at all moments of a move, and another test moves SQLite.
     cluster::volume_moves::a_service_continues cluster::volume_moves::postgresql
     # The simulator has failovers, and cluster::volume_moves:: copies and installs in the same way.
-    cluster::standby::
+    cluster::standby:: cluster::lost_data::lost_data_fails_over
     # Seeds are as good as others once the simulator has changed, and the short form runs 80 others.
     past_failures_do_not_recur
     # The other tests of cluster::volume_backups:: and those of storage::restic:: make and restore backups, too.
@@ -196,7 +196,7 @@ binaries() {
 at_full_depth() {
     export FIZZ_TEST_ALL=1 PROPTEST_CASES=1024
     export FIZZ_SIM_SEEDS="${FIZZ_SIM_SEEDS:-0..1000}" FIZZ_SIM_WORKLOAD_SEEDS="${FIZZ_SIM_WORKLOAD_SEEDS:-0..200}"
-    export FIZZ_SIM_VOLUME_SEEDS="${FIZZ_SIM_VOLUME_SEEDS:-0..200}"
+    export FIZZ_SIM_VOLUME_SEEDS="${FIZZ_SIM_VOLUME_SEEDS:-0..200}" FIZZ_SIM_DATA_SEEDS="${FIZZ_SIM_DATA_SEEDS:-0..1000}"
     export FIZZ_SIM_MIGRATION_SEEDS="${FIZZ_SIM_MIGRATION_SEEDS:-0..200}"
 }
 

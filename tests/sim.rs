@@ -11,6 +11,10 @@ mod address_checks;
 mod service_checks;
 #[path = "sim/convergence.rs"]
 mod convergence;
+#[path = "sim/data.rs"]
+mod data;
+#[path = "sim/data_disks.rs"]
+mod data_disks;
 #[path = "sim/deployment_checks.rs"]
 mod deployment_checks;
 #[path = "sim/events.rs"]
@@ -274,6 +278,37 @@ fn volumes_have_one_writer_during_faults() {
     if must_cover_all_faults(&seeds, VOLUME_SEEDS) {
         assert_eq!(counters.missing(volumes::REQUIRED), Vec::<&str>::new(), "these never happened");
     }
+}
+
+/// The seeds of a short run of the scenario in which data disappears.
+const DATA_SEEDS: &[u64] = &[0, 1, 2, 3, 4, 5, 6, 7];
+
+fn run_data_seed(seed: u64, log: bool, has_old_member: bool) -> SeedResult {
+    run_scenario(3 + Random::new(!seed).below(2), seed, log, |simulation| {
+        simulation.run_data(has_old_member)
+    })
+}
+
+#[test]
+fn no_container_starts_on_empty_data_where_used_data_existed() {
+    let seeds = seeds("FIZZ_SIM_DATA_SEEDS", DATA_SEEDS);
+    let log = std::env::var("FIZZ_SIM_LOG").is_ok();
+    let (failed, counters) =
+        run_seeds(&seeds, log, "no_container", |seed, log| run_data_seed(seed, log, false));
+    let report = format!("\n{:>12} seeds\n{}", seeds.len(), counters.report());
+    std::io::stderr().write_all(report.as_bytes()).unwrap();
+    assert!(failed.is_empty(), "{} of {} failed", failed.len(), seeds.len());
+    if must_cover_all_faults(&seeds, DATA_SEEDS) {
+        assert_eq!(counters.missing(data::REQUIRED), Vec::<&str>::new(), "these never happened");
+    }
+}
+
+/// Shows that the check of the test above can fail.
+#[test]
+fn without_records_of_data_a_container_starts_empty() {
+    let mut failures =
+        DATA_SEEDS.iter().filter_map(|seed| run_data_seed(*seed, false, true).failure);
+    assert!(failures.any(|failure| failure.contains(" on empty ")));
 }
 
 /// The numbers of nodes and services of the large cluster, unless `FIZZ_SIM_LARGE=300x1000` sets them.

@@ -142,6 +142,7 @@ pub(super) fn explanation(
         replicas,
         nodes,
         with: explanation.colocated_with.iter().map(ToString::to_string).collect(),
+        waits_for_data: explanation.waits_for_data,
         cron: render::cron(view, key, now),
     }
 }

@@ -120,7 +120,8 @@ impl<'a> Adoption<'a> {
         }
         // Its hints are about containers that are removed now.
         let message = error.to_string();
-        let lines: Vec<&str> = message.lines().filter(|line| !line.starts_with("  hint: ")).collect();
+        let lines: Vec<&str> =
+            message.lines().filter(|line| !line.starts_with("  hint: ")).collect();
         self.invocation.output.error(&CliError::Failed(lines.join("\n")));
         self.roll_back(watch).await.map_err(|error| self.unfinished(error))?;
         Err(CliError::Failed(format!(

@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     backup::{self, BackupArgs},
     client::{Client, Route},
+    data_plan,
     error::CliError,
     invocation::Invocation,
     output::{ListFormat, Listing},
@@ -91,6 +92,9 @@ pub(super) struct LeaveArgs {
     /// How long what runs here may take to move to other nodes
     #[arg(long, value_name = "SPAN", default_value = "5m", value_parser = parse_lifetime)]
     pub(super) timeout: Millis,
+    /// Do not ask for confirmation of changes to data
+    #[arg(short, long)]
+    pub(super) yes: bool,
 }
 
 /// `fizz cluster`.
@@ -247,6 +251,9 @@ pub(super) async fn leave(invocation: &Invocation, args: LeaveArgs) -> Result<()
     let client = &invocation.client;
     client.require_single_node("leave")?;
     let old_cluster: Cluster = client.get(&Route::new(&["cluster"])).await?;
+    if old_cluster.id.is_some() {
+        data_plan::confirm_departure(invocation, &old_cluster.node, args.yes).await?;
+    }
     let timeout = (!args.force).then_some(args.timeout.0);
     let route =
         cluster_route("leave").with_flag("force", args.force).with_optional("timeout_ms", timeout);

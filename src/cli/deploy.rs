@@ -13,12 +13,11 @@ use clap::Args;
 
 use super::{
     client::Route,
-    credentials, deployments,
+    credentials, data_plan, deployments,
     error::{CliError, problem_lines},
     history,
     image_catalog::ImageCatalog,
     invocation::Invocation,
-    output::ProgressMode,
     pins, plan, plan_reasons,
     project::Project,
     pull::{self, ImageFlags, ImageSources, PullWhen},
@@ -380,9 +379,8 @@ fn confirm_plan(
         output.line(&plan::text(plan, output.colour))?;
         return Ok(false);
     }
-    if output.progress != ProgressMode::Quiet {
-        output.note(&plan::text(plan, output.colour_err));
-    }
+    plan::note(output, plan);
+    data_plan::confirm(invocation, &plan.data, flags.yes)?;
     let removed = plan::removed_services(plan);
     if removed.is_empty() || flags.yes || !io::stdin().is_terminal() {
         return Ok(true);

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{
     client::Route,
-    deployments,
+    data_plan, deployments,
     error::CliError,
     invocation::Invocation,
     progress_row::{Row, Severity},
@@ -15,7 +15,8 @@ use super::{
     watch::ProjectWatcher,
 };
 use crate::api::wire::{
-    Accepted, Deployment, Node, ProblemKind, RemoveDeployment, RemovedImages, Service, Volume,
+    Accepted, Data, DataChange, DataEffect, DataKind, DataState, Deployment, Node, ProblemKind,
+    RemoveDeployment, RemovedImages, Service, Volume,
 };
 
 /// Which images `down` removes.
@@ -44,11 +45,19 @@ pub(super) struct DownArgs {
     /// Specify a shutdown timeout in seconds
     #[arg(short, long, value_name = "SECONDS")]
     pub(super) timeout: Option<u64>,
+    /// Do not ask for confirmation of changes to data
+    #[arg(short, long)]
+    pub(super) yes: bool,
 }
 
 /// `fizz down`. It succeeds if the project is not deployed.
 pub(super) async fn down(invocation: &Invocation, args: DownArgs) -> Result<(), CliError> {
     let project = invocation.project_name()?;
+    data_plan::show_and_confirm(
+        invocation,
+        &data_changes(invocation, &project, &args).await?,
+        args.yes,
+    )?;
     let mut watch = ProjectWatcher::begin(invocation, &project).await?;
     let images = match args.rmi {
         Some(selection) if !args.services.is_empty() => {
@@ -86,6 +95,64 @@ pub(super) async fn down(invocation: &Invocation, args: DownArgs) -> Result<(), 
     watch.filter.clone_from(&filter);
     watch.wait_until(event, None, |snapshot| readiness::removed(snapshot, &filter)).await?;
     remove_images(invocation, &images, &watch).await
+}
+
+/// What happens to the project's data: `--volumes` deletes volumes, and without it anonymous ones are left behind.
+async fn data_changes(
+    invocation: &Invocation,
+    project: &str,
+    args: &DownArgs,
+) -> Result<Vec<DataChange>, CliError> {
+    let recorded = data_plan::list_data(invocation, Some(project)).await?;
+    let is_selected = |data: &&Data| {
+        args.services.is_empty() || data.services.iter().any(|name| args.services.contains(name))
+    };
+    let anonymous = recorded.iter().filter(is_selected).filter(|data| {
+        data.kind == DataKind::AnonymousVolume && data.used && data.state == DataState::Available
+    });
+    let mut changes = Vec::from_iter(anonymous.map(|data| {
+        let (users, node) = (data_plan::users(data), &data.node_name);
+        match args.volumes {
+            true => data_plan::change(
+                data,
+                DataEffect::Deleted,
+                format!("of {users} is deleted from {node}"),
+            ),
+            false => {
+                let message =
+                    format!("of {users} stays on {node}, and the next `up` starts without it");
+                data_plan::change(data, DataEffect::LeftBehind, message)
+            }
+        }
+    }));
+    if !args.volumes || !args.services.is_empty() {
+        return Ok(changes);
+    }
+    let route = Route::new(&["volumes"]).with_param("project", project);
+    // A runtime that does not answer must not keep a project from being removed. The records name its volumes.
+    let listed: Vec<Volume> = invocation.client.get(&route).await.unwrap_or_default();
+    let named = listed.iter().filter(|volume| {
+        volume.data.as_ref().is_none_or(|data| data.kind != DataKind::AnonymousVolume)
+    });
+    changes.extend(named.map(|volume| DataChange {
+        effect: DataEffect::Deleted,
+        subject: format!("volume {}", volume.name),
+        message: format!("is deleted from {}", volume.node_name),
+        last_backup_ms: volume.data.as_ref().and_then(|data| data.last_backup_ms),
+    }));
+    let unlisted = recorded.iter().filter(|data| {
+        data.kind == DataKind::Volume
+            && data.state != DataState::Released
+            && !listed.iter().any(|volume| (&volume.name, &volume.node) == (&data.name, &data.node))
+    });
+    changes.extend(unlisted.map(|data| {
+        let message = format!(
+            "is given up; if {} still has it, remove it with `fizz volume rm`",
+            data.node_name
+        );
+        data_plan::change(data, DataEffect::Deleted, message)
+    }));
+    Ok(changes)
 }
 
 /// The images of some services of a deployed project and of their init containers.
@@ -150,7 +217,15 @@ async fn remove_volumes(
 ) -> Result<bool, CliError> {
     let client = &invocation.client;
     let route = Route::new(&["volumes"]).with_param("project", project);
-    let (volumes, warnings): (Vec<Volume>, _) = client.get_with_warnings(&route).await?;
+    let (mut volumes, warnings): (Vec<Volume>, _) = client.get_with_warnings(&route).await?;
+    let mut lost = data_plan::list_data(invocation, Some(project)).await?;
+    lost.retain(|data| {
+        (&data.kind, &data.state) == (&DataKind::Volume, &DataState::Lost)
+            && !volumes
+                .iter()
+                .any(|volume| (&volume.name, &volume.node) == (&data.name, &data.node))
+    });
+    volumes.extend(lost.into_iter().map(Volume::from));
     warnings.iter().for_each(|warning| invocation.output.warn(warning));
     for volume in &volumes {
         let route = Route::new(&["volumes", &volume.name]).with_param("node", &volume.node);
@@ -217,6 +292,7 @@ mod tests {
             rmi: Some(RemoveImages::Local),
             remove_orphans: true,
             timeout: Some(3),
+            yes: false,
         };
         assert_eq!(
             down_route(&args, "shop").as_str(),

@@ -13,7 +13,7 @@ use super::{
     actions,
     attached::ShutdownSignals,
     client::Route,
-    containers,
+    containers, data_plan,
     error::CliError,
     explain,
     invocation::Invocation,
@@ -52,6 +52,9 @@ pub(super) struct DrainArgs {
     /// How many seconds to wait at most; it goes on draining
     #[arg(short, long, value_name = "SECONDS", conflicts_with = "detach")]
     pub(super) timeout: Option<u64>,
+    /// Do not ask for confirmation of changes to data
+    #[arg(short, long)]
+    pub(super) yes: bool,
 }
 
 /// `fizz cordon` and `fizz uncordon`.
@@ -88,6 +91,7 @@ pub(super) async fn uncordon(invocation: &Invocation, args: NodeArgs) -> Result<
 
 /// `fizz drain`.
 pub(super) async fn drain(invocation: &Invocation, args: DrainArgs) -> Result<(), CliError> {
+    data_plan::confirm_drain(invocation, &args.node, args.yes).await?;
     let node = set_availability(invocation, &args.node, NodeAvailability::Draining).await?;
     let output = &invocation.output;
     if args.detach {

@@ -77,6 +77,12 @@ fn explanation_text(explanation: &Explanation, now: WallTime) -> String {
         sections.push(columns(["REPLICA", "NODE", "WHY"], replicas));
     }
     sections.push(columns(["NODE", "ONE MORE", "WHY NOT"], nodes));
+    sections.extend(
+        explanation
+            .waits_for_data
+            .as_ref()
+            .map(|reason| format!("It waits for its data: {reason}.")),
+    );
     let is_other = |name: &&String| init::service_of(name) != Some(explanation.service.as_str());
     let colocated: Vec<&str> =
         explanation.with.iter().filter(is_other).map(String::as_str).collect();

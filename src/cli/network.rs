@@ -43,6 +43,6 @@ pub(super) async fn network(
     };
     let route = Route::new(&["deployments", &project, "migrate"]);
     let request = |dry_run, if_version| Migrate { if_version, dry_run };
-    let options = PlanOptions { dry_run: args.dry_run, detach: args.detach };
+    let options = PlanOptions { dry_run: args.dry_run, detach: args.detach, yes: false };
     plan_and_apply(invocation, &project, &route, request, options).await
 }

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::{
     client::Route,
+    data_plan,
     error::CliError,
     format::{binary_bytes, human_duration, now, truncate},
     invocation::Invocation,
@@ -79,6 +80,9 @@ pub(super) struct RmArgs {
     /// Keep the cluster's key: whoever has the node's disk can still read what members say
     #[arg(long)]
     pub(super) no_rotate: bool,
+    /// Do not ask for confirmation of changes to data
+    #[arg(short, long)]
+    pub(super) yes: bool,
 }
 
 /// Parses `key=value`, which adds a label, or `key-`, which removes one and has no value.
@@ -146,7 +150,11 @@ async fn rm(invocation: &Invocation, args: &RmArgs) -> Result<(), CliError> {
         let route = Route::new(&["nodes", name])
             .with_flag("force", args.force)
             .with_param("rotate", !args.no_rotate);
-        match invocation.client.delete::<Value>(&route).await {
+        let removal = async {
+            data_plan::confirm_departure(invocation, name, args.yes).await?;
+            invocation.client.delete::<Value>(&route).await
+        };
+        match removal.await {
             Ok(_) => invocation.output.line(name)?,
             Err(error @ CliError::Refused(_)) => {
                 if let Some(previous_error) = failure.replace(error) {

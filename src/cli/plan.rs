@@ -4,7 +4,8 @@ use serde_json::Value;
 
 use super::{
     client::Client,
-    output::{BOLD, FAINT, GREEN, RED, Style, YELLOW, styled},
+    data_plan,
+    output::{BOLD, FAINT, GREEN, Output, ProgressMode, RED, Style, YELLOW, styled},
     placement_notes, plan_reasons,
 };
 use crate::api::wire::{FieldChange, Plan, PlannedAction, ServicePlan};
@@ -72,13 +73,25 @@ pub(super) fn text(plan: &Plan, colour: bool) -> String {
     if has_changes(plan) {
         lines.extend(placement_notes::lines(plan));
     }
+    lines.extend(data_plan::lines(&plan.data, colour));
     lines.join("\n")
+}
+
+/// Prints a plan that is about to be applied. What happens to data is printed even with `--progress quiet`.
+pub(super) fn note(output: &Output, plan: &Plan) {
+    match output.progress == ProgressMode::Quiet {
+        true => data_plan::lines(&plan.data, output.colour_err)
+            .iter()
+            .for_each(|line| output.note(line)),
+        false => output.note(&text(plan, output.colour_err)),
+    }
 }
 
 fn heading(plan: &Plan) -> String {
     let unchanged = plan.services.iter().filter(|plan| plan.action == PlannedAction::Keep).count();
     let (project, version) = (&plan.project, plan.version);
     match (has_changes(plan), version) {
+        (false, _) if !plan.data.is_empty() => format!("Plan for {project}: no service changes"),
         (false, _) => format!("Plan for {project}: nothing changes"),
         (true, 0) => format!("Plan for {project}, which is new:"),
         (true, _) if unchanged == 0 => format!("Plan for {project}, now at version {version}:"),

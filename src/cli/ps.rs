@@ -11,7 +11,7 @@ use super::{
     client::Route,
     container_row::{self, ContainerRow},
     containers::{engine_id, find_or_empty, init_container_service, is_running},
-    deployments,
+    data_plan, deployments,
     error::CliError,
     format::{now, rfc3339},
     invocation::Invocation,
@@ -20,7 +20,8 @@ use super::{
     rows::{self, RowFormat, Rows},
 };
 use crate::api::wire::{
-    Container, ContainerState, Node, NodeState, OperationKind, Service, ServiceIntent,
+    Container, ContainerState, Data, DataState, Node, NodeState, OperationKind, Service,
+    ServiceIntent,
 };
 
 /// The values of `ps --status`: first Fizz's own states, then Docker's.
@@ -143,7 +144,8 @@ pub(super) async fn ps(invocation: &Invocation, args: PsArgs) -> Result<(), CliE
         .print(output, &container_row::FIELDS, &rows, |rows| containers_table(rows, show_node))
 }
 
-/// Says why replicas have no row and will not get one without help, such as that no node can run them.
+/// Says why replicas have no row and will not get one without help, such as that no node can run them, and that
+/// the data of a service is lost.
 async fn warn_of_missing_replicas(
     invocation: &Invocation,
     project: &str,
@@ -156,7 +158,12 @@ async fn warn_of_missing_replicas(
         let Some(reason) = &service.stuck else { continue };
         let rows = listed.iter().filter(|container| container.service == service.name).count();
         let is_selected = selected.is_empty() || selected.contains(&service.name);
-        if is_selected && rows < service.replicas as usize {
+        let is_lost =
+            |data: &Data| data.state == DataState::Lost && data.services.contains(&service.name);
+        if is_selected
+            && (rows < service.replicas as usize
+                || data_plan::list_data(invocation, Some(project)).await?.iter().any(is_lost))
+        {
             invocation.output.warn(&format!("service {}: {reason}", service.name));
         }
     }

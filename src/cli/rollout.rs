@@ -7,10 +7,10 @@ use serde::Serialize;
 
 use super::{
     client::Route,
-    containers, deploy, deployments,
+    containers, data_plan, deploy, deployments,
     error::CliError,
     invocation::Invocation,
-    output::{ListFormat, Listing, ProgressMode},
+    output::{ListFormat, Listing},
     pending_reasons, plan,
     progress::{self, RolloutWait},
     readiness::{self, ServiceFilter},
@@ -69,6 +69,9 @@ pub(super) struct RollbackArgs {
     /// Don't wait until it is done
     #[arg(short, long)]
     pub(super) detach: bool,
+    /// Do not ask for confirmation of changes to data
+    #[arg(short, long)]
+    pub(super) yes: bool,
 }
 
 /// `fizz watch`.
@@ -204,7 +207,7 @@ pub(super) async fn rollback(invocation: &Invocation, args: RollbackArgs) -> Res
         project,
         &route,
         request_for,
-        PlanOptions { dry_run: args.dry_run, detach: args.detach },
+        PlanOptions { dry_run: args.dry_run, detach: args.detach, yes: args.yes },
     )
     .await
 }
@@ -216,6 +219,8 @@ pub(super) struct PlanOptions {
     pub(super) dry_run: bool,
     /// Do not wait for the end of the rollout.
     pub(super) detach: bool,
+    /// Do not ask for confirmation of changes to data.
+    pub(super) yes: bool,
 }
 
 /// Shows the plan of a request, applies it and waits until it is complete, as far as the options allow. `request` makes
@@ -234,9 +239,8 @@ pub(super) async fn plan_and_apply<R: Serialize>(
     if options.dry_run {
         return output.line(&plan::text(&plan, output.colour));
     }
-    if output.progress != ProgressMode::Quiet {
-        output.note(&plan::text(&plan, output.colour_err));
-    }
+    plan::note(output, &plan);
+    data_plan::confirm(invocation, &plan.data, options.yes)?;
     let watch = ProjectWatcher::begin(invocation, project).await?;
     let result = invocation.client.post(route, &request(false, Some(plan.version))).await;
     let deployed: Deployed = deploy::explain_conflict(invocation, project, &plan, result).await?;

@@ -8,15 +8,15 @@ use serde_json::{Value, json};
 use super::{
     client::Route,
     container_row::labels_text,
-    deployments,
+    data_plan, deployments,
     error::CliError,
     format::{ago, now, rfc3339},
     invocation::Invocation,
     rows::{Field, Rows},
     table::table,
-    volume_backups, volume_move,
+    volume_backups, volume_move, volume_recovery,
 };
-use crate::api::wire::{Service, Standby, Volume};
+use crate::api::wire::{Data, DataKind, DataState, Service, Standby, Volume};
 
 /// The fields of a volume that a Go template in `--format` can use.
 const FIELDS: [Field<Volume>; 10] = [
@@ -51,6 +51,10 @@ pub(super) enum VolumeCommand {
     Backups(volume_backups::BackupArgs),
     /// Restore a volume or path from a backup; its present data is kept aside
     Restore(volume_backups::RestoreArgs),
+    /// Use the data that a node has, such as a disk from another machine, instead of lost data
+    Adopt(volume_recovery::AdoptArgs),
+    /// Give up lost data, so that its services start empty
+    Reset(volume_recovery::ResetArgs),
 }
 
 /// `fizz volume ls`.
@@ -138,6 +142,8 @@ pub(super) async fn volume(
         }
         VolumeCommand::Mv(args) => volume_move::move_volume(invocation, &args).await,
         VolumeCommand::Rm(args) => rm(invocation, &args).await,
+        VolumeCommand::Adopt(args) => volume_recovery::adopt(invocation, args).await,
+        VolumeCommand::Reset(args) => volume_recovery::reset(invocation, args).await,
         VolumeCommand::Inspect(args) => inspect(invocation, &args).await,
         VolumeCommand::Backup(args) => volume_backups::backup(invocation, &args).await,
         VolumeCommand::Backups(args) => volume_backups::list(invocation, &args).await,
@@ -151,41 +157,90 @@ async fn list_volumes(
     project: Option<&str>,
 ) -> Result<Vec<Volume>, CliError> {
     let route = Route::new(&["volumes"]).with_optional("project", project);
-    let (volumes, warnings): (Vec<Volume>, _) = invocation.client.get_with_warnings(&route).await?;
+    let (mut volumes, warnings): (Vec<Volume>, _) =
+        invocation.client.get_with_warnings(&route).await?;
     warnings.iter().for_each(|warning| invocation.output.warn(warning));
+    let mut unlisted = data_plan::list_data(invocation, project).await?;
+    unlisted.retain(|data| {
+        needs_row(data)
+            && !volumes
+                .iter()
+                .any(|volume| (&volume.name, &volume.node) == (&data.name, &data.node))
+    });
+    volumes.extend(unlisted.into_iter().map(Volume::from));
+    volumes.sort_by(|a, b| (&a.name, &a.node_name).cmp(&(&b.name, &b.node_name)));
     Ok(volumes)
+}
+
+/// Whether recorded data is listed although no runtime lists it for a project: it is lost, it is a volume on a dead
+/// node, or it has backups.
+fn needs_row(data: &Data) -> bool {
+    let has_backups = data.last_backup_ms.is_some() || data.backup_failure.is_some();
+    match data.state {
+        DataState::Lost => true,
+        DataState::Unreachable => data.kind == DataKind::Volume || has_backups,
+        DataState::Available => has_backups,
+        DataState::Released | DataState::Other(_) => false,
+    }
 }
 
 fn print(invocation: &Invocation, volumes: &[Volume], args: &LsArgs) -> Result<(), CliError> {
     let output = &invocation.output;
+    for data in volumes.iter().filter_map(|volume| volume.data.as_ref()) {
+        if let Some((loss, ways_out)) = data.loss.as_ref().zip(data.ways_out.as_ref()) {
+            output.warn(&format!("{loss}; {ways_out}"));
+        }
+        if let Some(failure) = &data.backup_failure {
+            output.warn(&format!("the last backup of {} has failed: {failure}", data.description));
+        }
+    }
     if args.quiet {
-        return volumes.iter().try_for_each(|volume| output.line(&volume.name));
+        // Scripts pass these names to `fizz volume rm`.
+        let mut existing = volumes.iter().filter(|volume| !volume.driver.is_empty());
+        return existing.try_for_each(|volume| output.line(&volume.name));
     }
     args.rows.format.print(output, &FIELDS, volumes, volumes_table)
 }
 
+/// The table. It has a column for the node, the state, standby copies and backups only if that tells anything.
 fn volumes_table(volumes: &[Volume]) -> String {
-    let show_node = volumes.iter().any(|volume| volume.node != volumes[0].node);
-    let mut headings =
-        ["DRIVER", "VOLUME NAME", "PROJECT", "MOUNTPOINT"].map(str::to_owned).to_vec();
-    if show_node {
-        headings.push("NODE".into());
-    }
-    let show_standby = volumes.iter().any(|volume| volume.standby.is_some());
-    headings.extend(show_standby.then(|| "STANDBY".into()));
-    let rows = volumes.iter().map(|volume| {
-        let project = volume.project.clone().unwrap_or_else(|| "-".into());
-        let mut row =
-            vec![volume.driver.clone(), volume.name.clone(), project, volume.mountpoint.clone()];
-        if show_node {
-            row.push(volume.node_name.clone());
-        }
-        row.extend(
-            show_standby.then(|| volume.standby.as_ref().map_or_else(|| "-".into(), standby_text)),
-        );
-        row
+    type Cell = fn(&Volume) -> Option<String>;
+    let is_shown = |cell: Cell| volumes.iter().any(|volume| cell(volume).is_some());
+    let standby: Cell = |volume| volume.standby.as_ref().map(standby_text);
+    let backup: Cell = |volume| backup_text(volume.data.as_ref()?);
+    let has_trouble = is_shown(|volume| {
+        let state = volume.data.as_ref().map(|data| &data.state);
+        state.filter(|state| **state != DataState::Available).map(ToString::to_string)
     });
-    table(headings, rows)
+    let columns: [(&str, bool, Cell); 8] = [
+        ("DRIVER", true, |volume| Some(volume.driver.clone())),
+        ("VOLUME NAME", true, |volume| Some(volume.name.clone())),
+        ("PROJECT", true, |volume| volume.project.clone()),
+        ("MOUNTPOINT", true, |volume| Some(volume.mountpoint.clone())),
+        (
+            "NODE",
+            has_trouble || volumes.iter().any(|volume| volume.node != volumes[0].node),
+            |volume| Some(volume.node_name.clone()),
+        ),
+        ("STATE", has_trouble, |volume| Some(volume.data.as_ref()?.state.to_string())),
+        ("STANDBY", is_shown(standby), standby),
+        ("LAST BACKUP", is_shown(backup), backup),
+    ];
+    let shown = || columns.iter().filter(|(_, is_shown, _)| *is_shown);
+    let rows = volumes.iter().map(|volume| {
+        let text = |cell: &Cell| {
+            cell(volume).filter(|text| !text.is_empty()).unwrap_or_else(|| "-".into())
+        };
+        shown().map(|(.., cell)| text(cell)).collect::<Vec<_>>()
+    });
+    table(shown().map(|(heading, ..)| (*heading).to_owned()).collect::<Vec<_>>(), rows)
+}
+
+/// The age and the result of the last backup.
+fn backup_text(data: &Data) -> Option<String> {
+    let success = data.last_backup_ms.map(|time| ago(now(), time));
+    let Some(failed) = data.backup_failed_ms.map(|time| ago(now(), time)) else { return success };
+    Some(format!("failed {failed}; last success: {}", success.as_deref().unwrap_or("never")))
 }
 
 /// The standby copies of a volume with their ages, and the last failure. Other nodes keep these copies for the case

@@ -43,7 +43,7 @@ pub(super) async fn wait(invocation: &Invocation, args: WaitArgs) -> Result<(), 
         let (first, _, _) = futures_util::future::select_all(waits).await;
         let (container, exit_code) = first?;
         invocation.output.line(&ended_text(container, exit_code))?;
-        down(invocation, DownArgs::default()).await?;
+        down(invocation, DownArgs { yes: true, ..DownArgs::default() }).await?;
         return exit_with(exit_code);
     }
     let mut last_exit_code = 0;

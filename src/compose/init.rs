@@ -154,6 +154,9 @@ fn job(name: &str, service: &Value, step: &Value, dependencies: &Map<String, Val
             job.insert(key.to_owned(), value);
         }
     }
+    if let Some(disposable) = service.pointer("/x-fizz/disposable") {
+        job["x-fizz"]["disposable"] = disposable.clone();
+    }
     Value::Object(job)
 }
 

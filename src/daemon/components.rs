@@ -15,6 +15,7 @@ use super::{
     container_inspector::ContainerInspector,
     container_runtime::runtime,
     data_directory::DataDirectory,
+    data_watcher::DataWatcher,
     doctor::{DaemonContext, Doctor},
     error::DaemonError,
     event_loop::EventLoop,
@@ -24,7 +25,7 @@ use super::{
     http::{HttpController, HttpLoop},
     images::{self, ImageCollector},
     ingress_stats::IngressStats,
-    members::{self, ClusterHandle, MemberClient, MemberContext, MemberListener},
+    members::{self, ClusterHandle, MemberClient, MemberContext, MemberListener, StartCheck},
     mesh::{self, MeshController},
     observer::Observer,
     own_address,
@@ -38,8 +39,9 @@ use super::{
 use crate::{
     access::Authority,
     api::{self, DaemonHandle, EventLog, Metrics, PendingRequest, Sealer},
-    node::{ClusterConfig, Node, Now},
+    node::{ClusterConfig, Event, Node, NodeView, Now},
     registry::NodeImages,
+    runtime::Runtime,
     state::ClusterState,
     storage::VolumeStore,
 };
@@ -83,15 +85,12 @@ pub(super) async fn assemble(
         Arc::new(ClusterHandle::new(config, data, view.clone(), requests.clone(), clock, tasks));
     let (http, http_loop) =
         HttpController::new(config, me, Arc::clone(&vault), Arc::clone(&log), clock);
-    let volumes = Arc::new(VolumeStore::new(me, Arc::clone(&runtime)));
-    let images = NodeImages::new(images::open_registry(config, &admin)?, Arc::clone(&runtime));
-    let (start_checks, start_check_receiver) = mpsc::channel(REQUESTS_QUEUED_MAX);
-    let context = MemberContext { admin, events, mesh, http, volumes, images, start_checks };
-    let (events, mesh) = (context.events.clone(), context.mesh.clone());
+    let (context, start_checks) =
+        member_context(config, admin, &runtime, &view, &events, mesh, http)?;
     let executor_context = ExecutorContext {
         node: me,
         runtime: Arc::clone(&runtime),
-        mesh,
+        mesh: context.mesh.clone(),
         member_context: context.clone(),
         inspector: Arc::clone(&inspector),
         vault,
@@ -106,11 +105,11 @@ pub(super) async fn assemble(
     };
     let certificates = certificate_context(&executor_context);
     let backend = api_backend(config, data, &executor_context, requests, &certificates, tasks);
-    start_image_tasks(config, &executor_context, tasks);
+    start_background_tasks(config, &executor_context, tasks);
     let (members, listener) =
         open_members(config, data, context.clone(), datagrams, tasks).await?.unzip();
     let executor = Executor::new(executor_context, tasks);
-    tasks.spawn("start checks", executor.clone().serve_start_checks(start_check_receiver));
+    tasks.spawn("start checks", executor.clone().serve_start_checks(start_checks));
     let event_loop = EventLoop {
         node,
         name: config.node.name.clone(),
@@ -128,15 +127,33 @@ pub(super) async fn assemble(
         watchdog: systemd::watchdog_interval(),
     };
     let certificate_manager = CertificateManager::new(certificates);
+    let observer = Observer { node: me, runtime, inspector, events };
     Ok(Components {
         event_loop,
         backend,
-        observer: Observer { node: me, runtime, inspector, events },
+        observer,
         context,
         listener,
         http_loop,
         certificate_manager,
     })
+}
+
+/// The context of requests between members, and the queue of the checks that it asks the executor for.
+fn member_context(
+    config: &Config,
+    admin: Arc<ClusterHandle>,
+    runtime: &Arc<dyn Runtime>,
+    view: &watch::Receiver<Arc<NodeView>>,
+    events: &mpsc::Sender<Event>,
+    mesh: Option<MeshController>,
+    http: HttpController,
+) -> Result<(MemberContext, mpsc::Receiver<StartCheck>), DaemonError> {
+    let volumes = Arc::new(VolumeStore::new(view.borrow().me, Arc::clone(runtime)));
+    let data = Arc::new(DataWatcher::new(Arc::clone(runtime), view.clone(), events.clone()));
+    let images = NodeImages::new(images::open_registry(config, &admin)?, Arc::clone(runtime));
+    let ((start_checks, queue), events) = (mpsc::channel(REQUESTS_QUEUED_MAX), events.clone());
+    Ok((MemberContext { admin, events, mesh, http, volumes, data, images, start_checks }, queue))
 }
 
 fn certificate_context(shared: &ExecutorContext) -> Arc<CertificateContext> {
@@ -149,12 +166,13 @@ fn certificate_context(shared: &ExecutorContext) -> Arc<CertificateContext> {
     })
 }
 
-/// Starts to keep copies of images and to remove unused ones. A new binary that an upgrade runs as a test (a trial)
-/// does neither.
-fn start_image_tasks(config: &Config, shared: &ExecutorContext, tasks: &Tasks) {
+/// Starts to watch this node's data, to keep copies of images, and to remove unused ones. A new binary that an upgrade
+/// runs as a test (a trial) does none of that.
+fn start_background_tasks(config: &Config, shared: &ExecutorContext, tasks: &Tasks) {
     if upgrade::is_trial() {
         return;
     }
+    tasks.spawn("data", Arc::clone(&shared.member_context.data).run());
     let (images, views) = (shared.member_context.images.clone(), shared.view.clone());
     let copies = usize::from(config.images.copies);
     tasks.spawn(

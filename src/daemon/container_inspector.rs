@@ -28,7 +28,7 @@ use crate::{
         spec::{HealthSpec, ProjectSpec, is_node_local_volume},
     },
     node::{NodeInventory, NodeView, Observation},
-    runtime::{Runtime, RuntimeError, VolumeInfo, labels},
+    runtime::{Runtime, RuntimeError, VolumeInfo, is_anonymous_volume, labels},
     scheduler::{NodeDevices, TakenPortOrName, is_path, local_image_key},
     state::Template,
 };
@@ -224,7 +224,7 @@ impl ContainerInspector {
             .into_iter()
             .filter(|volume| is_node_local_volume(Some(&volume.driver), &volume.options));
         let (project_volumes, external_volumes): (Vec<VolumeInfo>, Vec<VolumeInfo>) =
-            local.partition(|volume| volume.labels.contains_key(labels::PROJECT));
+            local.partition(is_of_a_project);
         let names = |volumes: Vec<VolumeInfo>| {
             volumes.into_iter().map(|volume| volume.name).collect::<BTreeSet<_>>()
         };
@@ -263,6 +263,12 @@ impl ContainerInspector {
         cache.insert(image.clone(), health.clone());
         Ok(health)
     }
+}
+
+/// Whether Fizz, Docker Compose or Swarm has created a named volume for a project. A project of that name then has its
+/// data on this node.
+fn is_of_a_project(volume: &VolumeInfo) -> bool {
+    labels::project_of(&volume.labels).is_some() && !is_anonymous_volume(&volume.name)
 }
 
 /// The images that services run or have run, of all projects that build images or never pull them.

@@ -61,17 +61,20 @@ pub(super) async fn inspect(
     paths: BTreeSet<String>,
     known_network_paths: &BTreeSet<String>,
 ) -> Option<PathStatus> {
+    let located = locate(paths, known_network_paths).await;
+    let (network_paths, local_paths) =
+        located.inspect_err(|why| warn!(%why, "what is mounted here is not known")).ok()?;
+    Some(PathStatus { missing: find_missing(local_paths).await, network_paths })
+}
+
+/// Returns the mount points and paths of network file systems, and the paths on local disks.
+pub(super) async fn locate(
+    paths: BTreeSet<String>,
+    known_network_paths: &BTreeSet<String>,
+) -> io::Result<(BTreeSet<String>, Vec<String>)> {
     // The kernel answers this without asking a disk or a server.
     let mounts = tasks::blocking(|| std::fs::read_to_string("/proc/self/mountinfo")).await;
-    let mounts = match mounts.map_err(io::Error::other).flatten() {
-        Ok(mounts) => mounts,
-        Err(why) => {
-            warn!(%why, "what is mounted here is not known");
-            return None;
-        }
-    };
-    let (network_paths, local_paths) = partition_paths(paths, known_network_paths, &mounts);
-    Some(PathStatus { missing: find_missing(local_paths).await, network_paths })
+    Ok(partition_paths(paths, known_network_paths, &mounts.map_err(io::Error::other)??))
 }
 
 /// Returns the missing ones of the paths, or `None` if the disks do not answer in time.
@@ -100,7 +103,7 @@ fn is_missing(path: &str) -> bool {
     std::fs::symlink_metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
 }
 
-/// Returns the mount points and paths of network file systems, and the paths on local disks.
+/// Does the work of [`locate`] with the text of `/proc/self/mountinfo`.
 fn partition_paths(
     paths: BTreeSet<String>,
     known_network_paths: &BTreeSet<String>,

@@ -19,6 +19,7 @@ mod components;
 pub mod config;
 mod error;
 mod event_loop;
+mod data_watcher;
 mod database;
 mod devices;
 mod disk;

@@ -5,6 +5,7 @@
 
 mod bpf;
 mod clock;
+mod data;
 mod disk;
 mod finding;
 mod forwarding;
@@ -22,6 +23,7 @@ mod wireguard;
 
 pub use bpf::BpfFacts;
 pub use clock::ClockFacts;
+pub use data::{DataFacts, LostData};
 pub use disk::FileSystem;
 pub use dns::{DnsFacts, DnsServerStatus, Resolver};
 pub use finding::{Check, FactResult, Finding, Severity};
@@ -68,6 +70,8 @@ pub struct Facts {
     pub disks: Vec<FactResult<FileSystem>>,
     /// The servers of deployed NFS and CIFS volumes, or the reason why they are unknown: no daemon.
     pub file_servers: FactResult<Vec<FileServerFacts>>,
+    /// The records of data, or the reason why they are unknown: no daemon.
+    pub data: FactResult<DataFacts>,
 }
 
 /// Runs all checks.
@@ -89,5 +93,6 @@ pub fn examine(facts: &Facts) -> Vec<Check> {
         http::check(&facts.http),
         disk::check(&facts.disks),
         volumes::check(&facts.file_servers),
+        data::check(&facts.data),
     ]
 }

@@ -52,7 +52,8 @@ pub(super) fn project_of(change: &Change) -> Option<&ProjectName> {
         | Change::Upgrade(_)
         | Change::Grant(..)
         | Change::Certificate(..)
-        | Change::Volume(..) => None,
+        | Change::Volume(..)
+        | Change::Data(..) => None,
     }
 }
 
@@ -208,7 +209,8 @@ impl Batch {
             | Change::Upgrade(_)
             | Change::Grant(..)
             | Change::Certificate(..)
-            | Change::Volume(..) => {}
+            | Change::Volume(..)
+            | Change::Data(..) => {}
         }
         if self.deployment.is_none() {
             ready.append(&mut self.end());

@@ -7,6 +7,7 @@ use super::{
     Node, Now, Refusal, Request, Response,
     access_tokens::{create_grant, revoke_grant},
     certificates::requests::change_certificate,
+    data::records::write_own_data,
     deployments::{
         commands::{apply_verb, down},
         deploy::deploy,
@@ -50,6 +51,7 @@ impl Node {
             Request::SetLabels(labels) => set_labels(store, labels, now),
             Request::VolumeRemoved(volume) => {
                 store.host.advertised_inventory.volume_removed(&volume, &store.projects);
+                write_own_data(store, &volume, None, now);
                 Ok(Response::Done)
             }
             Request::Volume(request) => {
@@ -82,7 +84,7 @@ impl Node {
             Request::Run(request) => agent.run_one_off(store, *request, now),
             Request::StartAttached(container) => agent.start_after_attach(store, container),
             Request::Remove { container, force, volumes } => {
-                agent.request_removal(store, container, force, volumes)
+                agent.request_removal(store, container, force, volumes, now)
             }
         }
     }

@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Activity, NodeInventory, Request, RequestId};
+use super::{Activity, DataReport, NodeInventory, Request, RequestId};
 use crate::{
     gossip::{Epoch, Fetched, Key},
     model::{
@@ -29,6 +29,8 @@ pub enum Event {
     /// What this machine has: volumes, images, host paths with data, devices, and ports and names that other programs
     /// use.
     NodeInventory(NodeInventory),
+    /// What the daemon has found at the volumes and paths with this node's data.
+    DataReported(Box<DataReport>),
     /// The runtime does not answer, for this reason.
     RuntimeLost(Arc<str>),
     /// The current state of one container in the runtime.
@@ -78,6 +80,7 @@ impl Event {
             | Self::RuntimeFound(_)
             | Self::ContainersListed(..)
             | Self::NodeInventory(_)
+            | Self::DataReported(_)
             | Self::RuntimeLost(_)
             | Self::ContainerObserved(..)
             | Self::OperationProgressed(..)

@@ -7,7 +7,8 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    AdmitNodeRequest, KeyRotation, Now, Refusal, Response, agent::ContainerAgent, store::Store,
+    AdmitNodeRequest, KeyRotation, Now, Refusal, Response, agent::ContainerAgent,
+    data::requests::lose_data_of, store::Store,
 };
 use crate::{
     gossip::Epoch,
@@ -151,6 +152,8 @@ pub(super) fn remove_node(
         // Otherwise the change of its membership state reports this.
         store.notify_node_state(node, NodeState::Left);
     }
+    let lost = lose_data_of(store, node, now);
+    store.write_batch(lost, now);
     // A container's record is written by its own node, and the removed node no longer does that.
     let containers = store
         .state

@@ -9,6 +9,7 @@ mod agent;
 mod certificates;
 mod cluster;
 mod cluster_images;
+mod data;
 mod deployments;
 mod dispatch;
 mod effect;
@@ -42,6 +43,10 @@ pub use cluster::{ClusterConfig, MeshConfig, keys::is_cluster_key_replicated};
 pub use cluster_images::{
     CLUSTER_IMAGES, images_to_replicate, retained_images, retained_templates,
 };
+pub use data::{
+    findings::{AnonymousMounts, DataReport, DataSurvey},
+    loss::{describe_data, describe_loss, explain_loss, ways_out_of_loss},
+};
 pub use deployments::{
     http_routes::{HTTP_ROUTES, route_conflicts},
     rollout::rollback_target,
@@ -63,11 +68,13 @@ pub use request::{
         RolloutVerb, RotateSecretRequest, RunRequest, ServiceVerb,
     },
     upgrade::{UpgradeRequest, UpgradeStart, UpgradeVerb},
-    volume::{VolumeAction, VolumeRequest, VolumeTask, leftover_data_name},
+    volume::{
+        VolumeAction, VolumeRequest, VolumeTask, copied_data_name, copies_name, leftover_data_name,
+    },
 };
 pub use response::{
-    DataLocation, DeploymentPlan, NodeBoundService, PlacementExplanation, PlannedAction,
-    PlannedService, ReplaceReason, Response, RolledBack,
+    DataChange, DataEffect, DataLocation, DeploymentPlan, NodeBoundService, PlacementExplanation,
+    PlannedAction, PlannedService, ReplaceReason, Response, RolledBack,
 };
 pub use secrets::{
     mounts::{
@@ -216,6 +223,10 @@ impl Node {
             }
             // The volumes, images, devices and taken ports of this machine.
             Event::NodeInventory(resources) => store.inventory_listed(resources),
+            Event::DataReported(report) => {
+                let runs_until = |container| agent.runs_until(container, now);
+                data::report::data_reported(store, *report, runs_until, now);
+            }
             Event::RuntimeLost(reason) => runtime_lost(store, reason, now),
             Event::ContainerObserved(container, observation) => {
                 agent.container_observed(store, container, observation, now)

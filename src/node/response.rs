@@ -8,7 +8,7 @@ use super::FieldError;
 use crate::{
     compose::diff::{self, Change},
     model::{
-        ContainerId, ImageId, NodeId, ProjectName, SecretsLockId, ServiceName, Slot,
+        ContainerId, ImageId, NodeId, ProjectName, SecretsLockId, ServiceName, Slot, WallTime,
         spec::FileMount,
     },
     scheduler::Move,
@@ -44,6 +44,8 @@ pub struct PlacementExplanation {
     pub nodes: Vec<(NodeId, Vec<String>)>,
     /// The services that it must share a node with.
     pub colocated_with: Vec<ServiceName>,
+    /// Why it waits for its data, and the ways out.
+    pub waits_for_data: Option<String>,
 }
 
 /// The plan of a deployment.
@@ -65,6 +67,8 @@ pub struct DeploymentPlan {
     pub overlay: bool,
     /// The services that can run only on one node.
     pub node_bound_services: Vec<NodeBoundService>,
+    /// What happens to data.
+    pub data: Vec<DataChange>,
     /// The errors that prevent the deployment, if it is a dry run.
     pub errors: Vec<FieldError>,
     /// The services that would wait for a suitable node, with the reasons, if it is a dry run.
@@ -203,4 +207,32 @@ pub struct DataLocation {
     pub paths: Vec<String>,
     /// Whether no node is known to have the data. The service then starts on this node, which creates it.
     pub is_new: bool,
+}
+
+/// What a deployment does to some data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DataChange {
+    /// The kind of change.
+    pub effect: DataEffect,
+    /// The data, as text for users: `volume shop_data`.
+    pub subject: String,
+    /// What happens to it, as text for users.
+    pub message: String,
+    /// When its last backup was made.
+    pub last_backup: Option<WallTime>,
+}
+
+/// The kind of a [`DataChange`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DataEffect {
+    /// It is new, although its service has other data.
+    StartsEmpty,
+    /// A service no longer gets it.
+    LeftBehind,
+    /// A second service writes to it.
+    SecondWriter,
+    /// It is lost, so its services wait.
+    Lost,
+    /// It is an anonymous volume, which does not move with its service.
+    Anonymous,
 }

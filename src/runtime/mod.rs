@@ -28,8 +28,8 @@ pub use contract::{
     ContainerStats, ContainerSummary, CreateContainer, Credentials, ExecRequest, ExecSession,
     ImageInfo, LogLine, LogsRequest, MountedFile, PauseContainer, ProcessList, Progress, Reply,
     ResolvedNetwork, Runtime, RuntimeError, RuntimeEvent, RuntimeEventKind, RuntimeInfo, Sandbox,
-    SandboxRequest, Session, SessionInput, SessionOutput, StreamKind, VolumeInfo, labels,
-    loopback_registry,
+    SandboxRequest, Session, SessionInput, SessionOutput, StreamKind, VolumeInfo, anonymous_mounts,
+    is_anonymous_volume, labels, loopback_registry,
 };
 pub use docker::{Docker, Flavour};
 pub use find::find;
@@ -37,4 +37,5 @@ pub(crate) use locks::KeyedLocks;
 pub use machine::{is_installed, memory_bytes};
 pub(crate) use mount_point::is_mount_point;
 pub use none::NoRuntime;
+pub(crate) use options::mount_options;
 pub(crate) use weak_map::WeakMap;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Converts a volume's options for mount(8). Docker calls mount(2) itself. So Compose files have an NFS server's
 /// address in `o` (`addr=HOST`), and a device without it (`:/export`). `mount.nfs` needs the address in the device
 /// (nfs(5)).
-pub(super) fn mount_options(options: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+pub(crate) fn mount_options(options: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let option = |name: &str| options.get(name).map_or("", String::as_str);
     let mut converted = options.clone();
     let (addresses, others): (Vec<&str>, Vec<&str>) =

@@ -10,6 +10,7 @@ mod rebalance;
 mod rules;
 mod node_loads;
 mod node_info;
+mod mounted_data;
 mod node_capacity;
 mod allocations;
 mod replicated;
@@ -24,6 +25,7 @@ pub use devices::{
     DeviceClaim, DeviceHolder, DeviceHolderRelation, NodeDevices, Shortage, select_devices,
 };
 pub use local_resources::{data_mounts, is_image, is_path, local_image_key, paths as data_paths};
+pub use mounted_data::{MountedData, mounted_data};
 pub use node_info::{NodeInfo, NodeTable, RuntimeAvailability, Schedulability};
 pub use place::{NodeExplanation, explain, place};
 pub use rebalance::{Move, rebalance};

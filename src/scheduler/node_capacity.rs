@@ -203,12 +203,11 @@ impl<'a> PlacementContext<'a> {
         if !rules.has_local_data() || (!self.colocated && request.count == Count::OnePerNode) {
             return None;
         }
-        let is_considered = |node: &&NodeInfo| {
-            rules.waits_for_dead_nodes() || node.schedulability != Schedulability::Dead
-        };
-        rules
-            .local_volumes_and_paths()
-            .find_map(|resource| self.missing_resource(resource, index, is_considered))
+        rules.local_volumes_and_paths().find_map(|resource| {
+            self.missing_resource(resource, index, |node| {
+                rules.waits_for(resource, node.schedulability)
+            })
+        })
     }
 
     fn missing_resource(

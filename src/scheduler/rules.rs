@@ -8,7 +8,8 @@ use std::{
 use super::{
     devices::DeviceClaim,
     local_resources,
-    node_info::{NodeEntry, NodeInfo, RuntimeAvailability, architecture},
+    mounted_data::mounted_data,
+    node_info::{NodeEntry, NodeInfo, RuntimeAvailability, Schedulability, architecture},
     rejection::Rejection,
     usage::{HostPort, ResourceClaim},
 };
@@ -45,6 +46,8 @@ pub struct PlacementRules {
     pub(super) external_volumes: Vec<String>,
     /// The paths of bind mounts with the service's data.
     paths: Vec<String>,
+    /// Those of its volumes and paths that have scratch data.
+    disposable: Vec<String>,
     /// The service's locally built image, as nodes advertise it.
     pub(super) image: Option<String>,
     partition: Option<NetworkPartitionMode>,
@@ -139,6 +142,10 @@ impl PlacementRules {
             volumes: volumes(spec, project, false),
             external_volumes: volumes(spec, project, true),
             paths: local_resources::paths_among(&relations.written_paths, spec, project),
+            disposable: mounted_data(&spec.container, &spec.x_fizz, project)
+                .filter(|data| data.is_disposable)
+                .map(|data| data.name)
+                .collect(),
             image: None,
             partition: spec.x_fizz.partition.or(project.x_fizz.partition),
             writes_local_volumes: [false, true].iter().any(|external| {
@@ -216,10 +223,23 @@ impl PlacementRules {
         self.writes_local_volumes
     }
 
-    /// Whether the service waits for a dead node that has its volume. Otherwise it starts on another node without the
-    /// volume.
-    pub(super) fn waits_for_dead_nodes(&self) -> bool {
-        self.partition != Some(NetworkPartitionMode::Available)
+    /// Whether one of its volumes or paths has scratch data.
+    #[must_use]
+    pub fn is_disposable(&self, data: &str) -> bool {
+        self.disposable.iter().any(|name| name == data)
+    }
+
+    /// Whether the service waits for a node that has one of its volumes or paths. Otherwise it starts on another node
+    /// without that data.
+    pub(super) fn waits_for(&self, data: &str, node: Schedulability) -> bool {
+        let is_available = self.partition == Some(NetworkPartitionMode::Available);
+        match node {
+            Schedulability::Dead => !is_available && !self.is_disposable(data),
+            Schedulability::Draining => !self.is_disposable(data),
+            Schedulability::Schedulable
+            | Schedulability::Cordoned
+            | Schedulability::Unreachable => true,
+        }
     }
 
     /// Whether a node meets all rules that do not depend on its containers, except those whose violation

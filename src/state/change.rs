@@ -6,9 +6,9 @@ use super::{
     clock::{Dot, Stamp},
     encoding_version::EncodingVersion,
     records::{
-        CertificateId, CertificateRecord, ContainerRecord, DeploymentRecord, GrantRecord,
-        IpAllocation, NodeRecord, RevisionKey, RevisionRecord, SealedSecret, SecretPath,
-        ServiceRecord, UpgradeRecord, VolumeRecord,
+        CertificateId, CertificateRecord, ContainerRecord, DataKey, DataRecord, DeploymentRecord,
+        GrantRecord, IpAllocation, NodeRecord, RevisionKey, RevisionRecord, SealedSecret,
+        SecretPath, ServiceRecord, UpgradeRecord, VolumeRecord,
     },
     vector::VersionVector,
 };
@@ -39,6 +39,8 @@ pub enum Change {
     Certificate(CertificateId, Option<Arc<CertificateRecord>>),
     /// Sets the node that owns a volume or a bind mount's host path, or removes its record.
     Volume(String, Option<Arc<VolumeRecord>>),
+    /// Sets the record of a volume or path on a node, or removes it.
+    Data(DataKey, Option<Arc<DataRecord>>),
 }
 
 /// A change with its identity, its time and its causal past.
@@ -68,6 +70,7 @@ pub(super) enum RecordKey {
     Grant(GrantName),
     Certificate(CertificateId),
     Volume(String),
+    Data(DataKey),
 }
 
 /// One of the collections.
@@ -84,10 +87,11 @@ pub(super) enum Collection {
     Grants,
     Certificates,
     Volumes,
+    Data,
 }
 
 impl Collection {
-    pub(super) const ALL: [Self; 11] = [
+    pub(super) const ALL: [Self; 12] = [
         Self::Nodes,
         Self::Services,
         Self::Deployments,
@@ -99,6 +103,7 @@ impl Collection {
         Self::Grants,
         Self::Certificates,
         Self::Volumes,
+        Self::Data,
     ];
 
     /// Whether it is a last-writer-wins map, in which a tombstone can win over a concurrent value.
@@ -112,7 +117,8 @@ impl Collection {
             | Self::Upgrades
             | Self::Grants
             | Self::Certificates
-            | Self::Volumes => true,
+            | Self::Volumes
+            | Self::Data => true,
             Self::Containers | Self::IpAllocations => false,
         }
     }
@@ -132,6 +138,7 @@ impl Change {
             Self::Grant(key, _) => RecordKey::Grant(key.clone()),
             Self::Certificate(key, _) => RecordKey::Certificate(key.clone()),
             Self::Volume(key, _) => RecordKey::Volume(key.clone()),
+            Self::Data(key, _) => RecordKey::Data(key.clone()),
         }
     }
 
@@ -148,6 +155,7 @@ impl Change {
             Self::Grant(_, value) => value.is_none(),
             Self::Certificate(_, value) => value.is_none(),
             Self::Volume(_, value) => value.is_none(),
+            Self::Data(_, value) => value.is_none(),
         }
     }
 
@@ -174,6 +182,7 @@ impl Change {
             Self::Grant(..) => EncodingVersion(3),
             Self::Certificate(..) => EncodingVersion(5),
             Self::Volume(..) => EncodingVersion(6),
+            Self::Data(..) => EncodingVersion(7),
         }
     }
 }
@@ -192,6 +201,7 @@ impl RecordKey {
             Self::Grant(_) => Collection::Grants,
             Self::Certificate(_) => Collection::Certificates,
             Self::Volume(_) => Collection::Volumes,
+            Self::Data(_) => Collection::Data,
         }
     }
 }

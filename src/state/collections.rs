@@ -14,15 +14,15 @@ use super::{
     lww_map::LwwMap,
     or_set::OrSet,
     records::{
-        CertificateId, CertificateRecord, ContainerRecord, DeploymentRecord, GrantRecord,
-        IpAllocation, NodeRecord, RevisionKey, RevisionRecord, SealedSecret, SecretPath,
-        ServiceRecord, UpgradeRecord, VolumeRecord,
+        CertificateId, CertificateRecord, ContainerRecord, DataKey, DataRecord, DeploymentRecord,
+        GrantRecord, IpAllocation, NodeRecord, RevisionKey, RevisionRecord, SealedSecret,
+        SecretPath, ServiceRecord, UpgradeRecord, VolumeRecord,
     },
     vector::VersionVector,
 };
 use crate::model::{ContainerId, GrantName, NodeId, ProjectName, ServiceKey};
 
-/// The eleven collections.
+/// The twelve collections.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Collections {
     pub(super) nodes: LwwMap<NodeId, NodeRecord>,
@@ -36,6 +36,7 @@ pub(super) struct Collections {
     pub(super) grants: LwwMap<GrantName, GrantRecord>,
     pub(super) certificates: LwwMap<CertificateId, CertificateRecord>,
     pub(super) volumes: LwwMap<String, VolumeRecord>,
+    pub(super) data: LwwMap<DataKey, DataRecord>,
 }
 
 impl Collections {
@@ -52,6 +53,7 @@ impl Collections {
             Change::IpAllocation(key, _) => self.ip_allocations.0.merge_outcome(key, dot, past),
             Change::Upgrade(_) => self.upgrades.0.merge_outcome(&(), dot, past),
             Change::Volume(key, _) => self.volumes.0.merge_outcome(key, dot, past),
+            Change::Data(key, _) => self.data.0.merge_outcome(key, dot, past),
             Change::Grant(key, _) => self.grants.0.merge_outcome(key, dot, past),
             Change::Certificate(key, _) => self.certificates.0.merge_outcome(key, dot, past),
         }
@@ -85,6 +87,9 @@ impl Collections {
             Change::Volume(key, value) => {
                 self.volumes.0.insert(key.clone(), sibling(write, value), superseded)
             }
+            Change::Data(key, value) => {
+                self.data.0.insert(key.clone(), sibling(write, value), superseded)
+            }
             Change::Grant(key, value) => {
                 self.grants.0.insert(key.clone(), sibling(write, value), superseded)
             }
@@ -108,6 +113,7 @@ impl Collections {
             RecordKey::Grant(key) => self.grants.0.drop_write(key, dot),
             RecordKey::Certificate(key) => self.certificates.0.drop_write(key, dot),
             RecordKey::Volume(key) => self.volumes.0.drop_write(key, dot),
+            RecordKey::Data(key) => self.data.0.drop_write(key, dot),
         }
     }
 
@@ -125,6 +131,7 @@ impl Collections {
             RecordKey::Grant(key) => self.grants.superseded_writes(key, writer),
             RecordKey::Certificate(key) => self.certificates.superseded_writes(key, writer),
             RecordKey::Volume(key) => self.volumes.superseded_writes(key, writer),
+            RecordKey::Data(key) => self.data.superseded_writes(key, writer),
         }
     }
 
@@ -158,6 +165,9 @@ impl Collections {
             RecordKey::Volume(key) => {
                 writes(self.volumes.0.siblings_of(key), |value| Change::Volume(key.clone(), value))
             }
+            RecordKey::Data(key) => {
+                writes(self.data.0.siblings_of(key), |value| Change::Data(key.clone(), value))
+            }
             RecordKey::Grant(key) => {
                 writes(self.grants.0.siblings_of(key), |value| Change::Grant(key.clone(), value))
             }
@@ -180,6 +190,7 @@ impl Collections {
             || self.grants.0.has_tombstone_only_keys()
             || self.certificates.0.has_tombstone_only_keys()
             || self.volumes.0.has_tombstone_only_keys()
+            || self.data.0.has_tombstone_only_keys()
     }
 
     /// The keys with only tombstones, all of which are stable: every node has seen them. Each comes with the tombstones
@@ -245,6 +256,7 @@ impl Collections {
             |key| RecordKey::Volume(key.clone()),
             &mut stable_keys,
         );
+        collectable(&self.data.0, is_stable, |key| RecordKey::Data(key.clone()), &mut stable_keys);
         stable_keys
     }
 
@@ -262,6 +274,7 @@ impl Collections {
             Collection::Grants => self.grants.0.collected(),
             Collection::Certificates => self.certificates.0.collected(),
             Collection::Volumes => self.volumes.0.collected(),
+            Collection::Data => self.data.0.collected(),
         }
     }
 
@@ -279,6 +292,7 @@ impl Collections {
             Collection::Grants => self.grants.0.note_collected(writes),
             Collection::Certificates => self.certificates.0.note_collected(writes),
             Collection::Volumes => self.volumes.0.note_collected(writes),
+            Collection::Data => self.data.0.note_collected(writes),
         }
     }
 

@@ -19,7 +19,8 @@ use super::{
     codec_error::CodecError,
     lists::List,
     records::{
-        CertificateId, CertificateKind, IpAllocation, MountedSecret, RevisionKey, SecretPath,
+        CertificateId, CertificateKind, DataKey, IpAllocation, MountedSecret, RevisionKey,
+        SecretPath,
     },
     vector::VersionVector,
 };
@@ -52,6 +53,7 @@ pub(super) enum RecordKeyEncoding {
     CertificateSecret(CertificateIdEncoding),
     AcmeAccount,
     Volume(String),
+    Data(String, u128),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -112,6 +114,7 @@ impl From<&RecordKey> for RecordKeyEncoding {
             RecordKey::Secret(SecretPath::Certificate(key)) => Self::CertificateSecret(key.into()),
             RecordKey::Secret(SecretPath::AcmeAccount) => Self::AcmeAccount,
             RecordKey::Volume(name) => Self::Volume(name.clone()),
+            RecordKey::Data(key) => Self::Data(key.name.clone(), key.node.0),
         }
     }
 }
@@ -166,6 +169,7 @@ impl RecordKeyEncoding {
             }
             Self::AcmeAccount => RecordKey::Secret(SecretPath::AcmeAccount),
             Self::Volume(name) => RecordKey::Volume(name),
+            Self::Data(name, node) => RecordKey::Data(DataKey { name, node: NodeId(node) }),
         })
     }
 }
@@ -241,6 +245,7 @@ pub(super) fn collection_number(collection: Collection) -> u8 {
         Collection::Grants => 8,
         Collection::Certificates => 9,
         Collection::Volumes => 10,
+        Collection::Data => 11,
     }
 }
 

@@ -1,4 +1,4 @@
-//! The replicated state of the cluster: eleven collections, without a leader.
+//! The replicated state of the cluster: twelve collections, without a leader.
 //!
 //! The collections are delta-state CRDTs (Almeida, Shoker, Baquero, 2018) with one causal context. Every write has a
 //! [`Dot`], which is the id of its writer (a node) and a sequence number; a [`Stamp`] of hybrid logical time (Kulkarni
@@ -19,6 +19,7 @@ mod collections;
 mod content;
 mod context;
 mod codec_error;
+mod data;
 mod digest;
 mod dotted_map;
 mod exchange;
@@ -43,6 +44,7 @@ pub use cluster::ClusterState;
 pub use codec::{Row, decode_row, encode_rows};
 pub use codec_error::CodecError;
 pub use context::CLOUD_DOTS_MAX;
+pub use data::DATA_RECORDS;
 pub use digest::{BUCKETS, BucketSet, Digest, bucket_of};
 pub use dotted_map::{DottedMap, Sibling};
 pub use encoding_version::{EncodingVersion, Feature, NodesTooOld};
@@ -50,12 +52,13 @@ pub use exchange::Inventory;
 pub use lww_map::LwwMap;
 pub use or_set::OrSet;
 pub use records::{
-    Admission, AppliedStarts, Availability, CertificateId, CertificateInfo, CertificateKind,
-    CertificateRecord, ContainerRecord, CopyProgress, DeploymentRecord, DesiredState, GrantRecord,
-    IpAllocation, MeshRecord, MountedSecret, MovePhase, NodeRecord, NodeSettings, NodeUpgrade,
-    OneOff, OrderAttempt, OrderFailure, OrderProblem, Removal, RevisionKey, RevisionRecord,
-    Rollout, SealedSecret, SecretPath, ServiceRecord, Stage, Template, Term, UpgradeRecord,
-    UpgradeStage, VolumeMove, VolumeRecord,
+    Admission, AppliedStarts, Availability, BackupRepository, BackupStatus, CertificateId,
+    CertificateInfo, CertificateKind, CertificateRecord, ContainerRecord, CopyProgress,
+    DataCondition, DataFinding, DataIdentity, DataKey, DataKind, DataLoss, DataRecord,
+    DeploymentRecord, DesiredState, GrantRecord, IpAllocation, MeshRecord, MountedSecret,
+    MovePhase, NodeRecord, NodeSettings, NodeUpgrade, OneOff, OrderAttempt, OrderFailure,
+    OrderProblem, Removal, RevisionKey, RevisionRecord, Rollout, SealedSecret, SecretPath,
+    ServiceRecord, Stage, Template, Term, UpgradeRecord, UpgradeStage, VolumeMove, VolumeRecord,
 };
 pub use unreadable_writes::{UnreadableWrites, decode_writes};
 pub use update::{ApplyOutcome, ChangedRecord, StateUpdate};

@@ -7,7 +7,7 @@ use super::{
     change::{Change, Collection, RecordKey, Write},
     clock::{Dot, HybridClock, WriterId},
     encoding_version::EncodingVersion,
-    records::{CertificateId, IpAllocation, RevisionKey, SecretPath},
+    records::{CertificateId, DataKey, IpAllocation, RevisionKey, SecretPath},
 };
 use crate::model::{ContainerId, GrantName, NodeId, ProjectName};
 
@@ -80,6 +80,8 @@ pub enum ChangedRecord<'a> {
     Certificate(&'a CertificateId),
     /// The record of a volume or of a bind mount's host path.
     Volume(&'a str),
+    /// The record of a volume or path on a node.
+    Data(&'a DataKey),
 }
 
 impl<'a> ChangedRecord<'a> {
@@ -96,6 +98,7 @@ impl<'a> ChangedRecord<'a> {
             Change::Grant(name, _) => Self::Grant(name),
             Change::Certificate(key, _) => Self::Certificate(key),
             Change::Volume(name, _) => Self::Volume(name),
+            Change::Data(key, _) => Self::Data(key),
         }
     }
 
@@ -112,6 +115,7 @@ impl<'a> ChangedRecord<'a> {
             RecordKey::Grant(name) => Self::Grant(name),
             RecordKey::Certificate(key) => Self::Certificate(key),
             RecordKey::Volume(name) => Self::Volume(name),
+            RecordKey::Data(key) => Self::Data(key),
         }
     }
 }

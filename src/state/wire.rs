@@ -22,8 +22,9 @@ use super::{
     codec_error::{CodecError, VERSION},
     encoding_version::EncodingVersion,
     encodings::{
-        CertificateEncoding, ContainerEncoding, DeploymentEncoding, GrantEncoding, NodeEncoding,
-        RevisionEncoding, SecretEncoding, ServiceEncoding, UpgradeEncoding, VolumeEncoding,
+        CertificateEncoding, ContainerEncoding, DataEncoding, DeploymentEncoding, GrantEncoding,
+        NodeEncoding, RevisionEncoding, SecretEncoding, ServiceEncoding, UpgradeEncoding,
+        VolumeEncoding,
     },
     exchange::Inventory,
     keys::{self, RecordKeyEncoding, VectorEncoding},
@@ -222,6 +223,9 @@ pub(super) fn append_body(write: &Write, bytes: Vec<u8>) -> Result<Vec<u8>, Code
         Change::Volume(_, value) => {
             append_value(write, value.as_deref().map(VolumeEncoding::from), bytes)
         }
+        Change::Data(_, value) => {
+            append_value(write, value.as_deref().map(DataEncoding::from), bytes)
+        }
         Change::Grant(_, value) => {
             append_value(write, value.as_deref().map(GrantEncoding::from), bytes)
         }
@@ -283,6 +287,9 @@ pub(super) fn decode_body(
         RecordKey::Volume(key) => decode_value(dot, bytes, VolumeEncoding::into_record, |value| {
             Change::Volume(key, value)
         }),
+        RecordKey::Data(key) => {
+            decode_value(dot, bytes, DataEncoding::into_record, |value| Change::Data(key, value))
+        }
         RecordKey::Grant(key) => {
             decode_value(dot, bytes, GrantEncoding::into_record, |value| Change::Grant(key, value))
         }

@@ -5,6 +5,7 @@ mod copies;
 mod digest;
 mod job;
 mod listing;
+pub mod probe;
 pub mod restic;
 pub mod rsync;
 #[cfg(test)]

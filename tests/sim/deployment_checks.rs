@@ -33,7 +33,8 @@ fn project_of(change: &Change) -> Option<&ProjectName> {
         | Change::Upgrade(_)
         | Change::Grant(..)
         | Change::Certificate(..)
-        | Change::Volume(..) => None,
+        | Change::Volume(..)
+        | Change::Data(..) => None,
     }
 }
 

@@ -203,6 +203,9 @@ impl Simulation {
                 if matches!(effect, Effect::Launch(_)) {
                     self.counters.count("containers created");
                 }
+                if self.data_disks.is_some() {
+                    return self.apply_with_data(index, run_id, effect);
+                }
                 if self.workload.is_some() {
                     return self.start_operation(index, run_id, effect);
                 }

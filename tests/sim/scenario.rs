@@ -260,7 +260,7 @@ impl Simulation {
     }
 
     /// The index of a random machine of those for which the condition holds.
-    fn random_machine(
+    pub(crate) fn random_machine(
         &mut self,
         condition: impl Fn(&crate::machine::Machine) -> bool,
     ) -> Option<usize> {

@@ -137,7 +137,8 @@ impl Simulation {
             | Change::Upgrade(_)
             | Change::Grant(..)
             | Change::Certificate(..)
-            | Change::Volume(..) => {
+            | Change::Volume(..)
+            | Change::Data(..) => {
                 self.workload().other_writes += 1;
                 return;
             }

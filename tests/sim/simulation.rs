@@ -11,6 +11,7 @@ use fizz::{
 use crate::{
     address_checks,
     counters::Counters,
+    data_disks::DataDisks,
     deployment_checks::DeploymentChecks,
     events::{CapturedDatagram, DatagramKind, SimEvent, handling_machine},
     key_rotations::RemovedNode,
@@ -55,6 +56,8 @@ pub(crate) struct Simulation {
     pub(crate) workload: Option<Box<Workload>>,
     /// The data on the machines' disks, in a scenario that has any.
     pub(crate) volumes: Option<Box<Volumes>>,
+    /// The volumes and paths, in the scenario in which they disappear.
+    pub(crate) data_disks: Option<Box<DataDisks>>,
     /// The first check that failed.
     pub(crate) failure: Option<String>,
     /// A hash of everything that happened.
@@ -90,6 +93,7 @@ impl Simulation {
             faults_ended: false,
             workload: None,
             volumes: None,
+            data_disks: None,
             failure: None,
             trace: 0,
             log: false,

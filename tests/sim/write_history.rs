@@ -50,6 +50,7 @@ pub(crate) fn key_of(change: &Change) -> (String, bool) {
         Change::Revision(key, value) => (format!("revision {key:?}"), value.is_some()),
         Change::IpAllocation(key, value) => (format!("address {key:?}"), value.is_some()),
         Change::Upgrade(value) => ("upgrade".to_owned(), value.is_some()),
+        Change::Data(key, value) => (format!("data {key:?}"), value.is_some()),
         Change::Volume(key, value) => (format!("volume {key}"), value.is_some()),
         Change::Grant(key, value) => (format!("grant {key}"), value.is_some()),
         Change::Certificate(key, value) => (format!("certificate {key:?}"), value.is_some()),

@@ -3,6 +3,7 @@
 mod certificates;
 mod cluster_images;
 mod containers;
+mod data;
 mod http;
 mod nodes;
 mod plan;
@@ -14,6 +15,7 @@ mod volumes;
 pub use certificates::certificates;
 pub(super) use cluster_images::{cluster_images, stored_image};
 pub(super) use containers::{container, definition, log_line, stats};
+pub(super) use data::all_data;
 pub(super) use http::http_routes;
 pub(super) use nodes::{member_status, node, nodes, token};
 pub(super) use plan::{plan, plan_error};

@@ -52,6 +52,7 @@ pub(in crate::api) fn plan(
         errors: planned.errors.into_iter().map(plan_error).collect(),
         unplaced: planned.unplaced.into_iter().map(plan_error).collect(),
         warnings: vec![],
+        data: planned.data.into_iter().map(super::data::data_change).collect(),
     }
 }
 

@@ -5,6 +5,7 @@ use crate::{
     node::NodeView,
     registry::CLUSTER_IMAGE_PREFIX,
     runtime::{self, ImageInfo, VolumeInfo, labels},
+    state::DataKey,
 };
 
 /// An image, and the names of the containers that run it.
@@ -27,9 +28,25 @@ pub(in crate::api) fn image(info: ImageInfo, containers: Vec<String>) -> wire::I
 
 /// A volume of this node, with its standby copies (those on other nodes, for failover).
 pub(in crate::api) fn volume(view: &NodeView, info: VolumeInfo) -> wire::Volume {
+    let key = DataKey { name: info.name.clone(), node: view.me };
+    let data = view
+        .state
+        .data(&key.name, key.node)
+        .and_then(|record| super::data::data(view, &key, record));
+    // A project owns the volumes that it has taken over from Docker Compose or Swarm, and those that it has left behind.
+    let owner = data.as_ref().filter(|data| match data.kind {
+        wire::DataKind::Volume => labels::project_of(&info.labels) == Some(&data.project),
+        wire::DataKind::AnonymousVolume => data.used && data.state == wire::DataState::Released,
+        wire::DataKind::ExternalVolume | wire::DataKind::Path | wire::DataKind::Other(_) => false,
+    });
+    let resource = info
+        .labels
+        .get(labels::RESOURCE)
+        .or_else(|| owner.and(info.labels.get(labels::COMPOSE_VOLUME)));
     wire::Volume {
-        project: info.labels.get(labels::PROJECT).cloned(),
-        resource: info.labels.get(labels::RESOURCE).cloned(),
+        project: info.labels.get(labels::PROJECT).or(owner.map(|data| &data.project)).cloned(),
+        resource: resource.cloned(),
+        data,
         node: view.me.to_string(),
         node_name: view.name_of(view.me),
         standby: super::volumes::standby(view, &info.name, view.me),

@@ -22,7 +22,9 @@ use serde_json::Value;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
-use super::{compose_checks, http_checks, networks, preflight, volumes};
+use super::{
+    compose_checks, existing_volumes::ExistingVolumes, http_checks, networks, preflight, volumes,
+};
 use crate::{
     api::{
         app::App,
@@ -93,15 +95,9 @@ pub(super) async fn deploy(
         request.model = Value::Null;
     }
     request.parsed_compose = parsed_compose.clone();
-    let mut warnings = vec![];
-    if let Some(spec) = &spec {
-        // The host ports and container names that programs other than Fizz use on this machine.
-        let taken_ports_and_names =
-            timeout(RUNTIME_TIMEOUT, (app.backend.taken_ports_and_names)(ProjectSpec::clone(spec)))
-                .await;
-        request.taken_ports_and_names = taken_ports_and_names.ok().and_then(Result::ok);
-        let volumes = timeout(RUNTIME_TIMEOUT, external_volumes(&app, spec)).await;
-        request.external_volumes = volumes.unwrap_or_default();
+    let (mut warnings, mut existing) = (vec![], ExistingVolumes::default());
+    if let Some(spec) = spec {
+        existing = add_what_nodes_have(&app, spec, &mut request).await;
         warnings = compose_checks::check(&app, spec, &mut request, adopt).await?;
     }
     let has_runtime = request.taken_ports_and_names.is_some();
@@ -126,15 +122,39 @@ pub(super) async fn deploy(
     }
     // About standby copies, which volumes can have on other nodes for failover.
     warnings.extend(spec.and_then(|spec| standby_copy_warning(state, spec)));
+    // After violations, the data may be that of other projects.
+    let other_options =
+        spec.filter(|_| violations.is_empty()).map(|spec| existing.with_other_options(spec));
+    planned.data.retain(|_| violations.is_empty());
     planned.errors.extend(violations);
     let version = planned.version;
     let mut plan = render::plan(&app.backend.view(), project.to_string(), *planned);
+    plan.data.extend(other_options.into_iter().flatten());
     plan.warnings = routes_warning.into_iter().chain(warnings).map(render::plan_error).collect();
     Ok(if dry_run {
         Json(plan).into_response()
     } else {
         (StatusCode::ACCEPTED, Json(wire::Deployed { version, plan, event })).into_response()
     })
+}
+
+/// Adds to a request the volumes that exist already, and the host ports and container names that programs other than
+/// Fizz use on this machine.
+async fn add_what_nodes_have(
+    app: &App,
+    spec: &ProjectSpec,
+    request: &mut DeployRequest,
+) -> ExistingVolumes {
+    let (taken, external, existing) = tokio::join!(
+        timeout(RUNTIME_TIMEOUT, (app.backend.taken_ports_and_names)(spec.clone())),
+        timeout(RUNTIME_TIMEOUT, external_volumes(app, spec)),
+        ExistingVolumes::find(app, spec),
+    );
+    request.taken_ports_and_names = taken.ok().and_then(Result::ok);
+    request.external_volumes = external.unwrap_or_default();
+    request.existing_volumes = existing.nodes_by_name();
+    request.sees_other_projects = app.projects.is_all();
+    existing
 }
 
 /// Finds the places where a deployment reaches beyond its project. Unless it is only planned, it is refused if there
@@ -228,6 +248,8 @@ fn deploy_request(deploy: wire::Deploy, seal: &Sealer) -> ApiResult<(ProjectName
         taken_ports_and_names: None,
         external_volumes: BTreeSet::new(),
         adopted_replicas: BTreeSet::new(),
+        existing_volumes: BTreeMap::new(),
+        sees_other_projects: false,
     };
     Ok((project, request))
 }

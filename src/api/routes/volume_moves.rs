@@ -45,7 +45,7 @@ struct LocationsQuery {
 }
 
 /// A volume's name or path as nodes advertise it.
-fn normalize(volume: &str) -> String {
+pub(super) fn normalize(volume: &str) -> String {
     if is_path(volume) { lexical::clean(volume) } else { volume.to_owned() }
 }
 

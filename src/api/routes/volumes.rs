@@ -24,8 +24,8 @@ use crate::{
     },
     compose::confinement::ResourceOwners,
     model::{NodeId, ProjectName, ProjectSelector},
-    node::Request,
-    runtime::{VolumeInfo, labels},
+    node::{Refusal, Request, VolumeRequest},
+    runtime::VolumeInfo,
 };
 
 /// The volumes that the client wants.
@@ -67,7 +67,9 @@ pub(super) async fn list_all(
     all: bool,
 ) -> ApiResult<(Vec<wire::Volume>, Vec<String>)> {
     let view = app.backend.view();
-    let label = project.map(|project| (labels::PROJECT, project.as_str()));
+    let is_selected = |volume: &wire::Volume| {
+        project.is_none_or(|name| volume.project.as_deref() == Some(name.as_str()))
+    };
     let nodes = match scope {
         Scope::Cluster => fan_out::live_members(&view),
         Scope::Node => Vec::new(),
@@ -77,16 +79,20 @@ pub(super) async fn list_all(
     let query: Vec<String> = project.into_iter().chain(all.then(|| "all=true".into())).collect();
     let path = format!("/v1/volumes?{}", query.join("&"));
     let (local_volumes, (remote_lists, warnings)) = tokio::join!(
-        app.backend.runtime.volumes(label),
+        app.backend.runtime.volumes(None),
         fan_out::fetch_lists::<wire::Volume>(app, nodes, &path),
     );
     let local_volumes: Vec<VolumeInfo> = local_volumes?;
-    let mut volumes: Vec<_> =
-        local_volumes.into_iter().map(|volume| render::volume(&view, volume)).collect();
+    let mut volumes: Vec<_> = local_volumes
+        .into_iter()
+        .map(|volume| render::volume(&view, volume))
+        .filter(is_selected)
+        .collect();
     volumes.extend(remote_lists.into_iter().flat_map(|(_, list)| list));
     if !app.projects.is_all() {
-        let project = |volume: &wire::Volume| volume.labels.get(labels::PROJECT).cloned();
-        volumes.retain(|volume| project(volume).is_some_and(|project| app.is_visible(&project)));
+        volumes.retain(|volume| {
+            volume.project.as_ref().is_some_and(|project| app.is_visible(project))
+        });
     }
     volumes.sort_by(|a, b| (&a.name, &a.node_name).cmp(&(&b.name, &b.node_name)));
     Ok((volumes, warnings))
@@ -120,9 +126,9 @@ pub(super) async fn existing_names(app: &App, project: &ProjectName) -> Existing
     existing
 }
 
-/// Whether a deployment created the volume.
+/// Whether a deployment created the volume, or has taken it over.
 fn has_project(volume: &wire::Volume) -> bool {
-    volume.labels.contains_key(labels::PROJECT)
+    volume.project.is_some()
 }
 
 pub(super) async fn get_one(
@@ -142,6 +148,9 @@ pub(super) async fn remove(
     QueryParams(query): QueryParams<VolumeQuery>,
 ) -> ApiResult<StatusCode> {
     let volume = find(&app, scope, name, query).await?;
+    if let Some(data) = volume.data.as_ref().filter(|_| volume.driver.is_empty()) {
+        return forget(&app, data).await;
+    }
     if !has_project(&volume) {
         let why = format!("volume `{}` was not made by Fizz, which leaves it alone", volume.name);
         return Err(ApiError::Conflict(why));
@@ -165,7 +174,27 @@ pub(super) async fn remove(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Finds a volume by its name on all nodes, or on the one that the query names.
+/// Removes the record of a volume that no node lists, if it is lost.
+async fn forget(app: &App, data: &wire::Data) -> ApiResult<StatusCode> {
+    if data.state != wire::DataState::Lost {
+        let wire::Data { description, node_name, .. } = data;
+        return Err(ApiError::Refused(Refusal::Conflict(
+            match data.kind == wire::DataKind::Path {
+                true => {
+                    format!("Fizz removes no paths: remove {description} on {node_name} yourself")
+                }
+                false => format!(
+                    "{description} is on {node_name}, which is dead: remove it when that node has returned"
+                ),
+            },
+        )));
+    }
+    let request = VolumeRequest::Reset { volume: data.name.clone(), node: data.node.parse().ok() };
+    app.send_change(Request::Volume(Box::new(request))).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Finds a volume by its name on all nodes, or on the one that the query names. If no runtime has it, its record does.
 async fn find(
     app: &App,
     scope: Scope,
@@ -179,6 +208,16 @@ async fn find(
     let matching = volumes.into_iter().filter(|volume| volume.name == name);
     let mut found: Vec<wire::Volume> =
         matching.filter(|volume| node.as_ref().is_none_or(|node| *node == volume.node)).collect();
+    if found.is_empty() {
+        let recorded = render::all_data(&view).into_iter().filter(|data| {
+            data.name == name
+                && data.state != wire::DataState::Released
+                && app.is_visible(&data.project)
+                && node.as_ref().is_none_or(|node| *node == data.node)
+                && (data.kind == wire::DataKind::Path || data.state != wire::DataState::Available)
+        });
+        found.extend(recorded.map(wire::Volume::from));
+    }
     if found.len() > 1 {
         let candidates =
             found.iter().map(|volume| format!("{name} on {}", volume.node_name)).collect();

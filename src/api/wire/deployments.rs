@@ -165,6 +165,9 @@ pub struct Plan {
     /// What will not work as the model asks, although it can be deployed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<PlanError>,
+    /// What happens to data.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub data: Vec<super::DataChange>,
 }
 
 /// Why a part of a model can't be deployed.

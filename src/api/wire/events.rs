@@ -48,8 +48,9 @@ text_enum! {
         /// The order of a certificate begins or ends, or a certificate is added or removed.
         /// State: `ordering`, `issued`, `failed`, `removed`.
         CertificateState = "certificate.state",
-        /// The move of a volume or data path begins or ends, or a standby copy replaces it or cannot be made.
-        /// State: `moving`, `moved`, `move_failed`, `failed_over`, `standby_failed`.
+        /// The move of a volume or data path begins or ends, a standby copy replaces it or cannot be made, or its data
+        /// is lost, found again or left behind.
+        /// State: `moving`, `moved`, `move_failed`, `failed_over`, `standby_failed`, `lost`, `found`, `left_behind`.
         VolumeState = "volume.state",
         /// An image is pulled or built.
         ImageProgress = "image.progress",

@@ -13,6 +13,7 @@ mod cluster_images;
 mod compose_projects;
 mod containers;
 mod credentials;
+mod data;
 mod deployments;
 mod doctor;
 mod events;
@@ -61,6 +62,7 @@ pub use containers::{
     Stats, Top,
 };
 pub use credentials::{Expiry, RegistryCredentials};
+pub use data::{AdoptVolume, Data, DataChange, DataEffect, DataKind, DataState, ResetVolume};
 pub use deployments::{
     Accepted, Deploy, Deployed, Deployment, FieldChange, Plan, PlanError, PlannedAction,
     RemoveDeployment, RemovedImages, ReplaceCause, ReplaceReason, RolledBack, ServicePlan,

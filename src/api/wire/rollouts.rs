@@ -45,6 +45,9 @@ pub struct Explanation {
     pub nodes: Vec<NodeVerdict>,
     /// The services of the project that always run on the same node as this one.
     pub with: Vec<String>,
+    /// Why it waits for its data, and the ways out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waits_for_data: Option<String>,
     /// Its schedule, if it is a cron service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cron: Option<Cron>,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// A volume.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Volume {
     /// Its name.
     pub name: String,
@@ -32,4 +32,22 @@ pub struct Volume {
     /// Its standby copies, if it is to have any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standby: Option<super::Standby>,
+    /// Its state and its last backup, if a service keeps data in it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data: Option<super::Data>,
+}
+
+impl From<super::Data> for Volume {
+    /// The entry of recorded data that no runtime lists: a path, or a volume that is lost or on a dead node. It has no
+    /// driver.
+    fn from(data: super::Data) -> Self {
+        Self {
+            name: data.name.clone(),
+            project: Some(data.project.clone()),
+            node: data.node.clone(),
+            node_name: data.node_name.clone(),
+            data: Some(data),
+            ..Self::default()
+        }
+    }
 }

@@ -62,7 +62,7 @@ pub(super) fn of_bind_mounts(
 ) -> BTreeMap<String, BackupSpec> {
     let mut backups = BTreeMap::new();
     for mount in service.key("volumes").items() {
-        let fizz_settings = mapping_with_keys(&mount.key("x-fizz"), &["backup"]);
+        let fizz_settings = mapping_with_keys(&mount.key("x-fizz"), &["backup", "disposable"]);
         let Some(backup) = decode(&fizz_settings.key("backup"), names) else { continue };
         if mount.key("type").text() == Some("bind") {
             backups.extend(mount.key("source").string().map(|path| (path, backup)));

@@ -58,12 +58,24 @@ pub(super) fn service(
         cron: cron(&cursor.key("cron")),
         pre_deploy: pre_deploy(&cursor.key("pre_deploy"), names, service_name),
         bind_backups: backup::of_bind_mounts(service, names),
+        disposable: cursor.key("disposable").flag().unwrap_or(false),
+        disposable_mounts: volume::disposable_mounts(service),
     }
 }
 
 /// The keys of a service's `x-fizz`.
-pub(super) const KEYS: [&str; 9] =
-    ["cron", "health", "http", "ingress", "job", "partition", "placement", "pre_deploy", "update"];
+pub(super) const KEYS: [&str; 10] = [
+    "cron",
+    "disposable",
+    "health",
+    "http",
+    "ingress",
+    "job",
+    "partition",
+    "placement",
+    "pre_deploy",
+    "update",
+];
 const PLACEMENT_KEYS: [&str; 4] = ["affinity", "anti_affinity", "labels", "nodes"];
 const HEALTH_KEYS: [&str; 8] = [
     "failed_after",

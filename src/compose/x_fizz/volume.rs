@@ -1,6 +1,8 @@
 //! Decodes `x-fizz` of a top-level volume: its backups, and its *standby copies*, periodic copies on other nodes with
 //! which its services continue if its node dies.
 
+use std::collections::BTreeSet;
+
 use super::{backup, keys::mapping_with_keys};
 use crate::{
     compose::decode::{cursor::Cursor, declared_names::DeclaredNames, text},
@@ -11,7 +13,7 @@ use crate::{
 };
 
 /// The keys of a volume's `x-fizz`.
-const KEYS: [&str; 2] = ["backup", "standby"];
+const KEYS: [&str; 3] = ["backup", "disposable", "standby"];
 
 /// The maximum number of standby copies. Making each of them pauses the services.
 const COPIES_MAX: i64 = 4;
@@ -29,7 +31,29 @@ pub(in crate::compose) fn decode(
     VolumeFizzSettings {
         backup: backup::decode(&cursor.key("backup"), names),
         standby: standby(&cursor.key("standby")),
+        disposable: disposable(&cursor),
     }
+}
+
+/// The paths in the container of a service's mounts that have `x-fizz.disposable`.
+pub(super) fn disposable_mounts(service: &Cursor<'_>) -> BTreeSet<String> {
+    let volumes = service.key("volumes");
+    let mounts = volumes.items().into_iter();
+    let marked = mounts.filter(|mount| disposable(&mount.key("x-fizz")));
+    marked.filter_map(|mount| mount.key("target").string()).collect()
+}
+
+/// `disposable` of a volume or a mount.
+fn disposable(settings: &Cursor<'_>) -> bool {
+    let cursor = settings.key("disposable");
+    let is_disposable = cursor.flag().unwrap_or(false);
+    let protection = ["backup", "standby"].into_iter().find(|key| settings.key(key).is_set());
+    if let Some(key) = protection.filter(|_| is_disposable) {
+        cursor.error(format!(
+            "cannot be combined with `{key}`, which protects the data; remove one of them"
+        ));
+    }
+    is_disposable
 }
 
 fn standby(cursor: &Cursor<'_>) -> Option<StandbyCopySpec> {

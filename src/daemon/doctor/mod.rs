@@ -3,6 +3,7 @@
 //! A running daemon collects them itself, with its own access to files, links and sockets. Without a daemon, the
 //! command `fizz doctor` runs the same code, but has no facts about other members. No check leaves a lasting change.
 
+mod data;
 mod http;
 mod machine;
 mod network;
@@ -140,6 +141,11 @@ impl Doctor {
             dns,
             http: self.http_facts().await,
             file_servers,
+            data: self
+                .daemon
+                .as_ref()
+                .map(|daemon| data::facts(&daemon.admin.view()))
+                .ok_or_else(|| "no daemon was asked about data".to_owned()),
         }
     }
 

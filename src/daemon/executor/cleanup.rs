@@ -9,7 +9,8 @@ use crate::{
     api::wire::{self, EventKind, ResourceKind},
     model::ProjectName,
     node::Failure,
-    runtime::{RuntimeError, labels},
+    runtime::{RuntimeError, VolumeInfo, labels},
+    state::DataKind,
 };
 
 impl ExecutorState {
@@ -30,8 +31,10 @@ impl ExecutorState {
             self.report_removal(project, ResourceKind::Network, &name, result)?;
         }
         if volumes {
-            let label = Some((labels::PROJECT, project.as_str()));
-            for volume in runtime.volumes(label).await.map_err(runtime_failure)? {
+            for volume in runtime.volumes(None).await.map_err(runtime_failure)? {
+                if !self.belongs_to(project, &volume) {
+                    continue;
+                }
                 let _guard = self.resource_locks.lock(format!("volume {}", volume.name)).await;
                 let result = runtime.remove_volume(&volume.name).await;
                 self.report_removal(project, ResourceKind::Volume, &volume.name, result)?;
@@ -46,6 +49,17 @@ impl ExecutorState {
             self.report_removal(project, ResourceKind::Image, image, result)?;
         }
         Ok(())
+    }
+
+    /// Whether Fizz has created a volume for a project, or the project has taken it over from Docker Compose or Swarm.
+    fn belongs_to(&self, project: &ProjectName, volume: &VolumeInfo) -> bool {
+        let view = self.context.view.borrow();
+        let is_recorded = view
+            .state
+            .data(&volume.name, view.me)
+            .is_some_and(|data| data.kind == DataKind::Volume);
+        labels::project_of(&volume.labels).is_some_and(|name| name == project.as_str())
+            && (is_recorded || volume.labels.contains_key(labels::PROJECT))
     }
 
     /// Appends the result of a removal to the event log. Returns an error only if the removal may succeed later.

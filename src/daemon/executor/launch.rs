@@ -80,6 +80,7 @@ impl ExecutorState {
             if !is_running {
                 servers_reachable?;
                 self.refuse_second_writer(launch).await?;
+                self.verify_data(launch).await?;
                 let lacks_network = |container: &ObservedContainer| {
                     container.lacks_network(&launch.project, &launch.spec)
                 };
@@ -137,6 +138,7 @@ impl ExecutorState {
     }
 
     async fn create(&self, launch: &Launch, image: Option<String>) -> Result<RuntimeId, Failure> {
+        self.verify_data(launch).await?;
         self.ensure_networks(launch).await?;
         self.ensure_volumes(launch).await?;
         let files = self.write_files(launch).await?;
@@ -163,7 +165,12 @@ impl ExecutorState {
                 Err(error) => return Err(runtime_failure(error)),
             }
         }
+        for (target, volume) in self.kept_anonymous_volumes(launch) {
+            request::inherit_volume(&mut request, &volume, &target);
+        }
         let _devices_guard = self.assign_devices(launch, &mut request).await?;
+        // The runtime would create a volume that was removed while the network was prepared.
+        self.verify_data(launch).await?;
         self.context.runtime.create(&request).await.map_err(runtime_failure)
     }
 
@@ -211,7 +218,8 @@ impl ExecutorState {
             let MountKind::Volume { name: Some(key), .. } = &mount.kind else { continue };
             let spec = request::find_volume(launch, key)?;
             let _guard = self.resource_locks.lock(format!("volume {}", spec.name)).await;
-            let labels = self.labels(launch, key);
+            let mut labels = self.labels(launch, key);
+            labels.insert(labels::VOLUME_ID.to_owned(), launch.container.to_string());
             self.context.runtime.ensure_volume(spec, &labels).await.map_err(runtime_failure)?;
             has_volumes = true;
         }

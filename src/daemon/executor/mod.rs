@@ -9,6 +9,7 @@
 mod cleanup;
 mod cluster_image;
 mod compose;
+mod data;
 mod devices;
 mod draining;
 mod failure;
@@ -239,9 +240,11 @@ impl ExecutorState {
                     .await
                     .or_else(ignore_not_found)
                     .map_err(runtime_failure);
+                self.report_data_of(container).await;
                 (Some(id), result)
             }
             Operation::Remove { id, volumes } => {
+                self.report_data_of(container).await;
                 let result = self.remove_container(container, id, volumes).await;
                 let observation = result.is_ok().then(Observation::default);
                 return (result, observation);

@@ -11,12 +11,8 @@ use crate::{
         spec::{Mount, MountKind, NetworkMode, NetworkSpec, VolumeSpec},
     },
     node::{Failure, Launch},
-    runtime::{CreateContainer, MountedFile, ResolvedNetwork},
+    runtime::{CreateContainer, MountedFile, ResolvedNetwork, anonymous_mounts},
 };
-
-/// The lengths of anonymous volumes' names, in hexadecimal digits: 64 in Docker and Podman, 32 in Fizz's own volumes on
-/// containerd.
-const ANONYMOUS_NAME_CHARS: [usize; 2] = [64, 32];
 
 /// The request to create a container. Its `slot` is the replica number, and its `template_hash` identifies the version
 /// of the service's definition.
@@ -90,22 +86,13 @@ pub(super) fn find_volume<'a>(launch: &'a Launch, key: &str) -> Result<&'a Volum
 /// Mounts the anonymous volumes of the replaced container in the new one, by name and at the same paths, unless
 /// something else is mounted there. `replaced` is the runtime's inspection of the replaced container.
 pub(super) fn inherit_volumes(request: &mut CreateContainer, replaced: &Value) {
-    let mounts = replaced.get("Mounts").and_then(Value::as_array).map_or(&[][..], |mounts| mounts);
-    for mount in mounts {
-        let text = |key| mount.get(key).and_then(Value::as_str);
-        let (Some("volume"), Some(volume), Some(target)) =
-            (text("Type"), text("Name"), text("Destination"))
-        else {
-            continue;
-        };
-        let is_hexadecimal = volume.bytes().all(|byte| byte.is_ascii_hexdigit());
-        if ANONYMOUS_NAME_CHARS.contains(&volume.len()) && is_hexadecimal {
-            inherit_volume(request, volume, target);
-        }
+    for (target, volume) in anonymous_mounts(replaced) {
+        inherit_volume(request, &volume, &target);
     }
 }
 
-fn inherit_volume(request: &mut CreateContainer, volume: &str, target: &str) {
+/// Mounts an existing anonymous volume at a path, unless something else is mounted there.
+pub(super) fn inherit_volume(request: &mut CreateContainer, volume: &str, target: &str) {
     let existing = request.spec.mounts.iter_mut().find(|mount| mount.target == target);
     match existing.map(|mount| &mut mount.kind) {
         Some(MountKind::Volume { name: name @ None, .. }) => *name = Some(volume.to_owned()),

@@ -7,7 +7,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::cluster_admin::ClusterHandle;
 use crate::{
-    daemon::{http::HttpController, mesh::MeshController},
+    daemon::{data_watcher::DataWatcher, http::HttpController, mesh::MeshController},
     model::{NodeId, NodeState, ServiceKey},
     node::{Event, Refusal, Request, Response},
     registry::NodeImages,
@@ -27,6 +27,8 @@ pub(in crate::daemon) struct MemberContext {
     pub(in crate::daemon) http: HttpController,
     /// The volumes and bind-mounted paths of this node.
     pub(in crate::daemon) volumes: Arc<VolumeStore>,
+    /// Checks that they have the data that their records name.
+    pub(in crate::daemon) data: Arc<DataWatcher>,
     /// This node's copies of the images that the cluster stores itself.
     pub(in crate::daemon) images: NodeImages,
     /// Sends checks to the executor.

@@ -148,9 +148,7 @@ impl VolumeManager {
         while !unlisted.is_cancelled() {
             let result = match self.attempt(&task, &unlisted).await {
                 Some(Ok(_)) if matches!(task.action, VolumeAction::DiscardCopies { .. }) => return,
-                Some(Ok(time)) => {
-                    self.report(VolumeRequest::Finished(task.clone(), Ok(time))).await
-                }
+                Some(Ok(time)) => self.report_success(&task, time).await,
                 Some(Err(why)) => Err(why),
                 None => Ok(()),
             };
@@ -160,6 +158,18 @@ impl VolumeManager {
             }
             unlisted.run_until_cancelled(sleep(delay)).await;
         }
+    }
+
+    /// Reports that a task is done. A copy counts only if what was copied is still the recorded data: until then the
+    /// receiver keeps its previous copy.
+    async fn report_success(&self, task: &VolumeTask, time: WallTime) -> Result<(), String> {
+        if matches!(task.action, VolumeAction::LastPass { .. } | VolumeAction::Refresh { .. }) {
+            self.daemon
+                .data
+                .verify(|name, _| task.group.iter().any(|volume| volume == name))
+                .await?;
+        }
+        self.report(VolumeRequest::Finished(task.clone(), Ok(time))).await
     }
 
     /// One attempt of a task. `None` if the task was unlisted. That interrupts rsync, but no rename or removal.

@@ -327,6 +327,7 @@ fn changed_node(changed_record: ChangedRecord<'_>) -> Option<NodeId> {
         | ChangedRecord::Upgrade
         | ChangedRecord::Grant(_)
         | ChangedRecord::Certificate(_)
-        | ChangedRecord::Volume(_) => None,
+        | ChangedRecord::Volume(_)
+        | ChangedRecord::Data(_) => None,
     }
 }

@@ -22,7 +22,8 @@ fn version_of(write: &Write) -> EncodingVersion {
         | Change::Upgrade(_)
         | Change::Grant(..)
         | Change::Certificate(..)
-        | Change::Volume(..) => EncodingVersion::FIRST,
+        | Change::Volume(..)
+        | Change::Data(..) => EncodingVersion::FIRST,
     }
 }
 

@@ -46,6 +46,18 @@ pub struct ServiceFizzSettings {
     pub pre_deploy: Option<ServiceName>,
     /// `x-fizz.backup` of its bind mounts, by their paths on the node.
     pub bind_backups: BTreeMap<String, BackupSpec>,
+    /// `disposable`: all its data is scratch data, so it may start empty.
+    pub disposable: bool,
+    /// The paths in the container of the mounts that have `x-fizz.disposable`.
+    pub disposable_mounts: BTreeSet<String>,
+}
+
+impl ServiceFizzSettings {
+    /// Whether the data at a path in the container is scratch data.
+    #[must_use]
+    pub fn is_disposable(&self, target: &str) -> bool {
+        self.disposable || self.disposable_mounts.contains(target)
+    }
 }
 
 /// `x-fizz` of a top-level volume.
@@ -55,6 +67,8 @@ pub struct VolumeFizzSettings {
     pub backup: Option<BackupSpec>,
     /// Its standby copies.
     pub standby: Option<StandbyCopySpec>,
+    /// `disposable`: it has scratch data, so its services may start empty.
+    pub disposable: bool,
 }
 
 /// `x-fizz.standby` of a volume: copies on other nodes, with which its services continue if its node dies.

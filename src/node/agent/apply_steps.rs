@@ -11,7 +11,12 @@ use super::{
 };
 use crate::{
     model::{ContainerId, ContainerState, ServiceKey, Slot},
-    node::{Activity, Effect, Now, projects::definition, store::Store},
+    node::{
+        Activity, Effect, Now,
+        data::{anonymous::leave_anonymous_volumes_behind, records::record_mounted_data},
+        projects::definition,
+        store::Store,
+    },
     reconcile::{StartReason, Step, TemplateVersion},
     state::{Change, ContainerRecord, DesiredState, ServiceRecord, Template},
 };
@@ -96,6 +101,7 @@ impl ContainerAgent {
         }
         let Some(launch) = self.build_launch(store, id, !start) else { return };
         store.advertise_data_paths(id);
+        record_data(store, id, now);
         self.start_operation(store, id, Operation::Launch, Effect::Launch(Box::new(launch)));
     }
 
@@ -121,6 +127,7 @@ impl ContainerAgent {
             mark_starts_applied(store, id, true, now);
         }
         let Some(launch) = self.build_launch(store, id, false) else { return };
+        record_data(store, id, now);
         self.start_operation(store, id, Operation::Start, Effect::Start(Box::new(launch)));
     }
 
@@ -133,6 +140,13 @@ impl ContainerAgent {
             store.notify_activity(id, activity);
         }
     }
+}
+
+/// Records the data of a container that is about to be created or started. The records are durable before that happens.
+fn record_data(store: &mut Store, id: ContainerId, now: Now) {
+    let Some(container) = store.state.container(id).cloned() else { return };
+    record_mounted_data(store, &container, true, now);
+    leave_anonymous_volumes_behind(store, &container, now);
 }
 
 /// Records that a container is *withdrawn*: it is about to stop while its service should run. Otherwise other nodes

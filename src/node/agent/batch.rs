@@ -134,6 +134,7 @@ impl ContainerAgent {
         let project = Project { me: store.me, services: service_views };
         let mut plan = reconcile::plan(&project, |service| services.contains(service));
         self.hold_back_for_volumes(store, name, services, &mut plan.steps, now);
+        self.wait_for_removed_writers(store, name, &mut plan.steps);
         plan
     }
 

@@ -8,7 +8,11 @@ use super::{
 };
 use crate::{
     model::{ContainerId, ProjectName, ServiceName},
-    node::{Now, Refusal, Response, store::Store},
+    node::{
+        Now, Refusal, Response,
+        data::anonymous::{AnonymousVolume, release_anonymous_volumes},
+        store::Store,
+    },
 };
 
 impl ContainerAgent {
@@ -22,6 +26,7 @@ impl ContainerAgent {
         id: ContainerId,
         force: bool,
         volumes: bool,
+        now: Now,
     ) -> Result<Response, Refusal> {
         let Some(record) = store.state.container(id) else {
             return Err(Refusal::NotFound { what: "container", name: id.to_string() });
@@ -38,6 +43,13 @@ impl ContainerAgent {
             return Err(Refusal::Conflict(reason));
         }
         local_container.removal_request = Some(RemovalRequest { volumes });
+        if volumes && record.one_off.is_none() {
+            let is_own = |volume: &AnonymousVolume<'_>| {
+                (volume.slot, volume.key.node) == (record.slot, record.node)
+            };
+            let changes = release_anonymous_volumes(store, &record.service, is_own, now);
+            store.write_batch(changes, now);
+        }
         if local_container.operation.is_none() {
             self.remove_container(store, id, volumes);
         }

@@ -29,7 +29,7 @@ mod volume_gate;
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{Activity, CheckResult, Event, Now, Request, cluster::quorum::Quorum, store::Store};
-use crate::model::{ContainerId, MonotonicTime, ProjectName};
+use crate::model::{ContainerId, MonotonicTime, ProjectName, WallTime};
 use local_containers::LocalContainers;
 use teardown::Teardowns;
 
@@ -91,6 +91,12 @@ impl ContainerAgent {
         self.containers.retry_failed_operations();
     }
 
+    /// Until when a container of this node has run: now, if it still does.
+    pub(super) fn runs_until(&self, id: ContainerId, now: Now) -> Option<WallTime> {
+        let container = self.containers.get(&id)?;
+        Some(if container.alive { now.wall } else { container.ended_at })
+    }
+
     /// The overlay address of a container.
     #[cfg(test)]
     pub(super) fn address_of(&self, id: ContainerId) -> Option<std::net::Ipv4Addr> {
@@ -129,6 +135,7 @@ pub(super) fn enqueue_affected_projects(store: &mut Store, event: &Event) {
         Event::TornDown(project, _) => store.work_queue.enqueue(project),
         Event::Requested(..)
         | Event::NodeInventory(_)
+        | Event::DataReported(_)
         | Event::Datagram(..)
         | Event::Persisted(_)
         | Event::WritesFetched(..)

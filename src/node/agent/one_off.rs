@@ -7,6 +7,7 @@ use crate::{
     model::{ContainerId, ContainerName, ContainerState, ServiceKey},
     node::{
         Now, Refusal, Response, RunRequest,
+        data::availability::DataNeeds,
         deployments::{
             lookup::{refuse_during_removal, service_keys},
             ports::refuse_to_start,
@@ -36,6 +37,11 @@ impl ContainerAgent {
         };
         if let Some(node) = place_one_off(store, &key, now).filter(|node| *node != store.me) {
             return Err(Refusal::Elsewhere(node));
+        }
+        if let Some(wait) =
+            DataNeeds::of(store, &key).and_then(|needs| needs.wait(None, Some(store.me)))
+        {
+            return Err(Refusal::Conflict(wait.reason.to_string()));
         }
         let definition: Arc<str> = request.definition.to_string().into();
         if let Some(deployment) = store.state.deployments().get(&key.project) {

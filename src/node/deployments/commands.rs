@@ -18,7 +18,9 @@ use crate::{
     model::{Millis, ProjectName, ServiceKey, ServiceName},
     node::{
         DownRequest, Effect, Now, Refusal, RemovedImages, Response, ServiceVerb,
-        projects::definition, store::Store,
+        data::{anonymous::release_anonymous_volumes, requests::release_volumes_of},
+        projects::definition,
+        store::Store,
     },
     state::{Change, DeploymentRecord, DesiredState, Removal},
 };
@@ -40,6 +42,11 @@ pub(in crate::node) fn down(
         let removal = Removal { volumes: request.volumes, images, grace: request.grace };
         changes.extend(deployment_removal(store, &request.project, removal, now));
     }
+    let mut released: Vec<Change> =
+        keys.iter().flat_map(|key| release_anonymous_volumes(store, key, |_| true, now)).collect();
+    if request.volumes && request.services.is_empty() {
+        released.extend(release_volumes_of(store, &request.project, now));
+    }
     changes.extend(keys.into_iter().filter_map(|key| {
         let record = store.changed_service_record(&key, |record| {
             (record.desired_state, record.grace) = (desired_state, request.grace);
@@ -47,6 +54,7 @@ pub(in crate::node) fn down(
         Some(Change::Service(key, Some(record?)))
     }));
     store.write_batch(changes, now);
+    store.write_batch(released, now);
     Ok(Response::Done)
 }
 
@@ -148,6 +156,8 @@ pub(in crate::node) fn apply_verb(
                         record.desired_state = desired_state;
                         record.completed_job_slots.clear();
                     });
+                    let released = release_anonymous_volumes(store, &key, |_| true, now);
+                    store.write_batch(released, now);
                 }
             }
             ServiceVerb::Scale(_) | ServiceVerb::Kill(_) => {}

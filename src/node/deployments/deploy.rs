@@ -31,8 +31,13 @@ use crate::{
         spec::{ProjectSpec, ServiceSpec},
     },
     node::{
-        DeployRequest, DeploymentPlan, FieldError, Now, ParsedCompose, Refusal, Response,
+        DataChange, DeployRequest, DeploymentPlan, FieldError, Now, ParsedCompose, Refusal,
+        Response,
         cluster_images::cluster_image_errors,
+        data::{
+            existing::{data_errors, record_existing_volumes},
+            plan::{PlannedServices, data_changes},
+        },
         preflight,
         projects::{definition, parsed_compose::Definition},
         secrets::mounts::{has_external_secret, secret_changes, secret_errors},
@@ -65,10 +70,7 @@ pub(in crate::node) fn deploy(
         None => Arc::new(ParsedCompose::parse(&request.model)?),
     };
     let ParsedCompose { project, definitions, .. } = &*parsed_compose;
-    // The host ports and container names that programs other than Fizz use on this machine.
-    if let Some(taken) = &request.taken_ports_and_names {
-        store.host.advertised_inventory.update_taken_ports_and_names(taken, &store.projects);
-    }
+    refresh_nodes(store, request);
     let name = project.name.clone();
     let current = store.state.deployments().get(&name).cloned();
     let version = version_to_change(store, project, request)?;
@@ -78,18 +80,13 @@ pub(in crate::node) fn deploy(
     let overlay = current.as_ref().is_some_and(|deployment| deployment.overlay)
         || ((applies_all || current.is_none()) && can_use_overlay(store));
     let mut errors = deployment_errors(store, project, &selected, request, overlay);
-    let mut decisions = vec![];
     let model = Model { project, definitions, dependents_by_job: dependents_by_job(project) };
-    for service in &selected {
-        let Some(definition) = definitions.get(service) else { continue };
-        decisions.push(decide(store, &model, service, definition, request, overlay, now)?);
-    }
-    skip_completed_init_containers(store, project, &mut decisions);
-    explain_replacements(store, project, overlay, &mut decisions);
+    let mut decisions = decide_all(store, &model, &selected, request, overlay, now)?;
     let parsed = parsed_compose.parsed_project(&images_of(&decisions), overlay);
     errors.extend(place_adopted_replicas(store, &parsed, &mut decisions, request, now));
     if !request.dry_run {
         preflight::refuse_errors(&errors)?;
+        record_existing_volumes(store, project, &selected, request, now);
     }
     // These can run only on the node that has their data or their built image.
     let node_bound_services = node_bound_services(store, &parsed, &selected, request);
@@ -106,6 +103,7 @@ pub(in crate::node) fn deploy(
         orphans,
         overlay,
         node_bound_services,
+        data: planned_data(store, project, &selected, &removed, request),
         errors,
         unplaced: vec![],
     };
@@ -145,6 +143,39 @@ fn version_to_change(
         Some(planned) => Err(Refusal::VersionConflict { project: name.clone(), version, planned }),
         None => Ok(version),
     }
+}
+
+/// Brings what is known of the nodes up to date, with the host ports and container names that programs other than Fizz
+/// use on this machine.
+fn refresh_nodes(store: &mut Store, request: &DeployRequest) {
+    if let Some(taken) = &request.taken_ports_and_names {
+        store.host.advertised_inventory.update_taken_ports_and_names(taken, &store.projects);
+    }
+    store.refresh_node_cache();
+}
+
+/// What a deployment does to data.
+fn planned_data(
+    store: &Store,
+    project: &ProjectSpec,
+    applied: &BTreeSet<ServiceName>,
+    removed: &[ServiceKey],
+    request: &DeployRequest,
+) -> Vec<DataChange> {
+    let existing = request.existing_volumes.keys().chain(&request.external_volumes);
+    let (existing, renews_volumes) =
+        (&existing.map(String::as_str).collect(), request.renew_volumes);
+    data_changes(
+        store,
+        &PlannedServices {
+            project,
+            applied,
+            removed,
+            renews_volumes,
+            sees_other_projects: request.sees_other_projects,
+            existing,
+        },
+    )
 }
 
 /// The paths of the Compose files of a new deployment. While it has orphans (deployed services that the model lacks), it
@@ -188,6 +219,7 @@ fn deployment_errors(
     errors.extend(cluster_image_errors(store, request));
     // Standby copies are copies of local volumes on other nodes, for failover.
     errors.extend(standby_copy_errors(store, project));
+    errors.extend(data_errors(store, project, selected, request));
     errors
 }
 
@@ -201,6 +233,25 @@ fn new_networks_and_volumes(store: &Store, project: &ProjectSpec) -> (Vec<String
         !volume.external && !current.is_some_and(|project| project.volumes.contains_key(*key))
     });
     (networks.map(|(key, _)| key.clone()).collect(), volumes.map(|(key, _)| key.clone()).collect())
+}
+
+/// Decides the changes of the selected services.
+fn decide_all(
+    store: &Store,
+    model: &Model<'_>,
+    selected: &BTreeSet<ServiceName>,
+    request: &DeployRequest,
+    overlay: bool,
+    now: Now,
+) -> Result<Vec<ServiceDecision>, Refusal> {
+    let mut decisions = vec![];
+    for service in selected {
+        let Some(definition) = model.definitions.get(service) else { continue };
+        decisions.push(decide(store, model, service, definition, request, overlay, now)?);
+    }
+    skip_completed_init_containers(store, model.project, &mut decisions);
+    explain_replacements(store, model.project, overlay, &mut decisions);
+    Ok(decisions)
 }
 
 /// Decides the change of one service.

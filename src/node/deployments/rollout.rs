@@ -25,8 +25,12 @@ use super::{
 use crate::{
     model::{ProjectName, ServiceKey, ServiceName, spec::ServiceSpec},
     node::{
-        DeploymentPlan, Now, Refusal, Response, RollbackRequest, RolloutVerb, preflight,
-        projects::definition, secrets::mounts::lost_secret_errors, store::Store,
+        DeploymentPlan, Now, Refusal, Response, RollbackRequest, RolloutVerb,
+        data::plan::{PlannedServices, data_changes},
+        preflight,
+        projects::definition,
+        secrets::mounts::lost_secret_errors,
+        store::Store,
     },
     reconcile,
     state::{
@@ -139,6 +143,17 @@ pub(in crate::node) fn roll_back(
         version: deployment.version + 1,
         services: planned_services(store, &decisions, &removed),
         overlay: deployment.overlay,
+        data: data_changes(
+            store,
+            &PlannedServices {
+                project: &target_spec,
+                applied: &applied,
+                removed: &removed,
+                renews_volumes: false,
+                sees_other_projects: false,
+                existing: &BTreeSet::new(),
+            },
+        ),
         ..DeploymentPlan::default()
     };
     if !request.dry_run {

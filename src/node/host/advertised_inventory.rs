@@ -17,7 +17,7 @@ use crate::{
 /// The volumes, images and other resources on this machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeInventory {
-    /// The local volumes that deployments have created.
+    /// The local volumes that deployments of Fizz, Docker Compose or Swarm have created.
     pub project_volumes: BTreeSet<String>,
     /// The other local volumes. Only those that a project uses are advertised.
     pub external_volumes: BTreeSet<String>,

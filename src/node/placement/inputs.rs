@@ -14,7 +14,12 @@ use crate::{
         ContainerState, NodeId, ProjectName, ServiceKey, ServiceName, Slot,
         spec::NetworkPartitionMode,
     },
-    node::{Now, projects::parsed_project::ParsedProject, store::Store},
+    node::{
+        Now,
+        data::{anonymous::anonymous_volumes, availability::DataNeeds},
+        projects::parsed_project::ParsedProject,
+        store::Store,
+    },
     reconcile::{self, Assignment, JobRuns},
     scheduler::{
         Count, ExistingContainer, PlacementGroup, PlacementRequest, STOPPED_KEEP_PRIORITY_MAX,
@@ -125,13 +130,29 @@ pub(super) fn placement_inputs(
     now: Now,
 ) -> Vec<PlacementInput> {
     let volumes = node_bound_volumes(store, project, group);
-    let inputs = group.iter().filter_map(|service| {
-        let key = ServiceKey { project: project.clone(), service: service.clone() };
+    let keys = group
+        .iter()
+        .map(|service| ServiceKey { project: project.clone(), service: service.clone() });
+    let keys: Vec<ServiceKey> = keys.collect();
+    let needs: Vec<DataNeeds<'_>> =
+        keys.iter().filter_map(|key| DataNeeds::of(store, key)).collect();
+    let inputs = keys.iter().cloned().filter_map(|key| {
         let record = store.state.services().get(&key)?.clone();
         let mut containers = existing_containers(store, &key, &record, now);
-        // A container does not keep its replica on a node that has lost the data.
-        containers.retain(|existing| volumes.iter().all(|volume| volume.owner == existing.node));
+        // A container does not keep its replica on a node without the data.
+        containers.retain(|existing| {
+            volumes.iter().all(|volume| volume.owner == existing.node)
+                && !needs
+                    .iter()
+                    .any(|needs| needs.must_leave(existing.node, existing.keep_priority != 0))
+        });
         let mut target_nodes = record.target_nodes.clone();
+        // A replica whose container was removed by hand returns to its anonymous volumes.
+        for volume in anonymous_volumes(store, &key).filter(|volume| volume.record.is_needed()) {
+            if !containers.iter().any(|existing| existing.slot == volume.slot) {
+                target_nodes.entry(volume.slot).or_insert(volume.key.node);
+            }
+        }
         if let Some(frozen) = frozen_replicas(store, &key, &record, now) {
             // A replica that may not change yet can be recreated only on a node that has its image.
             target_nodes.retain(|slot, _| !frozen.contains(*slot));

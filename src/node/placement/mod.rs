@@ -4,6 +4,7 @@
 //! node.
 
 pub(super) mod container_sync;
+mod data_waits;
 pub(super) mod inputs;
 pub(super) mod rebalance;
 pub(super) mod services;

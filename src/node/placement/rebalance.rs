@@ -4,6 +4,7 @@
 //! set of services that must share a node.
 
 use super::{
+    data_waits::used_anonymous_volumes,
     inputs::{PlacementInput, placement_group, placement_inputs},
     services::colocation_groups,
 };
@@ -26,7 +27,17 @@ pub(in crate::node) fn rebalance(store: &mut Store, dry_run: bool, now: Now) -> 
         .iter()
         .map(|(parsed, inputs)| placement_group(parsed, inputs, 1 < inputs.len()));
     let groups: Vec<PlacementGroup<'_>> = groups.collect();
-    let moves = scheduler::rebalance(&groups, store.node_cache.nodes(), store.containers.usage());
+    let mut moves =
+        scheduler::rebalance(&groups, store.node_cache.nodes(), store.containers.usage());
+    // Anonymous volumes do not move, so neither do their replicas, nor the services that share a node with these.
+    for (_, inputs) in &inputs_by_project {
+        for (slot, _) in inputs.iter().flat_map(|input| used_anonymous_volumes(store, &input.key)) {
+            moves.retain(|replica| {
+                !inputs.iter().any(|input| input.key == replica.service)
+                    || (inputs.len() == 1 && replica.slot != slot)
+            });
+        }
+    }
     if !dry_run {
         for relocation in &moves {
             store.update_service(&relocation.service, now, |record| {

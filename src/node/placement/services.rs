@@ -11,7 +11,10 @@ use std::{
     sync::Arc,
 };
 
-use super::inputs::{PlacementInput, existing_containers, placement_group, placement_inputs};
+use super::{
+    data_waits::{nodes_for, take_waiting, used_anonymous_volumes},
+    inputs::{PlacementInput, existing_containers, placement_group, placement_inputs},
+};
 use crate::{
     model::{NodeId, ProjectName, ServiceKey, ServiceName, Slot},
     node::{
@@ -28,6 +31,9 @@ use crate::{
 
 /// The reason that `explain` gives for the node of a completed job's replica.
 const COMPLETED: &str = "it has completed there";
+
+/// The reason that `explain` gives for the node of a replica with data in an anonymous volume.
+const HAS_ANONYMOUS_DATA: &str = "it has data there in an anonymous volume, which cannot move";
 
 /// The size above which a colocation group is placed only once in a reconcile pass of its project.
 const GROUP_MAX: usize = 64;
@@ -111,7 +117,10 @@ fn place_group(
 ) {
     let inputs = placement_inputs(store, project, group, now);
     let request_group = placement_group(parsed, &inputs, 1 < group.len());
-    let placement = schedule(store, parsed, &inputs, &request_group);
+    let mut placement = schedule(store, parsed, &inputs, &request_group);
+    for (service, unplaced) in take_waiting(store, &inputs, &mut placement) {
+        placements.add_unplaced(service, unplaced);
+    }
     for assignment in placement.assignments {
         let replica = Assignment { slot: assignment.slot, node: assignment.node };
         placements.assign(assignment.service, replica);
@@ -140,7 +149,7 @@ fn schedule(
     request_group: &PlacementGroup<'_>,
 ) -> Placement {
     let mut placement =
-        scheduler::place(request_group, store.node_cache.nodes(), store.containers.usage());
+        scheduler::place(request_group, &nodes_for(store, inputs), store.containers.usage());
     let finished_inputs = inputs.iter().filter(|input| {
         !input.finished_replicas().is_empty() || !input.nodes_with_init_done.is_empty()
     });
@@ -208,7 +217,8 @@ pub(in crate::node) fn explain(
     let group = colocation_group_of(store, key, parsed);
     let inputs = placement_inputs(store, &key.project, &group, now);
     let request_group = placement_group(parsed, &inputs, 1 < group.len());
-    let placement = schedule(store, parsed, &inputs, &request_group);
+    let mut placement = schedule(store, parsed, &inputs, &request_group);
+    let waiting = take_waiting(store, &inputs, &mut placement);
     let finished = inputs
         .iter()
         .find(|input| input.key == *key)
@@ -216,8 +226,14 @@ pub(in crate::node) fn explain(
     let mut response = PlacementExplanation::default();
     let assignments =
         placement.assignments.iter().filter(|assignment| assignment.service == key.service);
+    let pinned: Vec<(Slot, NodeId)> = used_anonymous_volumes(store, key).collect();
+    let reason =
+        |replica: &scheduler::Assignment| match pinned.contains(&(replica.slot, replica.node)) {
+            true => HAS_ANONYMOUS_DATA.to_owned(),
+            false => replica.reason.to_string(),
+        };
     response.assignments = assignments
-        .map(|assignment| (assignment.slot, assignment.node, assignment.reason.to_string()))
+        .map(|assignment| (assignment.slot, assignment.node, reason(assignment)))
         .collect();
     response.assignments.extend(
         finished.iter().map(|assignment| (assignment.slot, assignment.node, COMPLETED.to_owned())),
@@ -226,6 +242,10 @@ pub(in crate::node) fn explain(
     response.unplaced = unplaced
         .map(|slot| (slot.slot, store.node_cache.describe_rejections(&slot.rejections)))
         .collect();
+    for (_, replica) in waiting.iter().filter(|(service, _)| *service == key.service) {
+        response.unplaced.push((replica.slot, replica.reason.to_string()));
+        response.waits_for_data = Some(replica.reason.to_string());
+    }
     let explanations = scheduler::explain(
         &request_group,
         &key.service,

@@ -8,7 +8,9 @@ use std::{
 use serde_json::Value;
 
 use crate::{
-    model::{ContainerName, ImageId, Millis, ProjectName, ServiceName, Slot, spec::ServiceSpec},
+    model::{
+        ContainerName, ImageId, Millis, NodeId, ProjectName, ServiceName, Slot, spec::ServiceSpec,
+    },
     node::ParsedCompose,
     scheduler::TakenPortOrName,
     state::{SealedSecret, SecretPath, Stage},
@@ -67,6 +69,10 @@ pub struct DeployRequest {
     pub external_volumes: BTreeSet<String>,
     /// The replicas that take over data from containers of Docker Compose on this machine, and so must run here.
     pub adopted_replicas: BTreeSet<(ServiceName, Slot)>,
+    /// The nodes that have local volumes with the names of the project's own, if the nodes were asked.
+    pub existing_volumes: BTreeMap<String, BTreeSet<NodeId>>,
+    /// Whether the client may read all projects, so that the plan may name them.
+    pub sees_other_projects: bool,
 }
 
 impl DeployRequest {

@@ -3,8 +3,8 @@
 //! in *passes*, like repeated runs of rsync.
 
 use crate::{
-    model::{Millis, NodeId, ServiceKey, WallTime},
-    state::CopyProgress,
+    model::{Millis, NodeId, ProjectName, ServiceKey, WallTime},
+    state::{BackupStatus, CopyProgress},
 };
 
 /// A request about local data.
@@ -19,6 +19,27 @@ pub enum VolumeRequest {
     },
     /// Report that this node has restored a volume from a backup. It takes the volume over if the owner is dead.
     Restored(String),
+    /// Use the data that this node has under a name, and no longer that of other nodes.
+    Adopt {
+        /// The volume's name or path.
+        volume: String,
+        /// The project that the volume's labels name, if any.
+        project: Option<ProjectName>,
+    },
+    /// Give up lost data, so that its services start empty.
+    Reset {
+        /// The volume's name or path.
+        volume: String,
+        /// The node that has lost it, or `None` for all that have.
+        node: Option<NodeId>,
+    },
+    /// Report the backups of data that this node has.
+    BackupStatus {
+        /// The volume's name or path.
+        volume: String,
+        /// The new status.
+        status: BackupStatus,
+    },
     /// Report the progress of a task.
     Progress(VolumeTask, CopyProgress),
     /// Report that a task has ended: with the time of the copy that it made or of its end, or with the reason why it
@@ -34,7 +55,7 @@ impl VolumeRequest {
 
     /// Whether a user makes it.
     pub(in crate::node) fn is_user_change(&self) -> bool {
-        matches!(self, Self::Move { .. })
+        matches!(self, Self::Move { .. } | Self::Adopt { .. } | Self::Reset { .. })
     }
 }
 
@@ -104,4 +125,19 @@ pub enum VolumeAction {
 #[must_use]
 pub fn leftover_data_name(volume: &str, since: WallTime) -> String {
     format!("{volume}.before-{}", since.utc().strftime("%Y%m%dT%H%M%SZ"))
+}
+
+/// The suffix of the volume or path in which a node keeps the copies that it receives.
+const COPIES_SUFFIX: &str = ".fizz-copy";
+
+/// The name or path under which a node keeps the copies that it receives: `shop_data.fizz-copy`.
+#[must_use]
+pub fn copies_name(volume: &str) -> String {
+    format!("{volume}{COPIES_SUFFIX}")
+}
+
+/// The data whose copies have this name, if it is a [`copies_name`].
+#[must_use]
+pub fn copied_data_name(copies: &str) -> Option<&str> {
+    copies.strip_suffix(COPIES_SUFFIX)
 }

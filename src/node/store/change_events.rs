@@ -10,7 +10,7 @@ use std::{
 
 use rpds::RedBlackTreeSetSync;
 
-use super::volume_events::ReportedVolumes;
+use super::{data_events::ReportedData, volume_events::ReportedVolumes};
 use crate::{
     model::{NodeId, ProjectName, ServiceKey, ServiceName},
     node::{ApiEvent, EventSubject},
@@ -28,6 +28,7 @@ pub(in crate::node) struct ReportedState {
     nodes: BTreeMap<NodeId, ReportedSettings>,
     certificates: BTreeMap<CertificateId, Arc<CertificateRecord>>,
     volumes: ReportedVolumes,
+    data: ReportedData,
     /// The services that were last reported as ready. Snapshots of the node share the set.
     ready: RedBlackTreeSetSync<ServiceKey>,
     /// The services that were last reported as stuck, with the reasons. They will not become ready without a user's
@@ -61,6 +62,7 @@ impl ReportedState {
             nodes: nodes.collect(),
             certificates: certificates.map(|(key, record)| (key.clone(), record.clone())).collect(),
             volumes: ReportedVolumes::from_state(state),
+            data: ReportedData::from_state(state),
             ready: RedBlackTreeSetSync::new_sync(),
             stuck: BTreeMap::new(),
         }
@@ -92,6 +94,7 @@ impl ReportedState {
                     api_events.extend(self.certificate_updated(key, state.certificates().get(key)));
                 }
                 ChangedRecord::Volume(name) => api_events.extend(self.volumes.updated(name, state)),
+                ChangedRecord::Data(key) => api_events.extend(self.data.updated(key, state)),
                 ChangedRecord::Revision(_)
                 | ChangedRecord::Secret(_)
                 | ChangedRecord::Container(_)

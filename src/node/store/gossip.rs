@@ -138,6 +138,7 @@ impl Store {
                     path.project().into_iter().for_each(|name| self.work_queue.enqueue(name));
                 }
                 ChangedRecord::Volume(name) => self.volume_changed(name),
+                ChangedRecord::Data(key) => self.data_changed(key),
                 ChangedRecord::Revision(_)
                 | ChangedRecord::Address(_)
                 | ChangedRecord::Upgrade

@@ -6,8 +6,10 @@
 //! A *step* is the handling of one event. The *pending output* collects the step's writes and *effects*, the actions
 //! that the daemon is to carry out. A *member* is a node of the cluster.
 
+mod anonymous_volumes;
 pub(super) mod change_events;
 pub(super) mod cluster_containers;
+mod data_events;
 mod decoding;
 pub(super) mod gossip;
 mod local_resources;
@@ -35,6 +37,7 @@ use crate::{
     model::{ContainerId, MonotonicTime, NodeId, ProjectName, Random},
     state::{ClusterState, NodeRecord},
 };
+use anonymous_volumes::AnonymousVolumes;
 use change_events::ReportedState;
 use cluster_containers::ClusterContainers;
 use node_cache::NodeCache;
@@ -55,6 +58,7 @@ pub(super) struct Store {
     pub(super) projects: Projects,
     pub(super) containers: ClusterContainers,
     pub(super) node_cache: NodeCache,
+    pub(super) anonymous_volumes: AnonymousVolumes,
     // Pending work, and the output of the current step.
     pub(super) work_queue: WorkQueue,
     pub(super) last_published_status: ReportedState,
@@ -69,6 +73,7 @@ impl Store {
             host: Host::new(me, measured, &state),
             random: Random::new(seed),
             last_published_status: ReportedState::from_state(&state),
+            anonymous_volumes: AnonymousVolumes::from_state(&state),
             state: Arc::new(state),
             cluster: Cluster::default(),
             secrets_lock: SecretsLock::default(),

@@ -5,6 +5,7 @@ use super::{Store, node_cache};
 use crate::{
     model::{NodeId, NodeState},
     scheduler::{NodeInfo, Schedulability},
+    state::{DataCondition, DataKey},
 };
 
 impl Store {
@@ -51,7 +52,10 @@ impl Store {
             Some(record) => node_cache::node_info(id, record, membership_state),
             None => node_cache::node_info(id, &self.record_from_host_facts(), membership_state),
         };
-        is_me.then(|| NodeInfo { schedulability: Schedulability::Schedulable, ..local_node() })
+        is_me.then(|| NodeInfo {
+            schedulability: Schedulability::Schedulable,
+            ..self.with_owned_data(local_node())
+        })
     }
 
     /// Marks what the change of a volume's record affects.
@@ -62,9 +66,33 @@ impl Store {
         }
     }
 
-    /// Corrects a node's local resources by the volume records: a volume with a record counts only on its owner, the
-    /// node that the record names.
+    /// Updates what follows from the record of some data.
+    pub(super) fn data_changed(&mut self, key: &DataKey) {
+        let record = self.state.data(&key.name, key.node);
+        self.anonymous_volumes.update(key, record.map(AsRef::as_ref));
+        if let Some(record) = record {
+            self.work_queue.enqueue(&record.project);
+        }
+        // The first record of new data changes nothing for any other project or node.
+        if record.is_none_or(|record| record.is_used || record.condition == DataCondition::Released)
+        {
+            self.volume_changed(&key.name);
+        }
+    }
+
+    /// Corrects the local resources that a node advertises by the records. Used data is on the nodes of its records,
+    /// even if these have lost it, and on no others. Data that has moved is only on its owner.
     pub(super) fn with_owned_data(&self, mut node: NodeInfo) -> NodeInfo {
+        for (key, record) in self.state.all_data() {
+            let is_released = record.condition == DataCondition::Released && key.node == node.id;
+            if is_released || record.ties_to_node() {
+                node.local_resources.remove(&key.name);
+            }
+        }
+        let own = self.state.all_data().filter(|(key, record)| {
+            key.node == node.id && record.ties_to_node() && record.service().is_none()
+        });
+        node.local_resources.extend(own.map(|(key, _)| key.name.clone()));
         for (name, record) in self.state.volumes() {
             if record.owner == node.id {
                 node.local_resources.insert(name.clone());

@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use crate::{
     model::NodeId,
     node::{ApiEvent, EventSubject},
-    state::{ClusterState, MovePhase, VolumeRecord},
+    state::{ClusterState, DataCondition, MovePhase, VolumeRecord},
 };
 
 /// The records of volumes as this node has last reported them.
@@ -34,7 +34,7 @@ impl ReportedVolumes {
             return None;
         };
         let before = self.0.insert(name.to_owned(), after.clone());
-        let (new_state, reason) = describe_change(before.as_deref(), after, state)?;
+        let (new_state, reason) = describe_change(name, before.as_deref(), after, state)?;
         let subject = EventSubject::Volume(name.to_owned());
         Some(ApiEvent::new(
             "volume.state",
@@ -47,6 +47,7 @@ impl ReportedVolumes {
 
 /// The `state` and the `reason` of the event about a change, if the change has one.
 fn describe_change(
+    volume: &str,
     before: Option<&VolumeRecord>,
     after: &VolumeRecord,
     state: &ClusterState,
@@ -55,9 +56,15 @@ fn describe_change(
     if let Some((copy, previous)) = after.failover_copy_time.zip(after.previous_owner)
         && before.is_none_or(|before| before.since != after.since)
     {
+        let cause = match state.data_named(volume).any(|(key, data)| {
+            key.node == previous && matches!(data.condition, DataCondition::Lost(_))
+        }) {
+            true => "has lost the data",
+            false => "is gone",
+        };
         let (previous, owner, time) = (name(previous), name(after.owner), copy.utc());
         let reason = format!(
-            "{previous} is gone: {owner} continues with its standby copy of {time}; writes after that time are lost"
+            "{previous} {cause}: {owner} continues with its standby copy of {time}; writes after that time are lost"
         );
         return Some(("failed_over", reason));
     }

@@ -66,6 +66,7 @@ impl Store {
                 }
                 Change::Volume(name, _) => self.volume_changed(name),
                 Change::Container(..)
+                | Change::Data(..)
                 | Change::Revision(..)
                 | Change::IpAllocation(..)
                 | Change::Upgrade(_)
@@ -82,6 +83,9 @@ impl Store {
         for write in update.writes() {
             if let Change::Container(id, _) = write.change {
                 self.update_cluster_container(id, now.monotonic);
+            }
+            if let Change::Data(key, _) = &write.change {
+                self.data_changed(key);
             }
         }
         self.pending_output.report(self.last_published_status.state_updated(

@@ -131,9 +131,11 @@ pub(super) fn records_for(
         if let Some(service) = global_user_of(store, volume) {
             return Err(format!("`{volume}` belongs to {service}, which has its own on each node"));
         }
-        if let Some(other) =
-            store.node_cache.nodes_with_data_or_image(volume).find(|id| *id != store.me)
-        {
+        // Once the data has a record, other nodes set theirs aside.
+        let members = store.state.members().map(|(id, _)| id);
+        let mut others =
+            members.filter(|id| *id != store.me && store.state.volume(volume).is_none());
+        if let Some(other) = others.find(|id| advertises(store, *id, volume)) {
             return Err(format!(
                 "both {} and {} have data `{volume}`, and Fizz neither merges nor overwrites data: remove or \
                  rename the one that is not needed",
@@ -223,7 +225,7 @@ pub(super) fn write_volumes(store: &mut Store, records: Vec<(String, VolumeRecor
 }
 
 /// Changes the records of those volumes that this node owns.
-pub(super) fn update_volumes(
+pub(in crate::node) fn update_volumes(
     store: &mut Store,
     volumes: &[String],
     now: Now,

@@ -3,6 +3,7 @@
 
 pub(super) mod backups;
 pub(super) mod group;
+mod lost;
 mod moves;
 mod restore;
 mod standby;

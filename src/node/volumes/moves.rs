@@ -15,11 +15,22 @@ use super::{
         check_destination, check_other_users, records_for, update_volumes, volume_group,
         write_volumes,
     },
+    lost::is_any_lost,
+    standby_specs::standby_specs,
 };
 use crate::{
     model::{NodeId, WallTime},
-    node::{Now, Refusal, Response, store::Store},
-    state::{CopyProgress, EncodingVersion, Feature, MovePhase, VolumeMove, VolumeRecord},
+    node::{
+        Now, Refusal, Response,
+        data::{
+            loss::explain_loss,
+            records::{data_key, take_over_data},
+        },
+        store::Store,
+    },
+    state::{
+        CopyProgress, DataCondition, EncodingVersion, Feature, MovePhase, VolumeMove, VolumeRecord,
+    },
 };
 
 /// Moves need version 6 of the replicated state's encoding on all nodes.
@@ -71,6 +82,10 @@ impl VolumeController {
         }
         let group = volume_group(store, volume, store.me);
         let mut records = records_for(store, &group, now)?;
+        let mut keys = group.volumes.iter().map(|name| data_key(name, store.me));
+        if let Some(loss) = keys.find_map(|key| explain_loss(&store.state, &key)) {
+            return Err(loss);
+        }
         if let Some((name, _)) = records.iter().find(|(_, record)| !record.has_stable_owner()) {
             let me = store.state.node_name(store.me);
             return Err(format!(
@@ -103,6 +118,8 @@ impl VolumeController {
                 format!("the daemon on {me} has restarted")
             } else if !store.cluster.is_alive(to) {
                 format!("{} does not answer", store.state.node_name(to))
+            } else if is_any_lost(store, &record.group) {
+                format!("{me} has lost the data")
             } else if !store.host.runtime.is_up() {
                 format!("the container runtime of {me} does not answer")
             } else {
@@ -179,7 +196,10 @@ pub(super) fn install_finished(
     now: Now,
 ) {
     if result.is_ok() {
-        volumes.iter().for_each(|volume| store.host.advertised_inventory.add_moved_data(volume));
+        for volume in volumes {
+            store.host.advertised_inventory.add_moved_data(volume);
+            take_over_moved_data(store, volume, now);
+        }
     }
     let previous_owner = volumes.first().and_then(|name| store.state.volume(name)?.previous_owner);
     let living = previous_owner.filter(|node| store.cluster.is_alive(*node));
@@ -197,6 +217,18 @@ pub(super) fn install_finished(
             (Err(_), None) => {}
         }
     });
+}
+
+/// Takes over the record of data that this node has installed. A standby copy of a volume that asks for copies must have
+/// content. Other data may have been empty when it was copied.
+pub(super) fn take_over_moved_data(store: &mut Store, name: &str, now: Now) {
+    let is_failover =
+        store.state.volume(name).is_some_and(|record| record.failover_copy_time.is_some());
+    let condition = match is_failover && standby_specs(store).any(|(volume, _)| volume == name) {
+        true => DataCondition::Present,
+        false => DataCondition::MayBeEmpty,
+    };
+    take_over_data(store, name, condition, |_, _| true, now);
 }
 
 fn set_phase(record: &mut VolumeRecord, phase: MovePhase) {

@@ -1,10 +1,19 @@
 //! Makes this node the *owner* (the node whose copy counts) of a volume or host path that it has restored from a
-//! backup.
+//! backup, or that a user has told it to adopt.
 
 use super::group::write_volumes;
 use crate::{
     compose::lexical,
-    node::{Now, Refusal, Response, placement::inputs::is_owner_alive, store::Store},
+    model::ProjectName,
+    node::{
+        Now, Refusal, Response,
+        data::{
+            records::data_key,
+            requests::{adopt_data, check_adoption, take_over_restored_data},
+        },
+        placement::inputs::is_owner_alive,
+        store::Store,
+    },
     state::{Term, VolumeRecord},
 };
 
@@ -25,12 +34,34 @@ pub(super) fn volume_restored(
     take_over_restored(store, volume, now)
 }
 
-/// Advertises restored data, so that its services run here. If the volume's record names a dead owner, this node takes
-/// over in a new term, which wins over the old owner's writes as in Raft. The old owner renames its data to
-/// `NAME.before-TIME` when it returns.
 fn take_over_restored(store: &mut Store, volume: &str, now: Now) -> Result<Response, Refusal> {
+    become_owner(store, volume, now)?;
+    take_over_restored_data(store, volume, now);
+    Ok(Response::Done)
+}
+
+/// Handles `fizz volume adopt`. The daemon has checked that this node has the data.
+pub(super) fn adopt(
+    store: &mut Store,
+    volume: &str,
+    project: Option<ProjectName>,
+    now: Now,
+) -> Result<Response, Refusal> {
+    check_adoption(store, volume)?;
+    if store.state.volume(volume).is_some() {
+        become_owner(store, volume, now)?;
+    }
+    adopt_data(store, volume, project, now)?;
+    Ok(Response::Done)
+}
+
+/// Advertises data, so that its services run here. If the volume's record names an owner that is dead or has lost the
+/// data, this node takes over in a new term, which wins over the old owner's writes as in Raft. The old owner renames
+/// its data to `NAME.before-TIME` when it returns.
+fn become_owner(store: &mut Store, volume: &str, now: Now) -> Result<(), Refusal> {
     if let Some(current) = store.state.volume(volume).filter(|record| record.owner != store.me) {
-        if is_owner_alive(store, current) {
+        let is_lost = store.state.data_loss(&data_key(volume, current.owner)).is_some();
+        if is_owner_alive(store, current) && !is_lost {
             let owner = store.state.node_name(current.owner);
             return Err(Refusal::Conflict(format!("{owner} is alive, and owns the data")));
         }
@@ -51,5 +82,5 @@ fn take_over_restored(store: &mut Store, volume: &str, now: Now) -> Result<Respo
     }
     store.host.advertised_inventory.add_moved_data(volume);
     store.write_own_record(now);
-    Ok(Response::Done)
+    Ok(())
 }

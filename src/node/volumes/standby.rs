@@ -15,6 +15,7 @@ use super::{
         VolumeGroup, advertises, check_destination, global_user_of, records_for, update_volumes,
         volume_group, volumes_with_files, write_volumes,
     },
+    lost::{fail_over_lost_data, is_any_lost},
     standby_specs::{STANDBY, standby_spec_of, standby_specs, takes_part_in_volume_failover},
 };
 use crate::{
@@ -53,7 +54,10 @@ impl VolumeController {
                 None => claim_volume(store, &volume, now),
                 Some(record) if record.owner == store.me => {
                     let group = volume_group(store, &volume, store.me);
-                    choose_holders(store, agent, &volume, &group, now);
+                    match is_any_lost(store, &record.group) {
+                        true => fail_over_lost_data(store, &record, &group, now),
+                        false => choose_holders(store, agent, &volume, &group, now),
+                    }
                     wanted.extend(group.volumes);
                 }
                 Some(record) if !is_owner_alive(store, &record) => {
@@ -62,10 +66,11 @@ impl VolumeController {
                 Some(_) => {}
             }
         }
-        let unwanted = store
-            .state
-            .volumes()
-            .filter(|(name, record)| !wanted.contains(*name) && record.has_stable_owner());
+        let unwanted = store.state.volumes().filter(|(name, record)| {
+            !wanted.contains(*name)
+                && record.has_stable_owner()
+                && !is_any_lost(store, &record.group)
+        });
         let unwanted: Vec<String> = unwanted.map(|(name, _)| name.clone()).collect();
         update_volumes(store, &unwanted, now, |record| {
             (record.standby, record.standby_copy_failure) = (Holders::new(), None);
@@ -256,8 +261,10 @@ pub(super) fn refresh_tasks(
     volume: &String,
     record: &VolumeRecord,
 ) -> Vec<VolumeTask> {
-    let is_due =
-        record.owner == store.me && record.has_stable_owner() && !record.standby.is_empty();
+    let is_due = record.owner == store.me
+        && record.has_stable_owner()
+        && !record.standby.is_empty()
+        && !is_any_lost(store, &record.group);
     let Some(spec) = standby_spec_of(store, &record.group).filter(|_| is_due) else {
         return vec![];
     };

@@ -7,18 +7,25 @@
 use super::{
     VolumeController,
     group::{advertises, global_user_of, own_containers_of, volume_group, volumes_with_files},
-    moves::{fail_move, install_finished, last_pass_finished, precopy_finished, update_moves},
-    restore::volume_restored,
+    moves::{
+        fail_move, install_finished, last_pass_finished, precopy_finished, take_over_moved_data,
+        update_moves,
+    },
+    restore::{adopt, volume_restored},
     standby::{refresh_finished, refresh_tasks},
 };
 use crate::{
     model::{NodeId, WallTime},
     node::{
-        Now, Refusal, Response, VolumeAction, VolumeRequest, VolumeTask, agent::ContainerAgent,
-        placement::inputs::is_owner_alive, store::Store,
+        Now, Refusal, Response, VolumeAction, VolumeRequest, VolumeTask,
+        agent::ContainerAgent,
+        copied_data_name,
+        data::requests::{reset_data, set_backup_status},
+        placement::inputs::is_owner_alive,
+        store::Store,
     },
     scheduler::is_path,
-    state::{Change, MovePhase, VolumeRecord},
+    state::{Change, DataKey, DataKind, DataRecord, MovePhase, VolumeRecord},
 };
 
 impl VolumeController {
@@ -33,6 +40,11 @@ impl VolumeController {
         match request {
             VolumeRequest::Move { volume, to } => return self.start_move(store, &volume, to, now),
             VolumeRequest::Restored(volume) => return volume_restored(store, &volume, now),
+            VolumeRequest::Adopt { volume, project } => return adopt(store, &volume, project, now),
+            VolumeRequest::Reset { volume, node } => return reset_data(store, &volume, node, now),
+            VolumeRequest::BackupStatus { volume, status } => {
+                set_backup_status(store, &volume, status, now)
+            }
             VolumeRequest::Progress(task, progress) if self.is_wanted(store, agent, &task) => {
                 update_moves(store, &task.group, now, |moving| moving.progress = progress);
             }
@@ -57,6 +69,13 @@ impl VolumeController {
         }
         store.refresh_node_cache();
         self.fail_impossible_moves(store, now);
+        // A node that gets data back installs nothing, and its record may have been taken over already.
+        let unrecorded = store.state.volumes().filter(|(name, record)| {
+            record.is_usable_on(store.me) && store.state.data(name, store.me).is_none()
+        });
+        for name in unrecorded.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+            take_over_moved_data(store, &name, now);
+        }
         let obsolete =
             store.state.volumes().filter(|(name, record)| is_obsolete(store, name, record));
         let removals = obsolete.map(|(name, _)| Change::Volume(name.clone(), None)).collect();
@@ -71,6 +90,8 @@ impl VolumeController {
             tasks.extend(refresh_tasks(store, name, record));
             tasks.extend(cleanup_task(store, name, record));
         }
+        let data = store.state.all_data().filter(|_| store.host.runtime.is_up());
+        tasks.extend(data.filter_map(|(key, record)| discard_task(store, key, record)));
         self.tasks.set(tasks);
     }
 }
@@ -122,7 +143,9 @@ fn is_obsolete(store: &Store, name: &str, record: &VolumeRecord) -> bool {
         return false;
     }
     let is_advertised = || store.state.nodes().iter().any(|(id, _)| advertises(store, *id, name));
-    global_user_of(store, name).is_some() || !(store.projects.is_needed(name) || is_advertised())
+    let is_used = store.state.data(name, store.me).is_some_and(|data| data.is_needed());
+    global_user_of(store, name).is_some()
+        || !(is_used || store.projects.is_needed(name) || is_advertised())
 }
 
 /// The task that moves or installs a group of this node.
@@ -168,4 +191,19 @@ fn cleanup_task(store: &Store, name: &str, record: &VolumeRecord) -> Option<Volu
     let (group, volumes_with_files) =
         (vec![name.to_owned()], volumes_with_files.into_iter().collect());
     Some(VolumeTask { group, volumes_with_files, action })
+}
+
+/// The task that removes this node's standby copies of a volume that a user has deleted.
+fn discard_task(store: &Store, key: &DataKey, record: &DataRecord) -> Option<VolumeTask> {
+    let is_own = record.kind == DataKind::StandbyCopies && key.node == store.me;
+    let name = is_own.then(|| copied_data_name(&key.name))??;
+    let is_in_use = store
+        .state
+        .volume(name)
+        .is_some_and(|volume| volume.is_copied_to(store.me) || volume.copy_to_install.is_some());
+    (!is_in_use).then(|| VolumeTask {
+        group: vec![name.to_owned()],
+        volumes_with_files: vec![name.to_owned()],
+        action: VolumeAction::DiscardCopies { last_move: Some(record.since) },
+    })
 }

@@ -1,5 +1,7 @@
 //! Labels by which the daemon recognises its containers, networks and volumes after a restart.
 
+use std::collections::BTreeMap;
+
 /// The node that created it: [`crate::model::NodeId`].
 pub const NODE: &str = "fizz.node";
 /// The container: [`crate::model::ContainerId`].
@@ -22,3 +24,17 @@ pub const SANDBOX_OF: &str = "fizz.sandbox-of";
 pub const DEVICES: &str = "fizz.devices";
 /// A network's or volume's key in its Compose file.
 pub const RESOURCE: &str = "fizz.resource";
+/// On a volume: a random id, by which it is told from a later volume of the same name.
+pub const VOLUME_ID: &str = "fizz.volume-id";
+/// The project for which Docker Compose has created it.
+pub const COMPOSE_PROJECT: &str = "com.docker.compose.project";
+/// The key in its Compose file of a volume that Docker Compose has created.
+pub const COMPOSE_VOLUME: &str = "com.docker.compose.volume";
+/// The stack for which Swarm has created it.
+pub const SWARM_STACK: &str = "com.docker.stack.namespace";
+
+/// The project for which Fizz, Docker Compose or Swarm has created something with these labels.
+#[must_use]
+pub fn project_of(labels: &BTreeMap<String, String>) -> Option<&String> {
+    [PROJECT, COMPOSE_PROJECT, SWARM_STACK].iter().find_map(|label| labels.get(*label))
+}

@@ -3,6 +3,7 @@
 //! Calls are idempotent: starting a running container, stopping a stopped one and removing a missing one succeed. Every
 //! stream ends when its receiver is dropped.
 
+mod anonymous_volumes;
 mod compose;
 mod container;
 mod error;
@@ -12,6 +13,7 @@ mod sandbox;
 mod session;
 pub mod loopback_registry;
 
+pub use anonymous_volumes::{anonymous_mounts, is_anonymous_volume};
 pub use compose::{ComposeChange, ComposeContainer, ComposeMount, ComposeMountKind};
 pub(super) use container::container_from_labels;
 pub use container::{

@@ -32,7 +32,7 @@ use crate::{
 
 /// The label with the project's name, on containers and networks. Images that Compose has built have it, too, and pass
 /// it on to all their containers.
-pub(super) const PROJECT_LABEL: &str = "com.docker.compose.project";
+pub(super) const PROJECT_LABEL: &str = crate::runtime::labels::COMPOSE_PROJECT;
 const SERVICE_LABEL: &str = "com.docker.compose.service";
 const NUMBER_LABEL: &str = "com.docker.compose.container-number";
 const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";

@@ -9,6 +9,7 @@
 //! A *grant* is the stored permissions of an access token. A *model* is a project's merged Compose files, as JSON.
 
 mod certificate;
+mod data;
 mod grant;
 mod node;
 mod upgrade;
@@ -27,6 +28,7 @@ use super::{
     },
 };
 pub(super) use certificate::CertificateEncoding;
+pub(super) use data::DataEncoding;
 pub(super) use grant::GrantEncoding;
 pub(super) use node::NodeEncoding;
 pub(super) use upgrade::UpgradeEncoding;

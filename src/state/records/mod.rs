@@ -3,6 +3,7 @@
 mod address;
 mod certificate;
 mod container;
+mod data;
 mod deployment;
 mod grant;
 mod node;
@@ -17,6 +18,10 @@ pub use certificate::{
     OrderProblem,
 };
 pub use container::{AppliedStarts, ContainerRecord, OneOff};
+pub use data::{
+    BackupRepository, BackupStatus, DataCondition, DataFinding, DataIdentity, DataKey, DataKind,
+    DataLoss, DataRecord,
+};
 pub use deployment::{DeploymentRecord, Removal, RevisionKey, RevisionRecord};
 pub use grant::GrantRecord;
 pub use node::{Admission, Availability, MeshRecord, NodeRecord, NodeSettings};

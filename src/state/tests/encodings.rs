@@ -179,6 +179,29 @@ fn volume() -> crate::state::VolumeRecord {
     }
 }
 
+fn data() -> Change {
+    use crate::state::{
+        BackupRepository, BackupStatus, DataCondition, DataIdentity, DataKey, DataKind, DataLoss,
+        DataRecord,
+    };
+    let record = DataRecord {
+        project: "p".parse().unwrap(),
+        services: ["s".parse().unwrap()].into(),
+        kind: DataKind::AnonymousVolume { slot: crate::model::Slot(2), target: "/d".to_owned() },
+        identity: Some(DataIdentity::MountPoint("/".to_owned())),
+        is_used: true,
+        condition: DataCondition::Lost(DataLoss::Replaced),
+        since: WallTime(9),
+        backup: BackupStatus {
+            repository: Some(BackupRepository { location: "/r".to_owned(), id: "1".to_owned() }),
+            last_success: Some(WallTime(3)),
+            last_verified: None,
+            failure: Some((WallTime(4), "no".into())),
+        },
+    };
+    Change::Data(DataKey { name: "v".to_owned(), node: NodeId(1) }, Some(Arc::new(record)))
+}
+
 /// Writes of all collections, with all kinds of keys, and removals.
 fn sample_writes() -> Vec<Write> {
     let key = ServiceKey { project: "shop".parse().unwrap(), service: "web".parse().unwrap() };
@@ -204,6 +227,7 @@ fn sample_writes() -> Vec<Write> {
         Change::Secret(SecretPath::Certificate(managed), None),
         Change::Secret(SecretPath::AcmeAccount, None),
         Change::Volume("v".to_owned(), Some(Arc::new(volume()))),
+        data(),
     ]
     .map(write)
     .into()
@@ -243,6 +267,8 @@ fn a_write_has_the_same_bytes_in_every_release() {
         "050111820203e8070101090400",
         "0603120176820203e80701010904010100090009000101760100010102030104040\
          26e6f0506070101700173010301080000",
+        "070413017601820203e807010109040101700101730302022f640101012f01050901022f72013101\
+         03000104026e6f",
     ];
     let bytes: Vec<String> =
         sample_writes().iter().map(|write| hex(&encode_write(write).unwrap())).collect();

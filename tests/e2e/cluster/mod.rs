@@ -17,6 +17,7 @@ mod images;
 mod key_rotation;
 mod locked_secrets;
 mod machines;
+mod lost_data;
 mod meshed;
 mod network_volumes;
 pub(crate) mod nodes;

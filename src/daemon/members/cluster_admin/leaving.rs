@@ -7,7 +7,7 @@ use tokio::{sync::oneshot, time::timeout};
 use super::ClusterHandle;
 use crate::{
     model::{Millis, NodeId, ProjectName, ServiceKey, spec::ProjectSpec},
-    node::{NodeView, Refusal, Request, Response},
+    node::{NodeView, Refusal, Request, Response, describe_data},
     scheduler::{PlacementRules, is_path},
     state::{Availability, ClusterState, ContainerRecord},
 };
@@ -44,9 +44,9 @@ impl ClusterHandle {
         };
         if !unique_data.is_empty() {
             return Err(Refusal::Conflict(format!(
-                "{} on this node only, and without it {} nothing to run with. Back the data up and take \
-                 the service down, or use --force: the data stays on this machine, and the service begins \
-                 again elsewhere without it",
+                "{} on this node only, and without it {} nothing to run with. Move it with `fizz volume mv`, or \
+                 use --force: the data stays on this machine, and the service waits until you restore, adopt or \
+                 reset it",
                 unique_data.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and "),
                 if unique_data.len() == 1 { "its service has" } else { "their services have" },
             )));
@@ -130,7 +130,9 @@ fn find_unique_data(
     let Some(record) = state.nodes().get(&me) else { return vec![] };
     let is_elsewhere = |resource: &str| {
         let mut others = state.nodes().iter().filter(|(id, _)| **id != me && !state.has_left(**id));
+        // Used data is never the same as that of another node.
         others.any(|(_, node)| node.local_resources.contains(resource))
+            && !state.data(resource, me).is_some_and(|data| data.ties_to_node())
     };
     let mut unique_data = vec![];
     for project in projects.values() {
@@ -138,7 +140,9 @@ fn find_unique_data(
         {
             let rules = PlacementRules::from_spec(service, project);
             let unique = rules.local_volumes_and_paths().filter(|resource| {
-                record.local_resources.contains(*resource) && !is_elsewhere(resource)
+                record.local_resources.contains(*resource)
+                    && !is_elsewhere(resource)
+                    && !rules.is_disposable(resource)
             });
             let (project, service) = (&project.name, &service.name);
             unique_data.extend(unique.map(|resource| {
@@ -146,6 +150,13 @@ fn find_unique_data(
             }));
         }
     }
+    let own = state.all_data().filter(|(key, data)| key.node == me && data.is_needed());
+    unique_data.extend(own.filter_map(|(key, data)| {
+        let service = data.service()?;
+        let spec = projects.get(&service.project)?.services.get(&service.service)?;
+        let volume = describe_data(&key.name, &data.kind);
+        (!spec.deploy.mode.is_global()).then(|| format!("the {volume} of {service} is"))
+    }));
     unique_data
 }
 

@@ -1,0 +1,15 @@
+//! The records of the places where services keep data, and the rule that they serve: a container starts only on the
+//! data that a record names. Empty data is created only if there was no record, or if a person asked for it.
+//!
+//! `docs/decisions/032-data-is-recorded.md` has the reasons.
+
+pub(super) mod anonymous;
+pub(super) mod availability;
+pub(super) mod existing;
+pub(super) mod findings;
+pub(super) mod loss;
+pub(super) mod plan;
+pub(super) mod records;
+pub(super) mod report;
+pub(super) mod requests;
+pub(super) mod users;

@@ -1,0 +1,301 @@
+//! A service that had data never starts without it: volumes that are pruned, disks that are not mounted, nodes that are
+//! removed, volumes of Docker Compose, and anonymous volumes. The simulator mixes such faults at random.
+
+use std::fs;
+
+use super::{TempFile, nodes::Nodes};
+
+const NODES: [&str; 3] = ["a", "b", "c"];
+
+/// A service that only keeps its mounts.
+const SERVICE: &str =
+    "image: busybox, command: [sleep, '9999'], stop_signal: SIGKILL, restart: always";
+
+/// A cluster with one Compose file.
+struct Lab {
+    nodes: Nodes,
+    file: TempFile,
+}
+
+impl Lab {
+    fn start(node_count: u8) -> Self {
+        let nodes = Nodes::cluster(node_count, "docker");
+        nodes.load_busybox(&NODES.map(str::to_owned)[..usize::from(node_count)]);
+        Self { nodes, file: TempFile::new("compose.yaml") }
+    }
+
+    /// Writes the file of the project `shop`, with one service.
+    fn write(&self, service: &str, mounts: &str, volumes: &str) {
+        let compose = format!(
+            "name: shop\nservices:\n  {service}: {{{SERVICE}, volumes: [{mounts}]}}\nvolumes: {{{volumes}}}\n"
+        );
+        fs::write(&self.file.0, compose).unwrap();
+    }
+
+    /// Runs a command for the project. Returns whether it has succeeded, and all that it has printed.
+    fn try_run(&self, node: &str, args: &str) -> (bool, String) {
+        let args: Vec<&str> = ["-f", &self.file.0].into_iter().chain(args.split(' ')).collect();
+        let output = self.nodes.fizz(node, &args).output().unwrap();
+        (
+            output.status.success(),
+            String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
+        )
+    }
+
+    /// Runs a command, and checks its result and parts of its output.
+    #[track_caller]
+    fn expect(&self, node: &str, args: &str, succeeds: bool, parts: &[&str]) {
+        let (is_success, output) = self.try_run(node, args);
+        assert!(
+            is_success == succeeds && parts.iter().all(|part| output.contains(part)),
+            "{args}: {output}"
+        );
+    }
+
+    fn wait_for_output(&self, node: &str, args: &str, part: &str) {
+        self.nodes.wait_until(&format!("`{args}` says `{part}`"), || {
+            self.try_run(node, args).1.contains(part)
+        });
+    }
+
+    /// Waits until `db` runs on one of these nodes, and returns that.
+    fn node_of_db(&self, nodes: &[&'static str]) -> &'static str {
+        let find = || {
+            nodes.iter().copied().find(|node| !self.nodes.running_containers(node, "db").is_empty())
+        };
+        self.nodes.wait_until("db runs", || find().is_some());
+        find().unwrap()
+    }
+
+    /// Writes a file into the data of `db`, and waits until these nodes know that the data is used.
+    fn fill(&self, node: &str, informed: &[&str]) {
+        self.nodes.retry_exec_in_service(node, "db", "echo precious > /d/row");
+        for node in informed {
+            self.wait_for_output(node, "doctor", "1 volume or path has data");
+        }
+    }
+
+    fn content(&self, node: &str) -> String {
+        self.nodes.retry_exec_in_service(node, "db", "cat /d/row 2>/dev/null || echo empty")
+    }
+
+    /// Creates the volume as Docker Compose does, with a file in it.
+    fn create_compose_volume(&self, node: &str, content: &str) {
+        let labels =
+            "--label com.docker.compose.project=shop --label com.docker.compose.volume=data";
+        let directory = "$(docker volume inspect -f '{{.Mountpoint}}' shop_data)";
+        self.nodes.shell(
+            node,
+            &format!("docker volume create {labels} shop_data && echo {content} > {directory}/row"),
+        );
+    }
+
+    /// Removes all containers and volumes of a node. Its daemon is paused meanwhile, as it would create the containers of a
+    /// stopped service again, and these would keep their volumes from being removed.
+    fn prune(&self, node: &str) {
+        self.nodes.lab("pause", &[node]);
+        self.nodes.shell(
+            node,
+            "docker ps -aq | xargs docker rm -f && docker volume ls -q | xargs docker volume rm",
+        );
+        self.nodes.lab("resume", &[node]);
+    }
+}
+
+#[test]
+fn a_service_waits_for_a_removed_volume_and_for_a_disk_that_is_not_mounted() {
+    let lab = Lab::start(1);
+    lab.write("db", "'data:/d'", "data: {}");
+    lab.expect("a", "up --wait", true, &[]);
+    lab.nodes.retry_exec_in_service("a", "db", "echo precious > /d/row");
+    lab.expect("a", "stop", true, &[]);
+    lab.prune("a");
+    let loss = "volume shop_data had data, and no longer exists on a";
+    lab.expect("a", "start", false, &[loss, "`fizz volume reset shop_data`"]);
+    for command in ["ps", "explain db", "volume ls", "volume inspect shop_data"] {
+        lab.expect("a", command, true, &[loss]);
+    }
+    for command in ["doctor", "run db true", "up --dry-run"] {
+        assert!(lab.try_run("a", command).1.contains(loss), "{command}");
+    }
+    lab.expect("a", "volume adopt shop_data --node a", false, &["`shop_data` does not exist on a"]);
+    lab.expect("a", "volume reset shop_date", false, &["`shop_date`"]);
+    assert_eq!(lab.nodes.shell("a", "docker volume ls -q"), "");
+    lab.expect(
+        "a",
+        "volume reset shop_data",
+        true,
+        &["shop/db will start without the data that a had"],
+    );
+    assert_eq!(lab.content(lab.node_of_db(&["a"])), "empty");
+    lab.expect("a", "volume reset shop_data", false, &["is not lost: it is on a"]);
+    lab.expect("a", "down -v", true, &["- volume shop_data   is deleted from a"]);
+
+    lab.nodes.shell("a", "mkdir /run/disk /run/spare && mount -t tmpfs disk /run/spare && mount --bind /run/spare /run/disk");
+    lab.write("db", "'/run/disk/db:/d'", "");
+    lab.expect("a", "up --wait", true, &[]);
+    lab.fill("a", &["a"]);
+    lab.expect("a", "stop", true, &[]);
+    // What is below the mount point is not the data, even if it is not empty.
+    lab.nodes.shell("a", "umount /run/disk && mkdir /run/disk/db && echo other > /run/disk/db/row");
+    lab.expect("a", "start", false, &["the file system at /run/disk is not mounted"]);
+    lab.nodes.shell("a", "mount --bind /run/spare /run/disk");
+    assert_eq!(lab.content(lab.node_of_db(&["a"])), "precious");
+
+    // A service may empty its own directory. Nobody else may.
+    lab.nodes.retry_exec_in_service("a", "db", "rm /d/row");
+    lab.expect("a", "restart", true, &[]);
+    lab.nodes.retry_exec_in_service("a", "db", "echo precious > /d/row");
+    lab.expect("a", "down", true, &[]);
+    lab.nodes.shell("a", "rm /run/disk/db/row");
+    lab.expect("a", "up --wait", false, &["path /run/disk/db on a had data, and is empty now"]);
+    lab.write(
+        "db",
+        "{type: bind, source: /run/disk/db, target: /d, x-fizz: {disposable: true}}",
+        "",
+    );
+    lab.expect("a", "up --wait", true, &[]);
+}
+
+#[test]
+fn a_volume_of_compose_is_used_where_it_is_and_waited_for_when_its_node_is_removed() {
+    let lab = Lab::start(3);
+    lab.write("db", "'data:/d'", "data: {}");
+    lab.create_compose_volume("b", "stale");
+    lab.create_compose_volume("c", "precious");
+    lab.expect(
+        "a",
+        "up --wait",
+        false,
+        &["several nodes have `shop_data`: b, c", "volume adopt shop_data --node"],
+    );
+    lab.nodes.shell("b", "docker volume rm shop_data");
+    lab.expect("a", "up --wait", true, &[]);
+    assert_eq!((lab.node_of_db(&NODES), lab.content("c").as_str()), ("c", "precious"));
+    lab.expect("a", "volume ls", true, &["shop_data"]);
+
+    lab.nodes.lab("kill", &["c"]);
+    lab.wait_for_output("a", "volume ls", "unreachable");
+    lab.expect("a", "volume reset shop_data", false, &["`fizz node rm c`"]);
+    lab.expect("a", "node rm c", true, &["! volume shop_data   stays on c; shop/db waits until"]);
+    let loss = "volume shop_data has its data on c, which is no longer in the cluster";
+    ["a", "b"].iter().for_each(|node| lab.wait_for_output(node, "ps", loss));
+    assert!(["a", "b"].iter().all(|node| lab.nodes.shell(node, "docker volume ls -q").is_empty()));
+
+    // The disk of c is put into b.
+    lab.create_compose_volume("b", "precious");
+    lab.expect("a", "volume adopt shop_data --node b", true, &[]);
+    assert_eq!((lab.node_of_db(&["a", "b"]), lab.content("b").as_str()), ("b", "precious"));
+    lab.expect("a", "down -v", true, &["is deleted from b"]);
+    lab.nodes.wait_until("the volume is deleted", || {
+        lab.nodes.shell("b", "docker volume ls -q").is_empty()
+    });
+}
+
+#[test]
+fn a_replica_stays_with_its_anonymous_volume_unless_its_node_dies() {
+    let lab = Lab::start(2);
+    lab.write("db", "/d", "");
+    lab.expect(
+        "a",
+        "up --wait",
+        true,
+        &["! anonymous volume at /d   db starts without it if its node dies"],
+    );
+    let node = lab.node_of_db(&["a", "b"]);
+    let other = if node == "a" { "b" } else { "a" };
+    lab.fill(node, &["a", "b"]);
+    lab.expect(
+        other,
+        &format!("drain {node}"),
+        false,
+        &["it has data there in an anonymous volume"],
+    );
+    lab.expect(
+        node,
+        "leave",
+        false,
+        &["the anonymous volume at /d of shop/db is on this node only"],
+    );
+    lab.expect(other, &format!("uncordon {node}"), true, &[]);
+
+    lab.nodes.shell(node, "docker ps -q -f label=fizz.service=db | xargs docker rm -f");
+    assert_eq!(lab.content(lab.node_of_db(&["a", "b"])), "precious");
+
+    lab.nodes.lab("kill", &[node]);
+    assert_eq!(lab.content(lab.node_of_db(&[other])), "empty");
+    lab.expect(
+        other,
+        "events --since 10m --until 0s",
+        true,
+        &["shop/db continues without anonymous volume at /d"],
+    );
+}
+
+#[test]
+fn a_plan_says_what_happens_to_data() {
+    let lab = Lab::start(1);
+    lab.write("db", "'data:/d'", "data: {}");
+    lab.expect("a", "up --wait", true, &[]);
+    lab.fill("a", &["a"]);
+    assert!(!lab.try_run("a", "up --dry-run").1.contains("Data:"));
+    lab.expect(
+        "a",
+        "-p store up --dry-run",
+        true,
+        &["belongs to project shop, which has the same services"],
+    );
+
+    lab.write("db", "'db2:/d'", "db2: {}");
+    let changes = [
+        "+ volume shop_db2    new and empty, for db",
+        "! volume shop_data   no longer used by db; it stays on a",
+    ];
+    lab.expect("a", "up --dry-run", true, &changes);
+
+    lab.write("pg", "'data:/d'", "data: {}");
+    lab.expect("a", "up --dry-run", true, &["pg and the orphan db will both write to it"]);
+    assert!(!lab.try_run("a", "up --dry-run --remove-orphans").1.contains("Data:"));
+
+    lab.nodes.shell("a", "mkdir /run/old /run/new");
+    let bound = |path| format!("bound: {{driver_opts: {{type: none, o: bind, device: {path}}}}}");
+    lab.write("db", "'bound:/d'", &bound("/run/old"));
+    lab.expect("a", "up --wait", true, &["no longer used by db"]);
+    lab.write("db", "'bound:/d'", &bound("/run/new"));
+    lab.expect(
+        "a",
+        "up --dry-run",
+        true,
+        &["exists on a with other `driver_opts` (device)", "`fizz volume rm shop_bound`"],
+    );
+    lab.nodes.retry_exec_in_service("a", "db", "echo precious > /d/row");
+    lab.wait_for_output("a", "rollback --dry-run", "! path /run/old   no longer used by db");
+}
+
+#[test]
+fn lost_data_fails_over_to_its_standby_copy_which_down_removes() {
+    let lab = Lab::start(3);
+    lab.write("db", "'data:/d'", "data: {x-fizz: {standby: {every: 5s}}}");
+    lab.expect("a", "up --wait", true, &[]);
+    let owner = lab.node_of_db(&NODES);
+    lab.fill(owner, &NODES);
+    let has_copy = |node: &&str| {
+        let path = "$(docker volume inspect -f '{{.Mountpoint}}' shop_data.fizz-copy 2>/dev/null)";
+        lab.nodes
+            .shell(node, &format!("cat {path}/complete-*/data/row 2>/dev/null; :"))
+            .contains("precious")
+    };
+    let is_recorded = || !lab.try_run(owner, "volume ls").1.contains("no copy");
+    lab.nodes.wait_until("a node has a copy", || NODES.iter().any(has_copy) && is_recorded());
+    lab.expect("a", "stop", true, &[]);
+    lab.prune(owner);
+    lab.expect("a", "up --wait", true, &[]);
+    let holder = lab.node_of_db(&NODES);
+    assert_eq!((holder != owner, lab.content(holder).as_str()), (true, "precious"));
+
+    lab.nodes.wait_until("there is a new copy", || NODES.iter().any(has_copy));
+    lab.expect("a", "down -v", true, &[]);
+    lab.nodes.wait_until("no node has a volume", || {
+        NODES.iter().all(|node| lab.nodes.shell(node, "docker volume ls -q").is_empty())
+    });
+}
