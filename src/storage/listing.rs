@@ -10,7 +10,7 @@ use std::{
     io::{self, ErrorKind},
     os::unix::{
         ffi::OsStrExt,
-        fs::{FileTypeExt, MetadataExt},
+        fs::{FileTypeExt, MetadataExt, OpenOptionsExt},
     },
     path::{Path, PathBuf},
 };
@@ -174,7 +174,8 @@ impl Listing {
             && self.0.iter().any(gains)
             && statfs(root)?.filesystem_type() != TMPFS_MAGIC
         {
-            let file = File::open(root)?;
+            // The root may be a pipe.
+            let file = File::options().read(true).custom_flags(nix::libc::O_NONBLOCK).open(root)?;
             rustix::fs::syncfs(&file)?;
             flushed_device = Some(file.metadata()?.dev());
         }

@@ -59,11 +59,8 @@ impl VolumeManager {
                     Millis(due.0.saturating_sub(self.clock.now().wall.0))
                 }
                 Ok(_) => return,
-                Err(why) => {
-                    warn!(volumes = ?refresh.task.group, why, "a node cannot keep a standby copy");
-                    drop(
-                        self.report(VolumeRequest::Finished(refresh.task.clone(), Err(why))).await,
-                    );
+                Err(failure) => {
+                    drop(self.report(*failure).await);
                     due = WallTime::default();
                     refresh.every
                 }
@@ -72,8 +69,9 @@ impl VolumeManager {
         }
     }
 
-    /// Checks that the holder could take over, unless that was just done. Returns false if its copy is not verified.
-    async fn check_holder(&self, refresh: &Refresh<'_>) -> Result<bool, String> {
+    /// Checks that the holder could take over, unless that was just done. Returns false if its copy is not verified. The
+    /// error is the report for the node.
+    async fn check_holder(&self, refresh: &Refresh<'_>) -> Result<bool, Box<VolumeRequest>> {
         let Refresh { task, to, services, .. } = *refresh;
         let checks = || self.holder_checks.lock().unwrap_or_else(PoisonError::into_inner);
         checks().retain(|_, passed| passed.elapsed() < CHECK_INTERVAL);
@@ -81,12 +79,17 @@ impl VolumeManager {
         if checks().contains_key(&key) {
             return Ok(true);
         }
+        let log =
+            |why: &String| warn!(volumes = ?task.group, %why, "a node cannot keep a standby copy");
         let mut is_verified = true;
         for volume in &task.volumes_with_files {
-            is_verified &= self.daemon.check_receiver(to, volume).await?;
+            let checked = self.daemon.check_receiver(to, volume).await.inspect_err(log);
+            is_verified &=
+                checked.map_err(|why| VolumeRequest::Finished(task.clone(), Err(why)))?;
         }
         if let Some(volume) = task.group.first() {
-            self.daemon.check_services(to, volume, services).await?;
+            let checked = self.daemon.check_services(to, volume, services).await.inspect_err(log);
+            checked.map_err(|why| VolumeRequest::UnsuitableHolder(task.clone(), why))?;
         }
         checks().insert(key, Instant::now());
         Ok(is_verified)

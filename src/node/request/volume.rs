@@ -40,6 +40,8 @@ pub enum VolumeRequest {
         /// The new status.
         status: BackupStatus,
     },
+    /// Report why the node that gets a standby copy could not start the services. Another node may get the copy.
+    UnsuitableHolder(VolumeTask, String),
     /// Report the progress of a task.
     Progress(VolumeTask, CopyProgress),
     /// Report that a task has ended: with the time of the copy that it made or of its end, or with the reason why it
@@ -50,7 +52,7 @@ pub enum VolumeRequest {
 impl VolumeRequest {
     /// Whether it needs a disk that accepts writes. A failure does not: the services must start again in any case.
     pub(super) fn is_mutation(&self) -> bool {
-        !matches!(self, Self::Finished(_, Err(_)))
+        !matches!(self, Self::Finished(_, Err(_)) | Self::UnsuitableHolder(..))
     }
 
     /// Whether a user makes it.

@@ -54,9 +54,10 @@ impl VolumeController {
                 None => claim_volume(store, &volume, now),
                 Some(record) if record.owner == store.me => {
                     let group = volume_group(store, &volume, store.me);
+                    let unsuitable = self.tasks.unsuitable(&group.volumes, now.monotonic);
                     match is_any_lost(store, &record.group) {
                         true => fail_over_lost_data(store, &record, &group, now),
-                        false => choose_holders(store, agent, &volume, &group, now),
+                        false => choose_holders(store, agent, &volume, &group, &unsuitable, now),
                     }
                     wanted.extend(group.volumes);
                 }
@@ -108,6 +109,7 @@ fn choose_holders(
     agent: &ContainerAgent,
     volume: &str,
     group: &VolumeGroup,
+    unsuitable: &BTreeSet<NodeId>,
     now: Now,
 ) {
     let Some(spec) = standby_spec_of(store, &group.volumes) else { return };
@@ -136,7 +138,7 @@ fn choose_holders(
     let term = has_lost_holder.then(|| next_term(records.iter().map(|(_, record)| record), now));
     holders.retain(|node, _| term.is_none() || store.cluster.is_alive(*node));
     let had_none = holders.is_empty();
-    let last_rejection = adjust_holders(store, &mut holders, group, spec, now);
+    let last_rejection = adjust_holders(store, &mut holders, group, spec, unsuitable, now);
     for (_, record) in &mut records {
         (record.standby, record.term) = (holders.clone(), term.unwrap_or(record.term));
         if had_none {
@@ -150,18 +152,22 @@ fn choose_holders(
 }
 
 /// Adds holders until there are enough suitable ones. Drops the other holders once all suitable ones have a complete
-/// copy. Returns why the last rejected node is unsuitable.
+/// copy. The nodes in `unsuitable` could not start the services. Returns why the last rejected node is unsuitable.
 fn adjust_holders(
     store: &Store,
     holders: &mut Holders,
     group: &VolumeGroup,
     spec: StandbyCopySpec,
+    unsuitable: &BTreeSet<NodeId>,
     now: Now,
 ) -> Option<String> {
     let mut last_rejection = None;
     let mut is_suitable = |node: NodeId| {
         let checked = match group.volumes.iter().find(|volume| advertises(store, node, volume)) {
             Some(volume) => Err(format!("{} still has `{volume}`", store.state.node_name(node))),
+            None if unsuitable.contains(&node) => {
+                Err(format!("{} could not start the services", store.state.node_name(node)))
+            }
             None => check_destination(store, group, (store.me, node), now),
         };
         checked.map_err(|reason| last_rejection = Some(reason)).is_ok()
@@ -186,6 +192,12 @@ fn adjust_holders(
     }
     for node in &chosen {
         holders.entry(*node).or_default();
+    }
+    if chosen.len() == wanted {
+        // A replaced holder without a copy would only repeat its failure.
+        holders.retain(|node, copy| {
+            copy.is_some() || !unsuitable.contains(node) || !store.cluster.is_alive(*node)
+        });
     }
     let is_complete = chosen.len() == wanted && chosen.iter().all(|node| holders[node].is_some());
     holders

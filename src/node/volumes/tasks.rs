@@ -49,9 +49,20 @@ impl VolumeController {
                 update_moves(store, &task.group, now, |moving| moving.progress = progress);
             }
             VolumeRequest::Finished(task, result) if self.is_wanted(store, agent, &task) => {
+                if let (VolumeAction::Refresh { to, .. }, Ok(_)) = (&task.action, &result) {
+                    self.tasks.note_suitable(&task.group, *to);
+                }
                 volume_task_finished(store, task, result, now);
             }
-            VolumeRequest::Progress(..) | VolumeRequest::Finished(..) => {}
+            VolumeRequest::UnsuitableHolder(task, why) if self.is_wanted(store, agent, &task) => {
+                if let VolumeAction::Refresh { to, .. } = task.action {
+                    self.tasks.note_unsuitable(&task.group, to, now.monotonic);
+                }
+                volume_task_finished(store, task, Err(why), now);
+            }
+            VolumeRequest::Progress(..)
+            | VolumeRequest::Finished(..)
+            | VolumeRequest::UnsuitableHolder(..) => {}
         }
         Ok(Response::Done)
     }

@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 
 use super::cluster::Cluster;
 use crate::{
-    node::{DeployRequest, Request, VolumeRequest},
+    model::NodeId,
+    node::{DeployRequest, Request, VolumeAction, VolumeRequest},
     state::EncodingVersion,
 };
 
@@ -71,4 +72,53 @@ fn a_service_of_a_dead_node_starts_where_its_bound_volume_is_restored() {
     cluster.request(1, Request::Volume(Box::new(VolumeRequest::Restored("shop_data".to_owned()))));
     cluster.advance(60_000);
     assert_eq!(cluster.running(), [1], "{}", cluster.stuck_reasons(1));
+}
+
+#[test]
+fn a_standby_copy_goes_to_a_node_that_could_start_the_services() {
+    let mut cluster = Cluster::new(3);
+    (0..3).for_each(|node| cluster.upgrade(node, EncodingVersion::NEWEST));
+    cluster.advance(15_000);
+    cluster.add_volume(0, "shop_data");
+    let mount = json!({"type": "volume", "source": "data", "target": "/data"});
+    let model = json!({"name": "shop",
+        "services": {"db": {"image": "db", "network_mode": "none", "volumes": [mount]}},
+        "volumes": {"data": {"name": "shop_data", "x-fizz": {"standby": {"every": "5m"}}}}});
+    let request = DeployRequest { model, ..DeployRequest::default() };
+    cluster.request(0, Request::Deploy(Box::new(request)));
+    cluster.advance(60_000);
+    let record = |cluster: &Cluster| cluster.view(0).state.volume("shop_data").unwrap().clone();
+    let holders = |cluster: &Cluster| record(cluster).standby.keys().copied().collect::<Vec<_>>();
+    // Reports the result of the task for a holder: a copy, or that it could not start the service.
+    let report = |cluster: &mut Cluster, holder: NodeId, is_suitable: bool| {
+        let mut tasks = cluster.view(0).volume_tasks.into_iter();
+        let task =
+            tasks.find(|it| matches!(it.action, VolumeAction::Refresh { to, .. } if to == holder));
+        let request = match is_suitable {
+            true => VolumeRequest::Finished(task.unwrap(), Ok(cluster.wall())),
+            false => VolumeRequest::UnsuitableHolder(task.unwrap(), "no image".to_owned()),
+        };
+        cluster.request(0, Request::Volume(Box::new(request)));
+        cluster.advance(5_000);
+    };
+    let [first] = holders(&cluster)[..] else { panic!("{}", cluster.describe()) };
+
+    report(&mut cluster, first, false);
+    let [second] = holders(&cluster)[..] else { panic!("{:?}", record(&cluster)) };
+    assert_ne!(second, first);
+    // The last candidate stays, so that it is checked again.
+    report(&mut cluster, second, false);
+    assert_eq!(holders(&cluster), [second]);
+    assert_eq!(record(&cluster).standby_copy_failure.as_deref(), Some("no image"));
+    report(&mut cluster, second, true);
+    cluster.advance(600_000);
+    assert_eq!(holders(&cluster), [second]);
+    assert_eq!(record(&cluster).standby_copy_failure, None);
+
+    // A complete copy stays until another node has one.
+    report(&mut cluster, second, false);
+    assert!(record(&cluster).standby[&second].is_some());
+    report(&mut cluster, first, true);
+    assert_eq!(holders(&cluster), [first]);
+    assert_eq!(record(&cluster).standby_copy_failure, None);
 }
