@@ -1,11 +1,13 @@
 #!/bin/bash
 # Measures `fizz volume mv` in a lab of two nodes with Docker, as root:
-# tests/bench/volume-move.sh FIZZ [FILES [MB_EACH [MOVES]]]
+# tests/bench/volume-move.sh FIZZ [FILES [MB_EACH [MOVES [BYTES_OF_UNCHANGED_FILES]]]]
 #
 # A volume moves while its service is stopped, which is a cold copy, and then back and forth while the service keeps
 # rewriting 1 % of the data. The cost of verification is the difference from a binary of release 0.2, which has none.
+# A last pass does not read the files that stay unchanged, so they can be small, for more moves in the same time.
 set -euo pipefail
 fizz=$(realpath "$1") files=${2:-1000} megabytes=${3:-1} moves=${4:-1}
+unchanged_bytes=${5:-${megabytes}000000} changed=$(((files + 99) / 100))
 lab=bench-move-$$ work=$(mktemp -d)
 trap '"$fizz" lab down --name "$lab" >/dev/null 2>&1; rm -rf "$work"' EXIT
 on() { "$fizz" lab exec --name "$lab" "$1" -- "${@:2}"; }
@@ -27,7 +29,7 @@ services:
       - /bin/busybox
       - sh
       - -c
-      - while sleep 1; do for n in \$\$(seq $(((files + 99) / 100))); do
+      - while sleep 1; do for n in \$\$(seq $changed); do
         dd if=/dev/urandom of=/data/\$\$n bs=10000 count=$((files < 100 ? files * megabytes : 100 * megabytes)) conv=notrunc status=none; done; done
 volumes: {data: {}}
 END
@@ -35,7 +37,7 @@ ask -f "$work/compose.yaml" up --wait 2>/dev/null
 ask -p bench stop 2>/dev/null
 read -r first path < <(ask volume ls --format '{{.Node}} {{.Mountpoint}}')
 second=$([[ $first == a ]] && echo b || echo a)
-for n in $(seq "$files"); do head -c "${megabytes}000000" /dev/urandom >"$path/$n"; done
+for n in $(seq "$files"); do head -c $((n <= changed ? megabytes * 1000000 : unchanged_bytes)) /dev/urandom >"$path/$n"; done
 touch -d '1 hour ago' "$path"/*
 sync
 
