@@ -26,8 +26,10 @@ const ALIVE: [(&str, &str); 3] = [("a", "alive"), ("b", "alive"), ("c", "alive")
 const CONFIG: &str = "cluster: {membership: {profile: wan, period: 8s, answer_max: 2s, doubt: 12s, dead_after: 30s}}";
 
 /// The daemon's capabilities under the unit, as CAP_ bits of linux/capability.h: CHOWN, DAC_OVERRIDE, DAC_READ_SEARCH,
-/// FOWNER, FSETID, KILL, SETGID, SETUID, NET_BIND_SERVICE, NET_ADMIN, NET_RAW, SYS_CHROOT, SYS_PTRACE and SYS_ADMIN.
-const CAPABILITIES: u64 = 0b1111_1111 | 1 << 10 | 1 << 12 | 1 << 13 | 1 << 18 | 1 << 19 | 1 << 21;
+/// FOWNER, FSETID, KILL, SETGID, SETUID, NET_BIND_SERVICE, NET_ADMIN, NET_RAW, SYS_CHROOT, SYS_PTRACE, SYS_ADMIN, MKNOD
+/// and SETFCAP.
+const CAPABILITIES: u64 =
+    0b1111_1111 | 1 << 10 | 1 << 12 | 1 << 13 | 1 << 18 | 1 << 19 | 1 << 21 | 1 << 27 | 1 << 31;
 
 fn main() {
     let mut progress = Progress { start: Instant::now(), step_start: Instant::now() };
@@ -113,7 +115,7 @@ fn check_unit(machine: &Machine) {
     // The image has no manual pages.
     assert_eq!(machine.shell("systemd-analyze verify --man=no fizz.service 2>&1"), "");
     // The exposure level from 0 to 100, lower is better. The remaining points are privileges that the daemon needs.
-    machine.shell("systemd-analyze security --threshold=59 fizz.service");
+    machine.shell("systemd-analyze security --threshold=60 fizz.service");
     let pid = machine.shell("systemctl show -P MainPID fizz");
     let status = machine.shell(&format!("cat /proc/{pid}/status"));
     let field = |name: &str| {
@@ -124,21 +126,29 @@ fn check_unit(machine: &Machine) {
     assert_eq!((field("NoNewPrivs"), field("Seccomp")), ("1".to_owned(), "2".to_owned()));
     // The daemon's mounts are visible to the machine.
     machine.shell(&format!("test $(readlink /proc/1/ns/mnt) = $(readlink /proc/{pid}/ns/mnt)"));
+    // The data directory keeps its owners, whatever its group.
+    machine.shell(
+        "cd /var/lib/fizz; touch owned; chown 70:71 owned; chgrp root .; systemctl restart fizz
+         test $(stat -c %u:%g owned) = 70:71 && rm owned",
+    );
     // A script under the unit's restrictions: first what must work, then what must fail.
     let script = "
         set -e
         unshare --net true
         mount -t tmpfs none /mnt
+        mknod /mnt/character c 60 1
+        mknod /mnt/disk b 60 1
+        head -c 1 /mnt/disk 2>&1 | grep 'not permitted'
         umount /mnt
         for command in 'unshare --mount true' 'unshare --pid true' 'modprobe dummy' 'date -s 2000-01-01' 'dmesg' \
-            'head -c 1 /dev/vda' 'hostname other' 'mknod /run/null c 1 3' 'reboot -ff'
+            'head -c 1 /dev/vda' 'hostname other' 'reboot -ff'
         do
             ! $command || exit 9
         done";
     machine.shell(&format!(
         "cat >/run/restrictions <<'SCRIPT'\n{script}\nSCRIPT\n
          sed -e 's|^ExecStart=.*|ExecStart=/bin/bash /run/restrictions|; s|^Type=.*|Type=oneshot|; /^Restart=/d' \
-             -e 's|^\\(State\\|Configuration\\|Runtime\\)Directory=.*|\\1Directory=restrictions|' \
+             -e 's|^ConfigurationDirectory=.*|ConfigurationDirectory=restrictions|' \
              $(systemctl show -P FragmentPath fizz) >/run/systemd/system/restrictions.service
          systemctl daemon-reload; systemctl start restrictions || {{ journalctl -u restrictions -o cat; exit 1; }}"
     ));
