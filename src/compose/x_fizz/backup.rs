@@ -11,12 +11,15 @@ use crate::{
     },
     model::{
         TimeZone,
-        spec::{BackupCredential, BackupHook, BackupRepository, BackupRepositoryKind, BackupSpec},
+        spec::{
+            BackupCredential, BackupHook, BackupRepository, BackupRepositoryKind, BackupSpec,
+            S3Options,
+        },
     },
 };
 
-const KEYS: [&str; 7] =
-    ["before", "keep", "pause_timeout", "schedule", "secrets", "time_zone", "to"];
+const KEYS: [&str; 8] =
+    ["before", "keep", "pause_timeout", "s3", "schedule", "secrets", "time_zone", "to"];
 
 /// Decodes `backup`. `None` if it is not set, or invalid.
 pub(super) fn decode(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> Option<BackupSpec> {
@@ -27,6 +30,7 @@ pub(super) fn decode(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> Option<B
         to.error("is missing; name a restic repository, such as `/srv/backups`");
     }
     let repository = to.text().and_then(|text| text.parse().map_err(|why| to.error(why)).ok());
+    let repository = repository.and_then(|found| with_s3_options(found, &cursor.key("s3")));
     let secrets = secrets(&cursor.key("secrets"), names);
     let s3_keys = [BackupCredential::S3AccessKey, BackupCredential::S3SecretKey];
     if repository.as_ref().map(BackupRepository::kind) == Some(&BackupRepositoryKind::S3)
@@ -53,6 +57,15 @@ pub(super) fn decode(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> Option<B
         pause_timeout: pause_timeout.unwrap_or(BackupSpec::PAUSE_TIMEOUT),
         repository: repository?,
     })
+}
+
+fn with_s3_options(repository: BackupRepository, cursor: &Cursor<'_>) -> Option<BackupRepository> {
+    let cursor = mapping_with_keys(cursor, &["bucket_lookup", "region"]);
+    let options = S3Options {
+        region: cursor.key("region").string(),
+        bucket_lookup: cursor.key("bucket_lookup").string(),
+    };
+    repository.with_s3_options(options).map_err(|why| cursor.error(why)).ok()
 }
 
 /// The backups of a service's bind mounts, by their paths on the node.
@@ -161,6 +174,9 @@ mod tests {
             (json!({"to": null}), "to: is missing"),
             (json!({"to": "backups"}), "to: is no repository"),
             (json!({"to": "s3:host/bucket"}), "secrets: needs `s3_access_key`"),
+            (json!({"s3": {"region": "eu"}}), "s3: these options need a repository that begins"),
+            (json!({"to": "s3:h/b", "s3": {"region": "e u"}}), "s3: \"e u\" is not the name of a"),
+            (json!({"to": "s3:h/b", "s3": {"bucket_lookup": "x"}}), "s3: the bucket lookup must"),
             (json!({"secrets": null}), "secrets: has no `password`"),
             (json!({"secrets": {"password": "w"}}), "secrets.password: `w` is not declared"),
             (json!({"keep": 0}), "keep: `0` is not an integer from 1"),

@@ -41,7 +41,7 @@ pub use resource::{
 };
 pub use security::{DEFAULT_CAPABILITIES, NamespaceMode, Security};
 pub use volume_backup::{
-    BackupCredential, BackupHook, BackupRepository, BackupRepositoryKind, BackupSpec,
+    BackupCredential, BackupHook, BackupRepository, BackupRepositoryKind, BackupSpec, S3Options,
 };
 pub use x_fizz::{
     Affinity, ConcurrencyPolicy, CronSpec, HttpCheck, IngressSpec, JobSpec, MissedRunPolicy,

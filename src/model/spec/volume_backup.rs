@@ -75,6 +75,21 @@ impl BackupCredential {
 pub struct BackupRepository {
     text: String,
     kind: BackupRepositoryKind,
+    s3_options: S3Options,
+}
+
+/// `s3`: how the server of an S3 repository is addressed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct S3Options {
+    /// The bucket's region. By default the server is asked for it.
+    pub region: Option<String>,
+    /// One of [`S3Options::BUCKET_LOOKUPS`].
+    pub bucket_lookup: Option<String>,
+}
+
+impl S3Options {
+    /// Where a request names the bucket: as the server is known to expect, in the host name, or in the path.
+    pub const BUCKET_LOOKUPS: [&str; 3] = ["auto", "dns", "path"];
 }
 
 /// The backend of a repository.
@@ -107,6 +122,29 @@ impl BackupRepository {
     pub fn kind(&self) -> &BackupRepositoryKind {
         &self.kind
     }
+
+    /// The options for S3. Other backends have none.
+    #[must_use]
+    pub fn s3_options(&self) -> &S3Options {
+        &self.s3_options
+    }
+
+    /// Sets the options for S3.
+    pub fn with_s3_options(self, s3_options: S3Options) -> Result<Self, String> {
+        let is_region = |name: &str| {
+            !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+        };
+        let (region, lookup) = (s3_options.region.as_deref(), s3_options.bucket_lookup.as_deref());
+        if self.kind != BackupRepositoryKind::S3 && s3_options != S3Options::default() {
+            Err("these options need a repository that begins with `s3:`".to_owned())
+        } else if let Some(region) = region.filter(|name| !is_region(name)) {
+            Err(format!("{region:?} is not the name of a region, such as `eu-central-1`"))
+        } else if let Some(lookup) = lookup.filter(|s| !S3Options::BUCKET_LOOKUPS.contains(s)) {
+            Err(format!("the bucket lookup must be `auto`, `dns` or `path`, not {lookup:?}"))
+        } else {
+            Ok(Self { s3_options, ..self })
+        }
+    }
 }
 
 impl fmt::Display for BackupRepository {
@@ -138,7 +176,7 @@ impl FromStr for BackupRepository {
             }
             Some(_) | None => return Err(FORMS),
         };
-        Ok(Self { text: text.to_owned(), kind })
+        Ok(Self { text: text.to_owned(), kind, s3_options: S3Options::default() })
     }
 }
 

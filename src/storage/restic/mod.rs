@@ -4,12 +4,16 @@
 //! while they are paused.
 //!
 //! A snapshot has one absolute path, the node's name as its host, and the tag `fizz.volume=NAME`. The snapshot of a
-//! first pass has the tag `fizz.incomplete=NAME` instead, so that it is never listed or restored. Nothing else is
-//! stored, so restic alone can restore all data.
+//! first pass has the tag `fizz.incomplete=NAME` instead, so that it is never listed or restored. If a bad snapshot
+//! can't be removed, a *marker* hides it: a snapshot with the tags `fizz.rejected=NAME` and `fizz.rejects=ID`. Nothing
+//! else is stored, so restic alone can restore all data.
 
 mod process;
+mod removal;
+pub mod restored_files;
 #[cfg(test)]
 mod tests;
+mod version;
 pub mod written_files;
 
 use std::{collections::BTreeMap, path::Path, time::Duration};
@@ -18,12 +22,17 @@ use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
 pub use process::{Credentials, ResticError};
-use process::{EXIT_INCOMPLETE, Launcher, Output};
+use process::{Launcher, Output};
+use restored_files::SELINUX_ATTRIBUTE;
+pub use version::Version;
 
 use crate::model::{WallTime, spec::BackupRepository, url::percent_encode_path};
 
 /// The time limit of commands that transfer no data. restic itself retries for a quarter of an hour.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The time limit of the first request to a repository.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The time limit of commands that transfer data.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(48 * 60 * 60);
@@ -35,6 +44,8 @@ const LOCK_RETRY_DELAY: Duration = Duration::from_secs(3);
 /// The names of tags, which have the form `NAME=VALUE`.
 const VOLUME_TAG: &str = "fizz.volume";
 const INCOMPLETE_TAG: &str = "fizz.incomplete";
+const REJECTED_TAG: &str = "fizz.rejected";
+const REJECTS_TAG: &str = "fizz.rejects";
 
 /// A repository and its credentials.
 pub struct Restic(Launcher);
@@ -115,14 +126,41 @@ impl Restic {
         self.0.run(&["init"], QUERY_TIMEOUT).await.map(drop)
     }
 
-    /// The backups of a volume, the oldest first.
-    pub async fn snapshots(&self, volume: &str) -> Result<Vec<Snapshot>, ResticError> {
-        self.list(&tag_option(VOLUME_TAG, volume)).await
+    /// The random id that the repository got when it was created.
+    pub async fn repository_id(&self) -> Result<String, ResticError> {
+        #[derive(Deserialize)]
+        struct Config {
+            id: String,
+        }
+        let output = self.0.run(&["cat", "config", "--no-lock"], OPEN_TIMEOUT).await?;
+        let start = output.stdout.iter().position(|byte| *byte == b'{').unwrap_or_default();
+        parse(&output.stdout[start..]).map(|config: Config| config.id)
     }
 
-    async fn list(&self, filter: &str) -> Result<Vec<Snapshot>, ResticError> {
-        let output =
-            self.0.run(&["snapshots", "--json", "--no-lock", filter], QUERY_TIMEOUT).await?;
+    /// Checks that the repository accepts writes, by locking it for a moment. The lock of another process proves it, too.
+    pub async fn check_writable(&self) -> Result<(), ResticError> {
+        match self.0.run(&["cat", "config"], OPEN_TIMEOUT).await {
+            Ok(_) | Err(ResticError::Locked(_)) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The backups of a volume, the oldest first.
+    pub async fn snapshots(&self, volume: &str) -> Result<Vec<Snapshot>, ResticError> {
+        let all =
+            self.list(&[VOLUME_TAG, REJECTED_TAG].map(|name| tag_option(name, volume))).await?;
+        let (markers, mut snapshots): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|snapshot| snapshot.label(REJECTED_TAG).is_some());
+        let rejected: Vec<&str> = markers.iter().filter_map(|m| m.label(REJECTS_TAG)).collect();
+        snapshots.retain(|snapshot| !rejected.iter().any(|id| snapshot.id.starts_with(id)));
+        Ok(snapshots)
+    }
+
+    /// The snapshots that match the filters. Of several filters by tag, one must match.
+    async fn list(&self, filters: &[String]) -> Result<Vec<Snapshot>, ResticError> {
+        let mut arguments = vec!["snapshots", "--json", "--no-lock"];
+        arguments.extend(filters.iter().map(String::as_str));
+        let output = self.0.run(&arguments, QUERY_TIMEOUT).await?;
         let snapshots: Option<Vec<Snapshot>> = parse_last_line(&output)?;
         let mut snapshots = snapshots.unwrap_or_default();
         snapshots.sort_by_key(|snapshot| snapshot.time);
@@ -144,50 +182,43 @@ impl Restic {
             None => self.run_locking(&arguments).await?,
         };
         let summary = parse_last_line(&output)?;
-        let unreadable = (output.status == EXIT_INCOMPLETE).then_some(output.message);
+        let unreadable = output.is_incomplete.then_some(output.message);
         Ok(Summary { unreadable, ..summary })
-    }
-
-    /// Removes a snapshot.
-    pub async fn forget(&self, id: &str) -> Result<(), ResticError> {
-        self.run_locking(&["forget", "--quiet", id]).await.map(drop)
-    }
-
-    /// Removes the snapshots of a host's first passes, also those of backups that were interrupted.
-    pub async fn forget_first_passes(&self, volume: &str, host: &str) -> Result<(), ResticError> {
-        let snapshots = self.list(&tag_option(INCOMPLETE_TAG, volume)).await?;
-        let own = snapshots.iter().filter(|snapshot| snapshot.hostname == host);
-        let ids: Vec<&str> = own.map(|snapshot| snapshot.id.as_str()).collect();
-        if !ids.is_empty() {
-            self.run_locking(&[&["forget", "--quiet"], &ids[..]].concat()).await?;
-        }
-        Ok(())
-    }
-
-    /// Removes a host's backups of a volume that no rule keeps, and frees their space. Without rules, all are kept.
-    pub async fn apply_retention(
-        &self,
-        volume: &str,
-        host: &str,
-        keep: &BTreeMap<&str, u32>,
-    ) -> Result<(), ResticError> {
-        if keep.is_empty() {
-            return Ok(());
-        }
-        let mut options = vec![tag_option(VOLUME_TAG, volume), format!("--host={host}")];
-        options.extend(keep.iter().map(|(rule, count)| format!("--keep-{rule}={count}")));
-        let mut arguments = vec!["forget", "--quiet", "--prune", "--group-by=host"];
-        arguments.extend(options.iter().map(String::as_str));
-        self.run_locking(&arguments).await.map(drop)
     }
 
     /// Writes a snapshot's files to their absolute paths below `target`, and reads them again to verify them.
     pub async fn restore(&self, id: &str, target: &Path) -> Result<(), ResticError> {
-        let target = format!("--target={}", target.display());
-        // Without a lock, a read-only repository can be restored.
-        let arguments = ["restore", "--quiet", "--verify", "--no-lock", &target, id];
-        let output = self.0.run(&arguments, TRANSFER_TIMEOUT).await?;
-        if output.status == 0 { Ok(()) } else { Err(ResticError::Failed(output.message)) }
+        let version = self.0.version().await?;
+        let target_option = format!("--target={}", target.display());
+        // Without a lock, a read-only repository can be restored. The cache would hide damage to the repository.
+        let mut arguments =
+            vec!["restore", "--quiet", "--verify", "--no-lock", "--no-cache", &target_option, id];
+        arguments.extend(version.restores_holes().then_some("--sparse"));
+        // Since 0.17, restic removes the attributes that a snapshot lacks, and SELinux refuses that for its label.
+        let without_labels = format!("--exclude-xattr={SELINUX_ATTRIBUTE}");
+        arguments.extend(version.filters_attributes().then_some(without_labels.as_str()));
+        match self.0.run(&arguments, TRANSFER_TIMEOUT).await {
+            Err(ResticError::Failed(message)) if message.contains(SELINUX_ATTRIBUTE) => {
+                return Err(ResticError::Failed(format!(
+                    "{message}; restic {version} can't leave out SELinux labels, so install 0.18 or later"
+                )));
+            }
+            result => result?,
+        };
+        if !version.restores_holes() {
+            let target = target.to_owned();
+            let punched = tokio::task::spawn_blocking(move || restored_files::punch_holes(&target));
+            let punched = punched.await.map_err(std::io::Error::other).flatten();
+            punched
+                .map_err(|why| ResticError::Failed(format!("can't make files sparse: {why}")))?;
+        }
+        Ok(())
+    }
+
+    /// Reads all of a snapshot from the repository and checks its hashes, without writing any file.
+    pub async fn read(&self, id: &str) -> Result<(), ResticError> {
+        let arguments = ["dump", "--quiet", "--no-lock", "--no-cache", id, "/"];
+        self.0.run_discarding_output(&arguments, TRANSFER_TIMEOUT).await
     }
 
     /// Runs a command that locks the repository. Removes the locks of dead processes, and waits for those of others.
@@ -215,7 +246,11 @@ fn tag_option(name: &str, value: &str) -> String {
 fn parse_last_line<T: serde::de::DeserializeOwned>(output: &Output) -> Result<T, ResticError> {
     let mut lines = output.stdout.rsplit(|byte| *byte == b'\n');
     let is_json = |line: &&[u8]| matches!(*line, [b'{' | b'[', ..] | b"null");
-    serde_json::from_slice(lines.find(is_json).unwrap_or_default())
+    parse(lines.find(is_json).unwrap_or_default())
+}
+
+fn parse<T: serde::de::DeserializeOwned>(json: &[u8]) -> Result<T, ResticError> {
+    serde_json::from_slice(json)
         .map_err(|error| ResticError::Failed(format!("its output is not understood: {error}")))
 }
 

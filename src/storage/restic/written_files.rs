@@ -6,15 +6,11 @@
 //! read it. Therefore `flush` cleans all pages before the first pass, so that any later write updates the file's ctime.
 //! While the writers are paused, `mark` updates the ctime of those files again, and so the last pass reads them.
 
-use std::{
-    fs::{self, File},
-    io,
-    os::unix::fs::MetadataExt,
-    path::Path,
-};
+use std::{fs::File, io, os::unix::fs::MetadataExt, path::Path};
 
 use rustix::fs::{Mode, OFlags, Timespec, Timestamps, UTIME_NOW, UTIME_OMIT};
 
+use super::restored_files::walk;
 use crate::model::WallTime;
 
 /// How much earlier than the clock a file's time can be, as file systems round it.
@@ -31,20 +27,14 @@ pub fn mark(path: &Path, flushed: WallTime) -> io::Result<()> {
     let since = (flushed.0 / 1000).saturating_sub(TIME_GRANULARITY_SECONDS);
     let time = |tv_nsec| Timespec { tv_sec: 0, tv_nsec };
     let times = Timestamps { last_access: time(UTIME_NOW), last_modification: time(UTIME_OMIT) };
-    let mut pending = vec![path.to_owned()];
-    while let Some(path) = pending.pop() {
-        let metadata = fs::symlink_metadata(&path)?;
-        if metadata.is_dir() {
-            for entry in fs::read_dir(&path)? {
-                pending.push(entry?.path());
-            }
-        } else if metadata.is_file() && since <= metadata.ctime().unsigned_abs() {
-            let file = open(&path)?;
+    walk(path, |path, metadata| {
+        if metadata.is_file() && since <= metadata.ctime().unsigned_abs() {
+            let file = open(path)?;
             file.sync_data()?;
             rustix::fs::futimens(&file, &times)?;
         }
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 fn open(path: &Path) -> io::Result<File> {
