@@ -38,6 +38,8 @@ DEEP=(
     # The other tests of cluster::volume_backups:: and those of storage::restic:: make and restore backups, too.
     cluster::volume_backups::a_schedule cluster::volume_backups::servers cluster::volume_backups::a_dead_nodes
     cluster::volume_backups::containers_are
+    # These wait for a schedule or for restic's retries. cluster::backup_faults::a_missing has failing backups, too.
+    cluster::backup_faults::a_schedule cluster::backup_faults::an_append_only
     # The simulator has more faults, and more of them at once.
     cluster::faults::
     # ingress::faults:: has the same crashes and hangs on one node, cluster::meshed::ingress:: the way between nodes.

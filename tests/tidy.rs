@@ -58,6 +58,7 @@ const PURE_FILES: &[&str] = &[
     "src/cli/context/file.rs",
     "src/cli/context/ssh.rs",
     "src/daemon/backup/collect.rs",
+    "src/daemon/backup/data.rs",
     "src/daemon/backup/restore.rs",
     "src/daemon/executor/request.rs",
     "src/daemon/http/routes.rs",

@@ -54,7 +54,7 @@ pub use metrics::Metrics;
 pub use refusing_server::serve_refusal;
 pub use render::certificates;
 pub use server::serve;
-pub use volume_backups::{BackupAction, BackupJob, BackupReply};
+pub use volume_backups::{BackupAction, BackupJob, BackupOptions, BackupReply};
 
 /// The OpenAPI document of all routes, as `/v1/openapi.json` serves it.
 #[must_use]

@@ -300,7 +300,7 @@ const SEE_DOCUMENT: &str = "see /v1/openapi.json for what can be asked";
 const LONGER_ID: &str = "write more of the id, or the whole name";
 const ADD_NODE: &str = "say which node's, with `--node` or `?node=`";
 const ADD_SCOPE: &str = "say whose, with `--project` or `--service`, or with `?scope=`";
-const SEE_BACKUPS: &str = "mend that, and run the command again";
+const SEE_BACKUPS: &str = "fix the cause, and run the command again";
 const SEE_NODES: &str = "see how the nodes are with `fizz nodes`, and ask again";
 const SEE_CERTIFICATES: &str = "look at the certificates with `fizz cert ls`";
 const CREATE_ACCOUNT: &str = "create one with `fizz cert account --email ADDRESS`";

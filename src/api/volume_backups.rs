@@ -14,14 +14,27 @@ pub struct BackupJob {
     pub source: BackupSource,
     /// The restic repository. `None`: the one under `x-fizz.backup` in the Compose file.
     pub repository: Option<(BackupRepository, Credentials)>,
+    /// How a backup is created.
+    pub options: BackupOptions,
     /// What to do.
     pub action: BackupAction,
+}
+
+/// How a backup is created.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct BackupOptions {
+    /// Whether it is restored aside afterwards, and read.
+    pub verify: bool,
+    /// Whether the repository may be missing, or another one than before.
+    pub new_repository: bool,
 }
 
 /// What to do with a volume's backups.
 pub enum BackupAction {
     /// Create a backup.
     Create(BackupReply<wire::VolumeBackedUp>),
+    /// Try the repository, and create it if it is new.
+    Check(BackupReply<wire::VolumeBackupChecked>),
     /// List the backups.
     List(BackupReply<Vec<wire::VolumeSnapshot>>),
     /// Restore a backup.

@@ -22,7 +22,7 @@ use super::{
     table::columns,
     terminal,
 };
-use crate::api::wire::{Backup, NodeAvailability, SavedNode, SavedProject};
+use crate::api::wire::{Backup, NodeAvailability, SavedData, SavedNode, SavedProject};
 
 /// The first bytes of an age file, and of one with ASCII armour.
 const AGE_HEADER: &[u8] = b"age-encryption.org/";
@@ -163,6 +163,10 @@ pub(super) fn listing(backup: &Backup) -> String {
     text += "\n\n";
     let nodes = backup.nodes.values().map(node_row);
     text += &columns(["NODE", "AVAILABILITY", "LABELS"], nodes);
+    if let Some(data) = backup.data.as_ref().filter(|data| !data.is_empty()) {
+        text += "\n\n";
+        text += &columns(["DATA", "NODE", "LAST BACKUP", "REPOSITORY"], data.iter().map(data_row));
+    }
     let lists: [(&str, Vec<&String>); 4] = [
         ("Logins to registries", backup.registries.iter().map(|login| &login.registry).collect()),
         ("Secrets of the cluster", backup.secrets.iter().map(|secret| &secret.name).collect()),
@@ -172,11 +176,24 @@ pub(super) fn listing(backup: &Backup) -> String {
     for (title, names) in lists.iter().filter(|(_, names)| !names.is_empty()) {
         text += &format!("\n\n{title}: {}", name_list(names.iter().copied()));
     }
-    if !backup.projects.is_empty() {
-        text += "\n\nThe data of volumes is not in it. Restore that first, as the services start at once: \
-                 `fizz volume restore --repo`";
-    }
+    text.extend(data_advice(backup).map(|advice| format!("\n\n{advice}")));
     text
+}
+
+/// What happens to services with data, whose files are not in the backup.
+fn data_advice(backup: &Backup) -> Option<&'static str> {
+    match &backup.data {
+        Some(data) if data.is_empty() => None,
+        Some(_) => Some(
+            "Services with data wait until it is back. Join the other nodes, and run `fizz volume restore --all`.",
+        ),
+        None if backup.projects.is_empty() => None,
+        None => Some(
+            "The backup does not list the volumes. Services whose data has `x-fizz.backup` wait for \
+             `fizz volume restore --all`. Other services start at once, with empty volumes unless you have \
+             restored them.",
+        ),
+    }
 }
 
 /// Names with commas between them, or `-` if there are none.
@@ -196,6 +213,16 @@ fn project_row(name: &str, project: &SavedProject) -> [String; 5] {
     ]
 }
 
+/// The table row of a volume or path.
+fn data_row(data: &SavedData) -> [String; 4] {
+    [
+        data.name.clone(),
+        data.node_name.clone(),
+        data.last_backup_ms.map_or_else(|| "never".to_owned(), |time| ago(now(), time)),
+        data.repository.as_ref().map_or_else(|| "-".to_owned(), |known| known.location.clone()),
+    ]
+}
+
 /// The table row of a node.
 fn node_row(node: &SavedNode) -> [String; 3] {
     let labels = node.labels.iter().map(|(key, value)| format!("{key}={value}"));
@@ -212,6 +239,7 @@ pub(super) fn restored_text(backup: &Backup, node: &str) -> String {
         [] => "The backup has no projects.".to_owned(),
         projects => format!("What the backup has is starting: {}.", projects.join(", ")),
     };
+    text.extend(data_advice(backup).map(|advice| format!("\n{advice}")));
     if !backup.grants.is_empty() {
         text += &format!(
             "\nThese access tokens are valid again, even if they were revoked after the backup: {}.",

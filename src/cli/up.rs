@@ -6,6 +6,7 @@ use clap::Args;
 
 use super::{
     adopt::Adoption,
+    backup_targets,
     client::Route,
     deploy::{self, DeployFlags, UpOptions},
     deployments,
@@ -145,6 +146,7 @@ pub(super) async fn up(invocation: &Invocation, mut args: UpArgs) -> Result<(), 
                 .iter()
                 .for_each(|text| invocation.output.note(text));
         }
+        backup_targets::check(invocation, &project).await;
         return ingress::warn_of_port_conflicts(invocation, &deployed.plan).await;
     }
     let foreground = Foreground {
@@ -164,7 +166,8 @@ pub(super) async fn up(invocation: &Invocation, mut args: UpArgs) -> Result<(), 
             project: project.name.clone(),
         },
     };
-    foreground.run(&mut watch, &deployed, start_time, &filter, &rollout_wait).await
+    let run = foreground.run(&mut watch, &deployed, start_time, &filter, &rollout_wait);
+    backup_targets::check_during(invocation, &project, run).await
 }
 
 /// Deploys a project in place of its containers of Docker Compose, and waits until it is ready. `None` in a dry run.

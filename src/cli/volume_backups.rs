@@ -11,26 +11,46 @@ use std::{
 use clap::Args;
 
 use super::{
+    backup_text::{new_repository_text, note_restored, short_id},
     client::Route,
     error::CliError,
     format::{ago, decimal_bytes, now, rfc3339},
     invocation::Invocation,
     output::{ListFormat, Listing},
+    restore_all::restore_all,
     table::columns,
 };
 use crate::{
     api::wire::{SecretValue, VolumeBackedUp, VolumeBackupRequest, VolumeRestored, VolumeSnapshot},
     compose::decode::CONTENT_BYTES_MAX,
+    model::spec::S3Options,
 };
 
-/// The number of digits of a snapshot's id that restic prints.
-const SHORT_ID_DIGITS: usize = 8;
+/// `fizz volume backup`.
+#[derive(Args, Debug)]
+pub(super) struct CreateBackupArgs {
+    #[command(flatten)]
+    data: BackupArgs,
+    /// Restore the new backup aside, and read all of it
+    #[arg(long)]
+    verify: bool,
+    /// Continue even if the repository that was used before is missing or has been replaced
+    #[arg(long)]
+    new_repository: bool,
+}
 
-/// `fizz volume backup` and `backups`.
+/// `fizz volume backups`.
 #[derive(Args, Debug)]
 pub(super) struct BackupArgs {
     /// Name of a volume, or absolute path of a bind mount on its node
     volume: String,
+    #[command(flatten)]
+    common: RepositoryArgs,
+}
+
+/// The options of all three commands.
+#[derive(Args, Debug)]
+struct RepositoryArgs {
     /// On this node; by default the one that has the data
     #[arg(long)]
     node: Option<String>,
@@ -47,6 +67,12 @@ pub(super) struct BackupArgs {
     /// Host keys for an SFTP repository
     #[arg(long, value_name = "FILE", requires = "repo")]
     ssh_known_hosts: Option<PathBuf>,
+    /// Region of an S3 repository
+    #[arg(long, value_name = "REGION", requires = "repo")]
+    s3_region: Option<String>,
+    /// Where requests to an S3 repository name the bucket
+    #[arg(long, value_name = "STYLE", requires = "repo", value_parser = S3Options::BUCKET_LOOKUPS)]
+    s3_bucket_lookup: Option<String>,
     #[command(flatten)]
     listing: Listing,
 }
@@ -54,22 +80,30 @@ pub(super) struct BackupArgs {
 /// `fizz volume restore`.
 #[derive(Args, Debug)]
 pub(super) struct RestoreArgs {
+    /// Name of a volume, or absolute path of a bind mount on its node
+    #[arg(required_unless_present = "all")]
+    volume: Option<String>,
     #[command(flatten)]
-    common: BackupArgs,
+    common: RepositoryArgs,
     /// Id of the snapshot; the newest by default
     snapshot: Option<String>,
     /// Restore a backup of this other volume or path
     #[arg(long, value_name = "VOLUME")]
     from: Option<String>,
+    /// Restore all lost volumes and paths from the repositories of their x-fizz.backup
+    #[arg(long, conflicts_with_all = ["volume", "from", "repo"])]
+    all: bool,
 }
 
-impl BackupArgs {
-    fn request(&self) -> Result<VolumeBackupRequest, CliError> {
+impl RepositoryArgs {
+    fn request(&self, volume: &str) -> Result<VolumeBackupRequest, CliError> {
         Ok(VolumeBackupRequest {
-            volume: self.volume.clone(),
+            volume: volume.to_owned(),
             node: self.node.clone(),
             repository: self.repo.clone(),
             secrets: self.secrets()?,
+            s3_region: self.s3_region.clone(),
+            s3_bucket_lookup: self.s3_bucket_lookup.clone(),
             ..VolumeBackupRequest::default()
         })
     }
@@ -119,37 +153,46 @@ fn read_secret(path: &Path) -> Result<SecretValue, CliError> {
 }
 
 /// `fizz volume backup`.
-pub(super) async fn backup(invocation: &Invocation, args: &BackupArgs) -> Result<(), CliError> {
+pub(super) async fn backup(
+    invocation: &Invocation,
+    args: &CreateBackupArgs,
+) -> Result<(), CliError> {
     let Invocation { client, output, .. } = invocation;
-    let backup: VolumeBackedUp =
-        client.post(&Route::new(&["volume-backups"]), &args.request()?).await?;
-    backup.warnings.iter().for_each(|warning| output.warn(warning));
-    if args.listing.format == ListFormat::Json {
+    let &CreateBackupArgs { data: BackupArgs { ref volume, ref common }, verify, new_repository } =
+        args;
+    let request = VolumeBackupRequest { verify, new_repository, ..common.request(volume)? };
+    let backup: VolumeBackedUp = client.post(&Route::new(&["volume-backups"]), &request).await?;
+    backup
+        .repository_warning
+        .iter()
+        .chain(&backup.warnings)
+        .for_each(|warning| output.warn(warning));
+    if common.listing.format == ListFormat::Json {
         return output.json(&backup);
     }
     if backup.is_new_repository {
-        output.note(&format!(
-            "Created the repository {}. Keep its password outside the cluster: without it nothing can be restored.",
-            backup.repository
-        ));
+        output.note(&new_repository_text(&backup.repository, &backup.node_name));
     }
     let paused = backup.paused_ms.map(|ms| format!("; containers were paused for {ms} ms"));
     output.note(&format!(
-        "Backed up {} on {}: {}, {} added{}.",
-        args.volume,
+        "Backed up {volume} on {}: {}, {} added{}.",
         backup.node_name,
         decimal_bytes(backup.bytes),
         decimal_bytes(backup.added_bytes),
         paused.unwrap_or_default()
     ));
+    if backup.is_verified {
+        output.note("The backup is verified.");
+    }
     output.line(short_id(&backup.snapshot))
 }
 
 /// `fizz volume backups`.
 pub(super) async fn list(invocation: &Invocation, args: &BackupArgs) -> Result<(), CliError> {
     let route = Route::new(&["volume-backups", "list"]);
-    let snapshots: Vec<VolumeSnapshot> = invocation.client.post(&route, &args.request()?).await?;
-    if args.listing.format == ListFormat::Json {
+    let request = args.common.request(&args.volume)?;
+    let snapshots: Vec<VolumeSnapshot> = invocation.client.post(&route, &request).await?;
+    if args.common.listing.format == ListFormat::Json {
         return invocation.output.json(&snapshots);
     }
     let rows = snapshots.iter().map(|snapshot| {
@@ -166,28 +209,17 @@ pub(super) async fn list(invocation: &Invocation, args: &BackupArgs) -> Result<(
 /// `fizz volume restore`.
 pub(super) async fn restore(invocation: &Invocation, args: RestoreArgs) -> Result<(), CliError> {
     let Invocation { client, output, .. } = invocation;
-    let RestoreArgs { common, snapshot, from } = args;
-    let request = VolumeBackupRequest { snapshot, from, ..common.request()? };
+    let RestoreArgs { volume, common, snapshot, from, all } = args;
+    let Some(volume) = volume.filter(|_| !all) else {
+        return restore_all(invocation, common.node.as_deref(), &common.listing).await;
+    };
+    let request = VolumeBackupRequest { snapshot, from, ..common.request(&volume)? };
     let restored: VolumeRestored =
         client.post(&Route::new(&["volume-backups", "restore"]), &request).await?;
-    restored.warnings.iter().for_each(|warning| output.warn(warning));
     if common.listing.format == ListFormat::Json {
+        restored.warnings.iter().for_each(|warning| output.warn(warning));
         return output.json(&restored);
     }
-    let VolumeRestored { snapshot, node_name, previous, .. } = &restored;
-    output.note(&format!(
-        "Restored {} on {node_name} from snapshot {}, made on {} at {}.",
-        common.volume,
-        short_id(&snapshot.id),
-        snapshot.node_name,
-        rfc3339(snapshot.created_ms / 1000, ""),
-    ));
-    if let Some(previous) = previous {
-        output.note(&format!("The previous data is kept in {previous} until you remove it."));
-    }
+    note_restored(output, &volume, &restored);
     Ok(())
-}
-
-fn short_id(id: &str) -> &str {
-    id.get(..SHORT_ID_DIGITS).unwrap_or(id)
 }

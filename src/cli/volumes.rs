@@ -46,7 +46,7 @@ pub(super) enum VolumeCommand {
     /// Move a volume or bind-mounted data to another node, with the services that use it
     Mv(volume_move::MoveArgs),
     /// Back up a volume or a bind-mounted path with restic
-    Backup(volume_backups::BackupArgs),
+    Backup(volume_backups::CreateBackupArgs),
     /// List the backups of a volume or path
     Backups(volume_backups::BackupArgs),
     /// Restore a volume or path from a backup; its present data is kept aside

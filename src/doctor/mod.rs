@@ -3,6 +3,7 @@
 //! `daemon::doctor` collects the facts, and this module evaluates them. Each file has one check, with the facts that it
 //! needs. A check whose facts could not be determined is *not checked*, never healthy.
 
+mod backups;
 mod bpf;
 mod clock;
 mod data;
@@ -21,6 +22,7 @@ mod udp;
 mod volumes;
 mod wireguard;
 
+pub use backups::{BackupFacts, VolumeBackupFacts};
 pub use bpf::BpfFacts;
 pub use clock::ClockFacts;
 pub use data::{DataFacts, LostData};
@@ -72,6 +74,8 @@ pub struct Facts {
     pub file_servers: FactResult<Vec<FileServerFacts>>,
     /// The records of data, or the reason why they are unknown: no daemon.
     pub data: FactResult<DataFacts>,
+    /// The backups of volumes in the cluster, or the reason why they are unknown.
+    pub backups: FactResult<BackupFacts>,
 }
 
 /// Runs all checks.
@@ -94,5 +98,6 @@ pub fn examine(facts: &Facts) -> Vec<Check> {
         disk::check(&facts.disks),
         volumes::check(&facts.file_servers),
         data::check(&facts.data),
+        backups::check(&facts.backups),
     ]
 }

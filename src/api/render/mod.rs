@@ -7,6 +7,7 @@ mod data;
 mod http;
 mod nodes;
 mod plan;
+pub(super) mod protection;
 mod resources;
 mod services;
 mod upgrade;

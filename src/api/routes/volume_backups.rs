@@ -17,25 +17,34 @@ use crate::{
         extract::{JSON, Json},
         lookup, member,
         problem::{ApiError, ApiResult},
+        render::protection::protections,
         rights::ADMIN,
         table::Route,
-        volume_backups::{BackupAction, BackupJob, BackupReply},
+        volume_backups::{BackupAction, BackupJob, BackupOptions, BackupReply},
         wire::{self, VolumeBackupRequest},
     },
     model::{
         NodeId,
-        spec::{BackupCredential, BackupRepository},
+        spec::{BackupCredential, BackupRepository, S3Options},
     },
     node::{BackupSource, NodeView},
     storage::restic::Credentials,
 };
 
 const CREATE: &str = "/v1/volume-backups";
+const CHECK: &str = "/v1/volume-backups/check";
 const LIST: &str = "/v1/volume-backups/list";
 const RESTORE: &str = "/v1/volume-backups/restore";
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
+        Route::get(CREATE, ADMIN, overview)
+            .summary("Lists the volumes and paths that have backups configured, or that are lost")
+            .list_response::<wire::VolumeProtection>("Volumes and paths"),
+        Route::post(CHECK, ADMIN, check)
+            .summary("Tries the repository of a volume or path without a backup, and creates it if it is new")
+            .json_body::<VolumeBackupRequest>()
+            .response::<wire::VolumeBackupChecked>("200", "The repository"),
         Route::post(CREATE, ADMIN, create)
             .summary("Backs up a volume or path with restic, and answers when that is done")
             .json_body::<VolumeBackupRequest>()
@@ -49,6 +58,19 @@ pub(super) fn routes() -> Vec<Route> {
             .json_body::<VolumeBackupRequest>()
             .response::<wire::VolumeRestored>("200", "The backup, and where the previous data is"),
     ]
+}
+
+async fn overview(State(app): State<App>) -> ApiResult<Response> {
+    Ok(axum::Json(protections(&app.backend.view())).into_response())
+}
+
+async fn check(
+    State(app): State<App>,
+    Json(request): Json<VolumeBackupRequest>,
+) -> ApiResult<Response> {
+    refuse_restore_fields(&request)?;
+    let node = DataNodes::find(&app.backend.view(), &request)?.choose_node(false)?;
+    run(&app, node, CHECK, request, BackupAction::Check).await
 }
 
 async fn create(
@@ -111,14 +133,19 @@ impl<'a> DataNodes<'a> {
             nodes.iter().map(|id| self.view.name_of(*id)).collect::<Vec<_>>().join(", ")
         };
         let (living, dead) = (names(&self.living), names(&self.dead));
+        let lost = self.source.lost_on(self.view);
+        let is_intact = self.living.iter().any(|node| !lost.contains(node));
         let why = match (self.requested, &self.living[..]) {
             (_, [_, ..]) if self.source.is_moving(self.view) => {
                 "is being moved; wait for the end of the move".to_owned()
             }
-            (Some(node), nodes) if is_restore && !nodes.is_empty() && !nodes.contains(&node) => {
+            (Some(node), nodes) if is_restore && is_intact && !nodes.contains(&node) => {
                 format!("is on {living}, where its services would stay; restore it there")
             }
             (Some(node), _) | (None, &[node]) => return Ok(node),
+            (None, []) if !is_restore && self.dead.is_empty() && !lost.is_empty() => {
+                "is lost, as its node is no longer in the cluster".to_owned()
+            }
             (None, []) if self.dead.is_empty() => return Ok(self.view.me),
             (None, []) if is_restore => {
                 format!("is on {dead}, which is dead; choose another node with `--node`")
@@ -139,12 +166,16 @@ async fn run<T: Serialize>(
     action: impl FnOnce(BackupReply<T>) -> BackupAction,
 ) -> ApiResult<Response> {
     let (source, repository) = (parse_source(&request.volume)?, parse_repository(&request)?);
+    let options = BackupOptions { verify: request.verify, new_repository: request.new_repository };
+    if (options.verify || options.new_repository) && path != CREATE {
+        return Err(invalid("`verify` and `new_repository` are for a backup".to_owned()));
+    }
     if node != app.backend.view().me {
         return forward(app, node, path, request).await;
     }
     let _permit = app.stream_permit()?;
     let (reply, result) = oneshot::channel();
-    let job = BackupJob { source, repository, action: action(reply) };
+    let job = BackupJob { source, repository, options, action: action(reply) };
     app.backend.backup_jobs.send(job).await.map_err(|_| ApiError::NodeStopping)?;
     let result = result.await.map_err(|_| ApiError::NodeStopping)?;
     Ok(axum::Json(result.map_err(ApiError::BackupFailed)?).into_response())
@@ -179,11 +210,18 @@ fn parse_source(text: &str) -> ApiResult<BackupSource> {
 fn parse_repository(
     request: &VolumeBackupRequest,
 ) -> ApiResult<Option<(BackupRepository, Credentials)>> {
-    let Some(text) = &request.repository else {
-        let error = || invalid("`secrets` need a `repository`".to_owned());
-        return request.secrets.is_empty().then_some(None).ok_or_else(error);
+    let s3 = S3Options {
+        region: request.s3_region.clone(),
+        bucket_lookup: request.s3_bucket_lookup.clone(),
     };
-    let repository = text.parse().map_err(|why| invalid(format!("repository: {why}")))?;
+    let Some(text) = &request.repository else {
+        let error = || invalid("`secrets` and the options for S3 need a `repository`".to_owned());
+        let has_no_options = request.secrets.is_empty() && s3 == S3Options::default();
+        return has_no_options.then_some(None).ok_or_else(error);
+    };
+    let repository: BackupRepository =
+        text.parse().map_err(|why| invalid(format!("repository: {why}")))?;
+    let repository = repository.with_s3_options(s3).map_err(|why| invalid(format!("S3: {why}")))?;
     let mut credentials = Credentials::new();
     for (name, value) in &request.secrets {
         let known = BackupCredential::ALL.into_iter().find(|(known, _)| known == name);

@@ -16,7 +16,7 @@ use super::{
 };
 
 /// The version of this format. It is incremented with every change of what a backup can contain.
-pub const BACKUP_VERSION: u32 = 3;
+pub const BACKUP_VERSION: u32 = 4;
 
 /// A request for a backup.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -61,6 +61,56 @@ pub struct Backup {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub acme_account: Option<SecretValue>,
+    /// The volumes and paths in which services have data, without their files. Since version 4. Absent if a member of
+    /// an earlier release kept the cluster from recording them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data: Option<Vec<SavedData>>,
+}
+
+/// A volume or path with data, on one node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SavedData {
+    /// The volume's name, or the path.
+    pub name: String,
+    /// What it is.
+    pub kind: SavedDataKind,
+    /// The id of its node.
+    pub node: String,
+    /// The name of its node.
+    pub node_name: String,
+    /// The project that uses it.
+    pub project: String,
+    /// The services of that project that mount it.
+    pub services: Vec<String>,
+    /// The repository with its backups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repository: Option<SavedRepository>,
+    /// When it was last backed up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup_ms: Option<u64>,
+}
+
+/// The kind of a place with data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum SavedDataKind {
+    /// A named volume of the project.
+    Volume,
+    /// A volume that the project declares as `external`.
+    ExternalVolume,
+    /// The path of a bind mount.
+    Path,
+}
+
+/// A repository of restic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SavedRepository {
+    /// Where it is.
+    pub location: String,
+    /// The id that restic gave it.
+    pub id: String,
 }
 
 /// A certificate with its key.

@@ -44,8 +44,9 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use backup::{
-    BACKUP_VERSION, Backup, BackupError, JsonText, MakeBackup, SavedCertificate, SavedGrant,
-    SavedNode, SavedProject, SavedRevision, SavedSecret, SavedService, SavedTemplate,
+    BACKUP_VERSION, Backup, BackupError, JsonText, MakeBackup, SavedCertificate, SavedData,
+    SavedDataKind, SavedGrant, SavedNode, SavedProject, SavedRepository, SavedRevision,
+    SavedSecret, SavedService, SavedTemplate,
 };
 pub use certificates::{
     AcmeAccount, AddCertificate, Certificate, CertificateKind, CertificateState, OrderProblem,
@@ -103,7 +104,10 @@ pub use upgrade::{
     NodeUpgradeState, Program, StartUpgrade, Upgrade, UpgradeAction, UpgradeNode, UpgradeState,
     UpgradeVerb,
 };
-pub use volume_backups::{VolumeBackedUp, VolumeBackupRequest, VolumeRestored, VolumeSnapshot};
+pub use volume_backups::{
+    LostCopy, VolumeBackedUp, VolumeBackupChecked, VolumeBackupRequest, VolumeProtection,
+    VolumeRestored, VolumeSnapshot,
+};
 pub use volume_moves::{MoveState, MoveVolume, MovedService, Standby, VolumeLocation, VolumeMove};
 pub use volumes::Volume;
 

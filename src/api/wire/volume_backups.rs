@@ -25,6 +25,59 @@ pub struct VolumeBackupRequest {
     pub snapshot: Option<String>,
     /// For a restore: the volume or path that the snapshot was made of. The default is `volume`.
     pub from: Option<String>,
+    /// With a `repository` on S3: the bucket's region.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub s3_region: Option<String>,
+    /// With a `repository` on S3: `auto`, `dns` or `path`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub s3_bucket_lookup: Option<String>,
+    /// For a backup: restore it aside afterwards, and read all of it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub verify: bool,
+    /// For a backup: continue even if the repository that was used before is missing or has been replaced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub new_repository: bool,
+}
+
+/// A volume or path that has `x-fizz.backup`, or that is lost.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct VolumeProtection {
+    /// The volume's name, or the path.
+    pub volume: String,
+    /// Its project.
+    pub project: String,
+    /// `to` of its `x-fizz.backup`. Absent if it has none.
+    pub repository: Option<String>,
+    /// Whether its backups have a schedule.
+    pub is_scheduled: bool,
+    /// The names of the living nodes that have the data.
+    pub nodes: Vec<String>,
+    /// Those of `nodes` that have not used the repository yet, or whose last attempt failed.
+    pub untried_on: Vec<String>,
+    /// The nodes on which the data is lost.
+    pub lost: Vec<LostCopy>,
+}
+
+/// Data that a node had.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct LostCopy {
+    /// The node's name.
+    pub node_name: String,
+    /// Whether a living member of the cluster has that name.
+    pub is_member: bool,
+}
+
+/// A repository that accepts backups.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct VolumeBackupChecked {
+    /// The name of the node that tried it.
+    pub node_name: String,
+    /// Its location.
+    pub repository: String,
+    /// Whether it was created just now.
+    pub is_new_repository: bool,
+    /// Why a new repository may be in the wrong place.
+    pub repository_warning: Option<String>,
 }
 
 /// A backup in a repository.
@@ -51,12 +104,17 @@ pub struct VolumeBackedUp {
     pub repository: String,
     /// Whether the repository was created for it.
     pub is_new_repository: bool,
+    /// Why a new repository may be in the wrong place.
+    pub repository_warning: Option<String>,
     /// The size of all files.
     pub bytes: u64,
     /// The bytes that all passes added to the repository, before compression.
     pub added_bytes: u64,
     /// How long containers were paused. Absent if none was.
     pub paused_ms: Option<u64>,
+    /// Whether it was verified.
+    #[serde(default)]
+    pub is_verified: bool,
     /// Problems that did not prevent the backup.
     pub warnings: Vec<String>,
 }

@@ -100,6 +100,7 @@ pub(in crate::daemon) fn collect(
         grants: grants.map(|(name, record)| (name.to_string(), saved_grant(record))).collect(),
         certificates,
         acme_account,
+        data: super::data::collect(state),
     })
 }
 

@@ -3,9 +3,12 @@
 //! `docs/protocol/backup.md` specifies the document, and what a new cluster takes from it.
 
 mod collect;
+mod data;
+mod input;
 mod restore;
 #[cfg(test)]
 mod tests;
 
 pub(super) use collect::{Origin, collect};
-pub(super) use restore::{RestoringNode, restore};
+pub(super) use input::RestoringNode;
+pub(super) use restore::restore;

@@ -6,14 +6,13 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt::Display,
-    str::FromStr,
     sync::Arc,
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use zeroize::Zeroizing;
 
+use super::input::{RestoringNode, parse};
 use crate::{
     api::wire::{
         Backup, NodeAvailability, RegistryCredentials, SavedCertificate, SavedGrant, SavedNode,
@@ -21,28 +20,16 @@ use crate::{
     },
     certificates::Bundle,
     model::{
-        ImageId, NodeId, NodeName, NodeState, ProjectName, ProjectPattern, ScheduledTime,
-        ServiceKey, ServiceName, WallTime, registry,
+        ImageId, NodeId, NodeState, ProjectName, ProjectPattern, ScheduledTime, ServiceKey,
+        ServiceName, WallTime, registry,
     },
     secrets::Vault,
     state::{
         Availability, CertificateId, CertificateRecord, Change, ClusterState, DeploymentRecord,
         DesiredState, GrantRecord, MountedSecret, NodeRecord, NodeSettings, RevisionKey,
-        RevisionRecord, Rollout, SecretPath, ServiceRecord, Stage, StateUpdate, Template, WriterId,
+        RevisionRecord, Rollout, SecretPath, ServiceRecord, Stage, StateUpdate, Template,
     },
 };
-
-/// The node that creates the cluster.
-pub(in crate::daemon) struct RestoringNode {
-    /// Its id.
-    pub(in crate::daemon) id: NodeId,
-    /// Its name.
-    pub(in crate::daemon) name: NodeName,
-    /// The id of its writes in the replicated state.
-    pub(in crate::daemon) writer: WriterId,
-    /// The time of the restore.
-    pub(in crate::daemon) now: WallTime,
-}
 
 /// Returns the updates that create the state of a new cluster, in which no containers exist. Fails at the first invalid
 /// value.
@@ -52,6 +39,7 @@ pub(in crate::daemon) fn restore(
     restorer: &RestoringNode,
 ) -> Result<Vec<StateUpdate>, String> {
     let (mut cluster_changes, earlier_id) = node_changes(backup, restorer)?;
+    cluster_changes.extend(super::data::restore(backup, restorer)?);
     for login in &backup.registries {
         cluster_changes.push(login_change(login, vault)?);
     }
@@ -91,14 +79,9 @@ pub(in crate::daemon) fn restore(
     Ok(batches.into_iter().map(|changes| state.write_batch(changes, restorer.now)).collect())
 }
 
-/// Parses a value of the backup's section or field `key`.
-fn parse<T: FromStr<Err: Display>>(key: &str, text: &str) -> Result<T, String> {
-    text.parse().map_err(|error| format!("{key}: {error}"))
-}
-
 /// The records of the restoring node and of the backup's other nodes. The others are recorded as having left, which
-/// keeps their settings until they join. Also returns the restoring node's id in the backup, if the backup has that
-/// node.
+/// keeps their settings until they join. So is every node that had data, unless it has the restoring node's id. Also
+/// returns the restoring node's id in the backup, if the backup has that node.
 fn node_changes(
     backup: &Backup,
     restorer: &RestoringNode,
@@ -117,15 +100,20 @@ fn node_changes(
     };
     let mut changes = vec![Change::Node(restorer.id, Some(Arc::new(restorer_record)))];
     let earlier_id = saved_restorer.map(|(id, _)| parse("nodes", id)).transpose()?;
-    for (id, saved) in &backup.nodes {
+    let others =
+        backup.nodes.iter().filter(|(id, _)| saved_restorer.is_none_or(|own| own.0 != *id));
+    let mut names: BTreeMap<_, _> = others.map(|(id, saved)| (id, &saved.name)).collect();
+    names.extend(backup.data.iter().flatten().map(|data| (&data.node, &data.node_name)));
+    for (id, name) in names {
         let id = parse("nodes", id)?;
-        if id == restorer.id || Some(id) == earlier_id {
+        if id == restorer.id {
             continue;
         }
+        let saved = backup.nodes.values().find(|saved| saved.name == *name);
         let record = NodeRecord {
-            settings: node_settings(saved)?,
+            settings: saved.map(node_settings).transpose()?.unwrap_or_default(),
             ..NodeRecord::without_machine_facts(
-                parse("nodes", &saved.name)?,
+                parse("nodes", name)?,
                 NodeState::Left,
                 restorer.now,
             )

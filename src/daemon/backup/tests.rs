@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::*;
 use crate::{
-    api::wire::Backup,
+    api::wire::{Backup, JsonText},
     certificates::challenge_certificate,
     gossip::{Epoch, Key, Keyring},
     model::{
@@ -13,7 +13,8 @@ use crate::{
     },
     secrets::{LockKeys, Vault, WrappingKeys, rewrap},
     state::{
-        Availability, CertificateId, Change, ClusterState, DeploymentRecord, DesiredState,
+        Availability, BackupRepository, CertificateId, Change, ClusterState, DataCondition,
+        DataKey, DataKind, DataLoss, DataRecord, DeploymentRecord, DesiredState, EncodingVersion,
         GrantRecord, MountedSecret, NodeRecord, Removal, RevisionKey, RevisionRecord, Rollout,
         SecretPath, ServiceRecord, Stage, Template, WriterId, decode_row, encode_rows,
     },
@@ -51,6 +52,7 @@ fn service(desired_state: DesiredState) -> ServiceRecord {
 fn node(name: &str, writer: u64, label: &str) -> Arc<NodeRecord> {
     let mut node = NodeRecord::without_machine_facts(name.parse().unwrap(), NodeState::Alive, NOW);
     node.writer = WriterId(writer);
+    node.version = EncodingVersion::NEWEST.advertised_version("0.3.0");
     node.settings.labels = [("disk".to_owned(), label.to_owned())].into();
     Arc::new(node)
 }
@@ -286,4 +288,60 @@ fn an_invalid_value_is_named_in_the_error() {
         RestoringNode { id: NodeId(1), name: "a".parse().unwrap(), writer: WriterId(9), now: NOW };
     let error = restore(&backup, &vault, &restorer).unwrap_err();
     assert!(error.starts_with("history: `x` can't be a revision"), "{error}");
+}
+
+#[test]
+fn all_used_data_is_lost_in_a_restored_cluster() {
+    let vault = Vault::new(&Vault::new_identity(), "home").unwrap();
+    let mut state = cluster(&vault);
+    let mut used = DataRecord::new("shop".parse().unwrap(), DataKind::Volume, NOW);
+    let unused = used.clone();
+    used.is_used = true;
+    used.backup.repository = Some(BackupRepository { location: "/r".into(), id: "1".into() });
+    let released = DataRecord { condition: DataCondition::Released, ..used.clone() };
+    // Node 3 has been removed.
+    let records =
+        [("a", 1, &used), ("b", 2, &used), ("c", 3, &used), ("d", 1, &unused), ("e", 1, &released)];
+    let changes = records.map(|(name, node, record)| {
+        Change::Data(
+            DataKey { name: name.into(), node: NodeId(node) },
+            Some(Arc::new(record.clone())),
+        )
+    });
+    drop(state.write_batch(changes.into(), NOW));
+    let backup = create_backup(&state, &vault);
+    // On another machine with the name of node 1, and on node 1 itself.
+    for (id, loss) in [(50, DataLoss::NodeRemoved), (1, DataLoss::Missing)] {
+        let restored = restore_state(&backup, &vault, id, "kitchen");
+        let losses: Vec<_> = restored
+            .all_data()
+            .map(|(key, _)| (key.name.as_str(), restored.data_loss(key)))
+            .collect();
+        let removed = Some(DataLoss::NodeRemoved);
+        assert_eq!(losses, [("a", Some(loss)), ("b", removed), ("c", removed)]);
+        assert_eq!(restored.node_name(NodeId(1)), "kitchen");
+        assert_eq!(restored.data("b", NodeId(2)).unwrap().backup, used.backup);
+    }
+}
+
+#[test]
+fn a_backup_of_version_3_holds_the_data_that_has_backups() {
+    let vault = Vault::new(&Vault::new_identity(), "home").unwrap();
+    let mut backup = create_backup(&cluster(&vault), &vault);
+    (backup.fizz_backup, backup.data) = (3, None);
+    let shop = backup.projects.get_mut("shop").unwrap();
+    let model = r#"{"volumes": {"data": {"name": "shop_data", "x-fizz": {"backup": {}}}, "tmp": {"name": "t"}}}"#;
+    let mounts = r#"{"volumes": [{"type": "volume", "source": "data"}, {"type": "volume", "source": "tmp"},
+        {"type": "bind", "source": "/srv//files", "x-fizz": {"backup": {}}}, {"type": "bind", "source": "/etc"}]}"#;
+    shop.model = JsonText(model.into());
+    shop.services.get_mut("web").unwrap().template.definition = JsonText(mounts.into());
+    let json = serde_json::to_value(&backup).unwrap();
+    assert!(json.get("data").is_none());
+    let restored =
+        restore_state(&Backup::read(json.to_string().as_bytes()).unwrap(), &vault, 50, "attic");
+    let lost = restored.all_data().filter(|(key, _)| restored.data_loss(key).is_some());
+    assert_eq!(
+        lost.map(|(key, _)| key.name.as_str()).collect::<Vec<_>>(),
+        ["/srv/files", "shop_data"]
+    );
 }

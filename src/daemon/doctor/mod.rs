@@ -4,6 +4,7 @@
 //! command `fizz doctor` runs the same code, but has no facts about other members. No check leaves a lasting change.
 
 mod data;
+mod backups;
 mod http;
 mod machine;
 mod network;
@@ -146,6 +147,7 @@ impl Doctor {
                 .as_ref()
                 .map(|daemon| data::facts(&daemon.admin.view()))
                 .ok_or_else(|| "no daemon was asked about data".to_owned()),
+            backups: self.backup_facts(),
         }
     }
 
@@ -174,6 +176,11 @@ impl Doctor {
     async fn file_server_facts(&self) -> FactResult<Vec<doctor::FileServerFacts>> {
         let daemon = self.daemon.as_ref().ok_or("no daemon was asked about volumes")?;
         Ok(volumes::facts(&*self.runtime, &daemon.admin.view()).await)
+    }
+
+    fn backup_facts(&self) -> FactResult<doctor::BackupFacts> {
+        let daemon = self.daemon.as_ref().ok_or("no daemon was asked about backups")?;
+        backups::facts(&daemon.admin.view(), daemon.clock.now().wall)
     }
 
     async fn peer_facts(&self) -> FactResult<Vec<doctor::Peer>> {

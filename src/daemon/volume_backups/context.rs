@@ -4,7 +4,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use tokio::sync::watch;
 
-use super::error::BackupError;
+use super::{error::BackupError, repositories::KnownRepositories};
 use crate::{
     api::wire,
     daemon::{clock::Clock, members::MemberContext, pauses::Pauses, shared_vault::SharedVault},
@@ -27,6 +27,9 @@ pub(super) struct Context {
     pub(super) vault: Arc<SharedVault>,
     pub(super) clock: Clock,
     pub(super) pauses: Pauses,
+    pub(super) repositories: KnownRepositories,
+    /// For the files of a backup that is verified.
+    pub(super) verification_dir: PathBuf,
     /// For restic's cache.
     pub(super) cache_dir: PathBuf,
     /// For files with credentials.

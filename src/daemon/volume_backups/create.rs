@@ -12,17 +12,18 @@ use super::{
     context::{Context, find_configured},
     data::Data,
     error::BackupError,
+    repositories::Target,
 };
 use crate::{
     api::wire::VolumeBackedUp,
     daemon::{commands, tasks},
     model::{
         ObservedContainer, ProjectName, RuntimeState, WallTime,
-        spec::{BackupHook, BackupRepository, BackupRepositoryKind, BackupSpec},
+        spec::{BackupHook, BackupSpec},
     },
     node::BackupSource,
     runtime::{ExecRequest, labels},
-    storage::restic::{Credentials, Pass, Restic, ResticError, Summary, written_files},
+    storage::restic::{Pass, Restic, ResticError, Summary, written_files},
 };
 
 /// How often the passes are tried if a container starts or the repository is locked during the last one.
@@ -30,6 +31,13 @@ const ATTEMPTS_MAX: u32 = 3;
 
 /// The time limit of `before`.
 const HOOK_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+
+/// What a backup may contain.
+#[derive(Clone, Copy)]
+pub(super) struct Policy {
+    /// Whether the backup fails if the data is empty.
+    pub(super) refuses_empty: bool,
+}
 
 /// A backup in progress.
 struct Backup<'a> {
@@ -39,28 +47,20 @@ struct Backup<'a> {
     /// The defaults for all passes: a last pass without a pause, whose parent is the previous backup.
     pass: Pass<'a>,
     pause_timeout: Duration,
+    policy: Policy,
     result: VolumeBackedUp,
 }
 
 pub(super) async fn create(
     context: &Context,
     source: &BackupSource,
-    requested: Option<(BackupRepository, Credentials)>,
+    data: &Data,
+    target: &Target,
+    policy: Policy,
 ) -> Result<VolumeBackedUp, BackupError> {
-    let other = |why: &str| BackupError::Other(why.to_owned());
-    let data = Data::find(&*context.runtime, source).await?;
-    let data = data.ok_or_else(|| other("the node has no such volume or path"))?;
-    let path = data.path.to_str().ok_or_else(|| other("its path is not UTF-8"))?;
-    let (restic, repository) = context.open(source, requested)?;
-    if *repository.kind() == BackupRepositoryKind::Directory
-        && [path, source.as_str()].iter().any(|path| is_below(repository.as_str(), path))
-    {
-        return Err(other("the repository is inside the data; choose another directory"));
-    }
-    let (snapshots, is_new_repository) = match restic.snapshots(source.as_str()).await {
-        Err(ResticError::NoRepository(_)) => restic.init().await.map(|()| (Vec::new(), true))?,
-        snapshots => (snapshots?, false),
-    };
+    let not_text = || BackupError::Other("its path is not UTF-8".to_owned());
+    let (path, restic) = (data.path.to_str().ok_or_else(not_text)?, &target.restic);
+    let snapshots = restic.snapshots(source.as_str()).await?;
     let (volume, host) = (source.as_str(), context.node_name.as_str());
     let parent = snapshots.iter().rfind(|s| s.hostname == host && s.paths == [path]);
     let parent = parent.map(|snapshot| snapshot.id.as_str());
@@ -68,17 +68,19 @@ pub(super) async fn create(
     let configured = find_configured(&view, source);
     let spec = configured.as_ref().map(|backup| backup.spec);
     let pause_timeout = spec.map_or(BackupSpec::PAUSE_TIMEOUT, |spec| spec.pause_timeout);
-    let labels = &project_labels(&data);
+    let labels = &project_labels(data);
     let mut backup = Backup {
         context,
-        restic: &restic,
-        data: &data,
+        restic,
+        data,
+        policy,
         pass: Pass { volume, path, host, labels, parent, is_last: true, pause_timeout: None },
         pause_timeout: Duration::from_millis(pause_timeout.0),
         result: VolumeBackedUp {
             node_name: host.to_owned(),
-            repository: repository.to_string(),
-            is_new_repository,
+            repository: target.repository.to_string(),
+            is_new_repository: target.is_new,
+            repository_warning: target.warning.clone(),
             ..VolumeBackedUp::default()
         },
     };
@@ -89,20 +91,26 @@ pub(super) async fn create(
     };
     let mut result = backup.result;
     (result.snapshot, result.bytes) = (summary.snapshot_id, summary.total_bytes_processed);
-    let cleanup = async {
-        restic.forget_first_passes(volume, host).await?;
-        match spec.filter(|spec| spec.repository == repository) {
-            Some(spec) => restic.apply_retention(volume, host, &spec.keep).await,
-            None => Ok(()),
-        }
-    };
-    let error = cleanup.await.err();
-    result.warnings.extend(error.map(|error| format!("old snapshots were not removed: {error}")));
     Ok(result)
 }
 
-fn is_below(path: &str, ancestor: &str) -> bool {
-    std::path::Path::new(path).starts_with(ancestor)
+/// Removes the snapshots that are not backups, and the backups that `keep` does not keep. `has_files`: whether the
+/// newest backup has any.
+pub(super) async fn expire(
+    context: &Context,
+    source: &BackupSource,
+    target: &Target,
+    has_files: bool,
+) -> Result<(), BackupError> {
+    let (volume, host, view) = (source.as_str(), context.node_name.as_str(), context.view());
+    target.restic.forget_first_passes(volume, host).await?;
+    let spec = find_configured(&view, source).map(|backup| backup.spec);
+    let spec = spec.filter(|spec| spec.repository.as_str() == target.repository.as_str());
+    let Some(spec) = spec.filter(|spec| !spec.keep.is_empty()) else { return Ok(()) };
+    if !has_files || source.lost_on(&view).contains(&view.me) {
+        return Err(BackupError::Other("the data is empty or lost".to_owned()));
+    }
+    Ok(target.restic.apply_retention(volume, host, &spec.keep).await?)
 }
 
 /// The labels that tie a volume to its project. A restore into a new cluster needs them.
@@ -141,7 +149,11 @@ impl Backup<'_> {
             let status = status.map_or_else(|| "unknown".to_owned(), |status| status.to_string());
             return Err(failed(format!("exit status {status}: {}", output.trim())));
         }
+        self.check_not_empty().await?;
         let summary = self.restic.backup(self.pass).await?;
+        if let Err(error) = self.check_not_empty().await {
+            return Err(self.reject(&summary, error).await);
+        }
         self.result.added_bytes += summary.data_added;
         // A running database removes files at any time.
         let warning = summary.unreadable.as_ref().map(|why| format!("files are missing: {why}"));
@@ -150,6 +162,7 @@ impl Backup<'_> {
     }
 
     async fn with_pause(&mut self) -> Result<Summary, BackupError> {
+        self.check_not_empty().await?;
         let (flushed, path) = (self.context.clock.now().wall, self.data.path.clone());
         let flush = tasks::blocking(move || written_files::flush(&path)).await?;
         flush.map_err(BackupError::io("flush", &self.data.path))?;
@@ -204,7 +217,7 @@ impl Backup<'_> {
             let time_left = self.pause_timeout.saturating_sub(started.elapsed());
             let pause_timeout = (!ids.is_empty()).then_some(time_left);
             let summary = self.restic.backup(Pass { parent, pause_timeout, ..self.pass }).await?;
-            let checked = self.check_paused(since).await;
+            let checked = self.check_paused(since).await.and(self.check_not_empty().await);
             Ok::<_, BackupError>((summary, checked))
         };
         let result = while_paused.await;
@@ -220,11 +233,25 @@ impl Backup<'_> {
         self.result.added_bytes += summary.data_added;
         let unreadable = summary.unreadable.clone().map(|why| ResticError::Failed(why).into());
         let Some(error) = checked.err().or(unreadable) else { return Ok(summary) };
+        Err(self.reject(&summary, error).await)
+    }
+
+    /// Keeps a snapshot from being restored, because of an error. Returns the error to report.
+    async fn reject(&self, summary: &Summary, error: BackupError) -> BackupError {
         let id = &summary.snapshot_id;
-        self.restic.forget(id).await.map_err(|why| {
-            BackupError::Other(format!("{error}, and the bad snapshot {id} is not removed: {why}"))
-        })?;
-        Err(error)
+        match self.restic.reject(self.pass.volume, self.pass.host, id).await {
+            Ok(()) => error,
+            Err(why) => BackupError::Other(format!(
+                "{error}. Do not restore its snapshot {id:.8}, which could not be removed: {why}"
+            )),
+        }
+    }
+
+    async fn check_not_empty(&self) -> Result<(), BackupError> {
+        if self.policy.refuses_empty && self.data.is_empty().await? {
+            return Err(BackupError::Empty);
+        }
+        Ok(())
     }
 
     /// Fails if a container that can write to the data runs unpaused now, or has exited after `since`.

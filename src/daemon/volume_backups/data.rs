@@ -53,6 +53,24 @@ impl Data {
         }
     }
 
+    /// Whether it is a file without contents, or a directory without entries other than a file system's `lost+found`.
+    pub(super) async fn is_empty(&self) -> Result<bool, BackupError> {
+        let read = async {
+            let metadata = tokio::fs::metadata(&self.path).await?;
+            if !metadata.is_dir() {
+                return Ok(metadata.len() == 0);
+            }
+            let mut entries = tokio::fs::read_dir(&self.path).await?;
+            while let Some(entry) = entries.next_entry().await? {
+                if entry.file_name() != "lost+found" {
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        };
+        read.await.map_err(BackupError::io("read", &self.path))
+    }
+
     /// The containers of a node that mount the data and run, or have ended after `since`. The runtime is asked, as
     /// containers can have mounts that their service's current spec lacks.
     pub(super) async fn users(

@@ -23,6 +23,15 @@ pub(super) enum BackupError {
     /// This container could write to the data while it was read.
     #[error("container {0} started or was unpaused while the data was read")]
     NotPaused(String),
+    /// A schedule would back up nothing in place of data.
+    #[error(
+        "the data is empty, and was not before; restore it with `fizz volume restore`, or accept that it is empty with \
+         `fizz volume reset`"
+    )]
+    Empty,
+    /// A schedule would back up something else in place of the data.
+    #[error("the data is lost; `fizz volume ls` says why")]
+    Lost,
     /// Any other reason, in words for people.
     #[error("{0}")]
     Other(String),

@@ -3,37 +3,45 @@
 //! One backup or restore runs at a time. [`crate::node::ConfiguredBackup`] decides which backups are due, and
 //! [`crate::storage::restic`] moves the data. The backup of the cluster's state is [`super::backup`].
 
+mod attempt;
 mod context;
 mod create;
 mod data;
 mod error;
 mod history;
+mod repositories;
 mod restore;
+mod verify;
 
 use std::{sync::Arc, time::Duration};
 
 use tokio::{
     sync::{Mutex, mpsc},
-    time::sleep,
+    time::{sleep, timeout},
 };
 use tracing::{debug, info, warn};
 
 use super::{config::Config, executor::ExecutorContext, pauses::Pauses, tasks::Tasks, upgrade};
 use crate::{
     api::{
-        BackupAction, BackupJob, EventLog, Metrics,
+        BackupAction, BackupJob, BackupOptions, EventLog, Metrics,
         wire::{self, EventKind},
     },
     model::spec::BackupRepository,
-    node::{BackupSource, RuntimeStatus},
+    node::{BackupSource, Request, RuntimeStatus, VolumeRequest},
     storage::restic::Credentials,
 };
+use attempt::Attempt;
 use context::{Context, find_configured, render};
 use error::BackupError;
-use history::History;
+use history::{Entry, History};
+use repositories::KnownRepositories;
 
 /// How often schedules are checked, and containers that are left paused are unpaused.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How long the check of a repository waits for other backups and checks.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The number of requests that are in progress or waiting, and the capacity of their queue.
 const JOBS_MAX: usize = 16;
@@ -65,6 +73,8 @@ pub(super) fn start(
             vault: Arc::clone(&shared.vault),
             clock: shared.clock,
             pauses: Pauses { runtime, file: config.data_dir.join("paused-for-backup") },
+            repositories: KnownRepositories(config.data_dir.join("backup-repositories.json")),
+            verification_dir: config.data_dir.join("backup-verification"),
             cache_dir: config.data_dir.join("restic-cache"),
             run_dir: config.run_dir.join("restic"),
         },
@@ -97,6 +107,10 @@ pub(super) fn start(
 
 impl VolumeBackups {
     async fn follow_schedules(&self) {
+        // A killed daemon may have left the files of a verification.
+        let history = self.history.lock().await;
+        restore::remove_staging(&self.context.verification_dir).await;
+        drop(history);
         loop {
             self.check_schedules().await;
             sleep(CHECK_INTERVAL).await;
@@ -114,15 +128,18 @@ impl VolumeBackups {
             && view.cluster.as_ref().is_none_or(|cluster| cluster.ready)
             && !upgrade::is_trial();
         let due = is_ready.then(|| history.next_due(&view, self.context.clock.now().wall));
+        if is_ready {
+            self.replicate(&mut history).await;
+        }
         history.publish(&self.metrics).await;
         if let Some(source) = due.flatten() {
             // `create` publishes the result as an event.
-            drop(self.create(&mut history, &source, None, true).await);
+            drop(self.create(&mut history, &source, None, BackupOptions::default(), true).await);
         }
     }
 
     /// Carries out a request. A reply can't be sent if the client has left, which is no error.
-    async fn run_job(&self, BackupJob { source, repository, action }: BackupJob) {
+    async fn run_job(&self, BackupJob { source, repository, options, action }: BackupJob) {
         match action {
             BackupAction::List(reply) => {
                 let list = async {
@@ -134,9 +151,11 @@ impl VolumeBackups {
             BackupAction::Create(reply) => {
                 let mut history = self.history.lock().await;
                 if !reply.is_closed() {
-                    drop(reply.send(self.create(&mut history, &source, repository, false).await));
+                    let result = self.create(&mut history, &source, repository, options, false);
+                    drop(reply.send(result.await));
                 }
             }
+            BackupAction::Check(reply) => drop(reply.send(self.check(&source, repository).await)),
             BackupAction::Restore { from, snapshot, reply } => {
                 let _history = self.history.lock().await;
                 if reply.is_closed() {
@@ -159,20 +178,75 @@ impl VolumeBackups {
         &self,
         history: &mut History,
         source: &BackupSource,
-        repository: Option<(BackupRepository, Credentials)>,
+        requested: Option<(BackupRepository, Credentials)>,
+        options: BackupOptions,
         is_scheduled: bool,
     ) -> Result<wire::VolumeBackedUp, String> {
-        let is_configured =
-            repository.is_none() && find_configured(&self.context.view(), source).is_some();
-        let result = create::create(&self.context, source, repository).await;
-        let result = self.describe("back up", source, result);
-        if is_configured || is_scheduled {
-            history.record(source, result.is_ok(), is_scheduled, self.context.clock.now().wall);
-            history.publish(&self.metrics).await;
+        let (context, mut unrecorded) = (&self.context, Entry::default());
+        let entry = self.entry(history, source, requested.is_some()).unwrap_or(&mut unrecorded);
+        let attempt = Attempt { context, source, requested, options, is_scheduled, entry };
+        let result = self.describe("back up", source, attempt.back_up().await);
+        if is_scheduled {
+            history.entry(&context.view(), source).handle_ticks(context.clock.now().wall);
         }
-        let outcome = result.as_ref().map(|done| (&done.snapshot, &done.warnings));
+        self.replicate(history).await;
+        history.publish(&self.metrics).await;
+        let notes = result.as_ref().map(|done| {
+            let created = done.is_new_repository.then(|| format!("created {}", done.repository));
+            let verified = done.is_verified.then(|| "verified".to_owned());
+            created
+                .into_iter()
+                .chain(done.repository_warning.clone())
+                .chain(verified)
+                .chain(done.warnings.clone())
+                .collect::<Vec<_>>()
+        });
+        let notes = notes.unwrap_or_default();
+        let outcome = result.as_ref().map(|done| (&done.snapshot, &notes));
         self.report(EventKind::VolumeBackup, source, outcome);
         result
+    }
+
+    async fn check(
+        &self,
+        source: &BackupSource,
+        requested: Option<(BackupRepository, Credentials)>,
+    ) -> Result<wire::VolumeBackupChecked, String> {
+        let Ok(mut history) = timeout(BUSY_TIMEOUT, self.history.lock()).await else {
+            let busy = BackupError::Other("the node is busy with another backup".to_owned());
+            return self.describe("try the repository of", source, Err(busy));
+        };
+        let (context, options, mut unrecorded) =
+            (&self.context, BackupOptions::default(), Entry::default());
+        let entry =
+            self.entry(&mut history, source, requested.is_some()).unwrap_or(&mut unrecorded);
+        let attempt = Attempt { context, source, requested, options, is_scheduled: false, entry };
+        let result = attempt.check().await;
+        self.replicate(&mut history).await;
+        history.publish(&self.metrics).await;
+        self.describe("back up", source, result)
+    }
+
+    /// The history of a source's backups. Only those to its configured repository have one.
+    fn entry<'a>(
+        &self,
+        history: &'a mut History,
+        source: &BackupSource,
+        has_own_repository: bool,
+    ) -> Option<&'a mut Entry> {
+        let view = self.context.view();
+        let is_configured = !has_own_repository && find_configured(&view, source).is_some();
+        is_configured.then(|| history.entry(&view, source))
+    }
+
+    /// Writes new results to the replicated state. A write that is refused is repeated at the next check of schedules.
+    async fn replicate(&self, history: &mut History) {
+        for (volume, status) in history.unreplicated(&self.context.view()) {
+            let request = Request::Volume(Box::new(VolumeRequest::BackupStatus { volume, status }));
+            if let Err(refusal) = self.context.daemon.ask_local_node(request).await {
+                debug!(%refusal, "the result of a backup is not replicated yet");
+            }
+        }
     }
 
     /// Puts an error into words that name the data and this node.

@@ -22,7 +22,7 @@ use crate::{
     model::spec::VolumeSpec,
     node::{BackupSource, Request, VolumeRequest, leftover_data_name},
     runtime::{is_mount_point, labels},
-    storage::restic::{Restic, Snapshot, written_files},
+    storage::restic::{Restic, Snapshot, restored_files, written_files},
 };
 
 /// A restore in progress.
@@ -63,11 +63,16 @@ pub(super) async fn restore(
         }),
         Err(error) => Some(format!("its services may not use the restored data: {error}")),
     };
+    // restic 0.14 does not report attributes that it fails to set.
+    let lacks_capability = restored_files::missing_capabilities().contains(&"CAP_SETFCAP");
+    let incomplete = lacks_capability.then(|| {
+        "file capabilities were not restored, as the daemon lacks CAP_SETFCAP; update its systemd unit".to_owned()
+    });
     Ok(VolumeRestored {
         snapshot: render(snapshot),
         node_name: context.node_name.clone(),
         previous,
-        warnings: warning.into_iter().collect(),
+        warnings: warning.into_iter().chain(incomplete).collect(),
     })
 }
 
@@ -130,7 +135,7 @@ impl Restore<'_> {
         let aside = with_suffix(&path, &self.suffix);
         let staging = with_suffix(&path, ".fizz-restoring");
         let moved = async {
-            let staged = self.download(&staging).await?;
+            let staged = self.download(&staging, &path).await?;
             self.refuse_if_in_use().await?;
             if fs::symlink_metadata(&path).is_err() {
                 return rename(&staged, &path, RenameFlags::NOREPLACE).map(|()| None);
@@ -178,7 +183,8 @@ impl Restore<'_> {
         labels.extend(key.map(|key| (labels::RESOURCE.to_owned(), key)));
         let staging = with_suffix(&aside_path, ".fizz-restoring");
         let exchanged = async {
-            let staged = self.download(&staging).await?;
+            let replaced = existing.as_ref().map_or(&aside_path, |data| &data.path);
+            let staged = self.download(&staging, replaced).await?;
             if !fs::symlink_metadata(&staged).is_ok_and(|metadata| metadata.is_dir()) {
                 return Err(BackupError::Other(
                     "the backup is a file; restore it to a path".into(),
@@ -241,8 +247,8 @@ impl Restore<'_> {
         Ok(data.ok_or_else(removed)?.path)
     }
 
-    /// Writes the snapshot to a new directory, and returns the path of the data in it.
-    async fn download(&self, staging: &Path) -> Result<PathBuf, BackupError> {
+    /// Writes the snapshot to a new directory, and returns the path of the data in it, which is to replace `replaced`.
+    async fn download(&self, staging: &Path, replaced: &Path) -> Result<PathBuf, BackupError> {
         let not_ours = || BackupError::Other("the snapshot was not made by Fizz".to_owned());
         let [path] = &self.snapshot.paths[..] else { return Err(not_ours()) };
         let relative = Path::new(path).strip_prefix("/").map_err(|_| not_ours())?;
@@ -263,6 +269,9 @@ impl Restore<'_> {
         if fs::canonicalize(&staged).ok().as_ref() != Some(&staged) {
             return Err(not_ours());
         }
+        let (from, to) = (replaced.to_owned(), staged.clone());
+        let labelled = tasks::blocking(move || restored_files::copy_label(&from, &to)).await?;
+        labelled.map_err(BackupError::io("set the SELinux labels in", staging))?;
         let flushed = tasks::blocking(move || written_files::flush(&root)).await?;
         flushed.map_err(BackupError::io("flush", staging))?;
         Ok(staged)
@@ -280,7 +289,7 @@ fn rename(from: &Path, to: &Path, flags: RenameFlags) -> Result<(), BackupError>
     renamed.map_err(BackupError::io("replace", to))
 }
 
-async fn remove_staging(path: &Path) {
+pub(super) async fn remove_staging(path: &Path) {
     match tokio::fs::remove_dir_all(path).await {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             tracing::warn!(%error, path = %path.display(), "the files of a restore were not removed");

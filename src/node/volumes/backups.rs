@@ -7,11 +7,12 @@ use crate::{
     model::{
         NodeId, ProjectName, ScheduledTime, ServiceKey, WallTime,
         spec::{
-            BackupCredential, BackupSpec, MountKind, ProjectSpec, ServiceSpec, is_node_local_volume,
+            BackupCredential, BackupSpec, MountKind, ProjectSpec, S3Options, ServiceSpec,
+            is_node_local_volume,
         },
     },
     node::{FieldError, NodeView},
-    state::{ClusterState, EncodingVersion, Feature},
+    state::{ClusterState, DataRecord, EncodingVersion, Feature},
 };
 
 /// Fizz releases that do not read version 6 of the replicated state's encoding ignore `x-fizz.backup`, and would make
@@ -20,6 +21,13 @@ const VOLUME_BACKUPS: Feature = Feature {
     name: "backups of volumes",
     encoding_version: EncodingVersion(6),
     first_release: "0.2",
+};
+
+/// Releases that do not read version 7 refuse a project with the key `s3`.
+const S3_OPTIONS: Feature = Feature {
+    name: "options for S3 in backups",
+    encoding_version: EncodingVersion(7),
+    first_release: "0.3",
 };
 
 /// The volume or path that is backed up.
@@ -65,10 +73,32 @@ impl BackupSource {
         view.state.volume(self.as_str()).is_some_and(|record| !record.has_stable_owner())
     }
 
-    /// The nodes that have the data, including dead ones. That is the node that the volume's record names as its owner,
-    /// if there is a record. Otherwise it is the nodes with containers that mount the data. If none of those is alive,
-    /// nodes that advertise the data count, too. So a node with an outdated copy does not count while the services run
-    /// elsewhere.
+    /// The name of its records of data. A volume that binds a path is recorded as that path.
+    #[must_use]
+    pub fn record_name(&self, view: &NodeView) -> String {
+        let volumes = view.projects.values().flat_map(|project| project.volumes.values());
+        let mut own = volumes.filter(|volume| volume.name == self.as_str());
+        own.find_map(|volume| volume.bind_source()).map_or_else(|| self.to_string(), lexical::clean)
+    }
+
+    /// The record of the data on a node.
+    #[must_use]
+    pub fn record<'a>(&self, view: &'a NodeView, node: NodeId) -> Option<&'a DataRecord> {
+        view.state.data(&self.record_name(view), node).map(AsRef::as_ref)
+    }
+
+    /// The nodes that had the data, and on which it is lost. They need not be members.
+    #[must_use]
+    pub fn lost_on(&self, view: &NodeView) -> BTreeSet<NodeId> {
+        let name = self.record_name(view);
+        let keys = view.state.data_named(&name).map(|(key, _)| key);
+        keys.filter(|key| view.state.data_loss(key).is_some()).map(|key| key.node).collect()
+    }
+
+    /// The members that have the data or have lost it, including dead ones. Of data that has moved, that is its owner.
+    /// Otherwise it is the nodes with containers that mount the data, and those with a record of it. Nodes that only
+    /// advertise the data count if there is no record and no such container on a living node, as their copy may be
+    /// outdated.
     #[must_use]
     pub fn holders(&self, view: &NodeView) -> BTreeSet<NodeId> {
         let owner = view.state.volume(self.as_str()).map(|record| record.owner);
@@ -83,8 +113,12 @@ impl BackupSource {
                 && !view.state.has_left(container.node)
         });
         let nodes: BTreeSet<NodeId> = containers.map(|container| container.node).collect();
-        if nodes.iter().any(|node| !view.is_dead(*node)) {
-            return nodes;
+        let name = self.record_name(view);
+        let recorded = view.state.data_named(&name).filter(|(_, data)| data.is_needed());
+        let recorded: Vec<NodeId> = recorded.map(|(key, _)| key.node).collect();
+        if !recorded.is_empty() || nodes.iter().any(|node| !view.is_dead(*node)) {
+            let is_member = |node: &NodeId| view.state.joined_node(*node).is_some();
+            return recorded.into_iter().filter(is_member).chain(nodes).collect();
         }
         let advertising = view.state.nodes().iter().filter(|(id, node)| {
             node.local_resources.contains(self.as_str()) && !view.state.has_left(**id)
@@ -203,7 +237,9 @@ pub(in crate::node) fn backup_errors<'a>(
         let missing_secret = (backup.spec.secrets.values())
             .filter_map(|key| project.secrets.get(key))
             .find(|secret| secret.external && !has_external_secret(&secret.name));
-        let message = if let Err(error) = state.supports(VOLUME_BACKUPS) {
+        let has_s3_options = *backup.spec.repository.s3_options() != S3Options::default();
+        let feature = if has_s3_options { S3_OPTIONS } else { VOLUME_BACKUPS };
+        let message = if let Err(error) = state.supports(feature) {
             error.to_string()
         } else if let Some(other) = other {
             let (project, place) = (&other.project.name, other.place.join("."));

@@ -30,7 +30,7 @@ secrets: {{password: {{file: {}}}}}
 }
 
 /// Runs a program of Debian's package `age`, and returns its output. Panics if it fails.
-fn age(program: &str, args: &[&str]) -> Vec<u8> {
+pub(super) fn age(program: &str, args: &[&str]) -> Vec<u8> {
     let output = Command::new(program).args(args).stdin(Stdio::null()).output();
     let output = output.unwrap_or_else(|error| panic!("{program}: {error}: apt-get install age"));
     assert!(output.status.success(), "{program} {args:?}: {}", text(&output.stderr));

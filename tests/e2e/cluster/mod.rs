@@ -1,6 +1,7 @@
 //! Clusters of real daemons, operated by the command line.
 
 mod access;
+mod backup_faults;
 mod backups;
 mod compose_keys;
 mod contexts;

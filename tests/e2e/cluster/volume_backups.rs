@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::nodes::Nodes;
 use crate::harness::{EngineKind, stderr_text, text};
 
-const PASSWORD: &str = "correct horse battery";
+pub(super) const PASSWORD: &str = "correct horse battery";
 
 /// Four databases, two with a write-ahead log. Each transaction changes many pages, and keeps the sum of `amount` at 0.
 const DATABASES: &str = r#"
@@ -39,16 +39,16 @@ const DATABASES: &str = r#"
     volumes: [data:/data, /usr/bin/sqlite3:/sqlite3:ro, /usr/lib:/usr/lib:ro, /usr/lib:/lib:ro, /lib64:/lib64:ro]
 "#;
 
-const IDLE: &str = "    command: [sleep, '10000']\n    network_mode: none\n";
+pub(super) const IDLE: &str = "    command: [sleep, '10000']\n    network_mode: none\n";
 
 /// A project `shop` with a service `db`, in a directory that all nodes see. The repository is there, too.
-struct Shop {
-    nodes: Nodes,
+pub(super) struct Shop {
+    pub(super) nodes: Nodes,
     dir: PathBuf,
 }
 
 impl Shop {
-    fn new(nodes: Nodes, names: &[&str]) -> Self {
+    pub(super) fn new(nodes: Nodes, names: &[&str]) -> Self {
         nodes.load_busybox(&names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
         let shop = Self { dir: std::env::temp_dir().join(&nodes.name), nodes };
         fs::create_dir_all(&shop.dir).unwrap();
@@ -56,20 +56,20 @@ impl Shop {
         shop
     }
 
-    fn path(&self, name: &str) -> String {
+    pub(super) fn path(&self, name: &str) -> String {
         self.dir.join(name).to_str().unwrap().to_owned()
     }
 
     /// `x-fizz` with a backup that has these further keys.
-    fn extension(&self, keys: &str) -> String {
+    pub(super) fn extension(&self, keys: &str) -> String {
         format!(
             "x-fizz: {{backup: {{to: {}, secrets: {{password: word}}, {keys}}}}}",
             self.path("repo")
         )
     }
 
-    /// Deploys the service with these keys, and the volume `data` with these.
-    fn up(&self, node: &str, service: &str, volume: &str) {
+    /// Deploys the service with these keys, and the volume `data` with these. Returns the command's messages.
+    pub(super) fn up(&self, node: &str, service: &str, volume: &str) -> String {
         let is_named = self.nodes.run(node, &["secret", "ls"]).contains("word");
         let secret = if is_named { "external: true" } else { "file: password" };
         let compose = format!(
@@ -78,10 +78,10 @@ impl Shop {
              secrets: {{word: {{{secret}}}}}\n"
         );
         fs::write(self.path("compose.yaml"), compose).unwrap();
-        self.nodes.run(node, &["-f", &self.path("compose.yaml"), "up", "--wait"]);
+        self.nodes.run_for_stderr(node, &["-f", &self.path("compose.yaml"), "up", "--wait"])
     }
 
-    fn sh(&self, node: &str, line: &str) -> String {
+    pub(super) fn sh(&self, node: &str, line: &str) -> String {
         self.nodes.run(node, &["-p", "shop", "exec", "-T", "db", "sh", "-c", line])
     }
 
@@ -100,7 +100,7 @@ impl Shop {
         target + snapshot["path"].as_str().unwrap()
     }
 
-    fn snapshots(&self, node: &str, volume: &str) -> Vec<Value> {
+    pub(super) fn snapshots(&self, node: &str, volume: &str) -> Vec<Value> {
         self.nodes.run_json(node, &["volume", "backups", volume]).as_array().unwrap().clone()
     }
 
@@ -116,7 +116,7 @@ impl Drop for Shop {
     }
 }
 
-fn stdout_of(command: &mut Command) -> String {
+pub(super) fn stdout_of(command: &mut Command) -> String {
     let output = command.output().unwrap();
     assert!(output.status.success(), "{command:?}: {}", stderr_text(&output.stderr));
     text(&output.stdout)
@@ -339,10 +339,10 @@ fn containers_are_unpaused_after_a_timeout_and_after_the_daemons_death() {
 }
 
 /// A server on a node's loopback address. It ends with the node.
-struct Server(Child);
+pub(super) struct Server(Child);
 
 impl Server {
-    fn start(nodes: &Nodes, port: u16, line: &str) -> Self {
+    pub(super) fn start(nodes: &Nodes, port: u16, line: &str) -> Self {
         let mut exec = nodes.lab_command("exec", &["a", "--", "sh", "-c", line]);
         let server = Self(exec.stdin(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
         let sockets = format!("ss -Hltn sport = :{port}");

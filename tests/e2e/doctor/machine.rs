@@ -66,7 +66,7 @@ fn the_command_examines_a_machine_without_a_daemon_and_says_so() {
         "\nok           mtu         packets of 1500 bytes go out of this machine\n",
         "\nok           range       10.100.0.0/16 is this cluster's alone\n",
         "\nok           runtime     none is wanted (`runtime.kind: none`)\n",
-        "\n13 checks: ",
+        "\n15 checks: ",
     ];
     for expected in expected_lines {
         assert!(stdout.contains(expected), "{expected}{stdout}");
