@@ -1,4 +1,4 @@
-//! Tests that this release reads everything that the first release has stored and sent. `tests/released/README.md` says
+//! Tests that this release reads everything that earlier releases have stored and sent. `tests/released/README.md` says
 //! how the files were created.
 //!
 //! A *model* is a project's merged Compose files, as JSON. An *epoch* is a generation of the cluster's key. The *vault*
@@ -12,13 +12,15 @@ use serde::de::DeserializeOwned;
 
 use super::{disk::tests::Scratch, identity, store::Store, stream::read_message};
 use crate::{
+    api::wire::Backup,
     gossip::{
         AuthorizedSender, Epoch, Fetched, JoinRequest, JoinResponse, Packet, PacketOpener,
         SyncRequest, SyncResponse, SyncStep,
     },
-    model::{ProjectName, WallTime},
-    secrets::StoredVault,
-    state::{ApplyOutcome, ClusterState, SecretPath, WriterId, decode_write},
+    model::{ProjectName, SecretScope, WallTime},
+    registry,
+    secrets::{LockKeys, StoredVault, WrappingKeys, unwrap_secret},
+    state::{ApplyOutcome, ClusterState, EncodingVersion, SecretPath, WriterId, decode_write},
 };
 
 fn released_file(file: &str) -> Vec<u8> {
@@ -30,12 +32,13 @@ fn inflated_file(file: &str) -> Vec<u8> {
     decompress_to_vec(&released_file(file)).unwrap()
 }
 
-/// Opens the data directory of node `a`.
-fn open(scratch: &Scratch) -> (Store, ClusterState) {
+/// Opens a copy of the data directory in `folder`.
+fn open(scratch: &Scratch, folder: &str) -> (Store, ClusterState) {
     for key in ["node.key", "secrets.key", "member.key", "mesh.key"] {
-        std::fs::write(scratch.0.join(key), released_file(&format!("a/{key}"))).unwrap();
+        std::fs::write(scratch.0.join(key), released_file(&format!("{folder}/{key}"))).unwrap();
     }
-    std::fs::write(scratch.0.join("state.redb"), inflated_file("a/state.redb.deflate")).unwrap();
+    let database = inflated_file(&format!("{folder}/state.redb.deflate"));
+    std::fs::write(scratch.0.join("state.redb"), database).unwrap();
     Store::open(&scratch.0, None).unwrap()
 }
 
@@ -63,7 +66,7 @@ fn check_records(state: &ClusterState) {
 #[test]
 fn a_data_directory_of_the_first_release_opens_with_all_its_records_and_secrets() {
     let scratch = Scratch::new();
-    let (store, state) = open(&scratch);
+    let (store, state) = open(&scratch, "a");
     check_records(&state);
     let me = identity::load_or_create_identity(&scratch.0).unwrap().id();
     assert_eq!(state.nodes().get(&me).unwrap().name.as_str(), "a");
@@ -77,7 +80,7 @@ fn a_data_directory_of_the_first_release_opens_with_all_its_records_and_secrets(
 #[test]
 fn datagrams_of_the_first_release_open_and_are_read() {
     let scratch = Scratch::new();
-    let (store, state) = open(&scratch);
+    let (store, state) = open(&scratch, "a");
     let me = identity::load_or_create_identity(&scratch.0).unwrap().id();
     let keys = store.credentials().unwrap().unwrap().keys;
     let nodes = state.nodes().iter();
@@ -137,6 +140,47 @@ async fn messages_of_the_first_release_bring_a_new_node_all_that_it_has() {
     assert_eq!(last, SyncStep::Ended(Fetched::Delta(seen)));
     assert!(stream.is_empty());
     let scratch = Scratch::new();
-    let (_store, stored) = open(&scratch);
+    let (_store, stored) = open(&scratch, "a");
     assert_eq!(stored.content_hash(), state.content_hash());
+}
+
+#[test]
+fn a_data_directory_of_0_2_opens_with_the_records_of_encoding_versions_3_to_6() {
+    let scratch = Scratch::new();
+    let (store, state) = open(&scratch, "0.2");
+    assert_eq!(state.encoding_version(), EncodingVersion(6));
+    let vault = identity::load_or_create_vault(&scratch.0, &store.cluster_name().unwrap()).unwrap();
+    let StoredVault::Open(vault) = vault else { panic!("it is locked") };
+    let path = SecretPath::External(SecretScope::Cluster, "api_key".parse().unwrap());
+    let cluster = store.credentials().unwrap().unwrap().keys;
+    let keys = WrappingKeys { cluster: &cluster, locks: &LockKeys::default() };
+    let sealed = unwrap_secret(keys, state.secrets().get(&path).unwrap()).unwrap();
+    let api_key = vault.open(&path, &sealed).unwrap();
+    assert_eq!(api_key.as_slice(), b"second");
+    assert_eq!(state.grants().iter().count(), 1);
+    assert_eq!(state.certificates().iter().count(), 1);
+    let services: Vec<&str> =
+        state.services().iter().map(|(key, _)| key.service.as_str()).collect();
+    assert_eq!(services, ["db", "web"]);
+    let volume = state.volume("shop_data").unwrap();
+    assert_eq!(volume.owner, identity::load_or_create_identity(&scratch.0).unwrap().id());
+    assert_eq!(volume.standby.values().flatten().count(), 1, "a complete standby copy");
+    assert_eq!(state.all_data().count(), 0);
+}
+
+#[test]
+fn a_backup_of_0_2_is_read_without_loss() {
+    let saved = released_file("0.2/backup.json");
+    let read = serde_json::to_value(Backup::read(&saved).unwrap()).unwrap();
+    assert_eq!(read, serde_json::from_slice::<serde_json::Value>(&saved).unwrap());
+}
+
+#[tokio::test]
+async fn the_image_list_of_0_2_keeps_its_names() {
+    let scratch = Scratch::new();
+    std::fs::write(scratch.0.join("images.json"), released_file("0.2/images.json")).unwrap();
+    let images = registry::Store::open(&scratch.0).unwrap().images().await.unwrap();
+    let names: Vec<String> =
+        images.iter().flat_map(|image| &image.names).map(|(name, _)| name.to_string()).collect();
+    assert_eq!(names, ["shop/app:1"]);
 }
