@@ -21,12 +21,10 @@ use super::{
 };
 use crate::{
     model::{NodeId, WallTime, spec::VolumeSpec},
+    node::copies_name,
     runtime::{KeyedLocks, Runtime, VolumeInfo, is_mount_point, labels},
     scheduler::is_path,
 };
-
-/// The suffix of the volume or path with the received copies.
-const COPIES_SUFFIX: &str = ".fizz-copy";
 
 /// The number of names that are tried for data that is set aside.
 const KEPT_NAMES_MAX: u32 = 16;
@@ -129,10 +127,6 @@ impl LockedVolume<'_> {
         &self.name
     }
 
-    fn copies_name(&self) -> String {
-        format!("{}{COPIES_SUFFIX}", self.name)
-    }
-
     /// Runs blocking work. `verb`, such as `read`, names the operation in the error message.
     async fn blocking<T: Send + 'static>(
         &self,
@@ -212,7 +206,7 @@ impl LockedVolume<'_> {
         keep: Option<WallTime>,
     ) -> Result<(PathBuf, Tree), String> {
         let copies =
-            Copies(self.store.ensure(&self.copies_name(), project_label(&facts.labels)).await?);
+            Copies(self.store.ensure(&copies_name(&self.name), project_label(&facts.labels)).await?);
         let is_directory = facts.is_directory;
         let begin = move || {
             let directory = copies.begin_pass(is_directory, keep)?;
@@ -244,7 +238,7 @@ impl LockedVolume<'_> {
     }
 
     async fn copies(&self) -> Result<Copies, String> {
-        let path = self.store.path_of(&self.copies_name()).await?;
+        let path = self.store.path_of(&copies_name(&self.name)).await?;
         path.map(Copies).ok_or_else(|| format!("the copy of `{}` was removed", self.name))
     }
 
@@ -300,7 +294,7 @@ impl LockedVolume<'_> {
     /// Removes all received copies.
     pub async fn discard_copies(&self) -> Result<(), String> {
         self.store.digests.forget(&self.name, true);
-        let name = self.copies_name();
+        let name = copies_name(&self.name);
         match is_path(&name) {
             true => {
                 self.blocking("remove the copy of", move || copies::remove(Path::new(&name))).await
