@@ -1,4 +1,4 @@
-//! Removes the networks of a removed project and, on request, its volumes and images.
+//! Removes the networks of a removed project and, on request, its volumes, anonymous ones included, and its images.
 
 use std::sync::Arc;
 
@@ -7,9 +7,9 @@ use tracing::warn;
 use super::{ExecutorState, failure::runtime_failure};
 use crate::{
     api::wire::{self, EventKind, ResourceKind},
-    model::ProjectName,
+    model::{ContainerId, ProjectName, RuntimeId},
     node::Failure,
-    runtime::{RuntimeError, VolumeInfo, labels},
+    runtime::{RuntimeError, VolumeInfo, anonymous_mounts, labels},
     state::DataKind,
 };
 
@@ -49,6 +49,36 @@ impl ExecutorState {
             self.report_removal(project, ResourceKind::Image, image, result)?;
         }
         Ok(())
+    }
+
+    /// Removes a container and its anonymous volumes. Engines remove only those that they have created for this very
+    /// container, not those that it has from the container that it replaced.
+    pub(super) async fn remove_with_volumes(
+        &self,
+        container: ContainerId,
+        id: &RuntimeId,
+    ) -> Result<(), RuntimeError> {
+        let runtime = &self.context.runtime;
+        let mut volumes = anonymous_mounts(&runtime.inspect(id).await?);
+        volumes.retain(|_, name| self.is_volume_of_replica(container, name));
+        runtime.remove(id, true).await?;
+        for name in volumes.values() {
+            match runtime.remove_volume(name).await {
+                Ok(()) | Err(RuntimeError::NotFound { .. }) => {}
+                Err(error) => warn!(name, %error, "cannot remove an anonymous volume"),
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a volume is recorded as an anonymous one of this container's replica.
+    fn is_volume_of_replica(&self, container: ContainerId, name: &str) -> bool {
+        let view = self.context.view.borrow();
+        let replica = view.state.container(container).filter(|record| record.one_off.is_none());
+        replica.zip(view.state.data(name, view.me)).is_some_and(|(replica, data)| {
+            matches!(data.kind, DataKind::AnonymousVolume { slot, .. } if slot == replica.slot)
+                && data.service().as_ref() == Some(&replica.service)
+        })
     }
 
     /// Whether Fizz has created a volume for a project, or the project has taken it over from Docker Compose or Swarm.

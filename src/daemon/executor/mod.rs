@@ -281,11 +281,11 @@ impl ExecutorState {
             }
         };
         if let Some(id) = id {
-            runtime
-                .remove(&id, volumes)
-                .await
-                .or_else(ignore_not_found)
-                .map_err(runtime_failure)?;
+            let removal = match volumes {
+                true => self.remove_with_volumes(container, &id).await,
+                false => runtime.remove(&id, false).await,
+            };
+            removal.or_else(ignore_not_found).map_err(runtime_failure)?;
         }
         self.release_network_namespace(container).await?;
         self.files.remove(container).await

@@ -230,6 +230,13 @@ fn a_replica_stays_with_its_anonymous_volume_unless_its_node_dies() {
         true,
         &["shop/db continues without anonymous volume at /d"],
     );
+
+    // The new container gets the volume by its name, so the engine does not take it for the container's own.
+    lab.fill(other, &[other]);
+    lab.expect(other, "up --wait --force-recreate", true, &[]);
+    assert_eq!(lab.content(lab.node_of_db(&[other])), "precious");
+    lab.expect(other, "down -v", true, &["- anonymous volume at /d"]);
+    assert_eq!(lab.nodes.shell(other, "docker volume ls -q").trim(), "");
 }
 
 #[test]
