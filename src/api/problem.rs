@@ -378,6 +378,7 @@ fn not_found_problem(kind: &str, suggestion: Option<&str>) -> ProblemType {
             "label" => "list what there is: `fizz node inspect`".to_owned(),
             "secret" => "list what there is: `fizz secret ls`".to_owned(),
             "version" => "list what there is: `fizz history`".to_owned(),
+            "volume" => "list what there is: `fizz volume ls`".to_owned(),
             kind => format!("list what there is: GET /v1/{kind}s"),
         },
     };

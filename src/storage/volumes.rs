@@ -205,8 +205,9 @@ impl LockedVolume<'_> {
         facts: &VolumeMetadata,
         keep: Option<WallTime>,
     ) -> Result<(PathBuf, Tree), String> {
-        let copies =
-            Copies(self.store.ensure(&copies_name(&self.name), project_label(&facts.labels)).await?);
+        let copies = Copies(
+            self.store.ensure(&copies_name(&self.name), project_label(&facts.labels)).await?,
+        );
         let is_directory = facts.is_directory;
         let begin = move || {
             let directory = copies.begin_pass(is_directory, keep)?;
