@@ -116,8 +116,8 @@ impl VolumeStore {
 
 /// The project label among `volume_labels`. Copies and set-aside data get it, and so are removed with the project.
 fn project_label(volume_labels: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let project = volume_labels.get_key_value(labels::PROJECT);
-    project.into_iter().map(|(name, value)| (name.clone(), value.clone())).collect()
+    let project = labels::project_of(volume_labels);
+    project.into_iter().map(|project| (labels::PROJECT.to_owned(), project.clone())).collect()
 }
 
 impl LockedVolume<'_> {
