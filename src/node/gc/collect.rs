@@ -140,6 +140,7 @@ fn collect_tombstones(store: &mut Store) {
 }
 
 /// Deletes a departed member's record once all members know that it left, and the cluster uses a key that it never had.
+/// The record stays while services wait for data on that member, so that messages can name it.
 /// Also deletes the expired records of nodes that are known only from a restored backup.
 fn delete_left_nodes(store: &mut Store, now: Now) {
     if !store.cluster.has_lowest_live_id() {
@@ -155,7 +156,11 @@ fn delete_left_nodes(store: &mut Store, now: Now) {
     let mut departed = store.cluster.departures_known_to_all(&store.state);
     let is_rotation_done = !departed.is_empty() && store.cluster.has_all_rotated_keys(&store.state);
     departed.retain(|id| {
-        is_rotation_done && !is_key_exposed_to(&store.state, store.cluster.key_epoch(), *id)
+        let has_lost_data =
+            store.state.all_data().any(|(key, data)| key.node == *id && data.ties_to_node());
+        is_rotation_done
+            && !has_lost_data
+            && !is_key_exposed_to(&store.state, store.cluster.key_epoch(), *id)
     });
     let obsolete: Vec<NodeId> = expired.chain(departed).collect();
     for id in obsolete {
