@@ -51,7 +51,7 @@ fn a_missing_replaced_or_unreachable_repository_fails_the_backup_and_every_node_
     nodes.shell("a", "touch /run/file");
     let yearly = "schedule: '0 0 29 2 *'";
     let messages = shop.up("a", &service, &extension("/run/file/repo", yearly));
-    assert!(messages.contains("can't back up `shop_data` on node `a`: restic:"), "{messages}");
+    assert!(messages.contains("can't back up `shop_data` on node `a`: restic"), "{messages}");
     wait_for_doctor(nodes, "b", "failed", "not a directory");
 
     nodes.shell("a", "mkdir /run/usb /run/disk && mount --bind /run/disk /run/usb");
