@@ -419,6 +419,7 @@ fn event_name(event: &Event) -> &'static str {
         | Event::ProbeMembers(_)
         | Event::DuplicateFound(..)
         | Event::IngressHealth(..)
+        | Event::DataReported(..)
         | Event::Ipv6SupportChanged(..) => "other",
     }
 }
