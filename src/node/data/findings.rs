@@ -13,7 +13,7 @@ pub type AnonymousMounts = BTreeMap<ContainerId, BTreeMap<String, String>>;
 /// What the daemon has found on this node's disks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DataReport {
-    /// The findings for recorded data, by its name. Each comes with [`DataRecord::since`] of the record that the daemon
+    /// The findings for recorded data, by its name. Each comes with the field `since` of the record that the daemon
     /// knew when it began to look, so that a finding never applies to data that has arrived later.
     pub findings: BTreeMap<String, (WallTime, DataFinding)>,
     /// Data that may have no record yet, if the daemon has looked for it.
