@@ -17,21 +17,17 @@ use hyper_util::{rt::TokioIo, service::TowerToHyperService};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::Mutex,
-    task::JoinSet,
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout},
 };
-use tracing::{debug, warn};
+use tracing::debug;
 
 use super::{
+    accept_loop::accept_loop,
     app::App,
     backend::DaemonHandle,
-    connection::ACCEPT_PAUSE,
     metrics::{Format, filter_by_project},
     problem::{ApiError, ApiResult},
 };
-
-/// The maximum number of connections. Further ones wait.
-const CONNECTIONS_MAX: usize = 32;
 
 /// How long a connection may last. Prometheus has the same default timeout.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -58,21 +54,8 @@ pub(super) async fn metrics_response(app: &App, headers: &HeaderMap) -> ApiResul
 pub async fn serve_metrics(listener: TcpListener, backend: DaemonHandle) {
     let cache = Arc::new(MetricsCache { backend, last: Mutex::default() });
     let router = Router::new().route("/metrics", get(scrape)).fallback(not_found).with_state(cache);
-    let mut connections = JoinSet::new();
-    loop {
-        tokio::select! {
-            Some(_) = connections.join_next() => {}
-            accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                Ok((stream, _)) => {
-                    connections.spawn(serve_connection(stream, router.clone()));
-                }
-                Err(why) => {
-                    warn!(%why, "no connection for the metrics could be accepted");
-                    sleep(ACCEPT_PAUSE).await;
-                }
-            },
-        }
-    }
+    let serve = move |stream| serve_connection(stream, router.clone());
+    accept_loop("the metrics", || listener.accept(), serve).await;
 }
 
 /// Caches the metrics for all connections.

@@ -7,6 +7,7 @@
 //! node can answer is [forwarded](proxy) to that node. A request for data that several nodes have is sent to all of
 //! them ([fan_out]).
 
+mod accept_loop;
 mod app;
 mod awaited_writes;
 pub mod backend;

@@ -11,15 +11,11 @@ use hyper::server::conn::http1;
 use hyper_util::{rt::TokioIo, service::TowerToHyperService};
 use tokio::{
     net::{UnixListener, UnixStream},
-    task::JoinSet,
-    time::{sleep, timeout},
+    time::timeout,
 };
-use tracing::{debug, warn};
+use tracing::debug;
 
-use super::{backend::Doctor, connection::ACCEPT_PAUSE, wire};
-
-/// The maximum number of connections. Further ones wait.
-const CONNECTIONS_MAX: usize = 32;
+use super::{accept_loop::accept_loop, backend::Doctor, wire};
 
 /// How long a connection may last. A diagnosis takes some seconds.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
@@ -36,21 +32,8 @@ pub async fn serve_refusal(
         (StatusCode::SERVICE_UNAVAILABLE, content_type, Json(problem))
     };
     let router = Router::new().route("/v1/doctor", get(examine)).fallback(refuse);
-    let mut connections = JoinSet::new();
-    loop {
-        tokio::select! {
-            Some(_) = connections.join_next() => {}
-            accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                Ok((stream, _)) => {
-                    connections.spawn(serve_connection(stream, router.clone()));
-                }
-                Err(why) => {
-                    warn!(%why, "no connection could be accepted");
-                    sleep(ACCEPT_PAUSE).await;
-                }
-            },
-        }
-    }
+    let serve = move |stream| serve_connection(stream, router.clone());
+    accept_loop("the API", || listener.accept(), serve).await;
 }
 
 async fn serve_connection(stream: UnixStream, router: Router) {
