@@ -65,7 +65,7 @@ const VANISHED: i32 = 24;
 pub enum WriteMode {
     /// A small change of a large file is a small write, but new holes are filled with zeros.
     InPlace,
-    /// A changed file is written anew, with holes.
+    /// A changed file is rewritten, with holes.
     Sparse,
 }
 
