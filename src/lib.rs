@@ -1,33 +1,27 @@
 //! Fizz: a container orchestrator with no leader.
 //!
-//! Each top-level module is a layer. Layers are listed in reading order. A layer may use only those listed before it;
-//! `tests/tidy.rs` checks the order. The first layers are pure: no clock, no sockets, no files, no tasks. They decide,
-//! and the later ones do the input and output.
+//! The code is in the crates below `src/`, which `docs/ARCHITECTURE.md` describes. This crate re-exports them under
+//! stable paths, and has the [`entrypoint`] of the binary.
 
-// Pure layers.
-pub mod model;
-pub mod compose;
-pub mod state;
-pub mod swim;
-pub mod gossip;
-pub mod scheduler;
-pub mod health;
-pub mod topology;
-pub mod doctor;
-pub mod reconcile;
-pub mod secrets;
-pub mod access;
-pub mod node;
-
-// Layers with input and output.
-pub mod early_response;
-pub mod runtime;
-pub mod storage;
-pub mod network;
-pub mod proxy;
-pub mod certificates;
-pub mod registry;
-pub mod api;
-pub mod daemon;
-pub mod cli;
 pub mod entrypoint;
+
+// Pure code, which makes the decisions.
+pub use fizz_cluster::{access, gossip, secrets, state, swim, topology};
+pub use fizz_compose as compose;
+pub use fizz_doctor as doctor;
+pub use fizz_model as model;
+pub use fizz_node::{self as node, health};
+pub use fizz_reconcile as reconcile;
+pub use fizz_scheduler as scheduler;
+
+// Code with input and output.
+pub use fizz_api as api;
+pub use fizz_certificates as certificates;
+pub use fizz_cli as cli;
+pub use fizz_daemon as daemon;
+pub use fizz_io::early_response;
+pub use fizz_network as network;
+pub use fizz_proxy as proxy;
+pub use fizz_registry as registry;
+pub use fizz_runtime as runtime;
+pub use fizz_storage as storage;

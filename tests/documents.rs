@@ -9,12 +9,12 @@
 mod commands;
 #[path = "documents/compose_keys.rs"]
 mod compose_keys;
+#[path = "documents/crates.rs"]
+mod crates;
 #[path = "documents/events.rs"]
 mod events;
 #[path = "documents/formats.rs"]
 mod formats;
-#[path = "documents/layers.rs"]
-mod layers;
 #[path = "documents/links.rs"]
 mod links;
 #[path = "documents/page.rs"]

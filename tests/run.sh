@@ -161,7 +161,7 @@ other_tests() {
         name=$(basename "$binary" | sed 's/-[0-9a-f]*$//')
         if [[ $name == sim && -n $all ]]; then
             continue
-        elif [[ $name == fizz ]]; then
+        elif [[ $name == fizz* ]]; then
             # Some give files away, and fill a small disk of their own.
             tests "$name" "${TIMED[@]}" "$PWD/$binary" "${TIMES[@]}" "${skipped[@]}"
         else
@@ -203,7 +203,7 @@ at_full_depth() {
 }
 
 simulator() {
-    as_user cargo test --locked --config profile.dev.package.fizz.opt-level=1 --test sim "$@"
+    as_user cargo test --locked --config profile.dev.opt-level=1 --config 'profile.dev.package."*".opt-level=0' --test sim "$@"
 }
 
 # Clippy compiles the crate itself: one pass over it gives the lints and the binaries. What it makes is less optimised
@@ -393,6 +393,7 @@ licences() {
     local allowed line part status=0
     allowed=$(sed -n '/^allow = \[/,/^\]/s/^ *"\(.*\)",$/\1/p' .config/deny.toml | paste -sd '|')
     while IFS='|' read -r crate licence; do
+        [[ -n $crate ]] || continue
         grep -q "^crate = \"${crate%% *}\"" .config/deny.toml && continue
         while read -r part; do
             grep -qE "(^|[ (/])($allowed)($|[ )/])" <<<"$part" || {

@@ -1,5 +1,5 @@
-//! Rules for this repository that neither rustc nor clippy can check: the order of the layers, pure layers without input
-//! and output, and short files. Run with `cargo tidy`.
+//! Rules for this repository that neither rustc nor clippy can check: pure crates without input and output,
+//! no import cycles, and short files. Run with `cargo tidy`.
 //!
 //! Each rule is a function from a file's text to violations. The tests below apply the rules to the whole tree, and to
 //! invalid examples, so that a rule that finds nothing any more is noticed.
@@ -19,72 +19,32 @@ mod source;
 
 use source::{PathReference, Source};
 
-/// The layers of `src/` in the order of `docs/ARCHITECTURE.md`. A layer may use only the layers before it. `src/lib.rs`
-/// lists a layer as soon as it has code.
-const LAYERS: &[&str] = &[
-    "model",
-    "compose",
-    "state",
-    "swim",
-    "gossip",
-    "scheduler",
-    "health",
-    "topology",
-    "doctor",
-    "reconcile",
-    "secrets",
-    "access",
-    LAST_PURE_LAYER,
-    "early_response",
-    "runtime",
-    "storage",
-    "network",
-    "proxy",
-    "certificates",
-    "registry",
-    "api",
-    "daemon",
-    "cli",
-    "entrypoint",
-];
-const LAST_PURE_LAYER: &str = "node";
+/// The crates that only decide, and do no input or output.
+const PURE_CRATES: &[&str] =
+    &["model", "compose", "cluster", "wire", "scheduler", "reconcile", "doctor", "node"];
 
-/// Files of the other layers that only decide and leave input and output to other files. The rules of pure layers apply
+/// Files of the other crates that only decide and leave input and output to other files. The rules of pure crates apply
 /// to them.
 const PURE_FILES: &[&str] = &[
-    "src/cli/context/address.rs",
-    "src/cli/context/certificate.rs",
-    "src/cli/context/choice.rs",
-    "src/cli/context/file.rs",
-    "src/cli/context/ssh.rs",
-    "src/daemon/backup/collect.rs",
-    "src/daemon/backup/data.rs",
-    "src/daemon/backup/restore.rs",
-    "src/daemon/executor/request.rs",
-    "src/daemon/http/routes.rs",
-    "src/network/firewall/rules.rs",
-    "src/network/ingress/desired_maps.rs",
-    "src/network/ingress/id_allocator.rs",
-    "src/network/ingress/layout.rs",
-    "src/network/ingress/map_contents.rs",
-    "src/network/wireguard/diff.rs",
+    "src/cli/src/context/address.rs",
+    "src/cli/src/context/certificate.rs",
+    "src/cli/src/context/choice.rs",
+    "src/cli/src/context/file.rs",
+    "src/cli/src/context/ssh.rs",
+    "src/daemon/src/backup/collect.rs",
+    "src/daemon/src/backup/data.rs",
+    "src/daemon/src/backup/restore.rs",
+    "src/daemon/src/containers/executor/request.rs",
+    "src/daemon/src/http/routes.rs",
+    "src/network/src/firewall/rules.rs",
+    "src/network/src/ingress/desired_maps.rs",
+    "src/network/src/ingress/id_allocator.rs",
+    "src/network/src/ingress/layout.rs",
+    "src/network/src/ingress/map_contents.rs",
+    "src/network/src/wireguard/diff.rs",
 ];
 
-/// The comment in `src/lib.rs` between the pure layers and the others.
-const IO_LAYERS_COMMENT: &str = "// Layers with input and output.";
-
-/// The only paths of the crate that the command line may use, as it is a client of the API. It also looks up registry
-/// logins, with the same helpers as a node.
-const CLI_PATHS: &[&[&str]] = &[
-    &["api", "wire"],
-    &["model"],
-    &["compose"],
-    &["early_response"],
-    &["cli"],
-    &["runtime", "credential_helper"],
-];
-
-/// Prefixes of paths that pure layers must not use.
+/// Prefixes of paths that pure crates must not use.
 const IO_PATHS: &[&[&str]] = &[
     &["std", "env"],
     &["std", "fs"],
@@ -94,6 +54,7 @@ const IO_PATHS: &[&[&str]] = &[
     &["axum"],
     &["bollard"],
     &["clap"],
+    &["fizz_io"],
     &["hyper"],
     &["hyper_util"],
     &["indicatif"],
@@ -106,7 +67,7 @@ const IO_PATHS: &[&[&str]] = &[
     &["tokio_util"],
 ];
 
-/// Names that pure layers must not use anywhere in a path.
+/// Names that pure crates must not use anywhere in a path.
 const IO_NAMES: &[&str] = &[
     "eprint!",
     "eprintln!",
@@ -146,24 +107,7 @@ const TOP_LEVEL: &[&str] = &[
 ];
 
 #[test]
-fn lib_rs_lists_all_layers_in_order() {
-    let listed = layers_in_lib(&fs::read_to_string("src/lib.rs").unwrap());
-    let mut folders: Vec<String> = fs::read_dir("src")
-        .unwrap()
-        .map(|entry| entry.unwrap().path().file_stem().unwrap().to_str().unwrap().to_owned())
-        .filter(|name| name != "lib" && name != "main")
-        .collect();
-    folders.sort();
-    assert_no_violations(check_layer_list(&listed, &folders));
-}
-
-#[test]
-fn a_layer_uses_only_the_layers_above_it() {
-    check_files(Path::new("src"), check_layer_order);
-}
-
-#[test]
-fn modules_of_one_layer_have_no_import_cycles() {
+fn modules_of_one_crate_have_no_import_cycles() {
     assert_no_violations(cycles::import_cycles(&read_sources(Path::new("src"))));
 }
 
@@ -214,7 +158,7 @@ fn the_top_level_has_only_known_names() {
     assert_no_violations(names.filter_map(|name| check_top_level_name(&name)).collect());
 }
 
-/// A violation of a rule, and how to mend it.
+/// A violation of a rule, and how to fix it.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Violation {
     /// The file, with the line if there is one.
@@ -252,80 +196,9 @@ fn assert_no_violations(mut violations: Vec<Violation>) {
     assert!(lines.is_empty(), "\n\n{}\n", lines.join("\n"));
 }
 
-fn layer_index(layer: &str) -> Option<usize> {
-    LAYERS.iter().position(|name| *name == layer)
-}
-
-fn is_pure(layer: &str) -> bool {
-    layer_index(layer) <= layer_index(LAST_PURE_LAYER)
-}
-
-/// The layers that `src/lib.rs` lists, and whether each is above [`IO_LAYERS_COMMENT`].
-fn layers_in_lib(text: &str) -> Vec<(String, bool)> {
-    let comment_offset = text.find(IO_LAYERS_COMMENT).unwrap_or(text.len());
-    text.match_indices("\npub mod ")
-        .filter_map(|(offset, matched)| {
-            let name = text[offset + matched.len()..].split(';').next()?;
-            Some((name.to_owned(), offset < comment_offset))
-        })
-        .collect()
-}
-
-fn check_layer_list(listed: &[(String, bool)], folders: &[String]) -> Vec<Violation> {
-    let violation = |message: String| Violation::new("src/lib.rs", message);
-    let mut violations = vec![];
-    for pair in listed.windows(2) {
-        let (above, below) = (&pair[0].0, &pair[1].0);
-        if layer_index(below) < layer_index(above) {
-            violations.push(violation(format!("`{below}` comes before `{above}`; swap them")));
-        }
-    }
-    for (layer, is_above_comment) in listed {
-        if layer_index(layer).is_none() {
-            violations.push(violation(format!(
-                "`{layer}` is an unknown layer; add it to LAYERS in tests/tidy.rs and to docs/ARCHITECTURE.md"
-            )));
-        } else if is_pure(layer) != *is_above_comment {
-            violations.push(violation(format!(
-                "`{layer}` is on the wrong side of `{IO_LAYERS_COMMENT}`; move it"
-            )));
-        }
-        if !folders.contains(layer) {
-            violations.push(violation(format!(
-                "`{layer}` is not in src/; list a layer with its first line"
-            )));
-        }
-    }
-    for layer in folders.iter().filter(|layer| !listed.iter().any(|pair| pair.0 == **layer)) {
-        violations.push(violation(format!("src/{layer} is not listed; add `pub mod {layer};`")));
-    }
-    violations
-}
-
-fn check_layer_order(source: &Source) -> Vec<Violation> {
-    let Some(layer) = source.layer() else { return vec![] };
-    let message = |reference: &PathReference| {
-        let path = reference.path_in_crate(source.depth())?;
-        let other = path.first()?.as_str();
-        if other == "*" {
-            return Some(format!("`{reference}` hides which layers are used; name them"));
-        }
-        if layer == "cli" && layer_index(other).is_some() {
-            let is_allowed = CLI_PATHS.iter().any(|prefix| has_prefix(path, prefix));
-            return (!is_allowed).then(|| {
-                format!("`cli` uses `{}`, but may only use `api::wire`, `model` and `compose`; ask the daemon over the API", path.join("::"))
-            });
-        }
-        (layer_index(layer) < layer_index(other)).then(|| {
-            format!("`{layer}` uses `{other}`, which is below it; move what both need up, or pass it as an argument")
-        })
-    };
-    find_violations(source, &source.references, message)
-}
-
 fn check_purity(source: &Source) -> Vec<Violation> {
     let is_listed = PURE_FILES.iter().any(|file| source.file == Path::new(file));
-    if !is_listed && !source.layer().is_some_and(is_pure) {
+    if !is_listed && !source.crate_name().is_some_and(|name| PURE_CRATES.contains(&name)) {
         return vec![];
     }
     let message = |reference: &PathReference| {
@@ -471,60 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pure_layer_that_uses_a_later_layer_is_reported_with_the_line() {
-        let source = file("src/model/id.rs", "//! Ids.\n\nuse crate::node::Node;\n");
-        assert_eq!(
-            messages(&check_layer_order(&source)),
-            "src/model/id.rs:3: `model` uses `node`, which is below it; move what both need up, or \
-             pass it as an argument\n"
-        );
-    }
-
-    #[test]
-    fn every_syntax_that_uses_a_later_layer_is_found() {
-        for code in [
-            "use crate::runtime::Runtime;",
-            "use crate::{model::{self, NodeId}, runtime::{Runtime, labels}};",
-            "use crate::{\n    model::NodeId, // ids\n    runtime as engine,\n};",
-            "pub(crate) fn f(runtime: &crate::runtime::Runtime) {}",
-            "fn f() { let labels = crate::runtime::labels(); }",
-            "use super::super::runtime::Runtime;",
-            "#[cfg(test)]\nmod tests {\n    use crate::runtime::Runtime;\n}",
-            "use crate::*;",
-        ] {
-            let source = file("src/state/records.rs", &format!("//! Records.\n{code}\n"));
-            assert_eq!(check_layer_order(&source).len(), 1, "{code}");
-        }
-    }
-
-    #[test]
-    fn paths_that_resemble_a_later_layer_are_accepted() {
-        for code in [
-            "use crate::{model::NodeId, state::node};",
-            "// as crate::runtime does",
-            "const TEXT: &str = \"crate::runtime\";",
-            "const TEXT: &str = r#\"a \" crate::runtime\"#;",
-            "fn f<'a>(text: &'a str) -> char { '\"' } // crate::runtime \"",
-            "use super::runtime::Version;",
-            "use bollard::crate_::runtime;",
-        ] {
-            let source = file("src/state/records.rs", &format!("//! Records.\n{code}\n"));
-            assert_eq!(messages(&check_layer_order(&source)), "", "{code}");
-        }
-    }
-
-    #[test]
-    fn the_command_line_uses_only_the_modules_of_a_client() {
-        let cli = |code: &str| check_layer_order(&file("src/cli/up.rs", code)).len();
-        assert_eq!(cli("use crate::{api::wire::Deploy, compose::load, model::NodeId};"), 0);
-        assert_eq!(cli("use crate::{api::{wire, wire::Plan}, cli::progress};"), 0);
-        assert_eq!(cli("use crate::daemon::run;"), 1);
-        assert_eq!(cli("use crate::api::{wire, backend::Backend};"), 1);
-        assert_eq!(cli("use crate::state::ClusterState;"), 1);
-    }
-
-    #[test]
-    fn input_and_output_are_found_in_pure_layers_and_accepted_in_others() {
+    fn input_and_output_are_found_in_pure_crates_and_accepted_in_others() {
         for code in [
             "use std::fs;",
             "use std::{collections::BTreeMap, env, fmt};",
@@ -537,8 +357,8 @@ mod tests {
             "fn f(path: &Path) { path.canonicalize(); }",
         ] {
             let text = format!("//! A module.\n{code}\n");
-            assert_eq!(check_purity(&file("src/health/check.rs", &text)).len(), 1, "{code}");
-            assert_eq!(check_purity(&file("src/daemon/check.rs", &text)).len(), 0, "{code}");
+            assert_eq!(check_purity(&file("src/node/src/check.rs", &text)).len(), 1, "{code}");
+            assert_eq!(check_purity(&file("src/daemon/src/check.rs", &text)).len(), 0, "{code}");
             assert_eq!(check_purity(&file(PURE_FILES[0], &text)).len(), 1, "{code}");
         }
         for code in [
@@ -548,25 +368,11 @@ mod tests {
             "#[cfg(test)]\nmod tests {\n    use std::fs;\n}",
         ] {
             let text = format!("//! A module.\n{code}\n");
-            assert_eq!(messages(&check_purity(&file("src/health/check.rs", &text))), "", "{code}");
-        }
-    }
-
-    #[test]
-    fn layers_in_another_order_or_on_the_wrong_side_are_reported() {
-        let lib = format!(
-            "\npub mod state;\npub mod compose;\npub mod api;\n{IO_LAYERS_COMMENT}\npub mod cli;\npub mod extra;\n"
-        );
-        let folders = ["api", "compose", "extra", "state", "swim"].map(str::to_owned);
-        let output = messages(&check_layer_list(&layers_in_lib(&lib), &folders));
-        for expected in [
-            "`compose` comes before `state`; swap them",
-            "`api` is on the wrong side",
-            "`cli` is not in src/",
-            "`extra` is an unknown layer",
-            "src/swim is not listed; add `pub mod swim;`",
-        ] {
-            assert!(output.contains(expected), "no `{expected}` in\n{output}");
+            assert_eq!(
+                messages(&check_purity(&file("src/node/src/check.rs", &text))),
+                "",
+                "{code}"
+            );
         }
     }
 
@@ -574,12 +380,13 @@ mod tests {
     fn a_long_file_is_reported_and_comments_and_tests_do_not_count() {
         let code = "fn f() {}\n".repeat(CODE_LINES_MAX);
         let tests = "#[cfg(test)]\nmod tests {\n    fn g() {}\n}\n";
-        let short = file("src/model/id.rs", &format!("//! IDs.\n\n/// A comment.\n{code}{tests}"));
+        let short =
+            file("src/model/src/id.rs", &format!("//! IDs.\n\n/// A comment.\n{code}{tests}"));
         assert_eq!(check_size(&short), []);
-        let long = file("src/model/id.rs", &format!("//! IDs.\n{code}fn g() {{}}\n{tests}"));
+        let long = file("src/model/src/id.rs", &format!("//! IDs.\n{code}fn g() {{}}\n{tests}"));
         assert_eq!(check_size(&long).len(), 1);
         assert_eq!(check_module_doc(&long), []);
-        assert_eq!(check_module_doc(&file("src/model/id.rs", "use std::fmt;\n")).len(), 1);
+        assert_eq!(check_module_doc(&file("src/model/src/id.rs", "use std::fmt;\n")).len(), 1);
     }
 
     #[test]

@@ -4,9 +4,15 @@ use std::{env, fs, path::Path};
 
 const END: &str = "<!-- end -->\n";
 
+/// The top level of this checkout. The tests of member crates use this module, too.
+fn root() -> &'static Path {
+    let mut folders = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
+    folders.find(|folder| folder.join("Cargo.lock").is_file()).unwrap()
+}
+
 /// Reads a file of this checkout.
 pub(super) fn read(path: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
+    let path = root().join(path);
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
@@ -26,7 +32,7 @@ pub(super) fn assert_generated(page: &str, origin: &str, expected: &str) {
         env::var_os("UPDATE").is_some(),
         "run with UPDATE=1, or put this between the markers of {page}:\n{expected}"
     );
-    fs::write(Path::new(env!("CARGO_MANIFEST_DIR")).join(page), updated).unwrap();
+    fs::write(root().join(page), updated).unwrap();
 }
 
 /// A text as a cell of a Markdown table.

@@ -1,6 +1,6 @@
-//! Import cycles between the modules of one layer.
+//! Import cycles between the modules of one crate.
 //!
-//! An import is a path in a module's own code, outside its tests, to another module of its layer, in a `use` or in an
+//! An import is a path in a module's own code, outside its tests, to another module of its crate, in a `use` or in an
 //! expression. It counts as an import of the module that defines the name, also if other modules re-export the name. So a
 //! parent that declares its children and re-exports their names (`pub use`) does not import them, unless its own code uses
 //! one of those names. Method calls are not imports, as a type may have methods in several modules.
@@ -15,7 +15,7 @@ use crate::{
     source::{PathReference, Role, Source},
 };
 
-/// A module's path from the crate's root, such as `["api", "render"]`.
+/// A module's path with the name of its crate, such as `["api", "render"]`.
 type Module = Vec<String>;
 
 /// The imports of each module, by the module that defines the names.
@@ -28,10 +28,10 @@ struct Import {
 
 /// A violation for each cycle, at the import that is the easiest to remove.
 pub(crate) fn import_cycles(sources: &[Source]) -> Vec<Violation> {
-    let layer_sources =
-        sources.iter().filter(|source| !source.is_test() && source.layer().is_some());
+    let crate_sources =
+        sources.iter().filter(|source| !source.is_test() && source.crate_name().is_some());
     let modules: BTreeMap<Module, &Source> =
-        layer_sources.map(|source| (source.module(), source)).collect();
+        crate_sources.map(|source| (source.module(), source)).collect();
     let imports: Imports = modules
         .iter()
         .map(|(module, source)| (module.clone(), imports(module, source, &modules)))
@@ -49,7 +49,7 @@ pub(crate) fn import_cycles(sources: &[Source]) -> Vec<Violation> {
     cycles.iter().filter_map(|cycle| violation(cycle, &imports, &modules)).collect()
 }
 
-/// The names that a module imports from other modules of its layer.
+/// The names that a module imports from other modules of its crate.
 fn imports(
     module: &Module,
     source: &Source,
@@ -63,7 +63,7 @@ fn imports(
             continue;
         }
         let Some(source_module) = defining_module(module, reference, modules, 0) else { continue };
-        if source_module != *module && source_module[0] == module[0] {
+        if source_module != *module {
             let import = Import { name: reference.name.clone(), line: reference.line };
             imports.entry(source_module).or_default().push(import);
         }
@@ -101,7 +101,7 @@ fn absolute_path(
         return None;
     }
     if path[0] == "crate" {
-        return Some(path[1..].to_vec());
+        return Some([&module[..1], &path[1..]].concat());
     }
     let super_count = path.iter().take_while(|name| *name == "super").count();
     let skipped = if path[0] == "self" { 1 } else { super_count };
@@ -174,7 +174,7 @@ fn quote_list(names: &BTreeSet<&str>) -> String {
     }
 }
 
-/// Parses files of an example layer: path and text.
+/// Parses files of an example crate: path and text.
 #[cfg(test)]
 fn parse_sources(files: &[(&str, &str)]) -> Vec<Source> {
     files.iter().map(|(path, text)| Source::parse(Path::new(path), (*text).to_owned())).collect()
@@ -191,15 +191,15 @@ mod tests {
     #[test]
     fn a_cycle_is_reported_at_the_import_that_is_the_easiest_to_move() {
         let files = [
-            ("src/api/mod.rs", "mod a;\nmod b;\nmod c;\n"),
-            ("src/api/a.rs", "use super::b::{One, Two};\n"),
-            ("src/api/b.rs", "\nfn f() { crate::api::c::three(); }\n"),
-            ("src/api/c.rs", "use super::{a::{Four, Five}, b};\n"),
+            ("src/api/src/lib.rs", "mod a;\nmod b;\nmod c;\n"),
+            ("src/api/src/a.rs", "use super::b::{One, Two};\n"),
+            ("src/api/src/b.rs", "\nfn f() { crate::c::three(); }\n"),
+            ("src/api/src/c.rs", "use super::{a::{Four, Five}, b};\n"),
         ];
         assert_eq!(
             messages(&files),
             [
-                "src/api/b.rs:2: imports `three` from `api::c`, which imports `b` from `api::b`: a cycle; move `three` \
+                "src/api/src/b.rs:2: imports `three` from `api::c`, which imports `b` from `api::b`: a cycle; move `three` \
                  into a separate module, which imports none of these"
             ]
         );
@@ -207,18 +207,18 @@ mod tests {
 
     #[test]
     fn a_reexport_is_no_import_but_a_use_is() {
-        let child = ("src/api/a.rs", "use super::Shared;\npub struct Child;\n");
+        let child = ("src/api/src/a.rs", "use super::Shared;\npub struct Child;\n");
         let parent = |code: &str| {
             let text = format!("mod a;\npub use a::Child;\npub struct Shared;\n{code}");
-            messages(&[("src/api/mod.rs", &text), child]).len()
+            messages(&[("src/api/src/lib.rs", &text), child]).len()
         };
         assert_eq!(parent(""), 0);
         assert_eq!(parent("pub(super) struct Parent(Child);\n"), 1);
         assert_eq!(parent("#[cfg(test)]\nmod tests {\n    use super::a::Child;\n}\n"), 0);
         // One child imports the other through the parent's re-export.
-        let parent = ("src/api/mod.rs", "mod a;\nmod b;\npub use a::Child;\n");
-        let sibling = |code| ("src/api/b.rs", code);
-        let first = ("src/api/a.rs", "use super::b::Other;\npub struct Child;\n");
+        let parent = ("src/api/src/lib.rs", "mod a;\nmod b;\npub use a::Child;\n");
+        let sibling = |code| ("src/api/src/b.rs", code);
+        let first = ("src/api/src/a.rs", "use super::b::Other;\npub struct Child;\n");
         assert_eq!(messages(&[parent, first, sibling("use super::Child;\n")]).len(), 1);
         assert_eq!(messages(&[parent, first, sibling("impl super::Unknown {}\n")]).len(), 0);
     }

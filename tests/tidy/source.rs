@@ -54,24 +54,18 @@ impl Source {
         }
     }
 
-    /// The layer of a file in `src/`, except for `lib.rs` and `main.rs`.
-    pub(crate) fn layer(&self) -> Option<&str> {
-        let first = self.file.strip_prefix("src").ok()?.iter().next()?.to_str()?;
-        let layer = first.strip_suffix(".rs").unwrap_or(first);
-        (layer != "lib" && layer != "main").then_some(layer)
+    /// The member crate of a file: `api` for `src/api/src/app.rs`.
+    pub(crate) fn crate_name(&self) -> Option<&str> {
+        let mut names = self.file.strip_prefix("src").ok()?.iter();
+        let name = names.next()?.to_str()?;
+        (names.next()? == "src").then_some(name)
     }
 
-    /// The depth of the module: 1 for `src/api/mod.rs`, 2 for `src/api/app.rs`.
-    pub(crate) fn depth(&self) -> usize {
-        let depth = self.file.components().count() - 1;
-        if self.file.ends_with("mod.rs") { depth - 1 } else { depth }
-    }
-
-    /// The module's path from the crate's root.
+    /// The module's path, which begins with the name of its crate.
     pub(crate) fn module(&self) -> Vec<String> {
         let path = self.file.strip_prefix("src").unwrap_or(&self.file).with_extension("");
         let names = path.iter().map(|name| name.to_string_lossy().into_owned());
-        names.filter(|name| name != "mod").collect()
+        names.filter(|name| !matches!(name.as_str(), "src" | "lib" | "mod")).collect()
     }
 
     /// Whether the file's own code uses a type, a constant or a function. A re-export is no use.
@@ -99,18 +93,6 @@ impl Source {
 
     pub(crate) fn code_lines(&self) -> usize {
         self.code.lines().take(self.last_code_line).filter(|line| !line.trim().is_empty()).count()
-    }
-}
-
-impl PathReference {
-    /// The path from the crate's root, if it leads into this crate. `depth` is that of the file's module.
-    pub(crate) fn path_in_crate(&self, depth: usize) -> Option<&[String]> {
-        if self.path.first()? == "crate" {
-            return Some(&self.path[1..]);
-        }
-        let super_count = self.path.iter().take_while(|name| *name == "super").count();
-        let rest = (0 < super_count && depth <= super_count).then(|| &self.path[super_count..])?;
-        rest.first().is_some_and(|name| name != "*").then_some(rest)
     }
 }
 

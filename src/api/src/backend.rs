@@ -1,0 +1,290 @@
+//! The API's backend: everything that handlers use of the daemon. They read from a [`NodeView`], send changes to
+//! the event queue of the node's state machine, and get logs and sessions from the container runtime.
+//!
+//! A *member* is a node of the cluster. To *seal* a secret is to encrypt it. The cluster's secrets can be *locked*:
+//! decrypting them then needs a key that is on no disk, and of which users keep Shamir *shares*.
+
+use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc};
+
+use age::x25519;
+use bytes::Bytes;
+use fizz_wire as wire;
+use futures_util::{future::BoxFuture, stream::BoxStream};
+use tokio::io::{AsyncRead, AsyncWrite};
+use zeroize::Zeroizing;
+
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::{events::EventLog, metrics::Metrics, volume_backups::BackupJob};
+pub use super::{
+    host_status::{DiskSpace, HostStatus, MeshPeer},
+    token_status::TokenStatus,
+};
+use fizz_certificates::acme::Registration;
+use fizz_cluster::{
+    access::Authority,
+    gossip::Epoch,
+    secrets::VaultError,
+    state::{SealedSecret, SecretPath},
+    topology::zone::AddressOrder,
+};
+use fizz_model::{BlobDigest, ClusterId, Millis, NodeId, TokenId, WallTime, spec::ProjectSpec};
+use fizz_node::{NodeView, Now, Refusal, Request, Response};
+use fizz_registry::NodeImages;
+use fizz_runtime::{Runtime, RuntimeError};
+use fizz_scheduler::TakenPortOrName;
+
+/// A request to the node, and the channel for its response.
+pub struct PendingRequest {
+    /// The request.
+    pub request: Request,
+    /// Receives the response once the change is durable.
+    pub reply: oneshot::Sender<Result<Response, Refusal>>,
+}
+
+/// Encrypts a secret with this cluster's key. The ciphertext is bound to the secret's path, and can't be decrypted in
+/// another cluster or under another path.
+pub type Sealer = Arc<dyn Fn(&SecretPath, &[u8]) -> Result<SealedSecret, VaultError> + Send + Sync>;
+
+/// Finds the host ports and container names that containers need on this machine, and that programs other than Fizz
+/// already use. The given project is taken into account even if it is not deployed yet.
+pub type TakenPortsAndNames = Arc<
+    dyn Fn(ProjectSpec) -> BoxFuture<'static, Result<BTreeSet<TakenPortOrName>, RuntimeError>>
+        + Send
+        + Sync,
+>;
+
+/// Reads the daemon's monotonic clock and its wall clock.
+pub type Clock = Arc<dyn Fn() -> Now + Send + Sync>;
+
+/// A stream to another member's API.
+pub type MemberStream = Box<dyn Stream>;
+
+/// A stream of bytes in both directions.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
+
+/// A join token that was just created.
+#[derive(Clone, Debug)]
+pub struct NewToken {
+    /// The token's id.
+    pub id: TokenId,
+    /// The token itself. It can't be read again.
+    pub text: Zeroizing<String>,
+}
+
+/// Whether the cluster's secrets are locked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LockStatus {
+    /// They are locked: the key that decrypts them is on no disk.
+    pub is_locked: bool,
+    /// This node can decrypt them.
+    pub is_open: bool,
+    /// The number of key shares that users have given to this node since it was started.
+    pub shares: usize,
+}
+
+/// A Fizz binary that this node may be upgraded to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BinaryInfo {
+    /// The size of the binary.
+    pub bytes: u64,
+    /// The version that the binary reports.
+    pub version: String,
+}
+
+/// Operations on the cluster itself, which need its keys.
+pub trait Cluster: Send + Sync {
+    /// The cluster's name, and its id if this node is in one.
+    fn name_and_id(&self) -> (String, Option<ClusterId>);
+
+    /// Creates a cluster with this node as its only member. Returns the cluster's secret, which cannot be read again.
+    /// Takes effect with [`Cluster::restart`].
+    fn init(&self) -> BoxFuture<'_, Result<(ClusterId, Zeroizing<String>), Refusal>>;
+
+    /// A backup of everything that users created in the cluster, with all secrets, as an age file that each of the
+    /// recipients can decrypt.
+    fn backup(&self, recipients: Vec<x25519::Recipient>)
+    -> BoxFuture<'_, Result<Vec<u8>, Refusal>>;
+
+    /// Creates a cluster as [`Cluster::init`] does, with all that a backup has.
+    fn restore(
+        &self,
+        backup: wire::Backup,
+    ) -> BoxFuture<'_, Result<(ClusterId, Zeroizing<String>), Refusal>>;
+
+    /// Joins a cluster through one of its members, with `ticket`: a join token or the cluster's secret. Returns the
+    /// cluster's name. Takes effect with [`Cluster::restart`].
+    fn join<'a>(
+        &'a self,
+        address: &'a str,
+        ticket: &'a str,
+    ) -> BoxFuture<'a, Result<String, Refusal>>;
+
+    /// Lets the daemon restart: every connection to it ends.
+    fn restart(&self);
+
+    /// Leaves the cluster after the node's containers have moved to other nodes, for which it waits up to `drain_timeout`.
+    /// With `force` it leaves at once, and even if no other member can be told. The daemon then restarts by itself.
+    fn leave(&self, force: bool, drain_timeout: Millis) -> BoxFuture<'_, Result<(), Refusal>>;
+
+    /// Creates a join token.
+    fn create_token(&self, ttl: Millis, uses: u16) -> BoxFuture<'_, Result<NewToken, Refusal>>;
+
+    /// All join tokens.
+    fn tokens(&self) -> Vec<TokenStatus>;
+
+    /// Revokes a join token.
+    fn revoke_token(&self, id: TokenId) -> BoxFuture<'_, Result<(), Refusal>>;
+
+    /// Rotates the cluster's key, and returns the epoch (generation) of the new key.
+    fn rotate(&self) -> BoxFuture<'_, Result<Epoch, Refusal>>;
+
+    /// Removes a node from the cluster. With `rotate`, the other members get a new key.
+    fn remove(&self, node: NodeId, force: bool, rotate: bool)
+    -> BoxFuture<'_, Result<(), Refusal>>;
+
+    /// Whether the cluster's secrets are locked.
+    fn lock_status(&self) -> LockStatus;
+
+    /// Locks the cluster's secrets with a new key, and returns its shares, each encrypted to one of the recipients if
+    /// there are any.
+    fn lock_secrets(
+        &self,
+        recipients: Vec<x25519::Recipient>,
+    ) -> BoxFuture<'_, Result<Vec<Zeroizing<String>>, Refusal>>;
+
+    /// Removes the lock, so that nodes decrypt the secrets without shares.
+    fn remove_lock(&self) -> BoxFuture<'_, Result<(), Refusal>>;
+
+    /// Takes one share of the key that the cluster's secrets are locked with. Enough of them unlock the secrets.
+    fn add_share<'a>(&'a self, share: &'a str) -> BoxFuture<'a, Result<LockStatus, Refusal>>;
+
+    /// Stores a Fizz binary on this node's disk, for an upgrade of the cluster. Returns its digest.
+    fn store_binary(
+        &self,
+        parts: BoxStream<'static, io::Result<Bytes>>,
+    ) -> BoxFuture<'_, Result<BlobDigest, Refusal>>;
+
+    /// Checks a stored binary and its signature.
+    fn check_binary<'a>(
+        &'a self,
+        binary: BlobDigest,
+        signature: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<BinaryInfo, Refusal>>;
+
+    /// Opens a stream to another member's API.
+    fn dial(&self, node: NodeId) -> BoxFuture<'_, Result<MemberStream, String>>;
+}
+
+/// Diagnoses this node and its machine, for `fizz doctor`.
+pub trait Doctor: Send + Sync {
+    /// Runs all checks.
+    fn examine(&self) -> BoxFuture<'_, wire::Examination>;
+
+    /// Returns what this node observes of another member. Fails with the reason if this node is in no cluster.
+    fn check_peer(&self, peer: NodeId) -> BoxFuture<'_, Result<wire::PeerCheck, String>>;
+}
+
+/// Records when images were pulled on this node, for pull policies such as `daily`.
+pub trait PullTimes: Send + Sync {
+    /// Records that an image was pulled now.
+    fn record_pull<'a>(&'a self, image: &'a str) -> BoxFuture<'a, ()>;
+
+    /// When an image was last pulled by this name, if ever.
+    fn last_pull<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Option<WallTime>>;
+}
+
+/// Reports on this node's published ports.
+pub trait Ingress: Send + Sync {
+    /// Returns the ports, their backends and their traffic.
+    fn status(&self) -> BoxFuture<'_, wire::NodeIngress>;
+}
+
+/// Reports on this node's HTTP proxy.
+pub trait Http: Send + Sync {
+    /// The addresses at which it is configured to listen. There are none if it is disabled.
+    fn addresses(&self) -> Vec<SocketAddr>;
+
+    /// The addresses at which another program listens. [`Self::status`] has them only while there are routes.
+    fn addresses_used_by_others(&self) -> BoxFuture<'_, Vec<wire::HttpListener>>;
+
+    /// Returns its listeners and its traffic.
+    fn status(&self) -> BoxFuture<'_, wire::HttpProxy>;
+
+    /// Returns its last `tail` requests, and with `follow` the further ones. `None`: no proxy runs.
+    fn log(
+        &self,
+        tail: usize,
+        follow: bool,
+    ) -> BoxFuture<'_, Option<BoxStream<'static, wire::HttpLogEntry>>>;
+}
+
+/// Operations on the cluster's ACME account, which need its key.
+pub trait Acme: Send + Sync {
+    /// The account, if there is one.
+    fn account(&self) -> Result<Option<wire::AcmeAccount>, Refusal>;
+
+    /// Creates an account with its certificate authority, or changes the current one.
+    fn register(
+        &self,
+        registration: Registration,
+    ) -> BoxFuture<'_, Result<wire::AcmeAccount, Refusal>>;
+}
+
+/// Measures this machine, for the metrics.
+pub trait Host: Send + Sync {
+    /// Takes the measurements.
+    fn measure(&self) -> BoxFuture<'_, HostStatus>;
+}
+
+/// Everything that the routes use. Cheap to clone.
+#[derive(Clone)]
+pub struct DaemonHandle {
+    /// Sends requests to the node.
+    pub requests: mpsc::Sender<PendingRequest>,
+    /// Sends requests about backups of volumes to the daemon.
+    pub backup_jobs: mpsc::Sender<BackupJob>,
+    /// The latest snapshot of the node's state.
+    pub view: watch::Receiver<Arc<NodeView>>,
+    /// The event log.
+    pub events: Arc<EventLog>,
+    /// The container runtime.
+    pub runtime: Arc<dyn Runtime>,
+    /// Finds the host ports and container names that other programs use.
+    pub taken_ports_and_names: TakenPortsAndNames,
+    /// Encrypts secrets as soon as a request has been read.
+    pub seal: Sealer,
+    /// Operations on the cluster itself.
+    pub cluster: Arc<dyn Cluster>,
+    /// Signs the certificates of the cluster's nodes.
+    pub authority: Arc<Authority>,
+    /// The clocks.
+    pub clock: Clock,
+    /// The metrics that `/metrics` serves.
+    pub metrics: Arc<Metrics>,
+    /// Diagnoses this node.
+    pub doctor: Arc<dyn Doctor>,
+    /// The state of the published ports.
+    pub ingress: Arc<dyn Ingress>,
+    /// The HTTP proxy.
+    pub http: Arc<dyn Http>,
+    /// The ACME account.
+    pub acme: Arc<dyn Acme>,
+    /// Measures this machine.
+    pub host: Arc<dyn Host>,
+    /// This node's part of the images that the cluster stores itself, without a registry.
+    pub images: NodeImages,
+    /// Records when images were pulled.
+    pub pull_times: Arc<dyn PullTimes>,
+    /// The order of a service's addresses in DNS answers.
+    pub address_order: AddressOrder,
+}
+
+impl DaemonHandle {
+    /// The current snapshot of the node's state.
+    pub(super) fn view(&self) -> Arc<NodeView> {
+        self.view.borrow().clone()
+    }
+}

@@ -1,0 +1,251 @@
+//! Confines a client to its projects, unless its access token is *trusted* (`fizz access create --trusted`).
+//!
+//! A container *reaches beyond* its project if it can access the node or other projects, as with a bind mount or
+//! `privileged`. A confined client must not deploy such a container. If a project already has one, the client may not
+//! deploy to it, roll it back or run commands in it: a user who can write to the volumes of a privileged container
+//! gains the container's privileges.
+//!
+//! A *model* is a Compose project as JSON, after interpolation and merging. A *definition* is one service of it, and a
+//! *template* is the stored definition from which containers are created. A *grant* is the cluster's record of an
+//! access token.
+
+use std::{collections::BTreeMap, convert::Infallible};
+
+use axum::{extract::FromRequestParts, http::request::Parts};
+use fizz_cluster::state::{ClusterState, GrantRecord, RevisionRecord};
+use fizz_compose::{
+    check_confinement,
+    confinement::{ResourceOwners, check_images, check_processes, check_shared},
+    init, json,
+    problem::{Problem, Problems},
+    tree::{Path, PathSegment, Position},
+};
+use fizz_model::{ProjectName, spec::ProjectSpec};
+use fizz_node::{DeployRequest, FieldError, ParsedCompose, RollbackRequest, RunRequest};
+use serde_json::{Map, Value, json};
+
+use super::problem::{ApiError, ApiResult};
+
+/// Whether a client may reach beyond a project, for example by starting privileged containers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Trust {
+    /// The client may reach beyond a project.
+    Trusted,
+    /// The client is confined to its projects.
+    Confined,
+}
+
+impl Trust {
+    /// The trust level of an access token.
+    pub(super) fn from_grant(grant: &GrantRecord) -> Self {
+        if grant.trusted { Self::Trusted } else { Self::Confined }
+    }
+
+    /// Fails for a confined client. `subject` describes what the client asked for.
+    pub(super) fn require_trusted(self, subject: &str) -> ApiResult<()> {
+        match self {
+            Self::Trusted => Ok(()),
+            Self::Confined => {
+                Err(ApiError::LeavesProject { subject: subject.to_owned(), violations: vec![] })
+            }
+        }
+    }
+}
+
+/// Clients of the Unix socket have all rights. Other nodes have checked their clients already.
+impl<S: Sync> FromRequestParts<S> for Trust {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        Ok(parts.extensions.get().copied().unwrap_or(Self::Trusted))
+    }
+}
+
+/// Refuses a request if there are problems. `subject` is the part of the request that they are about.
+pub(super) fn refuse_violations(subject: &str, problems: &Problems) -> ApiResult<()> {
+    if !problems.has_errors() {
+        return Ok(());
+    }
+    let violations =
+        problems.sorted().into_iter().map(|problem| problems.format_line(problem)).collect();
+    Err(ApiError::LeavesProject { subject: subject.to_owned(), violations })
+}
+
+/// Converts a problem to an error of a deployment plan. A plan's paths have no indices, so a problem with a list item
+/// is reported for the whole list.
+pub(super) fn field_error(problem: &Problem) -> FieldError {
+    let keys = problem.path.segments().iter().map_while(|segment| match segment {
+        PathSegment::Key(key) => Some(key.as_str()),
+        PathSegment::Index(_) => None,
+    });
+    FieldError::new(&keys.collect::<Vec<_>>(), problem.message.clone())
+}
+
+/// Existing resources that a project's model can refer to by name.
+#[derive(Debug, Default)]
+pub(super) struct ExistingNames {
+    /// The other projects that own resources, by the resources' names.
+    pub(super) owners: ResourceOwners,
+    /// Volumes with a driver or options of their own, by name, in the form that a model has.
+    pub(super) custom_volumes: BTreeMap<String, Value>,
+}
+
+impl ExistingNames {
+    /// Finds the places where a project uses resources of other projects.
+    fn check(&self, project: &ProjectSpec) -> Problems {
+        let mut problems = check_shared(project, &self.owners);
+        // An existing volume keeps the options that it was created with, whatever the model says.
+        let custom_volumes = project.volumes.iter().filter_map(|(key, volume)| {
+            Some((key.clone(), self.custom_volumes.get(&volume.name)?.clone()))
+        });
+        let model = json!({"volumes": custom_volumes.collect::<Map<_, _>>()});
+        problems.add_unless_reported(check_confinement(&json::to_tree(&model), &project.name));
+        problems
+    }
+}
+
+/// Finds the places where a deployment reaches beyond its project. `spec` is the model, if that can be parsed.
+pub(super) fn check_deploy(
+    project: &ProjectName,
+    request: &DeployRequest,
+    spec: Option<&ProjectSpec>,
+    existing: &ExistingNames,
+) -> Problems {
+    let mut problems = check_confinement(&json::to_tree(&request.model), project);
+    for registry in request.credentials.keys() {
+        let why = format!(
+            "leaves the project: a login to `{registry}` holds for the whole cluster; use `docker logout {registry}` \
+             here and log in on a node, or ask for a grant with `--trusted`"
+        );
+        problems.error(Position::default(), Path::default().key("credentials"), why);
+    }
+    if let Some(spec) = spec {
+        problems.add_unless_reported(check_images(spec, &request.images));
+        problems.add_unless_reported(existing.check(spec));
+    }
+    problems
+}
+
+/// Fails if any container of the deployed project can access the node or other projects.
+pub(super) fn require_confined_project(
+    state: &ClusterState,
+    project: &ProjectName,
+) -> ApiResult<()> {
+    let mut problems = Problems::default();
+    for model in container_models(state, project)? {
+        problems.add_unless_reported(check_processes(&json::to_tree(&model), project));
+    }
+    refuse_violations(&format!("what is deployed of `{project}`"), &problems)
+}
+
+/// The definitions of all containers of a project, as models: of its services, of their previous versions while a
+/// rollout is in progress, and of containers of `fizz run`.
+fn container_models(state: &ClusterState, project: &ProjectName) -> ApiResult<Vec<Value>> {
+    let mut model = match state.deployments().get(project) {
+        Some(deployment) => parse_definition(&deployment.model)?,
+        None => json!({}),
+    };
+    let (mut current, mut previous, mut one_offs) = (Map::new(), Map::new(), Map::new());
+    let mut models = vec![];
+    for (key, service) in state.services_of(project) {
+        let name = key.service.as_str();
+        current.insert(name.to_owned(), parse_definition(&service.template.definition)?);
+        if let Some(template) = &service.previous {
+            previous.insert(name.to_owned(), parse_definition(&template.definition)?);
+        }
+        for template in [Some(&service.template), service.previous.as_deref()] {
+            let referenced =
+                template.and_then(|template| template.old_resource_definitions.as_deref());
+            models.extend(referenced.map(parse_definition).transpose()?);
+        }
+    }
+    let containers = state.containers().filter(|container| container.service.project == *project);
+    for container in containers.filter(|container| !container.state.has_ended()) {
+        if let Some(one_off) = &container.one_off {
+            one_offs.insert(container.name.to_string(), parse_definition(&one_off.definition)?);
+        }
+    }
+    model["services"] = current.into();
+    models.push(model);
+    models.extend([previous, one_offs].map(|services| json!({"services": services})));
+    Ok(models)
+}
+
+fn parse_definition(definition: &str) -> ApiResult<Value> {
+    definition.parse().map_err(|why| ApiError::Internal(format!("a stored definition: {why}")))
+}
+
+/// Refuses a one-off container that reaches beyond its project. `overrides` is the part of its definition that differs
+/// from the service's.
+pub(super) fn check_run(
+    state: &ClusterState,
+    run: &RunRequest,
+    overrides: &Value,
+) -> ApiResult<()> {
+    require_confined_project(state, &run.project)?;
+    let service = run.service.as_str();
+    let service_tree =
+        |definition: &Value| json::to_tree(&json!({"services": {service: definition}}));
+    let mut problems = check_confinement(&service_tree(overrides), &run.project);
+    problems.add_unless_reported(check_processes(&service_tree(&run.definition), &run.project));
+    refuse_violations("the container", &problems)
+}
+
+/// Refuses a rollback to a version that reaches beyond the project.
+pub(super) fn check_rollback(
+    state: &ClusterState,
+    request: &RollbackRequest,
+    version: &RevisionRecord,
+    existing: &ExistingNames,
+) -> ApiResult<()> {
+    let project = &request.project;
+    require_confined_project(state, project)?;
+    let mut model = parse_definition(&version.model)?;
+    let mut problems = Problems::default();
+    let (mut all, mut restored) = (Map::new(), Map::new());
+    for (name, template) in &version.services {
+        let definition = parse_definition(&template.definition)?;
+        all.insert(name.to_string(), definition.clone());
+        let is_restored = request.service.as_ref().is_none_or(|service| {
+            service == name || init::service_of(name.as_str()) == Some(service.as_str())
+        });
+        if !is_restored {
+            continue;
+        }
+        restored.insert(name.to_string(), definition);
+        if let Some(referenced) = &template.old_resource_definitions {
+            problems.add_unless_reported(check_confinement(
+                &json::to_tree(&parse_definition(referenced)?),
+                project,
+            ));
+        }
+    }
+    model["services"] = all.into();
+    let parsed = ParsedCompose::parse(&model)?;
+    problems.add_unless_reported(existing.check(&parsed.project));
+    model["services"] = restored.into();
+    problems.add_unless_reported(check_confinement(&json::to_tree(&model), project));
+    refuse_violations("that version", &problems)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_existing_volume_is_checked_with_the_options_it_was_created_with() {
+        let model = json!({"name": "shop", "services": {"web": {"image": "web"}},
+            "volumes": {"data": {"name": "shop_data"}}});
+        let project = ParsedCompose::parse(&model).unwrap().project;
+        let problems = |name: &str, driver_options: Value| {
+            let volume = json!({"driver": "local", "driver_opts": driver_options});
+            let custom_volumes = [(name.to_owned(), volume)].into();
+            ExistingNames { custom_volumes, ..ExistingNames::default() }.check(&project)
+        };
+        assert!(!problems("shop_data", json!({"size": "1g"})).has_errors());
+        let root = json!({"type": "none", "o": "bind", "device": "/"});
+        assert!(!problems("blog_data", root.clone()).has_errors());
+        let message = problems("shop_data", root).to_string();
+        assert!(message.starts_with("volumes.data.driver_opts: leaves the project"), "{message}");
+    }
+}

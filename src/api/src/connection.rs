@@ -1,0 +1,114 @@
+//! Connections to the API: the peer, its access token, and what runs on the connection after a response.
+//!
+//! A *grant* is the cluster's record of an access token: its hash, role, projects and expiry.
+
+use std::{
+    net::SocketAddr,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use fizz_cluster::state::GrantRecord;
+use fizz_model::{GrantName, NodeId, TokenId};
+use futures_util::future::BoxFuture;
+use tokio::{
+    net::unix::UCred,
+    sync::{OwnedSemaphorePermit, watch},
+    time::sleep,
+};
+
+use super::backend::{DaemonHandle, Stream};
+
+/// How long to wait after a connection could not be accepted, such as for lack of file descriptors.
+pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The longest wait before a token's expiry is checked again, as the wall clock may be set.
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The task that a connection runs after its last response: the exec or attach session after an HTTP upgrade, or a
+/// restart of the daemon.
+#[derive(Clone, Default)]
+pub(super) struct AfterResponse(Arc<Mutex<Option<BoxFuture<'static, ()>>>>);
+
+impl AfterResponse {
+    pub(super) fn set(&self, task: BoxFuture<'static, ()>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(task);
+    }
+
+    pub(super) fn take(&self) -> Option<BoxFuture<'static, ()>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+}
+
+/// The other end of a connection.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Peer {
+    /// A process of this machine, with the credentials that the kernel reports.
+    Local(Option<UCred>),
+    /// Another node of the cluster.
+    Member(NodeId),
+    /// A remote client, which has the rights of its access token.
+    Client(SocketAddr),
+}
+
+/// A client on another machine, with an encrypted connection.
+pub struct RemoteClient {
+    /// The connection.
+    pub stream: Box<dyn Stream>,
+    /// The client's address.
+    pub address: SocketAddr,
+    /// The permit for the connection, as the number of remote clients is limited. It is held while the connection
+    /// lasts.
+    pub permit: OwnedSemaphorePermit,
+}
+
+/// The access token of a connection's last request. The connection is closed when the token becomes invalid.
+#[derive(Clone)]
+pub(super) struct TokenInUse(Arc<watch::Sender<Option<(GrantName, TokenId)>>>);
+
+impl TokenInUse {
+    pub(super) fn new() -> Self {
+        Self(Arc::new(watch::Sender::new(None)))
+    }
+
+    pub(super) fn set(&self, name: &GrantName, grant: &GrantRecord) {
+        let token = Some((name.clone(), grant.token));
+        self.0.send_if_modified(|current| {
+            let is_new = *current != token;
+            current.clone_from(&token);
+            is_new
+        });
+    }
+
+    /// Waits until the token expires or is revoked.
+    pub(super) async fn wait_until_invalid(&self, backend: &DaemonHandle) {
+        let (mut token_updates, mut views) = (self.0.subscribe(), backend.view.clone());
+        loop {
+            let token = token_updates.borrow_and_update().clone();
+            let Some((name, id)) = token else {
+                if token_updates.changed().await.is_err() {
+                    return;
+                }
+                continue;
+            };
+            // The latest snapshot of the replicated state.
+            let view = views.borrow_and_update().clone();
+            let grant = view.state.grants().get(&name).filter(|grant| grant.token == id);
+            let remaining =
+                grant.and_then(|grant| grant.expires.0.checked_sub((backend.clock)().wall.0));
+            let Some(remaining) =
+                remaining.filter(|remaining| 0 < *remaining).map(Duration::from_millis)
+            else {
+                return;
+            };
+            tokio::select! {
+                _ = token_updates.changed() => {}
+                changed = views.changed() => if changed.is_err() {
+                    // The daemon stops, and the server closes the connection.
+                    return std::future::pending().await;
+                },
+                () = sleep(remaining.min(EXPIRY_CHECK_INTERVAL)) => {}
+            }
+        }
+    }
+}

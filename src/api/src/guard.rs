@@ -1,0 +1,260 @@
+//! Authenticates and authorizes the requests of remote clients by their access tokens, before anything else is done.
+//!
+//! This happens on the node where a request enters the cluster. When that node forwards the request to other members
+//! (nodes) of the cluster, a header lists the projects that the client may see.
+//!
+//! A *grant* is the cluster's record of an access token: its hash, role, projects and expiry. Unless the token is
+//! marked as *trusted*, its client is *confined*: it gets no access to the node or to other projects through
+//! containers.
+
+use axum::{
+    body::Body,
+    extract::{FromRequestParts, MatchedPath, Query, RawPathParams, Request, State},
+    http::{HeaderMap, header, request::Parts},
+    middleware::Next,
+    response::{IntoResponse, Response},
+};
+use fizz_cluster::{
+    access::{Target, authorize, find_grant},
+    state::GrantRecord,
+};
+use fizz_model::{AccessToken, GrantName, ProjectName, ProjectSelector};
+use fizz_node::NodeView;
+use fizz_wire as wire;
+use serde::Deserialize;
+
+use super::{
+    app::App,
+    confinement::{self, Trust},
+    connection::{Peer, TokenInUse},
+    extract, lookup,
+    problem::{ApiError, ApiResult},
+    rights::{Right, RouteScope},
+};
+
+const NO_TOKEN: &str = "the request has no access token";
+
+/// The middleware that passes on only authorized requests. Requests over the Unix socket have all rights.
+pub(super) async fn guard(State(app): State<App>, mut request: Request, next: Next) -> Response {
+    match request.extensions().get::<Peer>() {
+        Some(Peer::Client(_)) => match authorize_request(&app, request).await {
+            Ok((request, token)) => {
+                let mut response = next.run(request).await;
+                response.extensions_mut().insert(token);
+                response
+            }
+            Err(failure) => failure.into_response(),
+        },
+        Some(Peer::Member(_)) => match visible_projects(request.headers()) {
+            Ok(projects) => {
+                request.extensions_mut().insert(projects);
+                next.run(request).await
+            }
+            Err(failure) => failure.into_response(),
+        },
+        Some(Peer::Local(_)) => next.run(request).await,
+        None => ApiError::Unauthenticated(NO_TOKEN.to_owned()).into_response(),
+    }
+}
+
+/// The projects that the client of another member may see.
+fn visible_projects(headers: &HeaderMap) -> ApiResult<ProjectSelector> {
+    let Some(value) = headers.get(wire::header::PROJECTS) else {
+        return Ok(ProjectSelector::all());
+    };
+    let projects = value.to_str().ok().and_then(|text| text.parse().ok());
+    projects.ok_or_else(|| {
+        ApiError::Query(format!("the header `{}` is no list of projects", wire::header::PROJECTS))
+    })
+}
+
+/// Returns the request and its token's name, if the token's grant covers the request.
+async fn authorize_request(app: &App, mut request: Request) -> ApiResult<(Request, GrantName)> {
+    let view = app.backend.view();
+    if view.cluster.as_ref().is_some_and(|cluster| !cluster.ready) {
+        let why = "it has not heard yet which access tokens were revoked while it was away";
+        return Err(ApiError::NotReady(vec![why.to_owned()]));
+    }
+    let token = bearer_token(request.headers())?;
+    let (now, authority) = ((app.backend.clock)().wall, app.backend.authority.id());
+    let found = find_grant(&view.state, authority, &token, now);
+    let (name, grant) = found.map_err(|why| ApiError::Unauthenticated(why.to_string()))?;
+    if let Some(in_use) = request.extensions().get::<TokenInUse>() {
+        in_use.set(name, grant);
+    }
+    request.extensions_mut().insert(grant.projects.clone());
+    request.extensions_mut().insert(Trust::from_grant(grant));
+    let Some(route) = request.extensions().get::<MatchedPath>() else {
+        // No route matches. Any authenticated client may learn that.
+        return Ok((request, name.clone()));
+    };
+    let (path, method) = (request.uri().path().to_owned(), request.method());
+    let right = app.rights.get(route.as_str(), method);
+    let right = right.ok_or_else(|| ApiError::WrongMethod { method: method.to_string(), path })?;
+    Ok((check_right(app, &view, (name, grant), right, request).await?, name.clone()))
+}
+
+/// The access token in the `Authorization` header.
+fn bearer_token(headers: &HeaderMap) -> ApiResult<AccessToken> {
+    let no_token = || ApiError::Unauthenticated(NO_TOKEN.to_owned());
+    let value = headers.get(header::AUTHORIZATION).ok_or_else(no_token)?;
+    let (scheme, token) =
+        value.to_str().ok().and_then(|text| text.split_once(' ')).ok_or_else(no_token)?;
+    if !scheme.eq_ignore_ascii_case("bearer") {
+        return Err(no_token());
+    }
+    token.parse().map_err(|why| ApiError::Unauthenticated(format!("{why}")))
+}
+
+/// Returns the request, if the grant has the role and covers the projects that its route needs. `view` is a snapshot of
+/// the replicated state.
+async fn check_right(
+    app: &App,
+    view: &NodeView,
+    (token, grant): (&GrantName, &GrantRecord),
+    right: Right,
+    request: Request,
+) -> ApiResult<Request> {
+    let authorize_target = |target: Target<'_>| {
+        let denied = |why| ApiError::Denied { token: token.clone(), why };
+        authorize(grant, right.role, target).map_err(denied)
+    };
+    // First without a project, so that the body is not read when the role does not suffice.
+    authorize_target(Target::Common)?;
+    let (mut parts, body) = request.into_parts();
+    let body = match right.scope {
+        RouteScope::Common => body,
+        RouteScope::Cluster => {
+            authorize_target(Target::Cluster)?;
+            body
+        }
+        RouteScope::Project => {
+            authorize_target(Target::Project(&lookup::parse_project(
+                &path_param(&mut parts, "project").await?,
+            )?))?;
+            body
+        }
+        RouteScope::Container => {
+            container_project(view, grant, &mut parts).await?;
+            body
+        }
+        RouteScope::Processes | RouteScope::Command => {
+            let project = container_project(view, grant, &mut parts).await?;
+            let is_confined = Trust::from_grant(grant) == Trust::Confined;
+            if is_confined {
+                confinement::require_confined_project(&view.state, &project)?;
+            }
+            let is_command = right.scope == RouteScope::Command;
+            if is_confined && is_command { require_unprivileged(app, body).await? } else { body }
+        }
+        RouteScope::Filtered => {
+            if let Some(project) = queried_project(&parts)? {
+                authorize_target(Target::Project(&project))?;
+            }
+            body
+        }
+        RouteScope::Model if grant.projects.is_all() => body,
+        RouteScope::Model => {
+            let bytes = extract::read_body(body, app, app.limits.json_bytes_max).await?;
+            authorize_target(Target::Project(&deployed_project(&bytes)?))?;
+            Body::from(bytes)
+        }
+    };
+    Ok(Request::from_parts(parts, body))
+}
+
+/// The project of the container that the path names, if the grant covers it.
+async fn container_project(
+    view: &NodeView,
+    grant: &GrantRecord,
+    parts: &mut Parts,
+) -> ApiResult<ProjectName> {
+    let id = path_param(parts, "id").await?;
+    let project = lookup::container(view, &id).map(|found| found.service.project.clone());
+    if grant.projects.is_all() {
+        return project;
+    }
+    // Another project's container is reported as not found, so that its existence is not revealed.
+    let is_granted = |project: &ProjectName| grant.projects.includes(project);
+    project.ok().filter(is_granted).ok_or(ApiError::NotFound { kind: "container", name: id })
+}
+
+/// Returns the body of an `Exec`, if its command is not privileged.
+async fn require_unprivileged(app: &App, body: Body) -> ApiResult<Body> {
+    let bytes = extract::read_body(body, app, app.limits.json_bytes_max).await?;
+    let exec: wire::Exec =
+        serde_json::from_slice(&bytes).map_err(|why| ApiError::Body(why.to_string()))?;
+    if exec.privileged {
+        Trust::Confined.require_trusted("a privileged command")?;
+    }
+    Ok(Body::from(bytes))
+}
+
+/// A path parameter.
+async fn path_param(parts: &mut Parts, name: &str) -> ApiResult<String> {
+    let params = RawPathParams::from_request_parts(parts, &()).await;
+    let params = params.map_err(|why| ApiError::Query(why.body_text()))?;
+    let param = params.iter().find(|(param_name, _)| *param_name == name);
+    let no_param = || ApiError::Internal(format!("the route has no `{name}` in its path"));
+    param.map(|(_, value)| value.to_owned()).ok_or_else(no_param)
+}
+
+/// The project that a query names.
+fn queried_project(parts: &Parts) -> ApiResult<Option<ProjectName>> {
+    #[derive(Deserialize)]
+    struct ProjectQuery {
+        project: Option<String>,
+    }
+    let Query(query) = Query::<ProjectQuery>::try_from_uri(&parts.uri)
+        .map_err(|why| ApiError::Query(why.body_text()))?;
+    query.project.as_deref().map(lookup::parse_project).transpose()
+}
+
+/// The project that a deploy request names in its Compose model. A body with two models or two names is refused.
+fn deployed_project(json: &[u8]) -> ApiResult<ProjectName> {
+    #[derive(Deserialize)]
+    struct Deploy {
+        model: Model,
+    }
+    #[derive(Deserialize)]
+    struct Model {
+        name: String,
+    }
+    let deploy: Deploy =
+        serde_json::from_slice(json).map_err(|why| ApiError::Body(why.to_string()))?;
+    lookup::parse_project(&deploy.model.name)
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::HeaderValue;
+
+    use super::*;
+
+    #[test]
+    fn a_model_has_one_project() {
+        let project =
+            |json: &str| deployed_project(json.as_bytes()).ok().map(|name| name.to_string());
+        let deploy = r#"{"dry_run": true, "model": {"services": {}, "name": "shop"}}"#;
+        assert_eq!(project(deploy).as_deref(), Some("shop"));
+        assert_eq!(project(r#"{"model": {"name": "shop", "name": "blog"}}"#), None);
+        assert_eq!(project(r#"{"model": {"name": "shop"}, "model": {"name": "blog"}}"#), None);
+        assert_eq!(project(r#"{"model": {}}"#), None);
+    }
+
+    #[test]
+    fn a_missing_or_malformed_token_is_reported() {
+        let message = |value: Option<&'static str>| {
+            let mut headers = HeaderMap::new();
+            if let Some(value) = value {
+                headers.insert(header::AUTHORIZATION, HeaderValue::from_static(value));
+            }
+            bearer_token(&headers).unwrap_err().to_string()
+        };
+        for missing in [None, Some(""), Some("Basic YTpi"), Some("Bearer")] {
+            assert_eq!(message(missing), NO_TOKEN);
+        }
+        let malformed = message(Some("bearer fizz-access-abc"));
+        assert!(malformed.contains("an access token has 110 characters"), "{malformed}");
+    }
+}

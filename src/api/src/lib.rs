@@ -1,0 +1,64 @@
+//! The HTTP interface: the JSON types of requests and responses ([`wire`]), routes, events, metrics.
+//!
+//! [`routes`] has the table of all routes. The router, the OpenAPI document and the table in the guide are generated
+//! from it.
+//!
+//! Any node answers requests about the whole cluster from its own copy of the replicated state. A request that only one
+//! node can answer is [forwarded](proxy) to that node. A request for data that several nodes have is sent to all of
+//! them ([fan_out]).
+
+mod accept_loop;
+mod app;
+mod awaited_writes;
+pub mod backend;
+mod confinement;
+mod connection;
+pub mod events;
+mod exposition;
+mod extract;
+mod frames;
+mod host_status;
+mod stream_merge;
+mod log_position;
+mod lookup;
+mod member;
+pub mod metrics;
+mod names;
+mod fan_out;
+mod guard;
+mod proxy;
+mod problem;
+mod refusing_server;
+mod render;
+mod responder;
+mod rights;
+mod rollouts;
+mod route_map;
+mod routes;
+mod server;
+mod table;
+mod token_status;
+mod volume_backups;
+
+pub use app::Limits;
+pub use backend::{
+    Acme, BinaryInfo, Clock, Cluster, DaemonHandle, DiskSpace, Doctor, Host, HostStatus, Http,
+    Ingress, LockStatus, MemberStream, MeshPeer, NewToken, PendingRequest, PullTimes, Sealer,
+    Stream, TakenPortsAndNames, TokenStatus,
+};
+pub use connection::RemoteClient;
+pub use events::EventLog;
+pub use exposition::serve_metrics;
+pub use fizz_wire as wire;
+pub use member::{get_from_member, request_member};
+pub use metrics::Metrics;
+pub use refusing_server::serve_refusal;
+pub use render::certificates;
+pub use server::serve;
+pub use volume_backups::{BackupAction, BackupJob, BackupOptions, BackupReply};
+
+/// The OpenAPI document of all routes, as `/v1/openapi.json` serves it.
+#[must_use]
+pub fn document() -> utoipa::openapi::OpenApi {
+    table::build(routes::table()).document
+}

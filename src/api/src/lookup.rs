@@ -1,0 +1,318 @@
+//! Finds the containers, nodes and secrets that a client names, in a [`NodeView`]: by id, by name, or by the prefix
+//! of an id. A container has two ids: Fizz's, and that of the container runtime.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use fizz_cluster::state::{ContainerRecord, NodeRecord};
+use fizz_compose::suggest;
+use fizz_model::{
+    ContainerId, NodeId, ProjectName, ProjectSelector, RuntimeId, SecretName, SecretScope,
+    ServiceName,
+};
+use fizz_node::{NodeView, external_secrets};
+
+use super::{
+    app::App,
+    problem::{ApiError, ApiResult},
+};
+
+/// Finds a container by its id, its name, or an unambiguous prefix of its id.
+pub(super) fn container(view: &NodeView, text: &str) -> ApiResult<Arc<ContainerRecord>> {
+    visible_container(view, text, &ProjectSelector::all())
+}
+
+/// Finds a container of these projects. The errors name no container of another project either.
+fn visible_container(
+    view: &NodeView,
+    text: &str,
+    projects: &ProjectSelector,
+) -> ApiResult<Arc<ContainerRecord>> {
+    let candidate = |container: &Arc<ContainerRecord>| {
+        let ids = [
+            Some(container.id.to_string()),
+            container.runtime_id.as_ref().map(ToString::to_string),
+        ];
+        (ids.into_iter().flatten().collect(), container.name.to_string(), Arc::clone(container))
+    };
+    let visible =
+        view.state.containers().filter(|container| projects.includes(&container.service.project));
+    find_one("container", text, visible.map(candidate))
+}
+
+/// Finds a node by its id, its name, or an unambiguous prefix of its id.
+pub(super) fn node<'a>(view: &'a NodeView, text: &str) -> ApiResult<(NodeId, &'a NodeRecord)> {
+    let has_left = |id: NodeId| view.state.has_left(id);
+    let all = || view.state.nodes().iter();
+    let candidate = |(id, record): (&NodeId, &'a Arc<NodeRecord>)| {
+        (vec![id.to_string()], record.name.to_string(), (*id, record.as_ref()))
+    };
+    // Nodes that are in the cluster have precedence over nodes that have left.
+    match find_one("node", text, all().filter(|(id, _)| !has_left(**id)).map(candidate)) {
+        Err(ApiError::NotFound { .. } | ApiError::Misspelled { .. }) => {
+            find_one("node", text, all().map(candidate))
+        }
+        found => found,
+    }
+}
+
+/// Finds a secret by its name. The scope (the cluster, a project or a service) is needed if several secrets have the
+/// name.
+pub(super) fn secret(
+    view: &NodeView,
+    text: &str,
+    scope: Option<&str>,
+) -> ApiResult<(SecretScope, SecretName)> {
+    let all = || external_secrets(&view.state);
+    let scope = scope.map(str::parse::<SecretScope>).transpose();
+    let scope = scope.map_err(|why| ApiError::Invalid(vec![format!("scope: {why}")]))?;
+    let matching = all().filter(|(secret_scope, name)| {
+        name.as_str() == text && scope.as_ref().is_none_or(|scope| scope == *secret_scope)
+    });
+    let matching: Vec<_> = matching.collect();
+    match matching.as_slice() {
+        [(scope, name)] => Ok(((*scope).clone(), (*name).clone())),
+        [] => Err(match suggest::nearest(text, all().map(|(_, name)| name.as_str())) {
+            Some(suggestion) if suggestion != text => {
+                let (name, suggestion) = (text.to_owned(), suggestion.to_owned());
+                ApiError::Misspelled { kind: "secret", name, suggestion }
+            }
+            Some(_) | None => ApiError::NotFound { kind: "secret", name: text.to_owned() },
+        }),
+        matching => {
+            let candidates = matching.iter().map(|(scope, name)| format!("{name} of {scope}"));
+            let candidates = candidates.collect();
+            Err(ApiError::Ambiguous { kind: "secret", text: text.to_owned(), candidates })
+        }
+    }
+}
+
+/// Finds an object by its full id or name, or by an unambiguous prefix of its id. If there is none, the error suggests
+/// the most similar name.
+fn find_one<T>(
+    kind: &'static str,
+    text: &str,
+    all: impl Iterator<Item = (Vec<String>, String, T)>,
+) -> ApiResult<T> {
+    let prefix = text.to_ascii_lowercase();
+    let (mut exact, mut prefixed, mut other_names) = (Vec::new(), Vec::new(), Vec::new());
+    for (ids, name, value) in all {
+        if name == text || ids.iter().any(|id| id == text) {
+            exact.push((ids, name, value));
+        } else if !text.is_empty() && ids.iter().any(|id| id.starts_with(&prefix)) {
+            prefixed.push((ids, name, value));
+        } else {
+            other_names.push(name);
+        }
+    }
+    let mut found = if exact.is_empty() { prefixed } else { exact };
+    if found.len() > 1 {
+        let candidate = |(ids, name, _): &(Vec<String>, String, T)| {
+            let id = ids.iter().find(|id| id.starts_with(&prefix)).or(ids.first());
+            format!("{name} ({})", id.map_or("", String::as_str))
+        };
+        let candidates = found.iter().map(candidate).collect();
+        return Err(ApiError::Ambiguous { kind, text: text.to_owned(), candidates });
+    }
+    let not_found = || {
+        let name = text.to_owned();
+        match suggest::nearest(text, other_names.iter().map(String::as_str)) {
+            Some(suggestion) => {
+                ApiError::Misspelled { kind, name, suggestion: suggestion.to_owned() }
+            }
+            None => ApiError::NotFound { kind, name },
+        }
+    };
+    found.pop().map(|(_, _, value)| value).ok_or_else(not_found)
+}
+
+/// A container's id in this node's runtime. Fails if another node runs the container, or if it is not created yet.
+pub(super) fn runtime_id(view: &NodeView, record: &ContainerRecord) -> ApiResult<RuntimeId> {
+    require_local(view, record)?;
+    record.runtime_id.clone().ok_or_else(|| {
+        ApiError::Conflict(format!("`{}` is {} and not made yet", record.name, record.state))
+    })
+}
+
+/// Fails if another node runs the container.
+pub(super) fn require_local(view: &NodeView, record: &ContainerRecord) -> ApiResult<()> {
+    if record.node == view.me {
+        return Ok(());
+    }
+    Err(ApiError::Elsewhere { name: record.name.to_string(), node: view.name_of(record.node) })
+}
+
+/// The containers that a request is about.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Filter {
+    /// Only containers of projects that the client may see.
+    pub(super) visible_projects: ProjectSelector,
+    /// Only containers of this project.
+    pub(super) project: Option<ProjectName>,
+    /// Only containers of these services; empty is all.
+    pub(super) services: BTreeSet<ServiceName>,
+    /// Only this container.
+    pub(super) container: Option<ContainerId>,
+    /// Also one-off containers, those of `fizz run`. `container` may always be one of them.
+    pub(super) includes_one_offs: bool,
+}
+
+impl Default for Filter {
+    fn default() -> Self {
+        Self {
+            visible_projects: ProjectSelector::all(),
+            project: None,
+            services: BTreeSet::new(),
+            container: None,
+            includes_one_offs: false,
+        }
+    }
+}
+
+impl Filter {
+    /// Parses the query parameters `project`, `service` (separated by commas) and `container`. Fails if one of them
+    /// names something that does not exist.
+    pub(super) fn parse(
+        app: &App,
+        view: &NodeView,
+        project: Option<&str>,
+        services: Option<&str>,
+        container: Option<&str>,
+    ) -> ApiResult<Self> {
+        let (visible_projects, project) =
+            (app.projects.clone(), project.map(parse_project).transpose()?);
+        let mut filter = Self { visible_projects, project, ..Self::default() };
+        for service in services.into_iter().flat_map(|list| list.split(',')) {
+            filter.services.insert(parse_service(service)?);
+        }
+        if let Some(text) = container.filter(|text| !text.is_empty()) {
+            filter.container = Some(visible_container(view, text, &app.projects)?.id);
+        }
+        filter.check_services(view)?;
+        Ok(filter)
+    }
+
+    /// The filter as query parameters, for a request to another node. Names need no escapes.
+    pub(super) fn to_query(&self) -> String {
+        let mut query = String::new();
+        if let Some(project) = &self.project {
+            query.push_str(&format!("&project={project}"));
+        }
+        if !self.services.is_empty() {
+            let services: Vec<&str> = self.services.iter().map(ServiceName::as_str).collect();
+            query.push_str(&format!("&service={}", services.join(",")));
+        }
+        if let Some(container) = self.container {
+            query.push_str(&format!("&container={container}"));
+        }
+        query
+    }
+
+    /// Fails if a service of the filter does not exist.
+    fn check_services(&self, view: &NodeView) -> ApiResult<()> {
+        let Some(project) = &self.project else { return Ok(()) };
+        // A client may follow a project before it is deployed.
+        if !self.project_exists(view) {
+            return Ok(());
+        }
+        let containers = view.state.containers().map(|container| &container.service);
+        let known: BTreeSet<&ServiceName> = (view.state.services_of(project))
+            .map(|(key, _)| &key.service)
+            .chain(containers.filter(|key| key.project == *project).map(|key| &key.service))
+            .collect();
+        match self.services.iter().find(|service| !known.contains(service)) {
+            Some(service) => {
+                Err(ApiError::NotFound { kind: "service", name: format!("{project}/{service}") })
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Whether the filter's project has a deployment or containers. True without a project.
+    pub(super) fn project_exists(&self, view: &NodeView) -> bool {
+        self.project.as_ref().is_none_or(|project| {
+            view.state.deployments().get(project).is_some()
+                || view.state.containers().any(|container| container.service.project == *project)
+        })
+    }
+
+    /// Whether the filter matches a container.
+    pub(super) fn matches(&self, record: &ContainerRecord) -> bool {
+        let key = &record.service;
+        self.visible_projects.includes(&key.project)
+            && self.container.is_none_or(|id| id == record.id)
+            && self.project.as_ref().is_none_or(|project| *project == key.project)
+            && (self.services.is_empty() || self.services.contains(&key.service))
+            && (self.includes_one_offs || self.container.is_some() || record.one_off.is_none())
+    }
+
+    /// The matching containers, sorted by project, service and slot (replica number).
+    pub(super) fn containers(&self, view: &NodeView) -> Vec<Arc<ContainerRecord>> {
+        let mut found: Vec<_> = view
+            .state
+            .containers()
+            .filter(|container| self.matches(container))
+            .map(Arc::clone)
+            .collect();
+        found.sort_by(|a, b| {
+            (&a.service, a.slot, a.created, a.id).cmp(&(&b.service, b.slot, b.created, b.id))
+        });
+        found
+    }
+}
+
+/// Parses a project's name.
+pub(super) fn parse_project(text: &str) -> ApiResult<ProjectName> {
+    text.parse().map_err(|why| ApiError::Query(format!("{why}")))
+}
+
+/// Parses a service's name.
+pub(super) fn parse_service(text: &str) -> ApiResult<ServiceName> {
+    text.parse().map_err(|why| ApiError::Query(format!("{why}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn find(text: &str) -> ApiResult<u8> {
+        let all = [
+            (&["aa01", "ee01"][..], "shop-web-1", 1),
+            (&["aa02", "ee02"], "shop-web-2", 2),
+            (&["bb03", "bb44"], "aa", 3),
+        ];
+        let owned = |ids: &[&str]| ids.iter().map(|text| (*text).to_owned()).collect();
+        find_one(
+            "container",
+            text,
+            all.into_iter().map(|(ids, name, value)| (owned(ids), name.into(), value)),
+        )
+    }
+
+    #[test]
+    fn an_object_is_found_by_id_name_or_unambiguous_prefix() {
+        assert_eq!(find("aa01").unwrap(), 1);
+        assert_eq!(find("shop-web-2").unwrap(), 2);
+        assert_eq!(find("BB").unwrap(), 3, "both of its ids have the prefix");
+        assert_eq!(find("ee02").unwrap(), 2);
+        assert_eq!(find("bb4").unwrap(), 3);
+        assert_eq!(find("aa").unwrap(), 3, "a whole name has precedence over a prefix");
+    }
+
+    #[test]
+    fn an_ambiguous_prefix_is_reported_with_its_candidates() {
+        let Err(ApiError::Ambiguous { candidates, .. }) = find("a") else {
+            panic!("not ambiguous")
+        };
+        assert_eq!(candidates, ["shop-web-1 (aa01)", "shop-web-2 (aa02)"]);
+        let Err(ApiError::Ambiguous { candidates, .. }) = find("e") else {
+            panic!("not ambiguous")
+        };
+        assert_eq!(candidates, ["shop-web-1 (ee01)", "shop-web-2 (ee02)"]);
+        assert!(matches!(find("cc"), Err(ApiError::NotFound { .. })));
+        let Err(ApiError::Misspelled { suggestion, .. }) = find("shop-wbe-2") else {
+            panic!("no suggestion")
+        };
+        assert_eq!(suggestion, "shop-web-2");
+        assert!(matches!(find(""), Err(ApiError::NotFound { .. })));
+    }
+}

@@ -1,0 +1,240 @@
+//! A client for the API of other members (nodes) of the cluster. Both nodes of a stream are authenticated.
+//!
+//! A connection has no task of its own: it is polled by the future or body that depends on it, and closed when that is
+//! dropped. So when a client disconnects, the requests to other members on its behalf end, too.
+
+use std::{
+    future::poll_fn,
+    io,
+    pin::Pin,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use axum::body::Body;
+use bytes::Bytes;
+use fizz_io::early_response::ClientStream;
+use fizz_model::{NodeId, NodeState};
+use fizz_node::NodeView;
+use fizz_wire as wire;
+use futures_util::future::BoxFuture;
+use http_body_util::BodyExt;
+use hyper::{
+    Request, Response,
+    body::{Body as HttpBody, Frame, Incoming, SizeHint},
+    client::conn::http1::{self, SendRequest},
+    header,
+};
+use hyper_util::rt::TokioIo;
+use tokio::time::timeout;
+
+use super::{
+    app::{App, StreamPermit},
+    backend::MemberStream,
+};
+
+/// The `Host` header of requests between members.
+pub(super) const HOST: &str = "member";
+
+/// The longest response that is buffered.
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
+
+/// How long it may take to open a stream to another member.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A future that resolves with the reason once a member can no longer be expected to respond.
+pub(super) type MemberLost = BoxFuture<'static, String>;
+
+/// The future that reads and writes a connection.
+type Driver = BoxFuture<'static, ()>;
+
+/// A connection to another member, for one request.
+pub(super) struct Connection {
+    driver: Option<Driver>,
+    member_lost: MemberLost,
+    // Dropping the sender would close the connection.
+    _sender: SendRequest<Body>,
+    _permit: Option<StreamPermit>,
+}
+
+/// The body of a response, which is read as it arrives.
+pub(super) struct StreamingBody {
+    body: Incoming,
+    connection: Connection,
+}
+
+/// Opens a stream to another member.
+pub(super) async fn dial(app: &App, node: NodeId) -> Result<MemberStream, String> {
+    let mut member_lost = member_lost(app, node);
+    let stream = tokio::select! {
+        biased;
+        why = &mut member_lost => return Err(why),
+        stream = timeout(DIAL_TIMEOUT, app.backend.cluster.dial(node)) => stream,
+    };
+    stream.unwrap_or_else(|_| Err(format!("no answer within {} s", DIAL_TIMEOUT.as_secs())))
+}
+
+/// Resolves with the reason when a member is lost, or when this daemon stops.
+pub(super) fn member_lost(app: &App, node: NodeId) -> MemberLost {
+    let (mut views, shutdown) = (app.backend.view.clone(), app.shutdown.clone());
+    let stopping = || "this daemon is stopping".to_owned();
+    Box::pin(async move {
+        let member_lost = async {
+            loop {
+                if let Some(why) = loss_reason(&views.borrow_and_update(), node) {
+                    return why;
+                }
+                if views.changed().await.is_err() {
+                    return stopping();
+                }
+            }
+        };
+        tokio::select! {
+            why = member_lost => why,
+            () = shutdown.cancelled() => stopping(),
+        }
+    })
+}
+
+/// Why a member is lost, if this snapshot of the node's state says so. A member that the failure detector only suspects
+/// may still respond.
+fn loss_reason(view: &NodeView, node: NodeId) -> Option<String> {
+    let member = view.cluster.as_ref().and_then(|cluster| cluster.members.get(&node));
+    match member.map(|member| member.state) {
+        Some(state @ (NodeState::Dead | NodeState::Left | NodeState::JoinFailed)) => {
+            Some(format!("it is {state}"))
+        }
+        Some(NodeState::Joining | NodeState::Alive | NodeState::Unreachable) | None => None,
+    }
+}
+
+/// Sends a request, and waits for the response's status and headers.
+pub(super) async fn exchange(
+    stream: MemberStream,
+    request: Request<Body>,
+    member_lost: MemberLost,
+    permit: Option<StreamPermit>,
+) -> Result<(Response<Incoming>, Connection), String> {
+    let io = TokioIo::new(ClientStream::new(stream));
+    let (mut sender, driver) = http1::handshake(io).await.map_err(|error| error.to_string())?;
+    let driver: Driver = Box::pin(async move {
+        // The futures that use the connection report its failure.
+        if let Err(error) = driver.with_upgrades().await {
+            tracing::debug!(%error, "a connection to another member failed");
+        }
+    });
+    let mut response = Box::pin(sender.send_request(request));
+    let (mut driver, mut member_lost) = (Some(driver), member_lost);
+    let head = poll_fn(|cx| {
+        drive(&mut driver, cx);
+        if let Poll::Ready(response) = response.as_mut().poll(cx) {
+            return Poll::Ready(response.map_err(|error| error.to_string()));
+        }
+        member_lost.as_mut().poll(cx).map(Err)
+    })
+    .await?;
+    drop(response);
+    Ok((head, Connection { driver, member_lost, _sender: sender, _permit: permit }))
+}
+
+/// Polls a connection until it is closed.
+fn drive(driver: &mut Option<Driver>, cx: &mut Context<'_>) {
+    if driver.as_mut().is_some_and(|driver| driver.as_mut().poll(cx).is_ready()) {
+        *driver = None;
+    }
+}
+
+impl Connection {
+    /// Waits for a future that depends on the connection. Fails if the member is lost.
+    pub(super) async fn wait_for<T>(
+        &mut self,
+        future: impl Future<Output = T>,
+    ) -> Result<T, String> {
+        let mut future = std::pin::pin!(future);
+        poll_fn(|cx| {
+            drive(&mut self.driver, cx);
+            match future.as_mut().poll(cx) {
+                Poll::Ready(output) => Poll::Ready(Ok(output)),
+                Poll::Pending => self.member_lost.as_mut().poll(cx).map(Err),
+            }
+        })
+        .await
+    }
+
+    /// The body of the connection's response.
+    pub(super) fn with_body(self, body: Incoming) -> StreamingBody {
+        StreamingBody { body, connection: self }
+    }
+}
+
+impl HttpBody for StreamingBody {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, io::Error>>> {
+        let this = &mut *self;
+        drive(&mut this.connection.driver, cx);
+        match Pin::new(&mut this.body).poll_frame(cx) {
+            Poll::Ready(frame) => Poll::Ready(frame.map(|frame| frame.map_err(io::Error::other))),
+            Poll::Pending => this
+                .connection
+                .member_lost
+                .as_mut()
+                .poll(cx)
+                .map(|why| Some(Err(io::Error::other(why)))),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+/// Builds a request without a body.
+pub(super) fn empty_request(method: &str, path: &str) -> Result<Request<Body>, String> {
+    let request = Request::builder().method(method).uri(path).header(header::HOST, HOST);
+    let request = request.header(header::CONNECTION, "close").body(Body::empty());
+    request.map_err(|error| error.to_string())
+}
+
+/// The reason in a response that reports a problem.
+pub(super) async fn problem_detail(status: hyper::StatusCode, body: StreamingBody) -> String {
+    let body = http_body_util::Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
+    let body = body.map(|body| body.to_bytes()).unwrap_or_default();
+    let problem: Option<wire::Problem> = serde_json::from_slice(&body).ok();
+    problem.map_or_else(|| status.to_string(), |problem| problem.detail)
+}
+
+/// Requests a JSON document from another member.
+pub async fn get_from_member<T: serde::de::DeserializeOwned>(
+    stream: MemberStream,
+    path: &str,
+) -> Result<T, String> {
+    let never: MemberLost = Box::pin(std::future::pending());
+    let (response, connection) = exchange(stream, empty_request("GET", path)?, never, None).await?;
+    let status = response.status();
+    let body = connection.with_body(response.into_body());
+    if !status.is_success() {
+        return Err(problem_detail(status, body).await);
+    }
+    let body = http_body_util::Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
+    let body = body.map_err(|error| error.to_string())?.to_bytes();
+    serde_json::from_slice(&body).map_err(|why| format!("its answer is not understood: {why}"))
+}
+
+/// Sends a request without a body to another member. The response's body is ignored if the request succeeds.
+pub async fn request_member(stream: MemberStream, method: &str, path: &str) -> Result<(), String> {
+    let never: MemberLost = Box::pin(std::future::pending());
+    let (response, connection) =
+        exchange(stream, empty_request(method, path)?, never, None).await?;
+    let status = response.status();
+    let body = connection.with_body(response.into_body());
+    if status.is_success() { Ok(()) } else { Err(problem_detail(status, body).await) }
+}

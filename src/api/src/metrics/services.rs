@@ -1,0 +1,181 @@
+//! Metrics of all services and of this node's containers, from a [`NodeView`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fizz_cluster::state::{DesiredState, ServiceRecord};
+use fizz_model::{
+    NodeId, NodeState, ServiceKey,
+    spec::{DeployMode, ServiceSpec},
+};
+use fizz_node::NodeView;
+use fizz_wire::RolloutStage;
+use prometheus_client::{
+    encoding::EncodeLabelSet,
+    metrics::{counter::Counter, family::Family, gauge::Gauge},
+    registry::Registry,
+};
+
+use crate::render;
+
+/// The metrics of services and containers. Each node has samples of all services, and of its own containers only.
+#[derive(Debug, Default)]
+pub(super) struct ServiceMetrics {
+    ready: Family<ServiceLabel, Gauge>,
+    stuck: Family<ServiceLabel, Gauge>,
+    wanted: Family<ServiceLabel, Gauge>,
+    healthy: Family<ServiceLabel, Gauge>,
+    updated: Family<ServiceLabel, Gauge>,
+    rollout: Family<StageLabel, Gauge>,
+    restarts: Family<ContainerLabel, Counter>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ServiceLabel {
+    project: String,
+    service: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct StageLabel {
+    project: String,
+    service: String,
+    stage: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ContainerLabel {
+    project: String,
+    service: String,
+    container: String,
+}
+
+/// Counts of a service's replicas on nodes that are not dead.
+#[derive(Default)]
+struct ReplicaCounts {
+    nodes: BTreeSet<NodeId>,
+    healthy: i64,
+    updated: i64,
+}
+
+impl ServiceMetrics {
+    pub(super) fn register(&self, registry: &mut Registry) {
+        registry.register("service_ready", "Whether a service is as wanted", self.ready.clone());
+        let help = "Whether a service cannot become ready without a person's help";
+        registry.register("service_stuck", help, self.stuck.clone());
+        let help = "How many replicas of a service are to run; jobs and cron services have none";
+        registry.register("service_replicas_wanted", help, self.wanted.clone());
+        let help = "How many replicas of a service run and pass their health check";
+        registry.register("service_replicas_healthy", help, self.healthy.clone());
+        let help = "How many of a service's healthy replicas are of its newest version";
+        registry.register("service_replicas_updated", help, self.updated.clone());
+        // `going` means progressing, and `returning` means rolling back.
+        let help = "1 for the stage of a service's update: going, canary, paused or returning; \
+                    absent when it is done";
+        registry.register("service_rollout", help, self.rollout.clone());
+        let help = "How often a container of this node was restarted";
+        registry.register("container_restarts", help, self.restarts.clone());
+    }
+
+    /// Creates a sample of each metric, as the text omits metrics without samples.
+    #[cfg(test)]
+    pub(super) fn create_samples(&self) {
+        let (project, service, text) = (String::new(), String::new(), String::new());
+        let label = ServiceLabel { project: project.clone(), service: service.clone() };
+        for family in self.service_gauges() {
+            drop(family.get_or_create(&label));
+        }
+        let stage =
+            StageLabel { project: project.clone(), service: service.clone(), stage: text.clone() };
+        drop(self.rollout.get_or_create(&stage));
+        let container = ContainerLabel { project, service, container: text };
+        drop(self.restarts.get_or_create(&container));
+    }
+
+    fn service_gauges(&self) -> [&Family<ServiceLabel, Gauge>; 5] {
+        [&self.ready, &self.stuck, &self.wanted, &self.healthy, &self.updated]
+    }
+
+    pub(super) fn update(&self, view: &NodeView) {
+        // Without this, removed services and containers would keep their last values.
+        for family in self.service_gauges() {
+            family.clear();
+        }
+        self.rollout.clear();
+        self.restarts.clear();
+        let mut replicas = self.update_containers(view);
+        for (key, record) in view.state.services().iter() {
+            let label =
+                ServiceLabel { project: key.project.to_string(), service: key.service.to_string() };
+            self.ready.get_or_create(&label).set(i64::from(view.ready.contains(key)));
+            self.stuck.get_or_create(&label).set(i64::from(view.stuck.contains_key(key)));
+            let counts = replicas.remove(key).unwrap_or_default();
+            if let Some(wanted) = wanted_replicas(record, render::spec_of(view, key), &counts) {
+                self.wanted.get_or_create(&label).set(wanted);
+                self.healthy.get_or_create(&label).set(counts.healthy);
+                self.updated.get_or_create(&label).set(counts.updated);
+            }
+            let stage = render::stage(record.rollout.stage);
+            if stage != RolloutStage::Done {
+                let ServiceLabel { project, service } = label;
+                let label = StageLabel { project, service, stage: stage.to_string() };
+                self.rollout.get_or_create(&label).set(1);
+            }
+        }
+    }
+
+    /// Counts the replicas of all services, and updates the restarts of this node's containers.
+    fn update_containers<'a>(&self, view: &'a NodeView) -> BTreeMap<&'a ServiceKey, ReplicaCounts> {
+        let mut all: BTreeMap<&ServiceKey, ReplicaCounts> = BTreeMap::new();
+        for container in view.state.containers() {
+            let key = &container.service;
+            if container.node == view.me {
+                let label = ContainerLabel {
+                    project: key.project.to_string(),
+                    service: key.service.to_string(),
+                    container: container.name.to_string(),
+                };
+                self.restarts.get_or_create(&label).inc_by(u64::from(container.restart_count));
+            }
+            // Other nodes replace the containers of a dead node.
+            let is_lost = view.unreachable_state(container.node) == Some(NodeState::Dead);
+            if is_lost || container.one_off.is_some() {
+                continue;
+            }
+            let counts = all.entry(key).or_default();
+            counts.nodes.insert(container.node);
+            if container.is_healthy() {
+                let service = view.state.services().get(key);
+                // The template is what the service's new containers are created from.
+                let is_updated =
+                    service.is_some_and(|service| container.matches_template(&service.template));
+                counts.healthy += 1;
+                counts.updated += i64::from(is_updated);
+            }
+        }
+        all
+    }
+}
+
+/// How many replicas are to run. `None` for jobs and cron services.
+fn wanted_replicas(
+    record: &ServiceRecord,
+    spec: Option<&ServiceSpec>,
+    counts: &ReplicaCounts,
+) -> Option<i64> {
+    let spec = spec?;
+    // Cron schedules are among the service's `x-fizz` settings.
+    if spec.deploy.mode.is_job() || spec.x_fizz.cron.is_some() {
+        return None;
+    }
+    // A user has stopped or removed the service.
+    if record.desired_state != DesiredState::Run {
+        return Some(0);
+    }
+    match spec.deploy.mode {
+        // Each node that may run a replica has recorded its container.
+        DeployMode::Global => Some(i64::try_from(counts.nodes.len()).unwrap_or(i64::MAX)),
+        DeployMode::Replicated(_) | DeployMode::ReplicatedJob(_) | DeployMode::GlobalJob => {
+            Some(i64::from(record.replicas))
+        }
+    }
+}

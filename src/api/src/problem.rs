@@ -1,0 +1,535 @@
+//! All errors of the API, and their conversion to a [`wire::Problem`] (RFC 9457).
+
+use axum::{
+    http::{HeaderValue, StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use fizz_cluster::{access::Denied, secrets::VaultError};
+use fizz_model::GrantName;
+use fizz_node::Refusal;
+use fizz_runtime::RuntimeError;
+use fizz_wire::{self as wire, Problem, ProblemKind as K};
+
+/// A response, or the error that the client gets.
+pub(super) type ApiResult<T> = Result<T, ApiError>;
+
+/// Why a request failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ApiError {
+    /// The node's state machine refused the request.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// The node refused an operation on the cluster itself.
+    #[error(transparent)]
+    Cluster(Refusal),
+    /// The container runtime failed.
+    #[error(transparent)]
+    Runtime(#[from] RuntimeError),
+    /// Another node answered with this problem.
+    #[error("{}", .0.detail)]
+    Remote(Box<Problem>),
+    /// There is no object with this name or id.
+    #[error("there is no {kind} `{name}`")]
+    NotFound {
+        /// The kind of object, such as `container`.
+        kind: &'static str,
+        /// The name or id in the request.
+        name: String,
+    },
+    /// There is no object with this name or id, and one with a similar name.
+    #[error("there is no {kind} `{name}`")]
+    Misspelled {
+        /// The kind of object, such as `container`.
+        kind: &'static str,
+        /// The name or id in the request.
+        name: String,
+        /// The similar name.
+        suggestion: String,
+    },
+    /// Several objects match.
+    #[error("`{text}` may be any of these {kind}s: {}", candidates.join(", "))]
+    Ambiguous {
+        /// The kind of object, such as `container`.
+        kind: &'static str,
+        /// The name or prefix in the request.
+        text: String,
+        /// The objects that match.
+        candidates: Vec<String>,
+    },
+    /// Only another node can do this.
+    #[error("`{name}` is node `{node}`'s, and only that node can do this")]
+    Elsewhere {
+        /// The object's name.
+        name: String,
+        /// The node's name.
+        node: String,
+    },
+    /// The node that must do this does not answer.
+    #[error("node `{node}`, which has it, does not answer: {why}")]
+    Unreachable {
+        /// The node's name.
+        node: String,
+        /// The reason, in words for people.
+        why: String,
+    },
+    /// The request is not possible in the object's current state.
+    #[error("{0}")]
+    Conflict(String),
+    /// Containers of Docker Compose prevent the request.
+    #[error("{detail}")]
+    ComposeProject {
+        /// Which containers, and why.
+        detail: String,
+        /// What to do.
+        hint: String,
+    },
+    /// A backup or restore of a volume failed.
+    #[error("{0}")]
+    BackupFailed(String),
+    /// The request needs another node, and there is none.
+    #[error("this node is in no cluster: what runs here can run nowhere else")]
+    NoOtherNode,
+    /// The request needs the mesh (the WireGuard network between nodes), and this node is in none.
+    #[error("this node is in no mesh: its runtime answers names")]
+    NoMesh,
+    /// A request about certificates was refused.
+    #[error("{0}")]
+    Certificate(Refusal),
+    /// The request needs the ACME account, and there is none.
+    #[error("the cluster has no account with a certificate authority")]
+    NoAcmeAccount,
+    /// The API has no such path.
+    #[error("the API has nothing at `{0}`")]
+    NoRoute(String),
+    /// The path does not support the method.
+    #[error("`{method}` is not possible at `{path}`")]
+    WrongMethod {
+        /// The method.
+        method: String,
+        /// The path.
+        path: String,
+    },
+    /// The path or the query is invalid.
+    #[error("the request's address can't be understood: {0}")]
+    Query(String),
+    /// The body can't be parsed.
+    #[error("the request's body can't be understood: {0}")]
+    Body(String),
+    /// The body has invalid values: all problems.
+    #[error("the request has {} problem(s)", .0.len())]
+    Invalid(Vec<String>),
+    /// The body has the wrong content type.
+    #[error("the body must be `{expected}`, and the request says {actual}")]
+    ContentType {
+        /// The content type that the route expects.
+        expected: &'static str,
+        /// The value of the header.
+        actual: String,
+    },
+    /// The body is longer than this many bytes.
+    #[error("the body is longer than {0} bytes")]
+    TooLarge(usize),
+    /// The client did not send the body within this many seconds.
+    #[error("the rest of the body did not come within {0} s")]
+    TooSlow(u64),
+    /// The connection failed before the end of the body.
+    #[error("the body broke off: {0}")]
+    IncompleteBody(String),
+    /// A browser sent the request for a web page.
+    #[error("the request comes from the web page `{0}`")]
+    Origin(String),
+    /// A remote client sent no access token, or an invalid one.
+    #[error("{0}")]
+    Unauthenticated(String),
+    /// The client's access token does not have the required right.
+    #[error("{why} (`{token}`)")]
+    Denied {
+        /// The token's name.
+        token: GrantName,
+        /// The missing right.
+        why: Denied,
+    },
+    /// The request would give access to the node or to other projects, and the client's access token was not created
+    /// with `--trusted`.
+    #[error("{subject} leaves the project, and the access token is not trusted")]
+    LeavesProject {
+        /// The part of the request, or of the deployed project, that would give this access.
+        subject: String,
+        /// Each violation with its place in the Compose model; none if the request as a whole is not allowed.
+        violations: Vec<String>,
+    },
+    /// An exec or attach session needs an upgrade of the connection.
+    #[error(
+        "this is a session: the request must ask for the upgrade to `{}`",
+        wire::frame::PROTOCOL
+    )]
+    NeedsUpgrade,
+    /// A client's frame in a session is invalid.
+    #[error("the session was ended: {0}")]
+    Frame(String),
+    /// Too many streams are open. The value is the maximum.
+    #[error("{0} streams are open already, the most at a time")]
+    TooManyStreams(usize),
+    /// A secret could not be encrypted.
+    #[error("`{name}` could not be sealed: {why}")]
+    Encryption {
+        /// The secret's key.
+        name: String,
+        /// The reason.
+        why: VaultError,
+    },
+    /// The node did not answer within this many seconds.
+    #[error("the node did not answer within {0} s")]
+    NodeSlow(u64),
+    /// The node's event loop has ended.
+    #[error("the node is stopping")]
+    NodeStopping,
+    /// The node can't serve requests yet, for these reasons.
+    #[error("the node is not ready: {}", .0.join("; "))]
+    NotReady(Vec<String>),
+    /// The daemon is stopping.
+    #[error("the daemon is stopping")]
+    DaemonStopping,
+    /// An error inside Fizz.
+    #[error("the answer could not be put together: {0}")]
+    Internal(String),
+}
+
+/// A problem type: its status, its stable name, its title and a hint.
+type ProblemType = (StatusCode, K, &'static str, String);
+
+impl ApiError {
+    /// The error as clients get it.
+    pub(super) fn problem(&self) -> Problem {
+        if let Self::Remote(problem) = self {
+            return Problem::clone(problem);
+        }
+        let (status, kind, title, hint) = self.problem_type();
+        let problems = if let Self::Refused(Refusal::Invalid(list))
+        | Self::Invalid(list)
+        | Self::NotReady(list)
+        | Self::LeavesProject { violations: list, .. }
+        | Self::Ambiguous { candidates: list, .. } = self
+        {
+            list.clone()
+        } else {
+            Vec::new()
+        };
+        Problem {
+            kind,
+            title: title.to_owned(),
+            status: status.as_u16(),
+            detail: self.to_string(),
+            hint,
+            problems,
+        }
+    }
+
+    fn problem_type(&self) -> ProblemType {
+        use StatusCode as S;
+        match self {
+            Self::Refused(refusal) => refusal_problem(refusal),
+            Self::Cluster(refusal) => problem_with_hint(refusal, SEE_CLUSTER),
+            Self::Runtime(error) => runtime_problem(error),
+            Self::Remote(problem) => remote_problem(problem),
+            Self::NotFound { kind, .. } => not_found_problem(kind, None),
+            Self::Misspelled { kind, suggestion, .. } => not_found_problem(kind, Some(suggestion)),
+            Self::Ambiguous { kind, .. } => {
+                (S::CONFLICT, K::Ambiguous, "not unique", disambiguation_hint(kind).into())
+            }
+            Self::Elsewhere { node, .. } => {
+                let hint = format!("ask node `{node}`");
+                (S::MISDIRECTED_REQUEST, K::Elsewhere, "on another node", hint)
+            }
+            Self::Unreachable { .. } => {
+                (S::BAD_GATEWAY, K::NodeUnreachable, "its node does not answer", SEE_NODES.into())
+            }
+            Self::Conflict(_) => (S::CONFLICT, K::Conflict, "not in its state", CHECK_STATE.into()),
+            Self::ComposeProject { hint, .. } => compose_problem(hint),
+            Self::BackupFailed(_) => (S::CONFLICT, K::Conflict, "not done", SEE_BACKUPS.into()),
+            Self::NoOtherNode => (S::CONFLICT, K::Conflict, "no other node", CREATE_CLUSTER.into()),
+            Self::NoMesh => (S::CONFLICT, K::Conflict, "no mesh", ENABLE_MESH.into()),
+            Self::Certificate(refusal) => problem_with_hint(refusal, SEE_CERTIFICATES),
+            Self::NoAcmeAccount => (S::NOT_FOUND, K::NotFound, "not there", CREATE_ACCOUNT.into()),
+            Self::NoRoute(_) => (S::NOT_FOUND, K::NoRoute, "no such path", SEE_DOCUMENT.into()),
+            Self::WrongMethod { .. } => {
+                (S::METHOD_NOT_ALLOWED, K::Method, "no such method", SEE_DOCUMENT.into())
+            }
+            Self::Query(_) => bad_request(K::Query, "bad query", SEE_DOCUMENT),
+            Self::Body(_) => bad_request(K::Body, "bad body", SEE_DOCUMENT),
+            Self::Invalid(_) => {
+                (S::UNPROCESSABLE_ENTITY, K::Invalid, "invalid request", FIX_PROBLEMS.into())
+            }
+            Self::ContentType { expected, .. } => (
+                S::UNSUPPORTED_MEDIA_TYPE,
+                K::ContentType,
+                "wrong content type",
+                format!("send `Content-Type: {expected}`"),
+            ),
+            Self::TooLarge(_) => (S::PAYLOAD_TOO_LARGE, K::TooLarge, "too large", SEND_LESS.into()),
+            Self::TooSlow(_) => (S::REQUEST_TIMEOUT, K::TooSlow, "too slow", RETRY.into()),
+            Self::IncompleteBody(_) => bad_request(K::IncompleteBody, "incomplete", RETRY),
+            Self::Origin(_) => (S::FORBIDDEN, K::Origin, "from a web page", NO_BROWSER.into()),
+            Self::Unauthenticated(_) => {
+                (S::UNAUTHORIZED, K::Unauthenticated, "not authenticated", GET_TOKEN.into())
+            }
+            Self::Denied { .. } => denied_problem(GET_RIGHT),
+            Self::LeavesProject { .. } => denied_problem(GET_TRUSTED),
+            Self::NeedsUpgrade => upgrade_problem(),
+            Self::Frame(_) => bad_request(K::Frame, "bad frame", SEE_DOCUMENT),
+            Self::TooManyStreams(_) => {
+                (S::SERVICE_UNAVAILABLE, K::TooManyStreams, "busy", CLOSE_STREAMS.into())
+            }
+            Self::Encryption { why, .. } => encryption_problem(why),
+            Self::NodeSlow(_) => {
+                (S::GATEWAY_TIMEOUT, K::NodeSlow, "no answer", CHECK_BEFORE_RETRY.into())
+            }
+            Self::NodeStopping | Self::DaemonStopping => {
+                (S::SERVICE_UNAVAILABLE, K::Stopping, "stopping", RETRY_AFTER_START.into())
+            }
+            Self::NotReady(_) => (S::SERVICE_UNAVAILABLE, K::NotReady, "not ready", REPAIR.into()),
+            Self::Internal(_) => {
+                (S::INTERNAL_SERVER_ERROR, K::Internal, "internal error", SEE_LOG.into())
+            }
+        }
+    }
+}
+
+// Hints: what a client can do about a problem.
+const SEE_DOCUMENT: &str = "see /v1/openapi.json for what can be asked";
+const LONGER_ID: &str = "write more of the id, or the whole name";
+const ADD_NODE: &str = "say which node's, with `--node` or `?node=`";
+const ADD_SCOPE: &str = "say whose, with `--project` or `--service`, or with `?scope=`";
+const SEE_BACKUPS: &str = "fix the cause, and run the command again";
+const SEE_NODES: &str = "see how the nodes are with `fizz nodes`, and ask again";
+const SEE_CERTIFICATES: &str = "look at the certificates with `fizz cert ls`";
+const CREATE_ACCOUNT: &str = "create one with `fizz cert account --email ADDRESS`";
+const SEE_CLUSTER: &str = "`fizz cluster status` shows how this node stands";
+const ENABLE_MESH: &str = "make a cluster with `fizz init`; in one, take `network.driver: bridge` out of all \
+                         nodes' settings";
+const CREATE_CLUSTER: &str = "make a cluster with `fizz init`, and let other nodes join";
+const UNLOCK: &str = "unlock them with `fizz secret unlock`, or ask a node that has them open";
+const SEE_LOG: &str = "see the daemon's log, and report it";
+const FIX_PROBLEMS: &str = "correct what is listed and ask again";
+const SEND_LESS: &str = "send less in one request";
+const RETRY: &str = "send the request again";
+const NO_BROWSER: &str =
+    "use the command line or a tool; pages in browsers may not use this socket";
+const GET_TOKEN: &str = "make a token with `fizz access create` on a node, and send it as `Authorization: Bearer TOKEN`";
+const GET_RIGHT: &str = "use a token that has this right: see `fizz access create --help`";
+const GET_TRUSTED: &str = "do it on a node, or use a token of `fizz access create --trusted`";
+const CLOSE_STREAMS: &str = "close a stream (logs, events, stats, exec) and ask again";
+const CHECK_BEFORE_RETRY: &str =
+    "it may still be carried out: look at the state before asking again";
+const RETRY_AFTER_START: &str = "ask again once the daemon runs";
+const REPAIR: &str = "wait, or repair what is listed";
+const CHECK_STATE: &str = "look at the container with `fizz ps --all`";
+
+fn upgrade_problem() -> ProblemType {
+    let hint = format!("send `Connection: Upgrade` and `Upgrade: {}`", wire::frame::PROTOCOL);
+    (StatusCode::UPGRADE_REQUIRED, K::Upgrade, "needs an upgrade", hint)
+}
+
+fn compose_problem(hint: &str) -> ProblemType {
+    (StatusCode::CONFLICT, K::ComposeProject, "a project of Docker Compose", hint.to_owned())
+}
+
+/// How to name one of several objects of this kind.
+fn disambiguation_hint(kind: &str) -> &'static str {
+    match kind {
+        "volume" => ADD_NODE,
+        "secret" => ADD_SCOPE,
+        _ => LONGER_ID,
+    }
+}
+
+/// The access token does not allow the request.
+fn denied_problem(hint: &str) -> ProblemType {
+    (StatusCode::FORBIDDEN, K::Denied, "not allowed", hint.into())
+}
+
+/// The problem of another node is passed on with its status and its hint.
+fn remote_problem(problem: &wire::Problem) -> ProblemType {
+    let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::BAD_GATEWAY);
+    (status, problem.kind.clone(), "another node refused", problem.hint.clone())
+}
+
+fn bad_request(kind: K, title: &'static str, hint: &str) -> ProblemType {
+    (StatusCode::BAD_REQUEST, kind, title, hint.into())
+}
+
+/// A secret was not encrypted. If users have locked the cluster's secrets (`fizz secret lock`), that is no fault of the
+/// daemon.
+fn encryption_problem(why: &VaultError) -> ProblemType {
+    if *why == VaultError::Locked {
+        return (StatusCode::CONFLICT, K::Conflict, "locked", UNLOCK.into());
+    }
+    (StatusCode::INTERNAL_SERVER_ERROR, K::Encryption, "not sealed", SEE_LOG.into())
+}
+
+/// An object of this kind does not exist. The hint is the similar name, or how to list the objects.
+fn not_found_problem(kind: &str, suggestion: Option<&str>) -> ProblemType {
+    let hint = match suggestion {
+        Some(name) => format!("did you mean `{name}`?"),
+        None => match kind {
+            "access token" => "list what there is: `fizz access ls`".to_owned(),
+            "certificate" => "list what there is: `fizz cert ls`".to_owned(),
+            "node" => "list what there is: `fizz nodes`".to_owned(),
+            "label" => "list what there is: `fizz node inspect`".to_owned(),
+            "secret" => "list what there is: `fizz secret ls`".to_owned(),
+            "version" => "list what there is: `fizz history`".to_owned(),
+            "volume" => "list what there is: `fizz volume ls`".to_owned(),
+            kind => format!("list what there is: GET /v1/{kind}s"),
+        },
+    };
+    (StatusCode::NOT_FOUND, K::NotFound, "not there", hint)
+}
+
+/// For a conflict, the refusal itself says what to do, and `conflict_hint` shows how to see the state that it is about.
+fn problem_with_hint(refusal: &Refusal, conflict_hint: &str) -> ProblemType {
+    let (status, kind, title, hint) = refusal_problem(refusal);
+    let hint = if status == StatusCode::CONFLICT { conflict_hint.to_owned() } else { hint };
+    (status, kind, title, hint)
+}
+
+fn refusal_problem(refusal: &Refusal) -> ProblemType {
+    use StatusCode as S;
+    match refusal {
+        Refusal::NotFound { what, .. } => not_found_problem(what, None),
+        Refusal::Invalid(_) => {
+            (S::UNPROCESSABLE_ENTITY, K::Invalid, "invalid model", FIX_PROBLEMS.into())
+        }
+        Refusal::VersionConflict { .. } => (
+            S::PRECONDITION_FAILED,
+            K::VersionConflict,
+            "another change came first",
+            "plan again and look at what changed".into(),
+        ),
+        Refusal::Elsewhere(_) => {
+            (S::MISDIRECTED_REQUEST, K::Elsewhere, "on another node", SEE_NODES.into())
+        }
+        Refusal::StorageUnavailable(_) => (
+            S::INSUFFICIENT_STORAGE,
+            K::StorageUnavailable,
+            "the node's disk takes no changes",
+            "make room on the disk of its `data_dir`, or have it take writes; then ask again"
+                .into(),
+        ),
+        Refusal::Conflict(_) => (
+            S::CONFLICT,
+            K::Conflict,
+            "not possible as things are",
+            "look at the state with `fizz ps --all`, then ask again".into(),
+        ),
+    }
+}
+
+fn runtime_problem(error: &RuntimeError) -> ProblemType {
+    use StatusCode as S;
+    match error {
+        RuntimeError::Unreachable { runtime, .. } => (
+            S::SERVICE_UNAVAILABLE,
+            K::RuntimeUnreachable,
+            "the container runtime does not answer",
+            format!("start {runtime}; Fizz goes on by itself once it answers"),
+        ),
+        RuntimeError::Absent(_) => (
+            S::SERVICE_UNAVAILABLE,
+            K::RuntimeUnreachable,
+            "there is no container runtime",
+            "install or start one; Fizz goes on by itself once it answers".into(),
+        ),
+        RuntimeError::NotFound { .. } => (
+            S::NOT_FOUND,
+            K::NotFound,
+            "not there",
+            "look at what the runtime has with `fizz ps --all`".into(),
+        ),
+        RuntimeError::Conflict(_) => (
+            S::CONFLICT,
+            K::Conflict,
+            "in use or in the way",
+            "remove what is in the way, or choose another name".into(),
+        ),
+        RuntimeError::NoAddresses { .. } => (
+            S::CONFLICT,
+            K::NoAddresses,
+            "the container runtime has no addresses left for networks",
+            "see `default-address-pools` in Docker's documentation".into(),
+        ),
+        RuntimeError::Unauthorized { registry, .. } => (
+            S::FORBIDDEN,
+            K::RegistryUnauthorized,
+            "the registry refused",
+            format!("log in with `docker login {registry}` and ask again"),
+        ),
+        RuntimeError::Unsupported(_) => (
+            S::NOT_IMPLEMENTED,
+            K::Unsupported,
+            "the container runtime cannot do this",
+            "upgrade the runtime, or take the setting out".into(),
+        ),
+        RuntimeError::Failed { .. } => (
+            S::BAD_GATEWAY,
+            K::RuntimeFailed,
+            "the container runtime refused",
+            "the reason is the runtime's own; correct it and ask again".into(),
+        ),
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        let problem = self.problem();
+        let status =
+            StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        let body = serde_json::to_vec(&problem).unwrap_or_default();
+        let mut response = (status, body).into_response();
+        let kind = HeaderValue::from_static("application/problem+json");
+        response.headers_mut().insert(header::CONTENT_TYPE, kind);
+        if matches!(self, Self::Unauthenticated(_)) {
+            let scheme = HeaderValue::from_static("Bearer");
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, scheme);
+        }
+        if matches!(self, Self::NeedsUpgrade) {
+            let protocol = HeaderValue::from_static(wire::frame::PROTOCOL);
+            response.headers_mut().insert(header::UPGRADE, protocol);
+        }
+        response
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_lists_every_problem_of_a_model() {
+        let lines = vec!["a".to_owned(), "b".to_owned()];
+        let problem = ApiError::Refused(Refusal::Invalid(lines.clone())).problem();
+        assert_eq!((problem.status, problem.kind.as_str()), (422, "urn:fizz:invalid"));
+        assert_eq!(problem.problems, lines);
+    }
+
+    #[test]
+    fn an_ambiguous_name_lists_the_candidates() {
+        let candidates = vec!["shop-web-1".to_owned(), "shop-web-2".to_owned()];
+        let failure = ApiError::Ambiguous { kind: "container", text: "a".into(), candidates };
+        let problem = failure.problem();
+        assert_eq!(problem.status, 409);
+        assert!(problem.detail.contains("shop-web-1, shop-web-2"), "{}", problem.detail);
+        assert_eq!(problem.problems.len(), 2);
+    }
+
+    #[test]
+    fn an_unreachable_runtime_is_reported_as_temporary() {
+        let error = RuntimeError::Unreachable {
+            runtime: "docker",
+            address: "/run/docker.sock".into(),
+            why: "connection refused".into(),
+        };
+        let problem = ApiError::Runtime(error).problem();
+        assert_eq!(problem.status, 503);
+        assert!(problem.hint.contains("start docker"), "{}", problem.hint);
+    }
+}

@@ -1,0 +1,114 @@
+//! Lists the TLS certificates that the cluster has, or needs for HTTP routes, from a [`NodeView`].
+//!
+//! A *managed* certificate is one that the cluster orders and renews. Users add the others from files: their *own*
+//! certificate for a host, or a certificate *authority* that signs managed ones. A host is *covered* if another
+//! certificate is valid for it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fizz_cluster::state::{CertificateId, CertificateKind, CertificateRecord, OrderProblem};
+use fizz_model::{ServiceKey, WallTime};
+use fizz_node::{CertificateSource, Issuer, NodeView, ORDER_TIME_MAX};
+use fizz_wire::{self as wire, CertificateState};
+
+/// What routes need of a certificate.
+#[derive(Default)]
+struct CertificateUsage {
+    services: BTreeSet<ServiceKey>,
+    /// For the managed certificate of a host that routes have: where the next one comes from.
+    source: Option<CertificateSource>,
+}
+
+/// All stored certificates, and those that routes need, by their names.
+#[must_use]
+pub fn certificates(view: &NodeView, now: WallTime) -> Vec<wire::Certificate> {
+    let stored = view.state.certificates().iter();
+    let mut uses: BTreeMap<CertificateId, CertificateUsage> =
+        stored.map(|(key, _)| (key.clone(), CertificateUsage::default())).collect();
+    for (host, need) in view.certificate_needs(now) {
+        if let CertificateSource::Covered(key)
+        | CertificateSource::Ordered(Issuer::Authority(key)) = &need.source
+        {
+            uses.entry(key.clone()).or_default().services.extend(need.services.iter().cloned());
+        }
+        if !matches!(need.source, CertificateSource::Covered(_)) {
+            let managed = uses.entry(CertificateId::managed(&host)).or_default();
+            managed.services.extend(need.services);
+            managed.source = Some(need.source);
+        }
+    }
+    // The failed order of a host that no route has any more is of no interest.
+    let all = uses.iter().map(|(key, used)| certificate(view, key, used, now));
+    all.filter(|certificate| certificate.issuer.is_some() || !certificate.services.is_empty())
+        .collect()
+}
+
+fn certificate(
+    view: &NodeView,
+    key: &CertificateId,
+    used: &CertificateUsage,
+    now: WallTime,
+) -> wire::Certificate {
+    let none = CertificateRecord::default();
+    let record = view.state.certificates().get(key).map_or(&none, AsRef::as_ref);
+    let is_ordered = matches!(used.source, Some(CertificateSource::Ordered(_)));
+    let (issued, is_locked) = (record.issued.as_ref(), view.lock_keys.is_locked());
+    let failure = record.failure.as_ref().filter(|_| is_ordered);
+    let attempt =
+        record.attempt.filter(|attempt| is_ordered && now < attempt.started + ORDER_TIME_MAX);
+    let state = match issued {
+        _ if attempt.is_some() => CertificateState::Ordering,
+        _ if failure.is_some() => CertificateState::Failed,
+        Some(issued) if now < issued.renew_at => CertificateState::Valid,
+        _ if is_ordered && !is_locked => CertificateState::Ordering,
+        Some(issued) if now < issued.not_after => CertificateState::Expiring,
+        Some(_) => CertificateState::Expired,
+        None => CertificateState::Missing,
+    };
+    let needs_user =
+        [CertificateState::Expiring, CertificateState::Expired, CertificateState::Missing]
+            .contains(&state);
+    let renewal_advice = match key.kind {
+        CertificateKind::Managed if is_ordered => Some(
+            "no certificate is ordered while the cluster's secrets are locked: run `fizz secret unlock`",
+        ),
+        CertificateKind::Managed => used.source.as_ref().and_then(CertificateSource::advice),
+        CertificateKind::UserProvided | CertificateKind::Authority => Some(
+            "Fizz does not renew what was added from files: add its successor with `fizz cert add`",
+        ),
+    };
+    let advice = failure.map(|failure| failure.problem.advice());
+    let next_order =
+        failure.map(|failure| failure.retry_at).or(issued.map(|issued| issued.renew_at));
+    wire::Certificate {
+        name: key.name.to_string(),
+        kind: key.kind.into(),
+        state,
+        hosts: issued.map_or_else(
+            || vec![key.name.to_string()],
+            |issued| issued.names.iter().map(ToString::to_string).collect(),
+        ),
+        services: used.services.iter().map(ToString::to_string).collect(),
+        issuer: issued.map(|issued| issued.issuer.clone()),
+        not_before_ms: issued.map(|issued| issued.not_before.0),
+        not_after_ms: issued.map(|issued| issued.not_after.0),
+        next_order_ms: next_order.filter(|_| is_ordered).map(|time| time.0),
+        ordered_by: attempt.map(|attempt| view.name_of(attempt.node)),
+        problem: failure.map(|failure| problem(failure.problem)),
+        detail: failure.map(|failure| failure.detail.clone()),
+        advice: advice.or(renewal_advice.filter(|_| needs_user)).map(str::to_owned),
+    }
+}
+
+fn problem(problem: OrderProblem) -> wire::OrderProblem {
+    match problem {
+        OrderProblem::NoAddress => wire::OrderProblem::NoAddress,
+        OrderProblem::PortClosed => wire::OrderProblem::PortClosed,
+        OrderProblem::WrongServer => wire::OrderProblem::WrongServer,
+        OrderProblem::RateLimited => wire::OrderProblem::RateLimited,
+        OrderProblem::NameRefused => wire::OrderProblem::NameRefused,
+        OrderProblem::DnsRecord => wire::OrderProblem::DnsRecord,
+        OrderProblem::AuthorityUnreachable => wire::OrderProblem::AuthorityUnreachable,
+        OrderProblem::Other => wire::OrderProblem::Unknown,
+    }
+}

@@ -1,0 +1,315 @@
+//! Converts containers, their resource usage and their logs to the API's types.
+//!
+//! A service's *template* is what its containers are created from. It has the *definition*, the service's part of the
+//! Compose model as JSON. A *slot* is a replica's number.
+
+use std::collections::BTreeMap;
+
+use fizz_cluster::state::{ContainerRecord, DesiredState, ServiceRecord, Stage};
+use fizz_model::{
+    ObservedPort,
+    spec::{CommandLine, ServiceSpec},
+};
+use fizz_node::{Activity, CheckResult, NodeView};
+use fizz_runtime::{self as runtime, ContainerStats};
+use fizz_wire as wire;
+use serde_json::Value;
+
+use super::spec_of;
+
+/// A container.
+pub(crate) fn container(view: &NodeView, record: &ContainerRecord) -> wire::Container {
+    let node = view.state.nodes().get(&record.node);
+    let definition = definition(view, record);
+    let spec = spec_of(view, &record.service).filter(|_| record.one_off.is_none());
+    let service = view.state.services().get(&record.service).filter(|_| record.one_off.is_none());
+    let image = definition["image"].as_str().map(str::to_owned);
+    let activity = activity(view, record);
+    let description = activity.as_ref().map(Activity::describe);
+    let failover = super::volumes::failover_times(view, record);
+    wire::Container {
+        id: record.id.to_string(),
+        name: record.name.to_string(),
+        runtime_id: record.runtime_id.as_ref().map(ToString::to_string),
+        node: record.node.to_string(),
+        node_name: node.map(|node| node.name.to_string()).unwrap_or_default(),
+        node_state: view.unreachable_state(record.node).map(wire::NodeState::from),
+        runtime_away: view.is_runtime_down(record.node),
+        standby_age_ms: failover.map(|(copy, since)| since.0.saturating_sub(copy.0)),
+        standby_copy_ms: failover.map(|(copy, _)| copy.0),
+        project: record.service.project.to_string(),
+        service: record.service.service.to_string(),
+        slot: record.slot.0,
+        one_off: record.one_off.is_some(),
+        image: image
+            .or_else(|| {
+                spec_of(view, &record.service).map(|service| service.container.image.clone())
+            })
+            .unwrap_or_default(),
+        image_id: record.image.as_ref().map(ToString::to_string),
+        state: record.state.into(),
+        operation: activity.as_ref().map(wire::Operation::from),
+        activity: description.clone(),
+        doing: description,
+        reason: record.reason.as_ref().map(ToString::to_string),
+        exit_code: record.exit_code,
+        restarts: record.restart_count,
+        revision: record.template_hash.to_string(),
+        outdated: service.is_some_and(|service| !record.matches_template(&service.template)),
+        canary: service.is_some_and(|service| is_canary(service, record)),
+        created_ms: record.created.0,
+        since_ms: record.state_since.0,
+        command: match record.command.as_str() {
+            "" => spec.map_or_else(|| defined_command(&definition), spec_command),
+            command => command.to_owned(),
+        },
+        ports: record.ports.iter().map(port).collect(),
+        addresses: record.addresses.clone(),
+        checked: record.has_health_check,
+        labels: labels(&definition),
+        mounts: mounts(view, record, &definition),
+        health: view
+            .checks
+            .get(&record.id)
+            .into_iter()
+            .flat_map(|checks| checks.iter())
+            .map(health)
+            .collect(),
+    }
+}
+
+/// The operation in progress on a container. Other nodes do not share theirs, so for their containers only `Stopping`
+/// can be derived from the replicated state.
+fn activity(view: &NodeView, record: &ContainerRecord) -> Option<Activity> {
+    let service = view.state.services().get(&record.service);
+    let is_wanted = || service.is_some_and(|service| service.desired_state == DesiredState::Run);
+    let is_stopping = || record.one_off.is_none() && record.state.is_up() && !is_wanted();
+    match view.activities.get(&record.id) {
+        Some(activity) => Some(activity.clone()),
+        None if record.node == view.me => None,
+        None => (record.is_terminating() || is_stopping()).then_some(Activity::Stopping),
+    }
+}
+
+impl From<&Activity> for wire::Operation {
+    fn from(activity: &Activity) -> Self {
+        let (kind, waits_for, delay) = match activity {
+            Activity::Waiting(condition) => {
+                (wire::OperationKind::Waiting, Some(condition.to_string()), None)
+            }
+            Activity::Pulling => (wire::OperationKind::Pulling, None, None),
+            Activity::Creating => (wire::OperationKind::Creating, None, None),
+            Activity::Starting => (wire::OperationKind::Starting, None, None),
+            Activity::Stopping => (wire::OperationKind::Stopping, None, None),
+            Activity::Removing => (wire::OperationKind::Removing, None, None),
+            Activity::BackingOff(delay) => (wire::OperationKind::Restarting, None, Some(delay.0)),
+        };
+        Self { kind, waits_for, delay_ms: delay }
+    }
+}
+
+/// Whether a replica has the new template of a rollout that waits to be promoted.
+fn is_canary(service: &ServiceRecord, replica: &ContainerRecord) -> bool {
+    service.rollout.stage == Stage::Canary && replica.matches_template(&service.template)
+}
+
+fn labels(definition: &Value) -> BTreeMap<String, String> {
+    let labels = definition["labels"].as_object().into_iter().flatten();
+    labels.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned()))).collect()
+}
+
+fn mounts(view: &NodeView, record: &ContainerRecord, definition: &Value) -> Vec<String> {
+    let project = view.projects.get(&record.service.project);
+    let mounts = definition["volumes"].as_array().into_iter().flatten();
+    let name = |mount: &Value| {
+        let source = mount.get("source")?.as_str()?;
+        let volume = project.filter(|_| mount["type"] == "volume");
+        let volume = volume.and_then(|project| project.volumes.get(source));
+        Some(volume.map_or(source, |volume| &volume.name).to_owned())
+    };
+    mounts.filter_map(name).collect()
+}
+
+/// The definition that a container is created from: that of its service, or its own with `fizz run`.
+pub(crate) fn definition(view: &NodeView, record: &ContainerRecord) -> Value {
+    let service = view.state.services().get(&record.service);
+    let one_off = record.one_off.as_ref().map(|one_off| one_off.definition.as_ref());
+    let template = service.map(|service| service.template_of(record.template_hash));
+    let text = one_off.or_else(|| template.map(|template| template.definition.as_ref()));
+    text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+}
+
+/// The command of a service's spec.
+fn spec_command(spec: &ServiceSpec) -> String {
+    let list = |line: &CommandLine| match line {
+        CommandLine::Image => Vec::new(),
+        CommandLine::Words(words) => words.clone(),
+    };
+    [list(&spec.container.entrypoint), list(&spec.container.command)].concat().join(" ")
+}
+
+/// The command of a definition.
+fn defined_command(definition: &Value) -> String {
+    let list = |key: &str| match &definition[key] {
+        Value::String(line) => line.clone(),
+        Value::Array(words) => words.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" "),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => String::new(),
+    };
+    format!("{} {}", list("entrypoint"), list("command")).trim().to_owned()
+}
+
+fn port(port: &ObservedPort) -> wire::Port {
+    wire::Port {
+        protocol: port.protocol.as_str().into(),
+        target: port.target,
+        host_ip: port.host_ip.clone(),
+        published: port.published,
+    }
+}
+
+fn health(check: &CheckResult) -> wire::HealthResult {
+    let output = check.output.to_string();
+    wire::HealthResult { at_ms: check.at.0, passed: check.passed, output }
+}
+
+/// A container's resource usage.
+pub(crate) fn stats(record: &ContainerRecord, stats: ContainerStats) -> wire::Stats {
+    wire::Stats {
+        container: record.id.to_string(),
+        runtime_id: record.runtime_id.as_ref().map(ToString::to_string),
+        name: record.name.to_string(),
+        cpu_hundredths_percent: stats.cpu_hundredths_percent,
+        memory_bytes: stats.memory_bytes,
+        memory_limit_bytes: stats.memory_limit_bytes,
+        network_rx_bytes: stats.network_rx_bytes,
+        network_tx_bytes: stats.network_tx_bytes,
+        block_read_bytes: stats.block_read_bytes,
+        block_write_bytes: stats.block_write_bytes,
+        pids: stats.pids,
+        warning: None,
+    }
+}
+
+/// A line of a container's log.
+pub(crate) fn log_line(record: &ContainerRecord, line: &runtime::LogLine) -> wire::LogLine {
+    let stream = match line.stream {
+        runtime::StreamKind::Stdout => wire::LogStream::Stdout,
+        runtime::StreamKind::Stderr => wire::LogStream::Stderr,
+    };
+    wire::LogLine {
+        container: record.id.to_string(),
+        name: record.name.to_string(),
+        service: record.service.service.to_string(),
+        stream,
+        at_ns: line.at_ns.to_string(),
+        line: String::from_utf8_lossy(&line.line).into_owned(),
+        partial: line.partial,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{collections::BTreeSet, sync::Arc};
+
+    use fizz_cluster::state::{Change, Rollout, Template};
+    use fizz_model::{
+        ContainerId, ContainerState, ImageId, Millis, NodeId, NodeState, ServiceKey, TemplateHash,
+        WallTime,
+    };
+
+    use super::{
+        super::{
+            nodes::tests::view,
+            services::{containers_by_service, service},
+        },
+        *,
+    };
+
+    fn web_key() -> ServiceKey {
+        ServiceKey { project: "shop".parse().unwrap(), service: "web".parse().unwrap() }
+    }
+
+    fn service_record(image: Option<ImageId>) -> ServiceRecord {
+        let template = Template {
+            definition: "{}".into(),
+            base_hash: TemplateHash(1),
+            hash: TemplateHash(1),
+            image,
+            old_resource_definitions: None,
+        };
+        ServiceRecord {
+            template,
+            previous: None,
+            rollout: Rollout::default(),
+            target_nodes: BTreeMap::new(),
+            cron_start_time: None,
+            completed_job_slots: BTreeSet::new(),
+            replicas: 1,
+            desired_state: DesiredState::Run,
+            restart_requests: 0,
+            start_requests: 1,
+            grace: None,
+            renew_volumes: false,
+        }
+    }
+
+    fn pending_container(revision: TemplateHash) -> ContainerRecord {
+        ContainerRecord::pending(ContainerId(1), NodeId(1), web_key(), revision, WallTime(1))
+    }
+
+    #[test]
+    fn a_restarted_replica_is_failing_until_it_has_run_for_the_monitored_time() {
+        let mut view = view(&[("a", NodeState::Alive, None)]);
+        let (state, state_since) = (ContainerState::Running, WallTime(1_000));
+        let record = ContainerRecord {
+            state,
+            state_since,
+            consecutive_restarts: 1,
+            ..pending_container(TemplateHash(1))
+        };
+        let change = Change::Container(record.id, Some(Arc::new(record)));
+        drop(Arc::make_mut(&mut view.state).write(change, WallTime(2)));
+        let containers = containers_by_service(&view);
+        let failing = |now| {
+            service(&view, &containers, &web_key(), &service_record(None), WallTime(now)).failing
+        };
+        assert_eq!((failing(6_000), failing(6_001)), (1, 0));
+    }
+
+    #[test]
+    fn a_container_with_an_older_image_or_revision_is_outdated() {
+        let image = |text: &str| Some(ImageId(text.into()));
+        let service = service_record(image("sha256:new"));
+        let mut view = view(&[("a", NodeState::Alive, None)]);
+        let state = Arc::make_mut(&mut view.state);
+        drop(state.write(Change::Service(web_key(), Some(Arc::new(service))), WallTime(2)));
+        let outdated = |revision, desired_image| {
+            let record =
+                ContainerRecord { desired_image, ..pending_container(TemplateHash(revision)) };
+            container(&view, &record).outdated
+        };
+        assert!(!outdated(1, image("sha256:new")));
+        assert!(outdated(1, image("sha256:old")) && outdated(2, image("sha256:new")));
+    }
+
+    #[test]
+    fn an_operation_has_the_same_data_as_its_description() {
+        let rendered = |activity: &Activity| {
+            let operation = wire::Operation::from(activity);
+            (activity.describe(), serde_json::to_string(&operation).unwrap())
+        };
+        let expected = |description: &str, json: &str| (description.to_owned(), json.to_owned());
+        assert_eq!(rendered(&Activity::Pulling), expected("pulling", r#"{"kind":"pulling"}"#));
+        assert_eq!(
+            rendered(&Activity::Waiting("db to be healthy".into())),
+            expected(
+                "waiting for db to be healthy",
+                r#"{"kind":"waiting","waits_for":"db to be healthy"}"#
+            )
+        );
+        assert_eq!(
+            rendered(&Activity::BackingOff(Millis(3000))),
+            expected("restarting in 3s", r#"{"kind":"restarting","delay_ms":3000}"#)
+        );
+    }
+}

@@ -1,0 +1,34 @@
+//! Converts the records in a [`NodeView`] to the API's JSON types (`wire`). Pure functions.
+
+mod certificates;
+mod cluster_images;
+mod containers;
+mod data;
+mod http;
+mod nodes;
+mod plan;
+pub(super) mod protection;
+mod resources;
+mod services;
+mod upgrade;
+mod volumes;
+
+pub use certificates::certificates;
+pub(super) use cluster_images::{cluster_images, stored_image};
+pub(super) use containers::{container, definition, log_line, stats};
+pub(super) use data::all_data;
+pub(super) use http::http_routes;
+pub(super) use nodes::{member_status, node, nodes, token};
+pub(super) use plan::{plan, plan_error};
+pub(super) use resources::{image, volume};
+pub(super) use services::{containers_by_service, cron, deployment, service, stage};
+pub(super) use upgrade::{planned_upgrade, upgrade};
+pub(super) use volumes::volume_locations;
+
+use fizz_model::{ServiceKey, spec::ServiceSpec};
+use fizz_node::NodeView;
+
+/// A service's spec, if its project's Compose model could be decoded.
+pub(super) fn spec_of<'a>(view: &'a NodeView, key: &ServiceKey) -> Option<&'a ServiceSpec> {
+    view.projects.get(&key.project)?.services.get(&key.service).map(AsRef::as_ref)
+}

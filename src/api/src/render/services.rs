@@ -1,0 +1,198 @@
+//! Converts deployments (deployed Compose projects) and their services to the API's types.
+//!
+//! A service's *template* is what its containers are created from, and its `intent` in the API is its desired state. A
+//! *slot* is a replica's number; for the run of a cron service it encodes the scheduled time.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use fizz_cluster::state::{ContainerRecord, DeploymentRecord, DesiredState, ServiceRecord, Stage};
+use fizz_model::{
+    ContainerState, Millis, NodeId, NodeState, ProjectName, ScheduledTime, ServiceKey, WallTime,
+    spec::{DeployMode, ServiceSpec, UpdateSpec},
+};
+use fizz_node::NodeView;
+use fizz_wire as wire;
+use serde_json::Value;
+
+use super::spec_of;
+
+/// The containers of each service, without one-off containers.
+type ContainersByService<'a> = BTreeMap<&'a ServiceKey, Vec<&'a Arc<ContainerRecord>>>;
+
+/// Groups the containers once for a response, so that its cost does not grow with services times containers.
+pub(crate) fn containers_by_service(view: &NodeView) -> ContainersByService<'_> {
+    let mut by_service = ContainersByService::new();
+    for container in view.state.containers().filter(|container| container.one_off.is_none()) {
+        by_service.entry(&container.service).or_default().push(container);
+    }
+    by_service
+}
+
+/// A deployment and its services.
+pub(crate) fn deployment(
+    view: &NodeView,
+    by_service: &ContainersByService<'_>,
+    name: &ProjectName,
+    record: &DeploymentRecord,
+    now: WallTime,
+) -> wire::Deployment {
+    let services = view.state.services_of(name);
+    wire::Deployment {
+        name: name.to_string(),
+        version: record.version,
+        working_dir: record.working_dir.clone(),
+        files: record.files.clone(),
+        updated_ms: record.updated.0,
+        services: services.map(|(key, entry)| service(view, by_service, key, entry, now)).collect(),
+        removing: record.removal.is_some(),
+    }
+}
+
+/// A service, with the numbers of its containers by state.
+pub(crate) fn service(
+    view: &NodeView,
+    by_service: &ContainersByService<'_>,
+    key: &ServiceKey,
+    record: &ServiceRecord,
+    now: WallTime,
+) -> wire::Service {
+    let definition: Value = serde_json::from_str(&record.template.definition).unwrap_or_default();
+    let spec = spec_of(view, key);
+    let image = spec.map_or_else(
+        || definition["image"].as_str().unwrap_or_default().to_owned(),
+        |spec| spec.container.image.clone(),
+    );
+    // Containers on dead nodes do not count, as other nodes replace them.
+    let is_alive = |node| view.unreachable_state(node) != Some(NodeState::Dead);
+    let all_containers = by_service.get(key).into_iter().flatten().copied();
+    let containers: Vec<&Arc<ContainerRecord>> =
+        all_containers.clone().filter(|container| is_alive(container.node)).collect();
+    let to_u32 = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+    let current = || {
+        containers.iter().copied().filter(|container| container.matches_template(&record.template))
+    };
+    let is_ready = view.ready.contains(key);
+    let cron = cron_with_runs(view, key, all_containers, now);
+    // In a ready service, containers that have stopped are completed jobs or cron runs, which are up to date.
+    let is_updated = |container: &&Arc<ContainerRecord>| {
+        container.is_healthy() || (is_ready && container.state == ContainerState::Stopped)
+    };
+    let updated = match cron {
+        Some(_) if is_ready => record.replicas,
+        // Completed replicas of a job may have no container any more.
+        Some(_) | None => {
+            let completed = if is_ready { record.completed_job_slots.len() } else { 0 };
+            to_u32(current().filter(is_updated).count().max(completed))
+        }
+    };
+    // `update_config.monitor` of the Compose file.
+    let monitor =
+        spec.map_or(UpdateSpec::default().monitor, |spec| record.update_spec(&spec.deploy).monitor);
+    let is_failing = |container: &&Arc<ContainerRecord>| {
+        let time_in_state = Millis(now.0.saturating_sub(container.state_since.0));
+        container.is_failing(time_in_state, monitor)
+    };
+    let failed = record.rollout.last_failure.as_ref().map(|(revision, why)| wire::FailedChange {
+        revision: revision.to_string(),
+        why: why.to_string(),
+    });
+    wire::Service {
+        project: key.project.to_string(),
+        name: key.service.to_string(),
+        intent: desired_state(record.desired_state),
+        image,
+        mode: mode(spec),
+        replicas: record.replicas,
+        running: to_u32(containers.iter().filter(|container| container.state.is_up()).count()),
+        healthy: to_u32(containers.iter().filter(|container| container.is_healthy()).count()),
+        ready: is_ready,
+        stuck: view.stuck.get(key).map(ToString::to_string),
+        cron,
+        revision: record.template.hash.to_string(),
+        previous: record.previous.as_ref().map(|template| template.hash.to_string()),
+        stage: stage(record.rollout.stage),
+        updated,
+        failing: to_u32(current().filter(is_failing).count()),
+        // From the service's `x-fizz` settings.
+        canaries: spec.and_then(|spec| spec.x_fizz.canary),
+        failed,
+        nodes: count_by_node(view, containers.iter().map(|container| container.node)),
+        definition,
+    }
+}
+
+/// The number of containers on each node.
+fn count_by_node(view: &NodeView, nodes: impl Iterator<Item = NodeId>) -> Vec<wire::ServiceNode> {
+    let mut counts: BTreeMap<NodeId, u32> = BTreeMap::new();
+    nodes.for_each(|node| *counts.entry(node).or_default() += 1);
+    let node = |(node, containers): (NodeId, u32)| wire::ServiceNode {
+        node: node.to_string(),
+        name: view.name_of(node),
+        containers,
+    };
+    let mut nodes: Vec<wire::ServiceNode> = counts.into_iter().map(node).collect();
+    nodes.sort_by(|a, b| (&a.name, &a.node).cmp(&(&b.name, &b.node)));
+    nodes
+}
+
+/// The stage of a service's rollout.
+pub(crate) fn stage(stage: Stage) -> wire::RolloutStage {
+    match stage {
+        Stage::Done => wire::RolloutStage::Done,
+        Stage::Progressing => wire::RolloutStage::Progressing,
+        Stage::Canary => wire::RolloutStage::Canary,
+        Stage::Paused => wire::RolloutStage::Paused,
+        Stage::RollingBack => wire::RolloutStage::RollingBack,
+    }
+}
+
+/// The schedule of a cron service, with its next and its last run.
+pub(crate) fn cron(view: &NodeView, key: &ServiceKey, now: WallTime) -> Option<wire::Cron> {
+    let runs = view
+        .state
+        .containers()
+        .filter(|container| container.service == *key && container.one_off.is_none());
+    cron_with_runs(view, key, runs, now)
+}
+
+/// The same, for a caller that already has the service's containers.
+fn cron_with_runs<'a>(
+    view: &NodeView,
+    key: &ServiceKey,
+    runs: impl Iterator<Item = &'a Arc<ContainerRecord>>,
+    now: WallTime,
+) -> Option<wire::Cron> {
+    let cron = spec_of(view, key)?.x_fizz.cron.as_ref()?;
+    let record = view.state.services().get(key)?;
+    let is_active = record.desired_state == DesiredState::Run && record.replicas != 0;
+    let next = cron
+        .schedule
+        .next_after(&cron.time_zone, ScheduledTime::from_time(now))
+        .filter(|_| is_active);
+    let last = runs.filter_map(|container| ScheduledTime::from_slot(container.slot)).max();
+    Some(wire::Cron {
+        schedule: cron.schedule.to_string(),
+        zone: cron.time_zone.to_string(),
+        next_ms: next.map(|scheduled| scheduled.time().0),
+        last_ms: last.map(|scheduled| scheduled.time().0),
+    })
+}
+
+fn desired_state(desired_state: DesiredState) -> wire::ServiceIntent {
+    match desired_state {
+        DesiredState::Run => wire::ServiceIntent::Run,
+        DesiredState::Stop => wire::ServiceIntent::Stop,
+        DesiredState::RemoveContainers { .. } | DesiredState::DeleteService { .. } => {
+            wire::ServiceIntent::Remove
+        }
+    }
+}
+
+fn mode(spec: Option<&ServiceSpec>) -> wire::ServiceMode {
+    match spec.map(|spec| spec.deploy.mode) {
+        None | Some(DeployMode::Replicated(_)) => wire::ServiceMode::Replicated,
+        Some(DeployMode::Global) => wire::ServiceMode::Global,
+        Some(DeployMode::ReplicatedJob(_)) => wire::ServiceMode::ReplicatedJob,
+        Some(DeployMode::GlobalJob) => wire::ServiceMode::GlobalJob,
+    }
+}

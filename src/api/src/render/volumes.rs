@@ -1,0 +1,150 @@
+//! Lists which node has each local volume or bind-mounted path, and the moves of that data between nodes, from a
+//! [`NodeView`].
+//!
+//! The *owner* is the node that has the current data. A *standby copy* is a periodic copy on another node, which
+//! replaces the data if the owner dies.
+
+use fizz_cluster::state::{ContainerRecord, MovePhase, VolumeMove, VolumeRecord};
+use fizz_model::{Millis, NodeId, ServiceKey, WallTime, spec::MountKind};
+use fizz_node::{Activity, NodeView, leftover_data_name};
+use fizz_scheduler::{NodeDevices, TakenPortOrName, is_image};
+use fizz_wire as wire;
+
+/// Where the volumes and data paths are, or only one of them, sorted by name. Data without a recorded owner is listed
+/// for each node that has it.
+pub(crate) fn volume_locations(view: &NodeView, only: Option<&str>) -> Vec<wire::VolumeLocation> {
+    let is_selected = |name: &str| only.is_none_or(|only| only == name);
+    let owned = view.state.volumes().filter(|(name, _)| is_selected(name));
+    let mut locations: Vec<_> =
+        owned.map(|(name, record)| owned_location(view, name, record)).collect();
+    for (id, node) in view.state.nodes().iter().filter(|(id, _)| !view.state.has_left(**id)) {
+        // Beside its volumes and paths, a node advertises images, devices, and the host ports and container names that
+        // programs other than Fizz use.
+        let data = node.local_resources.iter().filter(|name| {
+            let is_data = || {
+                !is_image(name)
+                    && !NodeDevices::is_resource(name)
+                    && TakenPortOrName::parse(name).is_none()
+            };
+            is_selected(name) && is_data() && view.state.volume(name).is_none()
+        });
+        locations.extend(data.map(|name| location(view, name, *id)));
+    }
+    locations.sort_by(|a, b| (&a.volume, &a.node_name).cmp(&(&b.volume, &b.node_name)));
+    locations
+}
+
+fn location(view: &NodeView, name: &str, node: NodeId) -> wire::VolumeLocation {
+    wire::VolumeLocation {
+        volume: name.to_owned(),
+        node: node.to_string(),
+        node_name: view.name_of(node),
+        node_dead: view.is_dead(node),
+        last_move: None,
+        standby: standby(view, name, node),
+    }
+}
+
+/// The standby copies of a node's volume, if it is to have any.
+pub(super) fn standby(view: &NodeView, name: &str, node: NodeId) -> Option<wire::Standby> {
+    let mut specs = view.projects.values().flat_map(|project| project.volumes.values());
+    // The volume's `x-fizz` settings ask for them.
+    let is_wanted = specs.any(|volume| volume.name == name && volume.x_fizz.standby.is_some());
+    let Some(record) = view.state.volume(name) else {
+        return is_wanted.then(wire::Standby::default);
+    };
+    let copies =
+        record.standby.iter().filter_map(|(node, copy)| Some((view.name_of(*node), (*copy)?.0)));
+    (record.owner == node && (is_wanted || !record.standby.is_empty())).then(|| wire::Standby {
+        copies_ms: copies.collect(),
+        failure: record.standby_copy_failure.as_ref().map(ToString::to_string),
+        restored_from_ms: record.failover_copy_time.map(|time| time.0),
+    })
+}
+
+/// How long after a failover a new container counts as started by it.
+const FAILOVER_TIME_MAX: Millis = Millis::from_secs(10 * 60);
+
+/// The time of the standby copy from which a container was started, and the time of that failover.
+pub(super) fn failover_times(
+    view: &NodeView,
+    container: &ContainerRecord,
+) -> Option<(WallTime, WallTime)> {
+    view.state.volumes().next()?;
+    let project = view.projects.get(&container.service.project)?;
+    project.services.get(&container.service.service)?.container.mounts.iter().find_map(|mount| {
+        let MountKind::Volume { name: Some(key), .. } = &mount.kind else { return None };
+        let record = view.state.volume(&project.volumes.get(key)?.name)?;
+        let is_first =
+            record.owner == container.node && container.created <= record.since + FAILOVER_TIME_MAX;
+        record.failover_copy_time.filter(|_| is_first).map(|copy| (copy, record.since))
+    })
+}
+
+fn owned_location(view: &NodeView, name: &str, record: &VolumeRecord) -> wire::VolumeLocation {
+    wire::VolumeLocation {
+        last_move: record.last_move.as_ref().map(|last_move| volume_move(view, record, last_move)),
+        ..location(view, name, record.owner)
+    }
+}
+
+/// Why a service that moves to a node is not ready there.
+fn waiting_reason(view: &NodeView, key: &ServiceKey, node: NodeId) -> String {
+    let containers = view.state.containers().filter(|it| it.service == *key && it.node == node);
+    let Some(container) = containers.min_by_key(|container| container.is_serving()) else {
+        return format!("it has no container on {} yet", view.name_of(node));
+    };
+    let activity = view.activities.get(&container.id).map(Activity::describe);
+    let reason = container.reason.as_ref().map(ToString::to_string).or(activity);
+    let (name, state) = (&container.name, container.state);
+    match reason {
+        Some(reason) => format!("{name} is {state}: {reason}"),
+        None if state.is_up() => format!("{name} is {state}, but not ready yet"),
+        None => format!("{name} is {state}"),
+    }
+}
+
+fn volume_move(view: &NodeView, record: &VolumeRecord, moving: &VolumeMove) -> wire::VolumeMove {
+    let (state, reason) = match &moving.phase {
+        MovePhase::Precopy => (wire::MoveState::Copying, None),
+        MovePhase::LastPass => (wire::MoveState::Finishing, None),
+        MovePhase::Installing => (wire::MoveState::Installing, None),
+        MovePhase::Done => (wire::MoveState::Done, None),
+        MovePhase::Failed(reason) => (wire::MoveState::Failed, Some(reason.to_string())),
+    };
+    let is_current = moving.phase == MovePhase::Done && record.previous_owner == Some(moving.from);
+    let source = view.state.nodes().get(&moving.from);
+    // After a move, the previous owner renames its copies, and no longer advertises their original names.
+    let is_renamed = |name| source.is_none_or(|node| !node.local_resources.contains(name));
+    let has_files = |name: &&String| view.state.volume(name).is_some_and(|record| record.has_files);
+    // The group has the volumes and paths that move together.
+    let kept = record.group.iter().filter(has_files).filter(|_| is_current);
+    let services = moving.services.iter().filter(|key| view.state.services().get(key).is_some());
+    let service = |key: &ServiceKey| {
+        let containers = view.state.containers().filter(|container| container.service == *key);
+        let running =
+            containers.filter(|container| container.node == moving.to && container.state.is_up());
+        wire::MovedService {
+            service: key.to_string(),
+            ready_since_ms: running.map(|container| container.state_since.0).max(),
+            ready: view.ready.contains(key),
+            stuck: view.stuck.get(key).map(ToString::to_string),
+            waiting: (!view.ready.contains(key)).then(|| waiting_reason(view, key, moving.to)),
+        }
+    };
+    wire::VolumeMove {
+        from_name: view.name_of(moving.from),
+        to_name: view.name_of(moving.to),
+        state,
+        reason,
+        started_ms: moving.started.0,
+        stopped_ms: moving.stopped.map(|time| time.0),
+        pass: moving.progress.pass,
+        sent_bytes: moving.progress.sent_bytes,
+        total_bytes: moving.progress.total_bytes,
+        volumes: record.group.clone(),
+        services: services.map(service).collect(),
+        kept_as: kept.map(|name| leftover_data_name(name, record.since)).collect(),
+        set_aside: is_current && record.group.iter().all(is_renamed),
+    }
+}

@@ -1,0 +1,74 @@
+//! The right (a role, and the projects to cover) that each route requires of a remote client's access token, and where
+//! a request names its project.
+
+use fizz_model::AccessRole;
+use serde_json::json;
+
+use super::route_map::RouteMap;
+
+/// What a route requires of a client's access token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Right {
+    /// The least powerful role that suffices.
+    pub(super) role: AccessRole,
+    /// The projects that the token must cover.
+    pub(super) scope: RouteScope,
+}
+
+/// What a route accesses, and where the request names the project.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RouteScope {
+    /// The project that the path names as `{project}`.
+    Project,
+    /// The project of the container that the path names as `{id}`.
+    Container,
+    /// As `Container`. The client also gets access to whatever processes in the project's containers can reach.
+    Processes,
+    /// As `Processes`. The body is a command to run, which is checked, too.
+    Command,
+    /// The project of the Compose model in the body.
+    Model,
+    /// Several projects. The response is limited to the token's projects, and to the one that the query names as
+    /// `project`, if any.
+    Filtered,
+    /// Nothing that belongs to a project.
+    Common,
+    /// All projects, or the cluster that they run on: the token must cover all projects.
+    Cluster,
+}
+
+/// The right for routes that any token for the project may use.
+pub(super) const fn read(scope: RouteScope) -> Right {
+    Right { role: AccessRole::Read, scope }
+}
+
+/// The right for routes that change projects, run commands in their containers, or show their secrets.
+pub(super) const fn deploy(scope: RouteScope) -> Right {
+    Right { role: AccessRole::Deploy, scope }
+}
+
+/// The right for routes that change the cluster.
+pub(super) const ADMIN: Right = Right { role: AccessRole::Admin, scope: RouteScope::Cluster };
+
+impl Right {
+    /// The right in the form of the OpenAPI document.
+    pub(super) fn document(self) -> serde_json::Value {
+        json!({"role": self.role.as_str(), "scope": self.scope.as_str()})
+    }
+}
+
+impl RouteScope {
+    const fn as_str(self) -> &'static str {
+        match self {
+            Self::Project => "project",
+            Self::Container | Self::Processes | Self::Command => "container",
+            Self::Model => "model",
+            Self::Filtered => "filtered",
+            Self::Common => "common",
+            Self::Cluster => "cluster",
+        }
+    }
+}
+
+/// The rights of all routes.
+pub(super) type Rights = RouteMap<Right>;

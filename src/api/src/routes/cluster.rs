@@ -1,0 +1,188 @@
+//! `/v1/cluster` and `/v1/tokens`: creates, joins, leaves, backs up and restores clusters, manages join tokens, and
+//! rotates the cluster's key.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use age::x25519;
+use axum::{
+    Extension, Json,
+    extract::State,
+    http::{StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use fizz_model::{ClusterId, Millis, TokenId};
+use fizz_node::{NodeView, Refusal};
+use fizz_wire as wire;
+use zeroize::Zeroizing;
+
+use super::meta;
+use crate::{
+    app::App,
+    connection::AfterResponse,
+    extract::{self, PathParams, QueryParams},
+    problem::{ApiError, ApiResult},
+    render,
+};
+
+/// The content type of age files, for which none is registered.
+pub(super) const AGE: &str = "application/octet-stream";
+
+/// The maximum lifetime of a join token: ten years.
+const TOKEN_TTL_MS_MAX: u64 = 10 * 366 * 86_400_000;
+
+/// How long a node waits for its containers to move before it leaves: by default, and at most.
+const LEAVE_TIMEOUT_MS: u64 = 5 * 60_000;
+const LEAVE_TIMEOUT_MS_MAX: u64 = 24 * 3_600_000;
+
+pub(super) async fn show(State(app): State<App>) -> Json<wire::Cluster> {
+    let problems = meta::readiness_problems(&app).await;
+    let view = app.backend.view();
+    let now = (app.backend.clock)().wall;
+    let (name, id) = app.backend.cluster.name_and_id();
+    let mut members = BTreeMap::new();
+    for (id, record) in view.state.nodes().iter().filter(|(id, _)| !view.state.has_left(**id)) {
+        let (state, _) = render::member_status(&view, *id, record, now);
+        *members.entry(state.into()).or_default() += 1;
+    }
+    let cluster = view.cluster.as_ref();
+    Json(wire::Cluster {
+        name,
+        id: id.map(|id| id.to_string()),
+        node: view.name_of(view.me),
+        key_epoch: cluster.map(|cluster| cluster.keys.newest().number()),
+        members,
+        clock_error_ms: cluster.and_then(|cluster| cluster.clock_error_ms),
+        synced: cluster.is_none_or(|cluster| cluster.ready),
+        state: state_hash(&view),
+        ready: problems.is_empty(),
+        problems,
+    })
+}
+
+/// The hash of the replicated state in a snapshot. Nodes with the same state have the same hash.
+fn state_hash(view: &NodeView) -> String {
+    let hash = view.state.content_hash().unwrap_or_default();
+    hash.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+pub(super) async fn init(
+    State(app): State<App>,
+    Extension(after_response): Extension<AfterResponse>,
+) -> ApiResult<Response> {
+    let created = app.backend.cluster.init().await;
+    respond_and_restart(&app, &after_response, created)
+}
+
+pub(super) async fn restore(
+    State(app): State<App>,
+    Extension(after_response): Extension<AfterResponse>,
+    extract::Backup(backup): extract::Backup,
+) -> ApiResult<Response> {
+    let created = app.backend.cluster.restore(backup).await;
+    respond_and_restart(&app, &after_response, created)
+}
+
+/// Responds with the new cluster's id and secret, and lets the daemon restart.
+fn respond_and_restart(
+    app: &App,
+    after_response: &AfterResponse,
+    created: Result<(ClusterId, Zeroizing<String>), Refusal>,
+) -> ApiResult<Response> {
+    let (id, secret) = created.map_err(ApiError::Cluster)?;
+    restart_after_response(app, after_response);
+    let cluster = wire::Founded { id: id.to_string(), secret: secret.to_string() };
+    Ok(closing_response(Json(cluster)))
+}
+
+pub(super) async fn backup(
+    State(app): State<App>,
+    extract::Json(payload): extract::Json<wire::MakeBackup>,
+) -> ApiResult<Response> {
+    if payload.recipients.is_empty() {
+        let problem = "recipients: name at least one age key: a backup has every secret";
+        return Err(ApiError::Invalid(vec![problem.to_owned()]));
+    }
+    let recipients = age_recipients(&payload.recipients).map_err(ApiError::Invalid)?;
+    let backup = app.backend.cluster.backup(recipients).await.map_err(ApiError::Cluster)?;
+    Ok(([(header::CONTENT_TYPE, AGE)], backup).into_response())
+}
+
+/// Parses the public keys of age recipients. The error lists all problems.
+pub(super) fn age_recipients(texts: &[String]) -> Result<Vec<x25519::Recipient>, Vec<String>> {
+    let (mut recipients, mut problems) = (vec![], vec![]);
+    for text in texts {
+        match text.parse::<x25519::Recipient>() {
+            Ok(recipient) => recipients.push(recipient),
+            Err(why) => {
+                problems.push(format!("recipients: `{text}` is no age key (`age1...`): {why}"))
+            }
+        }
+    }
+    if problems.is_empty() { Ok(recipients) } else { Err(problems) }
+}
+
+pub(super) async fn join(
+    State(app): State<App>,
+    Extension(after_response): Extension<AfterResponse>,
+    extract::Json(join): extract::Json<wire::Join>,
+) -> ApiResult<Response> {
+    let joined = app.backend.cluster.join(&join.address, &join.ticket).await;
+    let cluster = joined.map_err(ApiError::Cluster)?;
+    restart_after_response(&app, &after_response);
+    Ok(closing_response(Json(wire::Joined { cluster })))
+}
+
+/// Lets the daemon restart once the response is sent or the client has disconnected.
+fn restart_after_response(app: &App, after_response: &AfterResponse) {
+    let cluster = Arc::clone(&app.backend.cluster);
+    after_response.set(Box::pin(async move { cluster.restart() }));
+}
+
+/// A response after which the server closes the connection.
+fn closing_response(response: impl IntoResponse) -> Response {
+    ([(header::CONNECTION, "close")], response).into_response()
+}
+
+pub(super) async fn leave(
+    State(app): State<App>,
+    QueryParams(query): QueryParams<wire::Leave>,
+) -> ApiResult<Response> {
+    let timeout = Millis(query.timeout_ms.unwrap_or(LEAVE_TIMEOUT_MS).min(LEAVE_TIMEOUT_MS_MAX));
+    app.backend.cluster.leave(query.force, timeout).await.map_err(ApiError::Cluster)?;
+    Ok(closing_response(StatusCode::NO_CONTENT))
+}
+
+pub(super) async fn rotate(State(app): State<App>) -> ApiResult<Json<wire::Rotated>> {
+    let epoch = app.backend.cluster.rotate().await.map_err(ApiError::Cluster)?;
+    Ok(Json(wire::Rotated { key_epoch: epoch.number() }))
+}
+
+pub(super) async fn tokens(State(app): State<App>) -> Json<Vec<wire::Token>> {
+    let view = app.backend.view();
+    let mut tokens = app.backend.cluster.tokens();
+    tokens.sort_by_key(|token| (token.created, token.id));
+    Json(tokens.iter().map(|token| render::token(&view, token)).collect())
+}
+
+pub(super) async fn create_token(
+    State(app): State<App>,
+    extract::Json(payload): extract::Json<wire::CreateToken>,
+) -> ApiResult<(StatusCode, Json<wire::NewToken>)> {
+    if !(1..=TOKEN_TTL_MS_MAX).contains(&payload.ttl_ms) {
+        let why = format!("ttl_ms: use 1 to {TOKEN_TTL_MS_MAX}");
+        return Err(ApiError::Invalid(vec![why]));
+    }
+    let created = app.backend.cluster.create_token(Millis(payload.ttl_ms), payload.uses).await;
+    let created = created.map_err(ApiError::Cluster)?;
+    let token = wire::NewToken { id: created.id.to_string(), token: created.text.to_string() };
+    Ok((StatusCode::CREATED, Json(token)))
+}
+
+pub(super) async fn revoke_token(
+    State(app): State<App>,
+    PathParams(id): PathParams<String>,
+) -> ApiResult<StatusCode> {
+    let id: TokenId = id.parse().map_err(|why| ApiError::Query(format!("{why}")))?;
+    app.backend.cluster.revoke_token(id).await.map_err(ApiError::Cluster)?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,210 @@
+//! `/v1/cluster/images`: the images that the nodes store themselves, so that no registry is needed.
+
+use std::time::Duration;
+
+use axum::{Json, extract::State, http::HeaderMap, response::Response};
+use fizz_model::{ClusterImage, ImageId};
+use fizz_node::{CLUSTER_IMAGES, Refusal, retained_images};
+use fizz_registry::{ImageName, RegistryError};
+use fizz_wire as wire;
+use futures_util::future::join_all;
+use serde::Deserialize;
+use tokio::sync::mpsc;
+use tokio_util::io::StreamReader;
+use utoipa::IntoParams;
+
+use super::{
+    images::{self, QUEUED_STEPS_MAX, progress_stream},
+    nodes::require_this_node,
+};
+use crate::{
+    app::App,
+    confinement::Trust,
+    extract::{self, NDJSON, PathParams, QueryParams, Tar},
+    fan_out::{self, Scope},
+    lookup,
+    problem::{ApiError, ApiResult},
+    render,
+    rights::{RouteScope::Cluster, deploy, read},
+    table::Route,
+};
+
+/// The action's name in the error for an access token that was not created with `--trusted`.
+const ADD_IMAGE_ACTION: &str =
+    "giving an image to the cluster, which can replace the images of all projects,";
+
+/// The path at which other nodes prune their images.
+const PRUNE_PATH: &str = "/v1/cluster/images/prune";
+
+/// The rows of these routes in the table.
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/v1/cluster/images", read(Cluster), list)
+            .summary("Lists the images that the nodes store themselves")
+            .list_response::<wire::ClusterImage>("Images"),
+        Route::post("/v1/cluster/images", deploy(Cluster), load)
+            .summary("Gives the images of a Docker or OCI archive to the cluster")
+            .query::<LoadQuery>()
+            .tar_body()
+            .list_response::<wire::ClusterImage>("The archive's images"),
+        Route::post(PRUNE_PATH, deploy(Cluster), prune)
+            .summary("Removes the images that no deployment and no past version uses")
+            .list_response::<wire::PrunedImages>("What each node has removed"),
+        Route::post("/v1/nodes/{id}/images/build", deploy(Cluster), images::build_on_node)
+            .on_named_node()
+            .summary("Builds an image on a node")
+            .query::<images::BuildQuery>()
+            .header(wire::header::CREDENTIALS, "Base64 of a JSON list of RegistryCredentials")
+            .tar_body()
+            .stream_response::<wire::Progress>(NDJSON, "Steps; the last has `image` or `error`"),
+        Route::post("/v1/nodes/{id}/images/share", deploy(Cluster), share)
+            .on_named_node()
+            .summary("Gives an image of a node's engine to the cluster")
+            .json_body::<wire::ShareImage>()
+            .stream_response::<wire::Progress>(NDJSON, "Steps; the last has `image` or `error`"),
+    ]
+}
+
+async fn list(
+    State(app): State<App>,
+    scope: Scope,
+) -> ApiResult<(HeaderMap, Json<Vec<wire::ClusterImage>>)> {
+    require_support(&app)?;
+    let view = app.backend.view();
+    // Each `fizz up` asks, and must not wait for nodes that are known to be unreachable.
+    let mut nodes = scope.members_to_ask(&view);
+    nodes.retain(|node| view.unreachable_state(*node).is_none());
+    let (stored, (lists, mut warnings)) = tokio::join!(
+        app.backend.images.registry().store().images(),
+        fan_out::fetch_lists::<wire::ClusterImage>(&app, nodes, "/v1/cluster/images"),
+    );
+    let own =
+        stored.map_err(store_error)?.into_iter().map(|image| render::stored_image(&view, image));
+    let unreachable = view.unreachable().filter(|_| scope == Scope::Cluster);
+    warnings.extend(unreachable.map(|node| fan_out::no_answer_warning(&view, node, "it is away")));
+    let images = match scope {
+        Scope::Node => own.collect(),
+        Scope::Cluster => {
+            render::cluster_images(&view, own.chain(lists.into_iter().flat_map(|(_, list)| list)))
+        }
+    };
+    Ok((fan_out::warning_headers(&warnings), Json(images)))
+}
+
+/// The name for a loaded image.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+struct LoadQuery {
+    /// The name for the archive's only image, instead of the names in the archive.
+    name: Option<String>,
+}
+
+async fn load(
+    State(app): State<App>,
+    trust: Trust,
+    QueryParams(query): QueryParams<LoadQuery>,
+    Tar(archive): Tar,
+) -> ApiResult<Json<Vec<wire::ClusterImage>>> {
+    trust.require_trusted(ADD_IMAGE_ACTION)?;
+    require_support(&app)?;
+    let name = query.name.as_deref().map(parse_name).transpose()?;
+    let _permit = app.stream_permit()?;
+    let store = app.backend.images.registry().store();
+    let loaded = store.load(StreamReader::new(archive)).await.map_err(store_error)?;
+    let mut digests: Vec<_> = loaded.iter().map(|(_, digest)| digest).collect();
+    digests.sort();
+    digests.dedup();
+    if name.is_some() && digests.len() != 1 {
+        let problem = format!("name: the archive has {} images; leave the name out", digests.len());
+        return Err(ApiError::Invalid(vec![problem]));
+    }
+    let now = (app.backend.clock)().wall;
+    for (own_name, digest) in &loaded {
+        if let Some(name) = name.as_ref().or(own_name.as_ref()) {
+            store.set_name(name, digest, now).await.map_err(store_error)?;
+        }
+    }
+    let (view, mut images) = (app.backend.view(), vec![]);
+    for digest in &digests {
+        let image = store.image(digest).await.map_err(store_error)?;
+        images.extend(image.map(|image| render::stored_image(&view, image)));
+    }
+    Ok(Json(images))
+}
+
+/// Copies an image from a node's container engine to the cluster's image store.
+async fn share(
+    State(app): State<App>,
+    trust: Trust,
+    PathParams(node): PathParams<String>,
+    extract::Json(request): extract::Json<wire::ShareImage>,
+) -> ApiResult<Response> {
+    trust.require_trusted(ADD_IMAGE_ACTION)?;
+    let view = app.backend.view();
+    require_this_node(&view, lookup::node(&view, &node)?.0)?;
+    require_support(&app)?;
+    let name = parse_name(&request.name)?;
+    let permit = app.stream_permit()?;
+    let (images, clock) = (app.backend.images.clone(), app.backend.clock.clone());
+    let (progress, steps) = mpsc::channel(QUEUED_STEPS_MAX);
+    let task = async move {
+        let image = request.id.unwrap_or(request.name);
+        let stored = images.export(&image, &name, move || clock().wall, progress).await?;
+        Ok(ImageId(
+            ClusterImage::new((&stored.digest).into(), &stored.platforms).to_string().into(),
+        ))
+    };
+    Ok(app.stream_lines(permit, progress_stream(Box::pin(task), steps)))
+}
+
+async fn prune(
+    State(app): State<App>,
+    scope: Scope,
+) -> ApiResult<(HeaderMap, Json<Vec<wire::PrunedImages>>)> {
+    require_support(&app)?;
+    let view = app.backend.view();
+    if view.cluster.as_ref().is_some_and(|cluster| !cluster.ready) {
+        return Err(ApiError::NotReady(vec!["it may not know all deployments yet".into()]));
+    }
+    let retained = retained_images(&view.state);
+    let members = scope.members_to_ask(&view);
+    let requests = members.iter().map(|node| {
+        fan_out::post_to_member::<Vec<wire::PrunedImages>>(&app, *node, PRUNE_PATH, &())
+    });
+    let (own, others) = tokio::join!(
+        app.backend.images.collect_garbage(&retained, Duration::ZERO),
+        join_all(requests)
+    );
+    let own = own.map_err(store_error)?;
+    let digests = own.images.iter().map(ToString::to_string).collect();
+    let mut pruned =
+        vec![wire::PrunedImages { node: view.name_of(view.me), digests, bytes: own.bytes }];
+    let mut warnings = vec![];
+    for (node, result) in members.into_iter().zip(others) {
+        match result {
+            Ok(list) => pruned.extend(list),
+            Err(error) => {
+                warnings.push(format!("node {} keeps its images: {error}", view.name_of(node)))
+            }
+        }
+    }
+    pruned.sort_by(|a, b| a.node.cmp(&b.node));
+    Ok((fan_out::warning_headers(&warnings), Json(pruned)))
+}
+
+/// Fails if a node runs a version of Fizz without this feature.
+fn require_support(app: &App) -> ApiResult<()> {
+    let supported = app.backend.view().state.supports(CLUSTER_IMAGES);
+    supported.map_err(|error| ApiError::Cluster(Refusal::Conflict(error.to_string())))
+}
+
+fn parse_name(text: &str) -> ApiResult<ImageName> {
+    text.parse().map_err(|error| ApiError::Invalid(vec![format!("name: {error}")]))
+}
+
+fn store_error(error: RegistryError) -> ApiError {
+    if let RegistryError::Io { .. } | RegistryError::Full(_) = error {
+        return Refusal::StorageUnavailable(error.to_string().into()).into();
+    }
+    ApiError::Invalid(vec![error.to_string()])
+}

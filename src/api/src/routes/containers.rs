@@ -1,0 +1,184 @@
+//! `/v1/containers`: lists, shows, removes and waits for containers.
+
+use std::time::Duration;
+
+use axum::{
+    Json,
+    extract::State,
+    http::StatusCode,
+    response::{IntoResponse, Response},
+};
+use fizz_model::ContainerId;
+use fizz_node::{NodeView, Request};
+use fizz_wire as wire;
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::time::timeout;
+use utoipa::IntoParams;
+
+use crate::{
+    app::App,
+    events::{EventSubscription, LogEntry},
+    extract::{PathParams, QueryParams},
+    lookup::{self, Filter},
+    problem::{ApiError, ApiResult},
+    render,
+};
+
+/// How long to wait for the event with a container's exit code after its record was removed.
+const EXIT_EVENT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The containers that the client wants.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ContainersQuery {
+    /// Only containers of this project.
+    project: Option<String>,
+    /// Only containers of these services, separated by commas.
+    service: Option<String>,
+    /// Also containers that have ended, and those of `fizz run`.
+    #[serde(default)]
+    all: bool,
+}
+
+pub(super) async fn list(
+    State(app): State<App>,
+    QueryParams(query): QueryParams<ContainersQuery>,
+) -> ApiResult<Json<Vec<wire::Container>>> {
+    let view = app.backend.view();
+    let (project, service) = (query.project.as_deref(), query.service.as_deref());
+    let mut filter = Filter::parse(&app, &view, project, service, None)?;
+    filter.includes_one_offs = query.all;
+    let containers = filter.containers(&view);
+    let listed = containers.iter().filter(|container| query.all || !container.state.has_ended());
+    Ok(Json(listed.map(|container| render::container(&view, container)).collect()))
+}
+
+pub(super) async fn get_one(
+    State(app): State<App>,
+    PathParams(id): PathParams<String>,
+) -> ApiResult<Json<wire::Container>> {
+    let view = app.backend.view();
+    let record = lookup::container(&view, &id)?;
+    Ok(Json(render::container(&view, &record)))
+}
+
+/// How to remove a container.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RemoveQuery {
+    /// Remove the container even if it runs.
+    #[serde(default)]
+    force: bool,
+    /// Remove its anonymous volumes, too.
+    #[serde(default)]
+    volumes: bool,
+}
+
+pub(super) async fn remove(
+    State(app): State<App>,
+    PathParams(id): PathParams<String>,
+    QueryParams(query): QueryParams<RemoveQuery>,
+) -> ApiResult<Response> {
+    let container = lookup::container(&app.backend.view(), &id)?.id;
+    let (force, volumes) = (query.force, query.volumes);
+    let event = app.send_change(Request::Remove { container, force, volumes }).await?;
+    Ok((StatusCode::ACCEPTED, Json(wire::Accepted { event })).into_response())
+}
+
+pub(super) async fn inspect(
+    State(app): State<App>,
+    PathParams(id): PathParams<String>,
+) -> ApiResult<Json<Value>> {
+    let view = app.backend.view();
+    let record = lookup::container(&view, &id)?;
+    let id = lookup::runtime_id(&view, &record)?;
+    Ok(Json(app.backend.runtime.inspect(&id).await?))
+}
+
+/// The columns of the list of processes.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(super) struct TopQuery {
+    /// Arguments of ps(1).
+    #[serde(default = "default_ps_arguments")]
+    ps: String,
+}
+
+fn default_ps_arguments() -> String {
+    "-ef".to_owned()
+}
+
+pub(super) async fn top(
+    State(app): State<App>,
+    PathParams(id): PathParams<String>,
+    QueryParams(query): QueryParams<TopQuery>,
+) -> ApiResult<Json<wire::Top>> {
+    let view = app.backend.view();
+    let record = lookup::container(&view, &id)?;
+    let id = lookup::runtime_id(&view, &record)?;
+    let list = app.backend.runtime.top(&id, &query.ps).await?;
+    let name = record.name.to_string();
+    Ok(Json(wire::Top { name, titles: list.titles, processes: list.processes }))
+}
+
+pub(super) async fn wait(
+    State(app): State<App>,
+    PathParams(id): PathParams<String>,
+) -> ApiResult<Json<wire::Ended>> {
+    let _permit = app.stream_permit()?;
+    let events = app.backend.events.subscribe(None);
+    let id = lookup::container(&app.backend.view(), &id)?.id;
+    tokio::select! {
+        exit_code = wait_for_exit(&app, id, events) => Ok(Json(wire::Ended { exit_code: exit_code? })),
+        () = app.shutdown.cancelled() => Err(ApiError::DaemonStopping),
+    }
+}
+
+/// Waits until a container has ended, and returns its exit code. It follows the events and the views (snapshots of the
+/// node's state), as a container that is removed when it ends may never have an exit code in a view.
+pub(super) async fn wait_for_exit(
+    app: &App,
+    id: ContainerId,
+    mut events: EventSubscription,
+) -> ApiResult<i64> {
+    let mut views = app.backend.view.clone();
+    let id_text = id.to_string();
+    loop {
+        let view = views.borrow_and_update().clone();
+        if view.state.container(id).is_none() {
+            let exit_code = timeout(EXIT_EVENT_TIMEOUT, exit_event(&mut events, &id_text)).await;
+            return exit_code.map_err(|_| ApiError::NotFound { kind: "container", name: id_text });
+        }
+        if let Some(result) = exit_code_of(&view, id) {
+            return result;
+        }
+        tokio::select! {
+            exit_code = exit_event(&mut events, &id_text) => return Ok(exit_code),
+            changed = views.changed() => changed.map_err(|_| ApiError::NodeStopping)?,
+        }
+    }
+}
+
+/// Waits for the event with a container's exit code.
+async fn exit_event(events: &mut EventSubscription, container: &str) -> i64 {
+    loop {
+        if let LogEntry::Event(event) = events.next().await
+            && event.container.as_deref() == Some(container)
+            && let Some(exit_code) = event.exit_code
+        {
+            return exit_code;
+        }
+    }
+}
+
+/// The exit code of a container, or an error if it never ran. `None` while it has not ended.
+fn exit_code_of(view: &NodeView, id: ContainerId) -> Option<ApiResult<i64>> {
+    let record = view.state.container(id)?;
+    if !record.state.has_ended() {
+        return None;
+    }
+    let reason = record.reason.as_deref().unwrap_or("for no known reason");
+    let did_not_run = || ApiError::Conflict(format!("`{}` did not run: {reason}", record.name));
+    Some(record.exit_code.ok_or_else(did_not_run))
+}

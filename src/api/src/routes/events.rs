@@ -1,0 +1,112 @@
+//! `GET /v1/events`: the event log as server-sent events (HTML Living Standard, section 9.2).
+
+use std::{convert::Infallible, time::Duration};
+
+use axum::{
+    extract::State,
+    http::HeaderMap,
+    response::{
+        IntoResponse, Response, Sse,
+        sse::{Event, KeepAlive},
+    },
+};
+use fizz_wire as wire;
+use futures_util::stream;
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use crate::{
+    app::App,
+    events::{EventSubscription, LogEntry},
+    extract::QueryParams,
+    lookup,
+    problem::{ApiError, ApiResult},
+};
+
+/// The interval of comments that keep the connection alive while there are no events.
+const KEEP_ALIVE: Duration = Duration::from_secs(15);
+
+/// The events that the client wants.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(super) struct EventsQuery {
+    /// Only events of this project, and those that belong to no project.
+    project: Option<String>,
+    /// Only events after the one with this id; by default all from now on.
+    since: Option<u64>,
+}
+
+pub(super) async fn get(
+    State(app): State<App>,
+    headers: HeaderMap,
+    QueryParams(query): QueryParams<EventsQuery>,
+) -> ApiResult<Response> {
+    let permit = app.stream_permit()?;
+    let project = query.project.as_deref().map(lookup::parse_project).transpose()?;
+    let last_seen = last_event_id(&headers)?.or(query.since);
+    let subscription = app.backend.events.subscribe(last_seen);
+    let project = project.map(|project| project.to_string());
+    let state = app.clone();
+    let is_wanted = move |event: &wire::Event| match event.project.as_deref() {
+        Some(event_project) => {
+            state.is_visible(event_project)
+                && project.as_deref().is_none_or(|project| project == event_project)
+        }
+        // These name hosts, volumes and services, which may be of any project.
+        None if [
+            wire::EventKind::CertificateState,
+            wire::EventKind::HttpListener,
+            wire::EventKind::VolumeState,
+            wire::EventKind::VolumeBackup,
+            wire::EventKind::VolumeRestore,
+        ]
+        .contains(&event.kind) =>
+        {
+            state.projects.is_all()
+        }
+        None => true,
+    };
+    let events =
+        stream::unfold((subscription, is_wanted), |(mut subscription, is_wanted)| async move {
+            let event = next(&mut subscription, &is_wanted).await;
+            Some((Ok::<_, Infallible>(event), (subscription, is_wanted)))
+        });
+    let keep_alive = KeepAlive::new().interval(KEEP_ALIVE);
+    Ok(Sse::new(app.hold_permit(permit, events)).keep_alive(keep_alive).into_response())
+}
+
+fn last_event_id(headers: &HeaderMap) -> ApiResult<Option<u64>> {
+    let Some(value) = headers.get("last-event-id") else { return Ok(None) };
+    let id = value.to_str().ok().and_then(|text| text.parse().ok());
+    id.map(Some).ok_or_else(|| ApiError::Query("Last-Event-ID is not the id of an event".into()))
+}
+
+async fn next(
+    subscription: &mut EventSubscription,
+    is_wanted: &impl Fn(&wire::Event) -> bool,
+) -> Event {
+    loop {
+        match subscription.next().await {
+            LogEntry::Gap(id) => return to_sse(&gap(id, subscription.lost_until_ms())),
+            LogEntry::Event(event) if is_wanted(&event) => return to_sse(&event),
+            LogEntry::Event(_) => {}
+        }
+    }
+}
+
+/// The event that tells a subscriber that it has missed events, as the log no longer keeps them.
+fn gap(id: u64, at_ms: u64) -> wire::Event {
+    let reason = format!("events up to {id} are no longer kept: read everything again");
+    wire::Event {
+        id,
+        at_ms,
+        kind: wire::EventKind::Gap,
+        reason: Some(reason),
+        ..wire::Event::default()
+    }
+}
+
+fn to_sse(event: &wire::Event) -> Event {
+    let sse_event = Event::default().id(event.id.to_string()).event(event.kind.as_str());
+    sse_event.json_data(event).unwrap_or_else(|why| Event::default().comment(why.to_string()))
+}

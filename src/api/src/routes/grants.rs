@@ -1,0 +1,171 @@
+//! `/v1/grants`: access tokens. A *grant* is the cluster's record of one: its hash (the *verifier*), role, projects and
+//! expiry, and whether it is *trusted* with access beyond its projects, such as privileged containers. `/v1/authority`:
+//! the CA certificate by which clients authenticate the nodes.
+
+use axum::{
+    Json,
+    extract::State,
+    http::{StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use fizz_cluster::state::GrantRecord;
+use fizz_model::{
+    AccessRole, AccessToken, GrantName, ProjectPattern, ProjectSelector, TokenId, WallTime,
+};
+use fizz_node::{NodeView, Request};
+use fizz_wire as wire;
+use rand_core::{OsRng, RngCore};
+use zeroize::Zeroizing;
+
+use crate::{
+    app::App,
+    extract::{self, PathParams},
+    problem::{ApiError, ApiResult},
+};
+
+/// The content type of certificates in PEM (RFC 8555, section 9.1).
+pub(super) const PEM: &str = "application/pem-certificate-chain";
+
+/// The maximum lifetime of a token: a year. It bounds how long a revoked token remains valid on a node that the other
+/// nodes can't reach.
+const TTL_MS_MAX: u64 = 366 * 24 * 3_600_000;
+
+pub(super) async fn list(State(app): State<App>) -> Json<Vec<wire::Grant>> {
+    let view = app.backend.view();
+    Json(view.state.grants().iter().map(|(name, record)| grant(&view, name, record)).collect())
+}
+
+fn grant(view: &NodeView, name: &GrantName, record: &GrantRecord) -> wire::Grant {
+    wire::Grant {
+        name: name.to_string(),
+        role: record.role.into(),
+        projects: record.projects.patterns().map(ToString::to_string).collect(),
+        trusted: record.trusted,
+        created_ms: record.created.0,
+        by: record.created_by.to_string(),
+        by_name: view.name_of(record.created_by),
+        expires_ms: record.expires.0,
+    }
+}
+
+pub(super) async fn create(
+    State(app): State<App>,
+    extract::Json(payload): extract::Json<wire::CreateGrant>,
+) -> ApiResult<(StatusCode, Json<wire::NewGrant>)> {
+    let GrantRequest { name, role, projects, trusted, ttl_ms } = parse_request(&payload)?;
+    let (mut id, mut secret) = ([0; 8], Zeroizing::new([0; 32]));
+    let filled = OsRng.try_fill_bytes(&mut id).and_then(|()| OsRng.try_fill_bytes(&mut *secret));
+    filled.map_err(|why| ApiError::Internal(format!("the system has no random number: {why}")))?;
+    let id = TokenId(u64::from_be_bytes(id));
+    let token = AccessToken::new(id, app.backend.authority.id(), secret);
+    let now = (app.backend.clock)().wall;
+    let record = GrantRecord {
+        token: id,
+        verifier: token.verifier(),
+        role,
+        projects,
+        trusted,
+        created: now,
+        created_by: app.backend.view().me,
+        expires: WallTime(now.0.saturating_add(ttl_ms)),
+    };
+    app.send_change(Request::CreateGrant(name, Box::new(record))).await?;
+    Ok((StatusCode::CREATED, Json(wire::NewGrant { token: token.text().to_string() })))
+}
+
+/// A valid [`wire::CreateGrant`].
+#[derive(Debug, PartialEq, Eq)]
+struct GrantRequest {
+    name: GrantName,
+    role: AccessRole,
+    projects: ProjectSelector,
+    trusted: bool,
+    ttl_ms: u64,
+}
+
+/// Checks a request. The error lists all problems.
+fn parse_request(payload: &wire::CreateGrant) -> ApiResult<GrantRequest> {
+    let mut problems = Vec::new();
+    let name = payload.name.parse().map_err(|why| problems.push(format!("name: {why}"))).ok();
+    let role = payload.role.as_str().parse::<AccessRole>();
+    let role = role.map_err(|why| problems.push(format!("role: {why}"))).ok();
+    let mut projects = Vec::new();
+    for text in &payload.projects {
+        match text.parse::<ProjectPattern>() {
+            Ok(pattern) => projects.push(pattern),
+            Err(why) => problems.push(format!("projects: {why}")),
+        }
+    }
+    if !(1..=TTL_MS_MAX).contains(&payload.ttl_ms) {
+        problems.push(format!("ttl_ms: use 1 to {TTL_MS_MAX}, which is a year"));
+    }
+    let projects =
+        if projects.is_empty() { ProjectSelector::all() } else { projects.into_iter().collect() };
+    if role == Some(AccessRole::Admin) && !projects.is_all() {
+        let why = "projects: `admin` is about the whole cluster; leave them out, or use `deploy`";
+        problems.push(why.to_owned());
+    }
+    if role == Some(AccessRole::Read) && payload.trusted {
+        problems.push("trusted: `read` changes nothing; leave it out, or use `deploy`".to_owned());
+    }
+    let trusted = payload.trusted || role == Some(AccessRole::Admin);
+    match (name, role) {
+        (Some(name), Some(role)) if problems.is_empty() => {
+            Ok(GrantRequest { name, role, projects, trusted, ttl_ms: payload.ttl_ms })
+        }
+        _ => Err(ApiError::Invalid(problems)),
+    }
+}
+
+pub(super) async fn revoke(
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+) -> ApiResult<StatusCode> {
+    let name = name.parse().map_err(|why| ApiError::Query(format!("{why}")))?;
+    app.send_change(Request::RevokeGrant(name)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub(super) async fn authority(State(app): State<App>) -> Response {
+    ([(header::CONTENT_TYPE, PEM)], app.backend.authority.certificate_text()).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn payload(role: &str, projects: &[&str]) -> wire::CreateGrant {
+        let projects = projects.iter().map(|text| (*text).to_owned()).collect();
+        let (name, role) = ("ci".into(), role.into());
+        wire::CreateGrant { name, role, projects, trusted: false, ttl_ms: 1 }
+    }
+
+    #[test]
+    fn an_error_lists_every_problem_of_a_request() {
+        let invalid =
+            wire::CreateGrant { name: "-".into(), ttl_ms: 0, ..payload("root", &["Shop"]) };
+        let Err(ApiError::Invalid(problems)) = parse_request(&invalid) else {
+            panic!("not refused")
+        };
+        assert_eq!(problems.len(), 4, "{problems:?}");
+    }
+
+    #[test]
+    fn a_token_is_for_all_projects_unless_some_are_named() {
+        assert!(parse_request(&payload("admin", &[])).unwrap().projects.is_all());
+        let shop = parse_request(&payload("deploy", &["shop", "shop-*"])).unwrap().projects;
+        assert_eq!(shop, "shop,shop-*".parse().unwrap());
+        assert!(parse_request(&payload("admin", &["shop"])).is_err(), "an admin may do anything");
+    }
+
+    #[test]
+    fn only_tokens_that_can_change_projects_can_be_trusted() {
+        let trusted = |role: &str, trusted| {
+            parse_request(&wire::CreateGrant { trusted, ..payload(role, &[]) })
+                .map(|request| request.trusted)
+        };
+        assert!(!trusted("deploy", false).unwrap() && trusted("deploy", true).unwrap());
+        assert!(trusted("admin", false).unwrap(), "an admin may do anything");
+        assert!(!trusted("read", false).unwrap() && trusted("read", true).is_err());
+    }
+}

@@ -1,0 +1,163 @@
+//! Checks a deployment against Fizz's HTTP proxy: which ports it may publish, and why its routes would get no requests
+//! or no certificates. A service has its routes in its `x-fizz` settings, under `http`.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use fizz_cluster::{
+    state::{CertificateId, ClusterState},
+    topology::{deployed_routes, port_publisher},
+};
+use fizz_compose::{
+    problem::Problems,
+    remove_derived_routes,
+    tree::{Path, Position},
+};
+use fizz_model::{
+    ServiceKey, WallTime,
+    spec::{ProjectSpec, ServiceSpec},
+};
+use fizz_node::{CertificateSource, FieldError, HTTP_ROUTES, NodeView, route_conflicts};
+use fizz_wire::HttpListenerState;
+use serde_json::Value;
+
+use crate::app::App;
+
+/// Removes the routes derived from the labels for other proxies (Traefik, Caddy, nginx-proxy), if some nodes are too
+/// old to read routes. So a project with such labels can still be deployed during an upgrade.
+pub(super) fn leave_out_derived_routes(
+    state: &ClusterState,
+    model: &mut Value,
+) -> Option<FieldError> {
+    let error = state.supports(HTTP_ROUTES).err()?;
+    let message = format!(
+        "the labels for proxies become no routes yet, as {error}; deploy it again after the upgrade"
+    );
+    remove_derived_routes(model).then(|| FieldError::new(&["services"], message))
+}
+
+/// The services of a project that would take a port of the proxy, and with it the requests of all projects.
+pub(super) fn port_violations(app: &App, project: &Arc<ProjectSpec>) -> Problems {
+    let (projects, mut problems) =
+        ([(project.name.clone(), Arc::clone(project))].into(), Problems::default());
+    for address in app.backend.http.addresses() {
+        if let Some(ServiceKey { service, .. }) = port_publisher(&projects, address) {
+            let (path, port) = (
+                Path::default().key("services").key(service.as_str()).key("ports"),
+                address.port(),
+            );
+            let why = format!(
+                "leaves the project: port {port} is that of the HTTP proxy; use a route in `x-fizz.http`, or ask for a \
+                 grant with `--trusted`"
+            );
+            problems.error(Position::default(), path, why);
+        }
+    }
+    problems
+}
+
+/// The warnings for a planned project.
+pub(super) async fn warnings(app: &App, project: &Arc<ProjectSpec>) -> Vec<FieldError> {
+    let view = app.backend.view();
+    let mut projects = view.projects.clone();
+    projects.insert(project.name.clone(), Arc::clone(project));
+    let routed: Vec<&ServiceSpec> = project
+        .services
+        .values()
+        .map(AsRef::as_ref)
+        .filter(|service| !service.x_fizz.http.is_empty())
+        .collect();
+    let (mut warnings, addresses) = (vec![], app.backend.http.addresses());
+    let mut free_ports = addresses.len();
+    for address in addresses {
+        // The service that publishes the proxy's port, if any.
+        let Some(publisher) = port_publisher(&projects, address) else { continue };
+        free_ports -= 1;
+        // Routes from labels are meant for the publisher, which is then a proxy itself.
+        let mut routes = deployed_routes(&projects)
+            .into_iter()
+            .filter(|deployed| deployed.route.source.is_none());
+        let is_concerned =
+            |service: &ServiceKey| [&service.project, &publisher.project].contains(&&project.name);
+        if let Some(deployed) = routes.find(|deployed| is_concerned(&deployed.service)) {
+            let is_visible = |service: &ServiceKey| app.is_visible(service.project.as_str());
+            let route = if is_visible(&deployed.service) {
+                deployed.route.name()
+            } else {
+                "those of others".to_owned()
+            };
+            let publisher = if is_visible(&publisher) {
+                publisher.to_string()
+            } else {
+                "another project".to_owned()
+            };
+            let port = address.port();
+            let message = format!(
+                "{publisher} publishes port {port}, so Fizz's proxy does not listen there, and routes such as {route} \
+                 get no requests on it; publish another port, or remove the routes"
+            );
+            warnings.push(FieldError::new(&["services"], message));
+        }
+    }
+    if routed.is_empty() || free_ports == 0 {
+        return warnings;
+    }
+    let mut listeners = app.backend.http.status().await.listeners;
+    if listeners.is_empty() {
+        // These are the first routes, so the proxy has not tried its addresses yet.
+        listeners = app.backend.http.addresses_used_by_others().await;
+        listeners.retain(|listener| {
+            listener
+                .address
+                .parse()
+                .is_ok_and(|address| port_publisher(&projects, address).is_none())
+        });
+    }
+    for listener in listeners {
+        if [HttpListenerState::Taken, HttpListenerState::Failed].contains(&listener.state) {
+            let message = format!(
+                "this node's proxy leaves {}; `fizz doctor` says what to do",
+                listener.summary()
+            );
+            warnings.push(FieldError::new(&["services"], message));
+        }
+    }
+    for service in &routed {
+        let conflicts = route_conflicts(project, service, projects.values()).into_iter();
+        let with_labels = conflicts.filter(|(own, other, _)| own.source.or(other.source).is_some());
+        warnings.extend(with_labels.map(|(_, _, warning)| warning));
+    }
+    warnings.extend(certificate_warnings(&view, project, &routed, (app.backend.clock)().wall));
+    warnings
+}
+
+/// One warning for each reason why hosts get no certificate.
+fn certificate_warnings(
+    view: &NodeView,
+    project: &ProjectSpec,
+    routed: &[&ServiceSpec],
+    now: WallTime,
+) -> Vec<FieldError> {
+    let (mut warnings, mut given_advice) = (vec![], BTreeSet::new());
+    for service in routed {
+        for route in service.x_fizz.http.iter().filter(|route| route.tls.serves_https()) {
+            let Some(host) = &route.host else { continue };
+            let stored = view.state.certificates().get(&CertificateId::managed(host));
+            // The job that publishes DNS records for ACME challenges.
+            let hook = route
+                .dns_hook
+                .clone()
+                .map(|service| ServiceKey { project: project.name.clone(), service });
+            if let Some(advice) = CertificateSource::of(&view.state, host, hook, now).advice()
+                && stored.is_none_or(|record| record.issued.is_none())
+                && given_advice.insert(advice)
+            {
+                let path = ["services", service.name.as_str(), "x-fizz", "http"];
+                warnings.push(FieldError::new(
+                    &path,
+                    format!("{host} gets no certificate, as {advice}"),
+                ));
+            }
+        }
+    }
+    warnings
+}

@@ -1,0 +1,516 @@
+//! The handlers of all routes, and the table of routes.
+//!
+//! Each row has a path, the right that an access token needs, and a handler. The right is a role (`read`, `deploy` or
+//! `ADMIN`) and a scope, which says what the token must cover: the `Project` in the path, that of the `Container` in
+//! the path (`Processes` and `Command` also give access to its processes), that of the Compose `Model` in the body, or
+//! the whole `Cluster`. `Common` routes need no project, and `Filtered` ones show only the token's projects. `wire` has
+//! the JSON types.
+
+mod archive;
+mod certificates;
+mod cluster;
+mod cluster_images;
+mod compose_checks;
+mod compose_projects;
+mod containers;
+mod data;
+mod deployments;
+mod doctor;
+mod events;
+mod existing_volumes;
+mod grants;
+mod http;
+mod http_checks;
+mod images;
+mod ingress;
+mod logs;
+mod meta;
+mod names;
+mod networks;
+mod nodes;
+mod one_off;
+mod preflight;
+mod rollouts;
+mod secrets;
+mod secrets_lock;
+mod services;
+mod sessions;
+mod stats;
+mod upgrade;
+mod volume_moves;
+mod volume_backups;
+mod volumes;
+
+use fizz_wire as wire;
+
+use super::{
+    extract::{JSON, NDJSON, TAR},
+    rights::{
+        ADMIN,
+        RouteScope::{Cluster, Command, Common, Container, Filtered, Model, Processes, Project},
+        deploy, read,
+    },
+    table::Route,
+};
+
+/// The table of all routes.
+pub(super) fn table() -> Vec<Route> {
+    let mut table = cluster();
+    table.extend(grants());
+    table.extend(nodes());
+    table.extend(deployments());
+    table.extend(rollouts());
+    table.extend(compose_projects::routes());
+    table.extend(containers());
+    table.extend(resources());
+    table.extend(volume_moves::routes());
+    table.extend(data::routes());
+    table.extend(volume_backups::routes());
+    table.extend(cluster_images::routes());
+    table.extend(http());
+    table.extend(secrets());
+    table.extend(upgrades());
+    table.extend(meta());
+    table
+}
+
+fn cluster() -> Vec<Route> {
+    vec![
+        Route::get("/v1/cluster", read(Common), cluster::show)
+            .summary("Shows the cluster as this node sees it")
+            .response::<wire::Cluster>("200", "The cluster"),
+        Route::post("/v1/cluster/init", ADMIN, cluster::init)
+            .summary("Creates a cluster with this node as its only member; the daemon restarts after the response")
+            .response::<wire::Founded>("200", "The cluster's id and its secret, which can't be read again"),
+        Route::post("/v1/cluster/backup", ADMIN, cluster::backup)
+            .summary("Sends a backup of everything that users made, encrypted to the age keys in the request; it contains all secrets in the clear")
+            .json_body::<wire::MakeBackup>()
+            .raw_response(cluster::AGE, "An age file with a `Backup`, as JSON"),
+        Route::post("/v1/cluster/restore", ADMIN, cluster::restore)
+            .summary("Creates a cluster with this node as its only member, with the content of a backup; the daemon restarts after the response")
+            .json_body::<wire::Backup>()
+            .response::<wire::Founded>("200", "The cluster's id and its secret, which can't be read again"),
+        Route::post("/v1/cluster/join", ADMIN, cluster::join)
+            .summary("Joins a cluster through one of its members; the daemon restarts after the response")
+            .json_body::<wire::Join>()
+            .response::<wire::Joined>("200", "The cluster's name"),
+        Route::post("/v1/cluster/leave", ADMIN, cluster::leave)
+            .summary("Moves this node's containers to other nodes, and leaves the cluster; the daemon restarts after the response")
+            .query::<wire::Leave>()
+            .empty_response("204", "The node has left"),
+        Route::post("/v1/cluster/rotate", ADMIN, cluster::rotate)
+            .summary("Rotates the cluster's key")
+            .response::<wire::Rotated>("200", "The key's number"),
+        Route::get("/v1/tokens", ADMIN, cluster::tokens)
+            .summary("Lists join tokens, without their secrets")
+            .list_response::<wire::Token>("Tokens"),
+        Route::post("/v1/tokens", ADMIN, cluster::create_token)
+            .summary("Creates a token with which nodes can join")
+            .json_body::<wire::CreateToken>()
+            .response::<wire::NewToken>("201", "The token, which can't be read again"),
+        Route::delete("/v1/tokens/{id}", ADMIN, cluster::revoke_token)
+            .summary("Revokes a token")
+            .empty_response("204", "The token is revoked"),
+    ]
+}
+
+/// Access tokens. A grant is the cluster's record of one.
+fn grants() -> Vec<Route> {
+    vec![
+        Route::get("/v1/grants", ADMIN, grants::list)
+            .summary("Lists access tokens and their rights, without their secrets")
+            .list_response::<wire::Grant>("Grants"),
+        Route::post("/v1/grants", ADMIN, grants::create)
+            .summary("Creates an access token for remote clients of the API")
+            .json_body::<wire::CreateGrant>()
+            .response::<wire::NewGrant>("201", "The token, which can't be read again"),
+        Route::delete("/v1/grants/{name}", ADMIN, grants::revoke)
+            .summary("Revokes an access token")
+            .empty_response("204", "The token is revoked"),
+        Route::get("/v1/authority", read(Common), grants::authority)
+            .summary(
+                "Sends the certificate of the cluster's authority, which signs the nodes' certificates",
+            )
+            .raw_response(grants::PEM, "The certificate, as PEM"),
+    ]
+}
+
+fn nodes() -> Vec<Route> {
+    vec![
+        Route::get("/v1/nodes", read(Common), nodes::list)
+            .summary("Lists nodes as this node sees them")
+            .query::<nodes::NodesQuery>()
+            .list_response::<wire::Node>("Nodes"),
+        Route::get("/v1/nodes/{id}", read(Common), nodes::get_one)
+            .summary("Shows a node, by id, name or prefix of the id")
+            .response::<wire::Node>("200", "The node"),
+        Route::get("/v1/names/{name}", read(Cluster), names::get_one)
+            .summary("Looks up a name or an address, as the node's DNS server answers it")
+            .query::<names::NameQuery>()
+            .response::<wire::NameAnswer>("200", "The records"),
+        Route::get("/v1/ingress", read(Filtered), ingress::list)
+            .summary("Lists the published ports of all nodes, with their replicas and traffic")
+            .list_response::<wire::NodeIngress>("The published ports of each node"),
+        Route::delete("/v1/nodes/{id}", ADMIN, nodes::remove)
+            .summary("Removes a node from the cluster")
+            .query::<wire::RemoveNode>()
+            .empty_response("204", "The node is removed"),
+        Route::post("/v1/nodes/{id}/labels", ADMIN, nodes::set_labels)
+            .on_named_node()
+            .summary("Sets and removes labels of a node")
+            .json_body::<wire::Labels>()
+            .response::<wire::Node>("200", "The node"),
+        Route::post("/v1/nodes/{id}/availability", ADMIN, nodes::set_availability)
+            .on_named_node()
+            .summary("Sets which containers a node accepts: any, no new ones, or none")
+            .json_body::<wire::Availability>()
+            .response::<wire::Node>("200", "The node"),
+        Route::delete("/v1/nodes/{id}/images", deploy(Cluster), images::remove_from_node)
+            .on_named_node()
+            .summary("Removes an image from a node")
+            .query::<images::ImageQuery>()
+            .empty_response("204", "The image is removed"),
+        Route::get("/v1/nodes/{id}/doctor", read(Cluster), doctor::get_one)
+            .on_named_node()
+            .summary("Diagnoses a node, and says what to do; takes some seconds")
+            .response::<wire::Examination>("200", "All checks"),
+        Route::get("/v1/nodes/{id}/sight", ADMIN, doctor::check_peer)
+            .summary(
+                "Sends this node's observations of another member, for that member's diagnosis",
+            )
+            .query::<wire::PeerCheckQuery>()
+            .response::<wire::PeerCheck>("200", "The observations"),
+        Route::get("/v1/doctor", read(Cluster), doctor::get_local)
+            .summary("Diagnoses the node that answers")
+            .response::<wire::Examination>("200", "All checks"),
+    ]
+}
+
+fn deployments() -> Vec<Route> {
+    let project = "/v1/deployments/{project}";
+    vec![
+        Route::get("/v1/deployments", read(Filtered), deployments::list)
+            .summary("Lists deployments")
+            .list_response::<wire::Deployment>("Deployments"),
+        Route::post("/v1/deployments", deploy(Model), deployments::deploy)
+            .summary("Applies a model, or only plans it with `dry_run`")
+            .json_body::<wire::Deploy>()
+            .response::<wire::Plan>("200", "The plan, with `dry_run`")
+            .response::<wire::Deployed>("202", "The change is durable, and is being carried out"),
+        Route::get(project, read(Project), deployments::get_one)
+            .summary("Shows a deployment")
+            .response::<wire::Deployment>("200", "The deployment"),
+        Route::delete(project, deploy(Project), deployments::remove)
+            .summary("Removes a deployment, or some of its services")
+            .query::<wire::RemoveDeployment>()
+            .response::<wire::Accepted>("202", "The change is durable, and is being carried out"),
+        Route::post("/v1/deployments/{project}/actions", deploy(Project), services::apply_action)
+            .summary("Starts, stops, restarts, kills, removes or scales services")
+            .json_body::<wire::ServiceAction>()
+            .response::<wire::Accepted>("202", "The change is durable, and is being carried out"),
+        Route::get("/v1/services", read(Filtered), services::list)
+            .summary("Lists services")
+            .query::<services::ServicesQuery>()
+            .list_response::<wire::Service>("Services"),
+        Route::get(
+            "/v1/deployments/{project}/services/{service}",
+            read(Project),
+            services::get_one,
+        )
+        .summary("Shows a service")
+        .response::<wire::Service>("200", "The service"),
+        Route::post(
+            "/v1/deployments/{project}/services/{service}/run",
+            deploy(Project),
+            one_off::run,
+        )
+        .summary("Creates a one-off container of a service")
+        .json_body::<wire::RunOneOff>()
+        .response::<wire::Created>("201", "The container"),
+    ]
+}
+
+fn rollouts() -> Vec<Route> {
+    vec![
+        Route::get("/v1/deployments/{project}/revisions", read(Project), rollouts::history)
+            .summary("Lists the stored versions of a deployment, newest first")
+            .list_response::<wire::Revision>("Versions"),
+        Route::post("/v1/deployments/{project}/rollback", deploy(Project), rollouts::roll_back)
+            .summary("Rolls a deployment, or one of its services, back to an earlier version")
+            .json_body::<wire::Rollback>()
+            .response::<wire::Plan>("200", "The plan, with `dry_run`")
+            .response::<wire::Deployed>("202", "The change is durable, and is being carried out"),
+        Route::post("/v1/deployments/{project}/migrate", deploy(Project), rollouts::migrate)
+            .summary("Migrates a deployment's networks to overlay networks, which span all nodes")
+            .json_body::<wire::Migrate>()
+            .response::<wire::Plan>("200", "The plan, with `dry_run`")
+            .response::<wire::Deployed>("202", "The change is durable, and is being carried out"),
+        Route::post("/v1/deployments/{project}/rollout", deploy(Project), rollouts::control)
+            .summary("Pauses, resumes, promotes or aborts rollouts")
+            .json_body::<wire::RolloutAction>()
+            .response::<wire::Accepted>("202", "The change is durable, and is being carried out"),
+        Route::get(
+            "/v1/deployments/{project}/services/{service}/explain",
+            read(Project),
+            rollouts::explain,
+        )
+        .summary("Explains the placement of a service's replicas")
+        .response::<wire::Explanation>(
+            "200",
+            "The reasons for each replica, and what rules out other nodes",
+        ),
+        Route::post("/v1/rebalance", deploy(Cluster), rollouts::rebalance)
+            .summary("Moves replicas to nodes that joined later, until all nodes have their share")
+            .json_body::<wire::Rebalance>()
+            .list_response::<wire::Move>(
+                "The moves, or with `dry_run` the moves that would be made",
+            ),
+    ]
+}
+
+fn containers() -> Vec<Route> {
+    let session = "The connection is upgraded to a session, which consists of frames";
+    vec![
+        Route::get("/v1/containers", read(Filtered), containers::list)
+            .summary("Lists containers")
+            .query::<containers::ContainersQuery>()
+            .list_response::<wire::Container>("Containers"),
+        Route::get("/v1/containers/{id}", read(Container), containers::get_one)
+            .summary("Shows a container, by id, name or prefix of an id")
+            .response::<wire::Container>("200", "The container"),
+        Route::delete("/v1/containers/{id}", deploy(Container), containers::remove)
+            .on_containers_node()
+            .summary("Removes a one-off container, or one that has ended")
+            .query::<containers::RemoveQuery>()
+            .response::<wire::Accepted>("202", "The change is durable, and is being carried out"),
+        Route::get("/v1/containers/{id}/inspect", deploy(Container), containers::inspect)
+            .on_containers_node()
+            .summary("Shows a container in the runtime's own format")
+            .raw_response(JSON, "The runtime's JSON"),
+        Route::get("/v1/containers/{id}/wait", read(Container), containers::wait)
+            .on_containers_node()
+            .summary("Waits until a container has ended")
+            .response::<wire::Ended>("200", "The exit code"),
+        Route::get("/v1/containers/{id}/top", read(Container), containers::top)
+            .on_containers_node()
+            .summary("Lists a container's processes")
+            .query::<containers::TopQuery>()
+            .response::<wire::Top>("200", "The processes"),
+        Route::post("/v1/containers/{id}/exec", deploy(Command), sessions::exec)
+            .on_containers_node()
+            .summary("Runs a command in a container")
+            .json_body::<wire::Exec>()
+            .empty_response("101", session)
+            .empty_response("204", "The command was started, with `detach`"),
+        Route::post("/v1/containers/{id}/attach", deploy(Processes), sessions::attach)
+            .on_containers_node()
+            .summary(
+                "Attaches to a container's main process; starts a one-off container that waits for this",
+            )
+            .query::<sessions::AttachQuery>()
+            .empty_response("101", session),
+        Route::get("/v1/containers/{id}/stats", read(Container), stats::get_one)
+            .on_containers_node()
+            .summary("Shows the resource usage of a container")
+            .query::<stats::StatsQuery>()
+            .stream_response::<wire::Stats>(NDJSON, "One line; with `stream` one about every second"),
+        Route::get("/v1/containers/{id}/archive", deploy(Processes), archive::get)
+            .on_containers_node()
+            .summary("Sends a file or directory of a container as a tar stream")
+            .query::<archive::ArchiveQuery>()
+            .raw_response(TAR, "The files"),
+        Route::put("/v1/containers/{id}/archive", deploy(Processes), archive::put)
+            .on_containers_node()
+            .summary("Extracts a tar stream into a directory of a container")
+            .query::<archive::ArchiveQuery>()
+            .tar_body()
+            .empty_response("204", "The files are extracted"),
+        Route::get("/v1/stats", read(Filtered), stats::get_all)
+            .summary("Shows the resource usage of containers")
+            .query::<stats::StatsFilter>()
+            .stream_response::<wire::Stats>(
+                NDJSON,
+                "A line for each container; with `stream` one about every second",
+            ),
+        Route::get("/v1/logs", read(Filtered), logs::get)
+            .summary("Sends the logs of containers; with `follow` also of those that start later")
+            .query::<logs::LogsQuery>()
+            .stream_response::<wire::LogLine>(NDJSON, "The lines, sorted by time; with `follow` in the order in which they are written"),
+    ]
+}
+
+fn resources() -> Vec<Route> {
+    vec![
+        Route::get("/v1/images", read(Filtered), images::list)
+            .summary("Lists the images of deployments")
+            .query::<images::ImagesQuery>()
+            .list_response::<wire::Image>("Images"),
+        Route::delete("/v1/images", deploy(Cluster), images::remove)
+            .summary("Removes an image")
+            .query::<images::ImageQuery>()
+            .empty_response("204", "The image is removed"),
+        Route::get("/v1/images/inspect", read(Common), images::get_one)
+            .summary("Shows an image")
+            .query::<images::ImageQuery>()
+            .response::<wire::Image>("200", "The image"),
+        Route::post("/v1/images/pull", deploy(Common), images::pull)
+            .summary("Pulls an image")
+            .json_body::<wire::Pull>()
+            .stream_response::<wire::Progress>(NDJSON, "Steps; the last has `image` or `error`"),
+        Route::post("/v1/images/push", deploy(Cluster), images::push)
+            .summary("Pushes an image to its registry")
+            .json_body::<wire::Push>()
+            .stream_response::<wire::Progress>(NDJSON, "Steps; the last has `image` or `error`"),
+        Route::post("/v1/images/build", deploy(Cluster), images::build)
+            .summary("Builds an image from a context")
+            .query::<images::BuildQuery>()
+            .header(wire::header::CREDENTIALS, "Base64 of a JSON list of RegistryCredentials")
+            .tar_body()
+            .stream_response::<wire::Progress>(NDJSON, "Steps; the last has `image` or `error`"),
+        Route::get("/v1/volumes", read(Filtered), volumes::list)
+            .summary("Lists the volumes of deployments")
+            .query::<volumes::VolumesQuery>()
+            .list_response::<wire::Volume>("Volumes"),
+        Route::get("/v1/volumes/{name}", read(Filtered), volumes::get_one)
+            .summary("Shows a volume")
+            .query::<volumes::VolumeQuery>()
+            .response::<wire::Volume>("200", "The volume"),
+        Route::delete("/v1/volumes/{name}", deploy(Filtered), volumes::remove)
+            .summary("Removes an unused volume that a deployment created")
+            .query::<volumes::VolumeQuery>()
+            .empty_response("204", "The volume is removed"),
+        Route::get("/v1/events", read(Filtered), events::get)
+            .summary("Sends events as they happen; with `since`, also those after that event")
+            .query::<events::EventsQuery>()
+            .header("Last-Event-ID", "Overrides `since`")
+            .stream_response::<wire::Event>("text/event-stream", "The events"),
+    ]
+}
+
+fn http() -> Vec<Route> {
+    vec![
+        Route::get("/v1/http/routes", read(Filtered), http::routes)
+            .summary("Lists the HTTP routes of deployed services")
+            .list_response::<wire::HttpRoute>("Routes"),
+        Route::get("/v1/http/proxies", read(Filtered), http::proxies)
+            .summary("Lists the HTTP proxies of all nodes, with their traffic")
+            .list_response::<wire::HttpProxy>("The proxy of each node"),
+        Route::get("/v1/http/log", read(Filtered), http::log)
+            .summary("Sends the requests that the HTTP proxies have answered")
+            .query::<http::LogQuery>()
+            .stream_response::<wire::HttpLogEntry>(
+                NDJSON,
+                "The last requests by their time; with `follow` also further ones",
+            ),
+        Route::get("/v1/certificates", read(Filtered), certificates::list)
+            .summary("Lists the certificates that the cluster has or needs, without their keys")
+            .list_response::<wire::Certificate>("Certificates"),
+        Route::post("/v1/certificates", ADMIN, certificates::add)
+            .summary("Adds a certificate or an authority, or replaces the one of its name")
+            .json_body::<wire::AddCertificate>()
+            .response::<wire::Certificate>("201", "The certificate, without its key"),
+        Route::post("/v1/certificates/{name}/renew", ADMIN, certificates::renew)
+            .summary("Orders a host's certificate now")
+            .empty_response("202", "The order is due"),
+        Route::delete("/v1/certificates/{name}", ADMIN, certificates::remove)
+            .summary("Removes a certificate with its key")
+            .query::<certificates::KindQuery>()
+            .empty_response("204", "The certificate is removed"),
+        Route::get("/v1/acme/account", ADMIN, certificates::account)
+            .summary("Shows the account that certificates are ordered with")
+            .response::<wire::AcmeAccount>("200", "The account, without its key"),
+        Route::post("/v1/acme/account", ADMIN, certificates::set_account)
+            .summary(
+                "Creates or changes that account, and agrees to the authority's terms of service",
+            )
+            .json_body::<wire::SetAcmeAccount>()
+            .response::<wire::AcmeAccount>("200", "The account, without its key"),
+        Route::delete("/v1/acme/account", ADMIN, certificates::remove_account)
+            .summary("Removes that account")
+            .empty_response("204", "The account is removed"),
+    ]
+}
+
+fn secrets() -> Vec<Route> {
+    vec![
+        Route::get("/v1/secrets", ADMIN, secrets::list)
+            .summary("Lists the secrets that are kept in the cluster, without their values")
+            .list_response::<wire::Secret>("Secrets"),
+        Route::post("/v1/secrets", ADMIN, secrets::create)
+            .summary("Keeps a secret in the cluster")
+            .json_body::<wire::CreateSecret>()
+            .response::<wire::Secret>("201", "The secret, without its value"),
+        Route::get("/v1/secrets/{name}", ADMIN, secrets::get_one)
+            .summary("Shows who uses a secret")
+            .query::<secrets::SecretQuery>()
+            .response::<wire::Secret>("200", "The secret, without its value"),
+        Route::delete("/v1/secrets/{name}", ADMIN, secrets::remove)
+            .summary("Removes a secret that nothing uses")
+            .query::<secrets::SecretQuery>()
+            .empty_response("204", "It is gone"),
+        Route::post("/v1/secrets/{name}/rotate", ADMIN, secrets::rotate)
+            .summary("Gives a secret another value, and replaces the containers that use it")
+            .json_body::<wire::RotateSecret>()
+            .response::<wire::SecretRotated>("200", "What it changes"),
+        // While secrets are locked, decrypting them needs a key that is on no disk. Users keep Shamir shares of it.
+        Route::get("/v1/cluster/lock", ADMIN, secrets_lock::show)
+            .summary("Tells whether the cluster's secrets are locked")
+            .response::<wire::SecretsLock>("200", "The lock"),
+        Route::post("/v1/cluster/lock", ADMIN, secrets_lock::lock)
+            .summary("Locks the cluster's secrets with a new key, and sends its shares")
+            .json_body::<wire::LockSecrets>()
+            .response::<wire::LockShares>("200", "The shares, this once"),
+        Route::delete("/v1/cluster/lock", ADMIN, secrets_lock::remove_lock)
+            .summary("Takes the lock off the cluster's secrets")
+            .empty_response("204", "Nodes open them by themselves"),
+        Route::post("/v1/cluster/lock/shares", ADMIN, secrets_lock::add_share)
+            .summary(
+                "Gives this node a share of the key that the cluster's secrets are locked with",
+            )
+            .json_body::<wire::GiveShare>()
+            .response::<wire::SecretsLock>("200", "The lock"),
+    ]
+}
+
+fn upgrades() -> Vec<Route> {
+    vec![
+        Route::get("/v1/cluster/upgrade", read(Common), upgrade::show)
+            .summary("Shows the last upgrade of the cluster")
+            .response::<wire::Upgrade>("200", "The upgrade"),
+        Route::put("/v1/cluster/upgrade/program", ADMIN, upgrade::upload)
+            .summary("Uploads a Fizz binary for an upgrade of the cluster to this node")
+            .bytes_body()
+            .response::<wire::Program>("200", "The SHA-256 of the binary"),
+        Route::post("/v1/cluster/upgrade", ADMIN, upgrade::start)
+            .summary("Upgrades all nodes to a Fizz binary, one after the other")
+            .json_body::<wire::StartUpgrade>()
+            .response::<wire::Upgrade>("200", "The upgrade, or with `dry_run` the planned one"),
+        Route::post("/v1/cluster/upgrade/actions", ADMIN, upgrade::control)
+            .summary("Pauses, resumes or aborts the upgrade of the cluster")
+            .json_body::<wire::UpgradeAction>()
+            .response::<wire::Upgrade>("200", "The upgrade"),
+    ]
+}
+
+fn meta() -> Vec<Route> {
+    vec![
+        Route::get("/v1/version", read(Common), meta::version)
+            .summary("Shows the versions of Fizz, the runtime and the kernel")
+            .response::<wire::Version>("200", "Versions"),
+        Route::get("/v1/openapi.json", read(Common), meta::document)
+            .summary("Sends this document")
+            .raw_response(JSON, "This document"),
+        Route::get("/metrics", read(Filtered), meta::metrics)
+            .summary("Sends the metrics for Prometheus")
+            .raw_response(
+                "text/plain",
+                "Prometheus text, or OpenMetrics where `Accept` asks for it",
+            ),
+        Route::get("/healthz", read(Common), meta::healthz)
+            .summary("Answers while the process runs")
+            .raw_response("text/plain", "`ok`"),
+        Route::get("/readyz", read(Common), meta::ready)
+            .summary("Shows whether the node can serve requests")
+            .raw_response("text/plain", "`ready`"),
+    ]
+}

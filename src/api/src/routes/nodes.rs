@@ -1,0 +1,108 @@
+//! `/v1/nodes`: lists and removes nodes, and sets their labels and availability.
+
+use axum::{Json, extract::State, http::StatusCode};
+use fizz_cluster::state::Availability;
+use fizz_model::{NodeId, check_label};
+use fizz_node::{NodeView, Request};
+use fizz_wire as wire;
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use crate::{
+    app::App,
+    extract::{self, PathParams, QueryParams},
+    lookup,
+    problem::{ApiError, ApiResult},
+    render,
+};
+
+/// The nodes that the client wants.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NodesQuery {
+    /// Also nodes that have left.
+    #[serde(default)]
+    all: bool,
+}
+
+pub(super) async fn list(
+    State(app): State<App>,
+    QueryParams(query): QueryParams<NodesQuery>,
+) -> Json<Vec<wire::Node>> {
+    Json(render::nodes(&app.backend.view(), query.all, (app.backend.clock)().wall))
+}
+
+pub(super) async fn get_one(
+    State(app): State<App>,
+    PathParams(id): PathParams<String>,
+) -> ApiResult<Json<wire::Node>> {
+    let view = app.backend.view();
+    let (id, record) = lookup::node(&view, &id)?;
+    Ok(Json(render::node(&view, id, record, (app.backend.clock)().wall)))
+}
+
+pub(super) async fn remove(
+    State(app): State<App>,
+    PathParams(id): PathParams<String>,
+    QueryParams(query): QueryParams<wire::RemoveNode>,
+) -> ApiResult<StatusCode> {
+    let node = lookup::node(&app.backend.view(), &id)?.0;
+    let removed = app.backend.cluster.remove(node, query.force, query.rotate).await;
+    removed.map_err(ApiError::Cluster)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Sets this node's availability: open to containers, cordoned or draining. As with labels, a node can change only its
+/// own.
+pub(super) async fn set_availability(
+    State(app): State<App>,
+    PathParams(id): PathParams<String>,
+    extract::Json(payload): extract::Json<wire::Availability>,
+) -> ApiResult<Json<wire::Node>> {
+    let availability = match payload.availability {
+        wire::NodeAvailability::Open => Availability::Schedulable,
+        wire::NodeAvailability::Cordoned => Availability::Cordoned,
+        wire::NodeAvailability::Draining => Availability::Draining,
+        wire::NodeAvailability::Other(other) => {
+            let why =
+                format!("availability: `{other}` is not known; use open, cordoned or draining");
+            return Err(ApiError::Invalid(vec![why]));
+        }
+    };
+    let view = app.backend.view();
+    let node = lookup::node(&view, &id)?.0;
+    require_this_node(&view, node)?;
+    if view.cluster.is_none() && availability != Availability::Schedulable {
+        return Err(ApiError::NoOtherNode);
+    }
+    app.send_change(Request::SetAvailability(availability)).await?;
+    get_one(State(app), PathParams(node.to_string())).await
+}
+
+/// Changes this node's labels. A node can change only its own, so requests about other nodes have been forwarded to
+/// them.
+pub(super) async fn set_labels(
+    State(app): State<App>,
+    PathParams(id): PathParams<String>,
+    extract::Json(wire::Labels(labels)): extract::Json<wire::Labels>,
+) -> ApiResult<Json<wire::Node>> {
+    let node = lookup::node(&app.backend.view(), &id)?.0;
+    let problem =
+        |(key, value): (&String, &Option<String>)| check_label(key, value.as_deref()).err();
+    let problems: Vec<String> = labels.iter().filter_map(problem).collect();
+    if !problems.is_empty() {
+        return Err(ApiError::Invalid(problems));
+    }
+    require_this_node(&app.backend.view(), node)?;
+    app.send_change(Request::SetLabels(labels)).await?;
+    get_one(State(app), PathParams(node.to_string())).await
+}
+
+/// Fails unless the request is about this node.
+pub(super) fn require_this_node(view: &NodeView, node: NodeId) -> ApiResult<()> {
+    if node == view.me {
+        return Ok(());
+    }
+    let name = view.name_of(node);
+    Err(ApiError::Elsewhere { name: name.clone(), node: name })
+}

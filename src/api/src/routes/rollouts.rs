@@ -1,0 +1,186 @@
+//! Versions of deployments, rollbacks, rollouts, and the placement of replicas.
+
+use axum::{
+    Json,
+    extract::State,
+    http::StatusCode,
+    response::{IntoResponse, Response},
+};
+use fizz_model::ProjectName;
+use fizz_node::{
+    MigrateToOverlayRequest, Request, Response as NodeResponse, RollbackRequest, RolloutVerb,
+    rollback_target,
+};
+use fizz_wire as wire;
+
+use super::{deployments::parse_services, services::parse_key, volumes};
+use crate::{
+    app::App,
+    confinement::{self, Trust},
+    extract::{self, PathParams},
+    lookup,
+    problem::{ApiError, ApiResult},
+    render, rollouts,
+};
+
+pub(super) async fn history(
+    State(app): State<App>,
+    PathParams(project): PathParams<String>,
+) -> ApiResult<Json<Vec<wire::Revision>>> {
+    let view = app.backend.view();
+    let name = require_deployment(&app, &project)?;
+    Ok(Json(rollouts::history(&view, &name)))
+}
+
+/// Parses a project's name. Fails if the project is not deployed.
+fn require_deployment(app: &App, project: &str) -> ApiResult<ProjectName> {
+    let name = lookup::parse_project(project)?;
+    match app.backend.view().state.deployments().get(&name) {
+        Some(_) => Ok(name),
+        None => Err(ApiError::NotFound { kind: "deployment", name: project.to_owned() }),
+    }
+}
+
+pub(super) async fn roll_back(
+    State(app): State<App>,
+    trust: Trust,
+    PathParams(project): PathParams<String>,
+    extract::Json(payload): extract::Json<wire::Rollback>,
+) -> ApiResult<Response> {
+    let dry_run = payload.dry_run;
+    let mut request = rollback_request(&project, payload)?;
+    // An access token without `--trusted` must not gain access to the node or to other projects.
+    if trust == Trust::Confined {
+        let existing = volumes::existing_names(&app, &request.project).await;
+        let state = &app.backend.view().state;
+        let (key, version) = rollback_target(state, &request)?;
+        confinement::check_rollback(state, &request, &version, &existing)?;
+        // Pins the version that was checked, as others may be deployed meanwhile.
+        (request.version, request.content) = (Some(key.version), Some(key.content.to_string()));
+    }
+    apply(&app, project, Request::Rollback(Box::new(request)), dry_run).await
+}
+
+/// Migrates a deployment's networks to overlay networks, which span all nodes.
+pub(super) async fn migrate(
+    State(app): State<App>,
+    PathParams(project): PathParams<String>,
+    extract::Json(payload): extract::Json<wire::Migrate>,
+) -> ApiResult<Response> {
+    let wire::Migrate { if_version, dry_run } = payload;
+    let name = lookup::parse_project(&project)?;
+    let request = Request::Migrate(MigrateToOverlayRequest { project: name, if_version, dry_run });
+    apply(&app, project, request, dry_run).await
+}
+
+/// Sends a request that the node plans first. Responds with the plan, or with the new version.
+async fn apply(app: &App, project: String, request: Request, dry_run: bool) -> ApiResult<Response> {
+    let event = app.backend.events.last();
+    let NodeResponse::Planned(planned) = app.send_request(request).await? else {
+        return Err(unexpected_response());
+    };
+    let version = planned.version;
+    let plan = render::plan(&app.backend.view(), project, *planned);
+    Ok(if dry_run {
+        Json(plan).into_response()
+    } else {
+        (StatusCode::ACCEPTED, Json(wire::Deployed { version, plan, event })).into_response()
+    })
+}
+
+fn rollback_request(project: &str, payload: wire::Rollback) -> ApiResult<RollbackRequest> {
+    let project = lookup::parse_project(project)?;
+    let mut problems = Vec::new();
+    let service = parse_services("service", payload.service.as_slice(), &mut problems).pop();
+    if payload.content.is_some() && payload.version.is_none() {
+        problems.push("content: it tells versions of one number apart; set `version`".to_owned());
+    }
+    if !problems.is_empty() {
+        return Err(ApiError::Invalid(problems));
+    }
+    let wire::Rollback { version, content, if_version, dry_run, service: _ } = payload;
+    Ok(RollbackRequest { project, service, version, content, if_version, dry_run })
+}
+
+/// Pauses, resumes, promotes or aborts rollouts.
+pub(super) async fn control(
+    State(app): State<App>,
+    PathParams(project): PathParams<String>,
+    extract::Json(payload): extract::Json<wire::RolloutAction>,
+) -> ApiResult<Response> {
+    let project = lookup::parse_project(&project)?;
+    let mut problems = Vec::new();
+    let services = parse_services("services", &payload.services, &mut problems);
+    let verb = verb(payload.action).map_err(|why| problems.push(why)).ok();
+    let (Some(verb), true) = (verb, problems.is_empty()) else {
+        return Err(ApiError::Invalid(problems));
+    };
+    let event = app.send_change(Request::Rollout(project, services, verb)).await?;
+    Ok((StatusCode::ACCEPTED, Json(wire::Accepted { event })).into_response())
+}
+
+fn verb(action: wire::RolloutVerb) -> Result<RolloutVerb, String> {
+    match action {
+        wire::RolloutVerb::Pause => Ok(RolloutVerb::Pause),
+        wire::RolloutVerb::Resume => Ok(RolloutVerb::Resume),
+        wire::RolloutVerb::Promote => Ok(RolloutVerb::Promote),
+        wire::RolloutVerb::Abort => Ok(RolloutVerb::Abort),
+        wire::RolloutVerb::Other(other) => {
+            Err(format!("action: `{other}` is not known; use pause, resume, promote or abort"))
+        }
+    }
+}
+
+pub(super) async fn explain(
+    State(app): State<App>,
+    PathParams((project, service)): PathParams<(String, String)>,
+) -> ApiResult<Json<wire::Explanation>> {
+    let key = parse_key(&project, &service)?;
+    let NodeResponse::Explained(explanation) =
+        app.send_request(Request::Explain(key.clone())).await?
+    else {
+        return Err(unexpected_response());
+    };
+    let now = (app.backend.clock)().wall;
+    Ok(Json(rollouts::explanation(&app.backend.view(), &key, *explanation, now)))
+}
+
+pub(super) async fn rebalance(
+    State(app): State<App>,
+    extract::Json(payload): extract::Json<wire::Rebalance>,
+) -> ApiResult<Json<Vec<wire::Move>>> {
+    let request = Request::Rebalance { dry_run: payload.dry_run };
+    let NodeResponse::Moves(moves) = app.send_request(request).await? else {
+        return Err(unexpected_response());
+    };
+    let view = app.backend.view();
+    Ok(Json(moves.into_iter().map(|replica| rollouts::replica_move(&view, replica)).collect()))
+}
+
+fn unexpected_response() -> ApiError {
+    ApiError::Internal("the node told something else than what it was asked for".into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_content_prefix_needs_a_version() {
+        let payload = wire::Rollback {
+            service: Some("a b".into()),
+            content: Some("1a2b".into()),
+            ..wire::Rollback::default()
+        };
+        let Err(ApiError::Invalid(problems)) = rollback_request("shop", payload) else {
+            panic!("not refused")
+        };
+        assert_eq!(problems.len(), 2, "{problems:?}");
+    }
+
+    #[test]
+    fn an_unknown_action_is_refused_with_the_known_ones() {
+        assert_eq!(verb("promote".into()), Ok(RolloutVerb::Promote));
+        assert!(verb("undo".into()).unwrap_err().contains("use pause, resume, promote or abort"));
+    }
+}

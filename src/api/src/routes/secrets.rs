@@ -1,0 +1,137 @@
+//! `/v1/secrets`: the secrets that `fizz secret create` stores in the cluster. No route returns a value: values are
+//! *sealed* (encrypted) on arrival. A secret's *scope* says who may mount it: all services, those of a project, or one.
+
+use std::collections::BTreeSet;
+
+use axum::{Json, extract::State, http::StatusCode};
+use fizz_cluster::state::{SealedSecret, SecretPath};
+use fizz_model::{InvalidName, SecretName, SecretScope};
+use fizz_node::{
+    NodeView, Refusal, Request, Response as NodeResponse, RotateSecretRequest,
+    deployments_for_rotation, external_secrets, services_using_secret,
+};
+use fizz_wire as wire;
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use crate::{
+    app::App,
+    extract::{self, PathParams, QueryParams},
+    lookup,
+    problem::{ApiError, ApiResult},
+    render,
+};
+
+/// Which secret.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SecretQuery {
+    /// Its scope, where several have its name.
+    scope: Option<String>,
+}
+
+pub(super) async fn list(State(app): State<App>) -> Json<Vec<wire::Secret>> {
+    let view = app.backend.view();
+    let all = external_secrets(&view.state);
+    let mut all: Vec<wire::Secret> = all.map(|(scope, name)| to_wire(&view, scope, name)).collect();
+    all.sort_by(|one, other| (&one.name, &one.scope).cmp(&(&other.name, &other.scope)));
+    Json(all)
+}
+
+pub(super) async fn get_one(
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+    QueryParams(payload): QueryParams<SecretQuery>,
+) -> ApiResult<Json<wire::Secret>> {
+    let view = app.backend.view();
+    let (scope, name) = lookup::secret(&view, &name, payload.scope.as_deref())?;
+    Ok(Json(to_wire(&view, &scope, &name)))
+}
+
+pub(super) async fn create(
+    State(app): State<App>,
+    extract::Json(payload): extract::Json<wire::CreateSecret>,
+) -> ApiResult<(StatusCode, Json<wire::Secret>)> {
+    let view = app.backend.view();
+    let invalid = |key: &str, why: InvalidName| ApiError::Invalid(vec![format!("{key}: {why}")]);
+    let name: SecretName = payload.name.parse().map_err(|why| invalid("name", why))?;
+    let scope = payload.scope.as_deref().map(str::parse).transpose();
+    let scope: SecretScope =
+        scope.map_err(|why| invalid("scope", why))?.unwrap_or(SecretScope::Cluster);
+    let existing = external_secrets(&view.state)
+        .find(|(other_scope, other_name)| **other_name == name && other_scope.overlaps(&scope));
+    if let Some((taken, _)) = existing {
+        let suffix = match taken {
+            SecretScope::Cluster => String::new(),
+            SecretScope::Project(_) | SecretScope::Service(_) => format!(" for {taken}"),
+        };
+        return Err(ApiError::Refused(Refusal::Conflict(format!(
+            "there is a secret `{name}`{suffix} already: give it another value with `fizz secret rotate {name}`, or \
+             choose another name"
+        ))));
+    }
+    let path = SecretPath::External(scope.clone(), name.clone());
+    let sealed = seal(&app, &path, &payload.value)?;
+    app.send_change(Request::PutSecret(path, Some(sealed))).await?;
+    Ok((StatusCode::CREATED, Json(to_wire(&app.backend.view(), &scope, &name))))
+}
+
+pub(super) async fn rotate(
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+    extract::Json(payload): extract::Json<wire::RotateSecret>,
+) -> ApiResult<Json<wire::SecretRotated>> {
+    let view = app.backend.view();
+    let (scope, name) = lookup::secret(&view, &name, payload.scope.as_deref())?;
+    let secret = SecretPath::External(scope.clone(), name.clone());
+    let sealed = seal(&app, &secret, &payload.value)?;
+    let deployments = deployments_for_rotation(&view.state, &scope, &name, sealed.version())?;
+    // Dropping a large parsed Compose model would stall the event loop. These references make this task drop the models
+    // instead.
+    let models: Vec<_> =
+        deployments.iter().map(|deployment| deployment.parsed_compose.clone()).collect();
+    let event = app.backend.events.last();
+    let request = RotateSecretRequest { secret, sealed, deployments, dry_run: payload.dry_run };
+    let rotated = app.send_request(Request::RotateSecret(Box::new(request))).await;
+    drop(models);
+    let NodeResponse::SecretRotated(plans) = rotated? else {
+        return Err(ApiError::Internal("the node did not tell its plans".into()));
+    };
+    let view = app.backend.view();
+    let plans = plans.into_iter();
+    let plans = plans.map(|(project, planned)| render::plan(&view, project.to_string(), planned));
+    Ok(Json(wire::SecretRotated { plans: plans.collect(), event }))
+}
+
+pub(super) async fn remove(
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+    QueryParams(payload): QueryParams<SecretQuery>,
+) -> ApiResult<StatusCode> {
+    let (scope, name) = lookup::secret(&app.backend.view(), &name, payload.scope.as_deref())?;
+    app.send_change(Request::PutSecret(SecretPath::External(scope, name), None)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+fn seal(app: &App, path: &SecretPath, value: &wire::SecretValue) -> ApiResult<SealedSecret> {
+    if value.0.is_empty() {
+        return Err(ApiError::Invalid(vec!["value: it is empty".to_owned()]));
+    }
+    (app.backend.seal)(path, &value.0)
+        .map_err(|why| ApiError::Encryption { name: "value".to_owned(), why })
+}
+
+fn to_wire(view: &NodeView, scope: &SecretScope, name: &SecretName) -> wire::Secret {
+    let path = SecretPath::External(scope.clone(), name.clone());
+    let users = services_using_secret(&view.state, scope, name).into_iter();
+    let users = users.flat_map(|(project, services)| {
+        services.into_iter().map(move |service| format!("{project}/{service}"))
+    });
+    let used_by: BTreeSet<String> = users.collect();
+    wire::Secret {
+        name: name.to_string(),
+        scope: scope.to_string(),
+        changed_ms: view.state.secrets().stamp(&path).map_or(0, |stamp| stamp.wall.0),
+        used_by: used_by.into_iter().collect(),
+    }
+}

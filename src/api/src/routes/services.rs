@@ -1,0 +1,182 @@
+//! `/v1/services`, and actions on services.
+
+use axum::{
+    Json,
+    extract::State,
+    http::StatusCode,
+    response::{IntoResponse, Response},
+};
+use fizz_model::{Millis, NodeState, ServiceKey};
+use fizz_node::{Request, ServiceVerb};
+use fizz_wire as wire;
+use futures_util::future::join_all;
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use super::deployments::{parse_service_map, parse_services};
+use crate::{
+    app::App,
+    extract::{self, PathParams, QueryParams},
+    fan_out::{self, Scope},
+    lookup::{self, Filter},
+    problem::{ApiError, ApiResult},
+    render,
+};
+
+/// The services that the client wants.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ServicesQuery {
+    /// Only services of this project.
+    project: Option<String>,
+}
+
+pub(super) async fn list(
+    State(app): State<App>,
+    QueryParams(query): QueryParams<ServicesQuery>,
+) -> ApiResult<Json<Vec<wire::Service>>> {
+    let view = app.backend.view();
+    let project = query.project.as_deref().map(lookup::parse_project).transpose()?;
+    let all = view.state.services().iter();
+    let all = all.filter(|(key, _)| {
+        app.projects.includes(&key.project)
+            && project.as_ref().is_none_or(|project| *project == key.project)
+    });
+    let (containers, now) = (render::containers_by_service(&view), (app.backend.clock)().wall);
+    Ok(Json(all.map(|(key, entry)| render::service(&view, &containers, key, entry, now)).collect()))
+}
+
+pub(super) async fn get_one(
+    State(app): State<App>,
+    PathParams((project, service)): PathParams<(String, String)>,
+) -> ApiResult<Json<wire::Service>> {
+    let view = app.backend.view();
+    let key = parse_key(&project, &service)?;
+    let not_found = || ApiError::NotFound { kind: "service", name: key.to_string() };
+    let record = view.state.services().get(&key).ok_or_else(not_found)?;
+    let containers = render::containers_by_service(&view);
+    Ok(Json(render::service(&view, &containers, &key, record, (app.backend.clock)().wall)))
+}
+
+/// Parses the names of a project and a service.
+pub(super) fn parse_key(project: &str, service: &str) -> ApiResult<ServiceKey> {
+    let (project, service) = (lookup::parse_project(project)?, lookup::parse_service(service)?);
+    Ok(ServiceKey { project, service })
+}
+
+pub(super) async fn apply_action(
+    State(app): State<App>,
+    scope: Scope,
+    PathParams(project): PathParams<String>,
+    extract::Json(action): extract::Json<wire::ServiceAction>,
+) -> ApiResult<Response> {
+    let project = lookup::parse_project(&project)?;
+    let mut problems = Vec::new();
+    let services = parse_services("services", &action.services, &mut problems);
+    // A forced removal with a timeout is a stop with that timeout, followed by the removal.
+    let (payload, is_kill) = (action.clone(), action.action == wire::ServiceVerb::Kill);
+    let stop_grace = action.force.then_some(action.timeout_ms).flatten().map(Millis);
+    let verb = verb(action, &mut problems);
+    let (Some(verb), true) = (verb, problems.is_empty()) else {
+        return Err(ApiError::Invalid(problems));
+    };
+    let event = app.backend.events.last();
+    if let Some(grace) = stop_grace {
+        let stop = ServiceVerb::Stop(Some(grace));
+        app.send_change(Request::Services(project.clone(), services.clone(), stop)).await?;
+    }
+    app.send_change(Request::Services(project.clone(), services.clone(), verb)).await?;
+    let mut warnings = vec![];
+    if is_kill && scope == Scope::Cluster {
+        // A signal is not part of the replicated state, so the request is sent to each node that has containers.
+        let view = app.backend.view();
+        let services = services.into_iter().collect();
+        let filter = Filter { project: Some(project.clone()), services, ..Filter::default() };
+        let nodes = fan_out::nodes_with_containers(&view, &filter, |record| record.state.is_up());
+        let (dead, nodes): (Vec<_>, Vec<_>) = nodes
+            .into_iter()
+            .partition(|node| view.unreachable_state(*node) == Some(NodeState::Dead));
+        warnings.extend(
+            dead.into_iter().map(|node| fan_out::no_answer_warning(&view, node, "it is dead")),
+        );
+        let path = format!("/v1/deployments/{project}/actions");
+        let requests = nodes.into_iter().map(|node| {
+            let (app, path, payload) = (&app, &path, &payload);
+            async move { fan_out::post_to_member::<wire::Accepted>(app, node, path, payload).await }
+        });
+        join_all(requests).await.into_iter().collect::<ApiResult<Vec<_>>>()?;
+    }
+    let headers = fan_out::warning_headers(&warnings);
+    Ok((StatusCode::ACCEPTED, headers, Json(wire::Accepted { event })).into_response())
+}
+
+/// Converts an action for the node. A field that does not apply to the action is a problem, and never ignored.
+fn verb(action: wire::ServiceAction, problems: &mut Vec<String>) -> Option<ServiceVerb> {
+    use wire::ServiceVerb as V;
+    let allowed_fields: &[&str] = match &action.action {
+        V::Start => &[],
+        V::Stop => &["timeout_ms"],
+        V::Restart => &["timeout_ms", "no_deps"],
+        V::Kill => &["signal"],
+        V::Remove => &["timeout_ms", "force", "volumes"],
+        V::Scale => &["scale"],
+        V::Other(name) => {
+            problems.push(format!(
+                "action: `{name}` is not known; use start, stop, restart, kill, remove or scale"
+            ));
+            return None;
+        }
+    };
+    let fields = [
+        ("timeout_ms", action.timeout_ms.is_some()),
+        ("signal", action.signal.is_some()),
+        ("force", action.force),
+        ("volumes", action.volumes),
+        ("no_deps", action.no_deps),
+        ("scale", !action.scale.is_empty()),
+    ];
+    for (field, _) in
+        fields.iter().filter(|(field, is_set)| *is_set && !allowed_fields.contains(field))
+    {
+        problems.push(format!("{field}: `{}` does not have it; leave it out", action.action));
+    }
+    let grace = action.timeout_ms.map(Millis);
+    match action.action {
+        V::Start => Some(ServiceVerb::Start),
+        V::Stop => Some(ServiceVerb::Stop(grace)),
+        V::Restart => Some(ServiceVerb::Restart { grace, no_deps: action.no_deps }),
+        V::Kill => Some(ServiceVerb::Kill(action.signal.unwrap_or_else(|| "SIGKILL".to_owned()))),
+        V::Remove => Some(ServiceVerb::Remove { force: action.force, volumes: action.volumes }),
+        V::Scale => Some(ServiceVerb::Scale(parse_service_map("scale", action.scale, problems))),
+        V::Other(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(action: wire::ServiceAction) -> Result<ServiceVerb, Vec<String>> {
+        let mut problems = Vec::new();
+        verb(action, &mut problems).filter(|_| problems.is_empty()).ok_or(problems)
+    }
+
+    #[test]
+    fn the_default_signal_is_sigkill() {
+        let kill = wire::ServiceAction { action: "kill".into(), ..Default::default() };
+        assert_eq!(parse(kill), Ok(ServiceVerb::Kill("SIGKILL".into())));
+    }
+
+    #[test]
+    fn a_field_of_another_action_is_refused() {
+        let stop = wire::ServiceAction {
+            action: "stop".into(),
+            signal: Some("SIGHUP".into()),
+            force: true,
+            ..Default::default()
+        };
+        assert_eq!(parse(stop).unwrap_err().len(), 2);
+        let unknown = wire::ServiceAction { action: "pause".into(), ..Default::default() };
+        assert!(parse(unknown).unwrap_err()[0].contains("use start"));
+    }
+}

@@ -1,0 +1,330 @@
+//! Exec and attach: sessions with a process in a container, over an upgraded connection (see [`wire::frame`]).
+//!
+//! A client keeps its side of the connection open until it has received the last frame. If it closes the connection
+//! earlier, the session ends. Input and output are forwarded concurrently, so there is no deadlock if client and
+//! process both write before they read.
+
+use std::sync::Arc;
+
+use axum::{
+    body::Body,
+    extract::{FromRequestParts, State},
+    http::{HeaderValue, StatusCode, header, request::Parts},
+    response::{IntoResponse, Response},
+};
+use fizz_cluster::state::ContainerRecord;
+use fizz_model::{ContainerState, RuntimeId};
+use fizz_node::Request;
+use fizz_runtime::{AttachRequest, ExecRequest, Session, SessionInput, StreamKind};
+use fizz_wire::{self as wire, frame};
+use futures_util::{StreamExt, future::BoxFuture};
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use serde::Deserialize;
+use tokio::{
+    io::{AsyncRead, AsyncWrite, AsyncWriteExt},
+    sync::{mpsc, oneshot},
+};
+use tokio_util::{codec::FramedRead, sync::CancellationToken};
+use tracing::debug;
+use utoipa::IntoParams;
+
+use super::containers::wait_for_exit;
+use crate::{
+    app::{App, StreamPermit},
+    connection::AfterResponse,
+    extract::{self, PathParams, QueryParams},
+    frames::{ClientFrame, ClientFrames, encode},
+    lookup,
+    problem::{ApiError, ApiResult},
+    render,
+};
+
+/// Resolves with the process's exit code once it has ended.
+type ExitCode = BoxFuture<'static, ApiResult<i64>>;
+
+/// The upgrade that a request asks for, if any.
+pub(super) struct Upgrade {
+    upgrade: Option<OnUpgrade>,
+    after_response: Option<AfterResponse>,
+}
+
+impl FromRequestParts<App> for Upgrade {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &App) -> Result<Self, ApiError> {
+        let has_token = |name, expected: &str| {
+            let values = parts.headers.get_all(name).iter();
+            let mut tokens =
+                values.filter_map(|value| value.to_str().ok()).flat_map(|text| text.split(','));
+            tokens.any(|token| token.trim().eq_ignore_ascii_case(expected))
+        };
+        let is_upgrade =
+            has_token(header::CONNECTION, "upgrade") && has_token(header::UPGRADE, frame::PROTOCOL);
+        let upgrade = is_upgrade.then(|| parts.extensions.remove::<OnUpgrade>()).flatten();
+        Ok(Self { upgrade, after_response: parts.extensions.remove::<AfterResponse>() })
+    }
+}
+
+impl Upgrade {
+    /// Fails if the client did not ask for the upgrade. To be called before anything is started.
+    fn require(self) -> ApiResult<(OnUpgrade, AfterResponse)> {
+        self.upgrade.zip(self.after_response).ok_or(ApiError::NeedsUpgrade)
+    }
+}
+
+pub(super) async fn exec(
+    State(app): State<App>,
+    PathParams(id): PathParams<String>,
+    upgrade: Upgrade,
+    extract::Json(exec): extract::Json<wire::Exec>,
+) -> ApiResult<Response> {
+    if exec.command.is_empty() {
+        return Err(ApiError::Invalid(vec!["command: say what to run".to_owned()]));
+    }
+    let permit = app.stream_permit()?;
+    let view = app.backend.view();
+    let record = lookup::container(&view, &id)?;
+    let id = lookup::runtime_id(&view, &record)?;
+    if !record.state.is_up() {
+        let why = format!("`{}` is {} and nothing can run in it", record.name, record.state);
+        return Err(ApiError::Conflict(why));
+    }
+    let (detach, stdin) = (exec.detach, exec.stdin);
+    let upgrade = if detach { None } else { Some(upgrade.require()?) };
+    let process = app.backend.runtime.exec(&id, exec_request(exec)).await?;
+    let Some((upgrade, after_response)) = upgrade else {
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    };
+    let exit_code = async {
+        let no_exit_code =
+            || ApiError::Conflict("the runtime does not tell how it ended".to_owned());
+        process.exit_code.await?.ok_or_else(no_exit_code)
+    };
+    let session =
+        PendingSession { streams: process.session, stdin, exit_code: Box::pin(exit_code), permit };
+    Ok(session.start(upgrade, &after_response, app.shutdown.clone()))
+}
+
+fn exec_request(exec: wire::Exec) -> ExecRequest {
+    ExecRequest {
+        command: exec.command,
+        user: exec.user,
+        working_dir: exec.working_dir,
+        environment: exec.environment,
+        tty: exec.tty.then_some((exec.columns, exec.rows)),
+        stdin: exec.stdin,
+        privileged: exec.privileged,
+        detach: exec.detach,
+    }
+}
+
+/// How to attach to a container.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(super) struct AttachQuery {
+    /// Attach standard input, too.
+    #[serde(default)]
+    stdin: bool,
+}
+
+pub(super) async fn attach(
+    State(app): State<App>,
+    PathParams(id): PathParams<String>,
+    QueryParams(AttachQuery { stdin }): QueryParams<AttachQuery>,
+    upgrade: Upgrade,
+) -> ApiResult<Response> {
+    let (upgrade, after_response) = upgrade.require()?;
+    let permit = app.stream_permit()?;
+    // Subscribes before the process starts, so that the exit event of a short process is not missed.
+    let events = app.backend.events.subscribe(None);
+    let (record, runtime_id) = wait_until_created(&app, &id).await?;
+    let tty = render::definition(&app.backend.view(), &record)["tty"] == true;
+    let streams = app.backend.runtime.attach(&runtime_id, AttachRequest { stdin, tty }).await?;
+    if record.one_off.is_some() && record.state == ContainerState::Pending {
+        app.send_request(Request::StartAttached(record.id)).await?;
+    }
+    let (id, app_handle) = (record.id, app.clone());
+    let exit_code = async move { wait_for_exit(&app_handle, id, events).await };
+    let session = PendingSession { streams, stdin, exit_code: Box::pin(exit_code), permit };
+    Ok(session.start(upgrade, &after_response, app.shutdown.clone()))
+}
+
+/// Waits until the runtime has created a container, which may include pulling its image.
+async fn wait_until_created(app: &App, text: &str) -> ApiResult<(Arc<ContainerRecord>, RuntimeId)> {
+    let mut views = app.backend.view.clone();
+    let id = lookup::container(&app.backend.view(), text)?.id.to_string();
+    loop {
+        let view = views.borrow_and_update().clone();
+        let record = lookup::container(&view, &id)?;
+        lookup::require_local(&view, &record)?;
+        if record.state.has_ended() {
+            let reason = record.reason.as_deref().unwrap_or("it has ended");
+            return Err(ApiError::Conflict(format!(
+                "`{}` is {}: {reason}",
+                record.name, record.state
+            )));
+        }
+        if let Some(runtime_id) = record.runtime_id.clone() {
+            return Ok((record, runtime_id));
+        }
+        tokio::select! {
+            changed = views.changed() => changed.map_err(|_| ApiError::NodeStopping)?,
+            () = app.shutdown.cancelled() => return Err(ApiError::DaemonStopping),
+        }
+    }
+}
+
+/// A session that starts once the connection is upgraded.
+struct PendingSession {
+    streams: Session,
+    stdin: bool,
+    exit_code: ExitCode,
+    permit: StreamPermit,
+}
+
+impl PendingSession {
+    /// Responds with the upgrade. The connection's task then runs the session.
+    fn start(
+        self,
+        upgrade: OnUpgrade,
+        after_response: &AfterResponse,
+        shutdown: CancellationToken,
+    ) -> Response {
+        after_response.set(Box::pin(async move {
+            match upgrade.await {
+                Ok(io) => self.run(TokioIo::new(io), shutdown).await,
+                Err(why) => debug!(%why, "a session's connection was not upgraded"),
+            }
+        }));
+        let headers = [
+            (header::CONNECTION, HeaderValue::from_static("Upgrade")),
+            (header::UPGRADE, HeaderValue::from_static(frame::PROTOCOL)),
+        ];
+        (StatusCode::SWITCHING_PROTOCOLS, headers, Body::empty()).into_response()
+    }
+
+    /// Forwards input and output until the process has ended, the client disconnects, or the server stops. Dropping the
+    /// session then closes the runtime's streams.
+    async fn run(self, io: impl AsyncRead + AsyncWrite + Send, shutdown: CancellationToken) {
+        let _permit = self.permit;
+        let (reader, mut writer) = tokio::io::split(io);
+        let (error_sender, error_receiver) = oneshot::channel();
+        let input = async {
+            let why = tokio::select! {
+                why = forward_input(reader, self.streams.input, self.stdin) => why,
+                () = shutdown.cancelled() => Some(ApiError::DaemonStopping),
+            };
+            // `forward_output` sends the error to the client. If the client has disconnected, there is none.
+            if let Some(why) = why {
+                let sent = error_sender.send(why);
+                drop(sent);
+                std::future::pending::<()>().await;
+            }
+        };
+        let output = async {
+            let runtime_output = self.streams.output;
+            if let Err(why) =
+                forward_output(&mut writer, runtime_output, self.exit_code, error_receiver).await
+            {
+                debug!(%why, "a session's client went away");
+            }
+        };
+        tokio::select! {
+            () = input => debug!("a session's client hung up"),
+            () = output => {}
+        }
+    }
+}
+
+/// Forwards the client's frames to the process. Returns `None` when the client disconnects, or the error that ends the
+/// session.
+async fn forward_input(
+    reader: impl AsyncRead + Unpin,
+    input: mpsc::Sender<SessionInput>,
+    stdin: bool,
+) -> Option<ApiError> {
+    let mut input = Some(input);
+    let mut frames = FramedRead::new(reader, ClientFrames);
+    while let Some(frame) = frames.next().await {
+        let event = match frame {
+            Ok(ClientFrame::Stdin(_) | ClientFrame::StdinEnd) if !stdin => {
+                return Some(ApiError::Frame("standard input was not asked for".to_owned()));
+            }
+            Ok(ClientFrame::Stdin(bytes)) => SessionInput::Bytes(bytes),
+            Ok(ClientFrame::Resize(columns, rows)) => SessionInput::Resize(columns, rows),
+            Ok(ClientFrame::StdinEnd) => {
+                input = None;
+                continue;
+            }
+            Err(crate::frames::FrameError::Io(why)) => {
+                debug!(%why, "a session's connection failed");
+                return None;
+            }
+            Err(why) => return Some(ApiError::Frame(why.to_string())),
+        };
+        // The output continues after a process has closed its input.
+        if let Some(sender) = &input
+            && sender.send(event).await.is_err()
+        {
+            input = None;
+        }
+    }
+    None
+}
+
+/// Forwards the process's output to the client, and then sends its exit code, or the error that ended the session.
+async fn forward_output(
+    writer: &mut (impl AsyncWrite + Unpin),
+    mut output: futures_util::stream::BoxStream<
+        'static,
+        Result<fizz_runtime::SessionOutput, fizz_runtime::RuntimeError>,
+    >,
+    exit_code: ExitCode,
+    mut error_receiver: oneshot::Receiver<ApiError>,
+) -> std::io::Result<()> {
+    let failure = loop {
+        let item = tokio::select! {
+            biased;
+            Ok(why) = &mut error_receiver => break Some(why),
+            item = output.next() => item,
+        };
+        match item {
+            Some(Ok(chunk)) => {
+                let kind = match chunk.stream {
+                    StreamKind::Stdout => frame::STDOUT,
+                    StreamKind::Stderr => frame::STDERR,
+                };
+                for payload in chunk.bytes.chunks(frame::BYTES_MAX) {
+                    writer.write_all(&encode(kind, payload)).await?;
+                }
+                writer.flush().await?;
+            }
+            Some(Err(why)) => break Some(ApiError::Runtime(why)),
+            None => break None,
+        }
+    };
+    let result = match failure {
+        Some(why) => Err(why),
+        None => tokio::select! {
+            Ok(why) = &mut error_receiver => Err(why),
+            result = exit_code => result,
+        },
+    };
+    let last_frame = match result {
+        Ok(exit_code) => encode(frame::EXIT, &exit_code.to_be_bytes()),
+        Err(why) => encode(frame::ERROR, &error_payload(&why)),
+    };
+    writer.write_all(&last_frame).await?;
+    writer.shutdown().await
+}
+
+/// The payload of an error frame. A long text from the runtime is truncated to fit into the frame.
+fn error_payload(why: &ApiError) -> Vec<u8> {
+    let mut problem = why.problem();
+    if problem.detail.len() > frame::BYTES_MAX / 8 {
+        problem.detail = problem.detail.chars().take(frame::BYTES_MAX / 32).collect();
+    }
+    problem.problems.clear();
+    serde_json::to_vec(&problem).unwrap_or_default()
+}

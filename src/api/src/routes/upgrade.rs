@@ -1,0 +1,81 @@
+//! `/v1/cluster/upgrade`: upgrades the Fizz binary (`program` in JSON) on all nodes, one after the other. The *canary*
+//! is the first node.
+
+use axum::{Json, extract::State};
+use fizz_model::BlobDigest;
+use fizz_node::{Request, UpgradeRequest, UpgradeStart, UpgradeVerb, planned_upgrade};
+use fizz_wire as wire;
+
+use crate::{
+    app::App,
+    extract::{self, Octets},
+    lookup,
+    problem::{ApiError, ApiResult},
+    render,
+};
+
+pub(super) async fn show(State(app): State<App>) -> Json<wire::Upgrade> {
+    let view = app.backend.view();
+    Json(render::upgrade(&view, view.state.upgrade().map(AsRef::as_ref)))
+}
+
+pub(super) async fn upload(
+    State(app): State<App>,
+    Octets(chunks): Octets,
+) -> ApiResult<Json<wire::Program>> {
+    let _permit = app.stream_permit()?;
+    let binary = tokio::select! {
+        digest = app.backend.cluster.store_binary(chunks) => digest.map_err(ApiError::Cluster)?,
+        () = app.shutdown.cancelled() => return Err(ApiError::DaemonStopping),
+    };
+    Ok(Json(wire::Program { program: binary.to_string() }))
+}
+
+pub(super) async fn start(
+    State(app): State<App>,
+    extract::Json(payload): extract::Json<wire::StartUpgrade>,
+) -> ApiResult<Json<wire::Upgrade>> {
+    let view = app.backend.view();
+    let canary = payload.canary.as_deref().map(|name| lookup::node(&view, name)).transpose()?;
+    let canary = canary.map(|(id, _)| id);
+    let binary = payload.program.map(|text| text.parse::<BlobDigest>()).transpose();
+    let binary = binary.map_err(|why| ApiError::Invalid(vec![format!("program: {why}")]))?;
+    if payload.dry_run {
+        let start = UpgradeStart { canary, ..UpgradeStart::default() };
+        let planned = planned_upgrade(&view.state, view.me, start, (app.backend.clock)().wall);
+        let planned = planned.map_err(ApiError::Cluster)?;
+        return Ok(Json(render::planned_upgrade(&view, &planned)));
+    }
+    let no_binary = || ApiError::Invalid(vec!["program: say which one to run".to_owned()]);
+    let (binary, signature) = (binary.ok_or_else(no_binary)?, payload.signature);
+    let info = app.backend.cluster.check_binary(binary, signature.as_deref()).await;
+    let info = info.map_err(ApiError::Cluster)?;
+    let (bytes, version) = (info.bytes, info.version);
+    let start = UpgradeStart { binary, bytes, version, signature, canary };
+    send_change(app, UpgradeRequest::Start(start)).await
+}
+
+pub(super) async fn control(
+    State(app): State<App>,
+    extract::Json(payload): extract::Json<wire::UpgradeAction>,
+) -> ApiResult<Json<wire::Upgrade>> {
+    let verb = match payload.action {
+        wire::UpgradeVerb::Pause => UpgradeVerb::Pause,
+        wire::UpgradeVerb::Resume => UpgradeVerb::Resume,
+        wire::UpgradeVerb::Abort => UpgradeVerb::Abort,
+        wire::UpgradeVerb::Other(other) => {
+            let why = format!("action: `{other}` is not known; use pause, resume or abort");
+            return Err(ApiError::Invalid(vec![why]));
+        }
+    };
+    send_change(app, UpgradeRequest::Control(verb)).await
+}
+
+/// Sends a request to the node, and responds with the state of the upgrade after it.
+async fn send_change(app: App, request: UpgradeRequest) -> ApiResult<Json<wire::Upgrade>> {
+    match app.send_change(Request::Upgrade(Box::new(request))).await {
+        Ok(_) => Ok(show(State(app)).await),
+        Err(ApiError::Refused(refusal)) => Err(ApiError::Cluster(refusal)),
+        Err(failure) => Err(failure),
+    }
+}

@@ -1,0 +1,235 @@
+//! `/v1/volume-backups`: makes, lists and restores backups of volumes, on the node that has the data.
+//!
+//! Only administrators may use these routes, as requests name paths of nodes and servers that nodes connect to.
+
+use axum::{
+    body::Body,
+    extract::State,
+    http::header,
+    response::{IntoResponse, Response},
+};
+use fizz_model::{
+    NodeId,
+    spec::{BackupCredential, BackupRepository, S3Options},
+};
+use fizz_node::{BackupSource, NodeView};
+use fizz_storage::restic::Credentials;
+use fizz_wire::{self as wire, VolumeBackupRequest};
+use serde::Serialize;
+use tokio::sync::oneshot;
+
+use crate::{
+    app::App,
+    extract::{JSON, Json},
+    lookup, member,
+    problem::{ApiError, ApiResult},
+    render::protection::protections,
+    rights::ADMIN,
+    table::Route,
+    volume_backups::{BackupAction, BackupJob, BackupOptions, BackupReply},
+};
+
+const CREATE: &str = "/v1/volume-backups";
+const CHECK: &str = "/v1/volume-backups/check";
+const LIST: &str = "/v1/volume-backups/list";
+const RESTORE: &str = "/v1/volume-backups/restore";
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get(CREATE, ADMIN, overview)
+            .summary("Lists the volumes and paths that have backups configured, or that are lost")
+            .list_response::<wire::VolumeProtection>("Volumes and paths"),
+        Route::post(CHECK, ADMIN, check)
+            .summary("Tries the repository of a volume or path without a backup, and creates it if it is new")
+            .json_body::<VolumeBackupRequest>()
+            .response::<wire::VolumeBackupChecked>("200", "The repository"),
+        Route::post(CREATE, ADMIN, create)
+            .summary("Backs up a volume or path with restic, and answers when that is done")
+            .json_body::<VolumeBackupRequest>()
+            .response::<wire::VolumeBackedUp>("200", "The backup"),
+        Route::post(LIST, ADMIN, list)
+            .summary("Lists the backups of a volume or path, the oldest first")
+            .json_body::<VolumeBackupRequest>()
+            .list_response::<wire::VolumeSnapshot>("Backups"),
+        Route::post(RESTORE, ADMIN, restore)
+            .summary("Restores a volume or path that no running container uses, and keeps its present data aside")
+            .json_body::<VolumeBackupRequest>()
+            .response::<wire::VolumeRestored>("200", "The backup, and where the previous data is"),
+    ]
+}
+
+async fn overview(State(app): State<App>) -> ApiResult<Response> {
+    Ok(axum::Json(protections(&app.backend.view())).into_response())
+}
+
+async fn check(
+    State(app): State<App>,
+    Json(request): Json<VolumeBackupRequest>,
+) -> ApiResult<Response> {
+    refuse_restore_fields(&request)?;
+    let node = DataNodes::find(&app.backend.view(), &request)?.choose_node(false)?;
+    run(&app, node, CHECK, request, BackupAction::Check).await
+}
+
+async fn create(
+    State(app): State<App>,
+    Json(request): Json<VolumeBackupRequest>,
+) -> ApiResult<Response> {
+    refuse_restore_fields(&request)?;
+    let node = DataNodes::find(&app.backend.view(), &request)?.choose_node(false)?;
+    run(&app, node, CREATE, request, BackupAction::Create).await
+}
+
+async fn list(
+    State(app): State<App>,
+    Json(request): Json<VolumeBackupRequest>,
+) -> ApiResult<Response> {
+    refuse_restore_fields(&request)?;
+    let view = app.backend.view();
+    let data_nodes = DataNodes::find(&view, &request)?;
+    let node = data_nodes.requested.or(data_nodes.living.first().copied()).unwrap_or(view.me);
+    run(&app, node, LIST, request, BackupAction::List).await
+}
+
+async fn restore(
+    State(app): State<App>,
+    Json(request): Json<VolumeBackupRequest>,
+) -> ApiResult<Response> {
+    let from = parse_source(request.from.as_ref().unwrap_or(&request.volume))?;
+    let snapshot = request.snapshot.clone().filter(|id| id != "latest");
+    let node = DataNodes::find(&app.backend.view(), &request)?.choose_node(true)?;
+    run(&app, node, RESTORE, request, |reply| BackupAction::Restore { from, snapshot, reply }).await
+}
+
+fn refuse_restore_fields(request: &VolumeBackupRequest) -> ApiResult<()> {
+    match request.snapshot.as_ref().or(request.from.as_ref()) {
+        Some(_) => Err(invalid("`snapshot` and `from` are for a restore".to_owned())),
+        None => Ok(()),
+    }
+}
+
+/// The nodes that have a request's volume or path, by a snapshot of the replicated state.
+struct DataNodes<'a> {
+    view: &'a NodeView,
+    source: BackupSource,
+    requested: Option<NodeId>,
+    living: Vec<NodeId>,
+    dead: Vec<NodeId>,
+}
+
+impl<'a> DataNodes<'a> {
+    fn find(view: &'a NodeView, request: &VolumeBackupRequest) -> ApiResult<Self> {
+        let source = parse_source(&request.volume)?;
+        let requested = request.node.as_deref().map(|text| lookup::node(view, text)).transpose()?;
+        let (dead, living) = source.holders(view).into_iter().partition(|id| view.is_dead(*id));
+        Ok(Self { view, source, requested: requested.map(|(id, _)| id), living, dead })
+    }
+
+    /// The node for a backup or a restore. Data that no node is known to have is looked for on this one.
+    fn choose_node(&self, is_restore: bool) -> ApiResult<NodeId> {
+        let names = |nodes: &[NodeId]| {
+            nodes.iter().map(|id| self.view.name_of(*id)).collect::<Vec<_>>().join(", ")
+        };
+        let (living, dead) = (names(&self.living), names(&self.dead));
+        let lost = self.source.lost_on(self.view);
+        let is_intact = self.living.iter().any(|node| !lost.contains(node));
+        let why = match (self.requested, &self.living[..]) {
+            (_, [_, ..]) if self.source.is_moving(self.view) => {
+                "is being moved; wait for the end of the move".to_owned()
+            }
+            (Some(node), nodes) if is_restore && is_intact && !nodes.contains(&node) => {
+                format!("is on {living}, where its services would stay; restore it there")
+            }
+            (Some(node), _) | (None, &[node]) => return Ok(node),
+            (None, []) if !is_restore && self.dead.is_empty() && !lost.is_empty() => {
+                "is lost, as its node is no longer in the cluster".to_owned()
+            }
+            (None, []) if self.dead.is_empty() => return Ok(self.view.me),
+            (None, []) if is_restore => {
+                format!("is on {dead}, which is dead; choose another node with `--node`")
+            }
+            (None, []) => format!("is on {dead}, which is dead"),
+            (None, _) => format!("is on {living}; choose one with `--node`"),
+        };
+        Err(ApiError::Conflict(format!("`{}` {why}", self.source)))
+    }
+}
+
+/// Carries out a request on a node.
+async fn run<T: Serialize>(
+    app: &App,
+    node: NodeId,
+    path: &str,
+    request: VolumeBackupRequest,
+    action: impl FnOnce(BackupReply<T>) -> BackupAction,
+) -> ApiResult<Response> {
+    let (source, repository) = (parse_source(&request.volume)?, parse_repository(&request)?);
+    let options = BackupOptions { verify: request.verify, new_repository: request.new_repository };
+    if (options.verify || options.new_repository) && path != CREATE {
+        return Err(invalid("`verify` and `new_repository` are for a backup".to_owned()));
+    }
+    if node != app.backend.view().me {
+        return forward(app, node, path, request).await;
+    }
+    let _permit = app.stream_permit()?;
+    let (reply, result) = oneshot::channel();
+    let job = BackupJob { source, repository, options, action: action(reply) };
+    app.backend.backup_jobs.send(job).await.map_err(|_| ApiError::NodeStopping)?;
+    let result = result.await.map_err(|_| ApiError::NodeStopping)?;
+    Ok(axum::Json(result.map_err(ApiError::BackupFailed)?).into_response())
+}
+
+/// Sends a request to another node. It names that node, and so is not forwarded again.
+async fn forward(
+    app: &App,
+    node: NodeId,
+    path: &str,
+    request: VolumeBackupRequest,
+) -> ApiResult<Response> {
+    let unreachable = |why| ApiError::Unreachable { node: app.backend.view().name_of(node), why };
+    let body = serde_json::to_vec(&VolumeBackupRequest { node: Some(node.to_string()), ..request });
+    let mut request = member::empty_request("POST", path).map_err(ApiError::Internal)?;
+    *request.body_mut() = body.map_err(|error| ApiError::Internal(error.to_string()))?.into();
+    request.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(JSON));
+    let permit = app.stream_permit()?;
+    let stream = member::dial(app, node).await.map_err(unreachable)?;
+    let exchange = member::exchange(stream, request, member::member_lost(app, node), Some(permit));
+    let (response, connection) = exchange.await.map_err(unreachable)?;
+    let (mut head, body) = response.into_parts();
+    head.headers.remove(header::CONNECTION);
+    head.extensions.clear();
+    Ok(Response::from_parts(head, Body::new(connection.with_body(body))))
+}
+
+fn parse_source(text: &str) -> ApiResult<BackupSource> {
+    text.parse().map_err(invalid)
+}
+
+fn parse_repository(
+    request: &VolumeBackupRequest,
+) -> ApiResult<Option<(BackupRepository, Credentials)>> {
+    let s3 = S3Options {
+        region: request.s3_region.clone(),
+        bucket_lookup: request.s3_bucket_lookup.clone(),
+    };
+    let Some(text) = &request.repository else {
+        let error = || invalid("`secrets` and the options for S3 need a `repository`".to_owned());
+        let has_no_options = request.secrets.is_empty() && s3 == S3Options::default();
+        return has_no_options.then_some(None).ok_or_else(error);
+    };
+    let repository: BackupRepository =
+        text.parse().map_err(|why| invalid(format!("repository: {why}")))?;
+    let repository = repository.with_s3_options(s3).map_err(|why| invalid(format!("S3: {why}")))?;
+    let mut credentials = Credentials::new();
+    for (name, value) in &request.secrets {
+        let known = BackupCredential::ALL.into_iter().find(|(known, _)| known == name);
+        let (_, credential) =
+            known.ok_or_else(|| invalid(format!("secrets: `{name}` is not known")))?;
+        credentials.insert(credential, value.0.clone());
+    }
+    Ok(Some((repository, credentials)))
+}
+
+fn invalid(why: String) -> ApiError {
+    ApiError::Invalid(vec![why])
+}

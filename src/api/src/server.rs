@@ -1,0 +1,248 @@
+//! Serves the API to local clients on a Unix socket, to other members (nodes) of the cluster over their authenticated
+//! streams, and to remote clients. The protocol is HTTP/1.1 with upgrades. Each connection has its own task, and
+//! [`Limits`] bounds all resources.
+//!
+//! A connection that is upgraded to an exec or attach session keeps its task and counts as a connection until the
+//! session ends: the handler stores the session in [`AfterResponse`], and the task runs it. Work that must wait until a
+//! response has been sent is stored there, too.
+//!
+//! A *grant* is the stored permissions of an access token.
+
+use std::{convert::Infallible, sync::Arc};
+
+use axum::{
+    Router,
+    body::Body,
+    extract::{MatchedPath, Request, State},
+    http::{Method, header},
+    middleware::{Next, from_fn_with_state},
+    response::{IntoResponse, Response},
+};
+use fizz_io::early_response::linger;
+use fizz_model::{GrantName, NodeId};
+use hyper::server::conn::http1;
+use hyper_util::{
+    rt::{TokioIo, TokioTimer},
+    service::TowerToHyperService,
+};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::{UnixListener, UnixStream},
+    sync::mpsc,
+    task::JoinSet,
+    time::{Instant, sleep, timeout},
+};
+use tower::ServiceExt;
+use tracing::{debug, info, warn};
+
+use super::{
+    app::{App, Limits},
+    backend::{DaemonHandle, MemberStream},
+    connection::{ACCEPT_PAUSE, AfterResponse, Peer, RemoteClient, TokenInUse},
+    guard::guard,
+    problem::ApiError,
+    proxy::proxy,
+    routes, table,
+};
+
+/// The response to a connection beyond the limit, which gets no task and no buffer.
+const TOO_MANY_CONNECTIONS: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\n\
+Content-Type: application/problem+json\r\nConnection: close\r\nContent-Length: 193\r\n\r\n\
+{\"type\":\"urn:fizz:too-many-connections\",\"title\":\"busy\",\"status\":503,\
+\"detail\":\"the daemon has as many connections as it takes\",\
+\"hint\":\"close connections, or ask again in a moment\",\"problems\":[]}";
+
+/// Serves until `shutdown` resolves, and then lets requests in flight finish within [`Limits::shutdown_timeout`].
+/// Streams of events end at once, and other streams end with an error.
+pub async fn serve(
+    listener: Arc<UnixListener>,
+    mut members: mpsc::Receiver<(MemberStream, NodeId)>,
+    mut clients: mpsc::Receiver<RemoteClient>,
+    backend: DaemonHandle,
+    limits: Limits,
+    shutdown: impl Future<Output = ()>,
+) {
+    // The OpenAPI document, and for each route the permissions that it needs and the node that answers it.
+    let table::RouteTable { router, document, rights, responders } = table::build(routes::table());
+    let document = document.to_json().unwrap_or_default().into();
+    let app = App::new(backend, limits, document, rights, responders);
+    let router = add_middleware(router, &app);
+    let mut connections = JoinSet::new();
+    tokio::pin!(shutdown);
+    loop {
+        tokio::select! {
+            biased;
+            () = &mut shutdown => break,
+            Some(_) = connections.join_next() => {}
+            Some((stream, node)) = members.recv() => {
+                if connections.len() < app.limits.connections_max {
+                    let peer = Peer::Member(node);
+                    connections.spawn(serve_connection(stream, peer, router.clone(), app.clone()));
+                }
+            }
+            Some(RemoteClient { stream, address, permit }) = clients.recv() => {
+                if connections.len() < app.limits.connections_max {
+                    let (router, app) = (router.clone(), app.clone());
+                    connections.spawn(async move {
+                        serve_connection(stream, Peer::Client(address), router, app).await;
+                        drop(permit);
+                    });
+                }
+            }
+            accepted = listener.accept() => match accepted {
+                Ok((stream, _)) if connections.len() < app.limits.connections_max => {
+                    let peer = Peer::Local(stream.peer_cred().ok());
+                    connections.spawn(serve_connection(stream, peer, router.clone(), app.clone()));
+                }
+                Ok((stream, _)) => reject_connection(&stream),
+                Err(why) => {
+                    warn!(%why, "no connection could be accepted");
+                    sleep(ACCEPT_PAUSE).await;
+                }
+            },
+        }
+    }
+    drop(listener);
+    app.shutdown.cancel();
+    let all_closed = async { while connections.join_next().await.is_some() {} };
+    if timeout(app.limits.shutdown_timeout, all_closed).await.is_err() {
+        info!(connections = connections.len(), "gave up waiting for requests in flight");
+    }
+    connections.shutdown().await;
+}
+
+/// Responds that there are too many connections. The response fits into the socket's buffer, as that is still empty. If
+/// writing fails nevertheless, the client only sees that the connection is closed.
+fn reject_connection(stream: &UnixStream) {
+    if let Err(why) = stream.try_write(TOO_MANY_CONNECTIONS) {
+        debug!(%why, "a connection too many was closed without a word");
+    }
+}
+
+/// Adds the middleware and the fallbacks of all routes.
+fn add_middleware(router: Router<App>, app: &App) -> Router {
+    router
+        .fallback(no_route)
+        .method_not_allowed_fallback(wrong_method)
+        // Forwards requests that another node must answer.
+        .layer(from_fn_with_state(app.clone(), proxy))
+        // Checks the client's permissions.
+        .layer(from_fn_with_state(app.clone(), guard))
+        .layer(from_fn_with_state(app.clone(), observe_request))
+        .with_state(app.clone())
+}
+
+async fn no_route(request: Request) -> ApiError {
+    ApiError::NoRoute(request.uri().path().to_owned())
+}
+
+async fn wrong_method(request: Request) -> ApiError {
+    let (method, path) = (request.method().to_string(), request.uri().path().to_owned());
+    ApiError::WrongMethod { method, path }
+}
+
+/// The middleware that refuses requests of web pages, counts all requests, and logs those that are not `GET` or `HEAD`.
+async fn observe_request(State(app): State<App>, request: Request, next: Next) -> Response {
+    let started = Instant::now();
+    let method = request.method().clone();
+    let path = request.uri().path().to_owned();
+    let route = request.extensions().get::<MatchedPath>();
+    let route = route.map_or_else(|| "none".to_owned(), |route| route.as_str().to_owned());
+    let (process, node, client) = match request.extensions().get::<Peer>() {
+        Some(Peer::Local(process)) => (*process, None, None),
+        Some(Peer::Member(node)) => (None, Some(node.to_string()), None),
+        Some(Peer::Client(address)) => (None, None, Some(address.to_string())),
+        None => (None, None, None),
+    };
+    let response = match request.headers().get(header::ORIGIN) {
+        Some(origin) => ApiError::Origin(String::from_utf8_lossy(origin.as_bytes()).into_owned())
+            .into_response(),
+        None => next.run(request).await,
+    };
+    let status = response.status().as_u16();
+    // Clients can send arbitrary methods, but a metric's label must have a limited number of values.
+    let method_label = if route == "none" { "any" } else { method.as_str() };
+    app.backend.metrics.record_request(&route, method_label, status, started.elapsed());
+    let token = response.extensions().get::<GrantName>().map(ToString::to_string);
+    if client.is_some() && token.is_none() {
+        // Logged at debug level only, as unauthenticated clients can send any number of these.
+        debug!(%method, path, status, client, "refused");
+    } else if method != Method::GET && method != Method::HEAD {
+        let (uid, gid) =
+            (process.map(|process| process.uid()), process.map(|process| process.gid()));
+        let pid = process.and_then(|process| process.pid());
+        info!(%method, path, status, uid, gid, pid, node, client, token, "asked");
+    }
+    response
+}
+
+/// Serves a connection until it is closed, or until the access token of its last request becomes invalid.
+async fn serve_connection(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    peer: Peer,
+    router: Router,
+    app: App,
+) {
+    let token = TokenInUse::new();
+    tokio::select! {
+        () = serve_requests(stream, peer, token.clone(), router, &app) => {}
+        () = token.wait_until_invalid(&app.backend) => debug!("a connection ended with its access token"),
+    }
+}
+
+/// Serves the requests of a connection, and then runs the task in [`AfterResponse`], if any.
+async fn serve_requests(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    peer: Peer,
+    token: TokenInUse,
+    router: Router,
+    app: &App,
+) {
+    let after_response = AfterResponse::default();
+    let request_after_response = after_response.clone();
+    let service = router.map_request(move |mut request: hyper::Request<hyper::body::Incoming>| {
+        request.extensions_mut().insert(peer);
+        request.extensions_mut().insert(request_after_response.clone());
+        request.extensions_mut().insert(token.clone());
+        request.map(Body::new)
+    });
+    let service = TowerToHyperService::new(service.map_err(|never: Infallible| match never {}));
+    let mut http_connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(app.limits.head_timeout)
+        .max_buf_size(app.limits.head_bytes_max)
+        .max_headers(app.limits.headers_max)
+        .serve_connection(TokioIo::new(stream), service)
+        .with_upgrades();
+    let result = tokio::select! {
+        result = &mut http_connection => result,
+        () = app.shutdown.cancelled() => {
+            std::pin::Pin::new(&mut http_connection).graceful_shutdown();
+            (&mut http_connection).await
+        }
+    };
+    if let Err(why) = &result {
+        debug!(%why, "a connection ended early");
+    }
+    if let Some(task) = after_response.take() {
+        drop(http_connection);
+        task.await;
+    } else if let (Ok(()), Some(parts)) = (result, http_connection.into_parts()) {
+        let closed = timeout(app.limits.linger_timeout, linger(parts.io.into_inner()));
+        app.shutdown.run_until_cancelled(closed).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_response_to_too_many_connections_is_complete() {
+        let text = std::str::from_utf8(TOO_MANY_CONNECTIONS).unwrap();
+        let (head, body) = text.split_once("\r\n\r\n").unwrap();
+        assert!(head.contains(&format!("Content-Length: {}", body.len())), "{}", body.len());
+        let problem: fizz_wire::Problem = serde_json::from_str(body).unwrap();
+        assert_eq!(problem.status, 503);
+    }
+}

@@ -1,0 +1,331 @@
+//! Builds the router, the OpenAPI document (3.1) and the rights (the role and projects that an access token needs) from
+//! one table of routes, so that they can't differ. A route without a right does not compile.
+
+use std::sync::Arc;
+
+use axum::{
+    Router,
+    extract::Request,
+    handler::Handler,
+    http::Method,
+    response::Response as HttpResponse,
+    routing::{MethodFilter, MethodRouter, on},
+};
+use fizz_model::ProjectSelector;
+use fizz_wire as wire;
+use futures_util::future::BoxFuture;
+use utoipa::{
+    IntoParams, ToSchema,
+    openapi::{
+        ComponentsBuilder, Content, ContentBuilder, HttpMethod, InfoBuilder, Object, OpenApi,
+        OpenApiBuilder, Paths, Ref, RefOr, Required, Response, ResponseBuilder, Schema,
+        extensions::Extensions,
+        path::{OperationBuilder, ParameterBuilder, ParameterIn},
+        request_body::RequestBodyBuilder,
+        schema::{ArrayBuilder, SchemaFormat, Type},
+        security::{HttpAuthScheme, HttpBuilder, SecurityRequirement, SecurityScheme},
+    },
+};
+
+use super::{
+    app::App,
+    extract,
+    responder::{Responder, Responders},
+    rights::{Right, Rights},
+};
+
+/// A route: its handler, and its operation in the OpenAPI document.
+pub(super) struct Route {
+    path: &'static str,
+    method: HttpMethod,
+    right: Right,
+    responder: Responder,
+    handler: MethodRouter<App>,
+    operation: OperationBuilder,
+    schemas: Vec<(String, RefOr<Schema>)>,
+}
+
+/// A type-erased handler, so that axum's generic code is compiled once, not for each route.
+#[derive(Clone)]
+struct AnyHandler(Arc<dyn Fn(Request, App) -> BoxFuture<'static, HttpResponse> + Send + Sync>);
+
+impl AnyHandler {
+    fn new<H: Handler<T, App>, T: 'static>(handler: H) -> Self {
+        Self(Arc::new(move |request, app| Box::pin(handler.clone().call(request, app))))
+    }
+}
+
+impl Handler<(), App> for AnyHandler {
+    type Future = BoxFuture<'static, HttpResponse>;
+
+    fn call(self, request: Request, app: App) -> Self::Future {
+        let app = match request.extensions().get::<ProjectSelector>() {
+            Some(projects) => app.limited_to(projects.clone()),
+            None => app,
+        };
+        (self.0)(request, app)
+    }
+}
+
+impl Route {
+    pub(super) fn get<H: Handler<T, App>, T: 'static>(
+        path: &'static str,
+        right: Right,
+        handler: H,
+    ) -> Self {
+        Self::new(path, HttpMethod::Get, right, on(MethodFilter::GET, AnyHandler::new(handler)))
+    }
+
+    pub(super) fn post<H: Handler<T, App>, T: 'static>(
+        path: &'static str,
+        right: Right,
+        handler: H,
+    ) -> Self {
+        Self::new(path, HttpMethod::Post, right, on(MethodFilter::POST, AnyHandler::new(handler)))
+    }
+
+    pub(super) fn put<H: Handler<T, App>, T: 'static>(
+        path: &'static str,
+        right: Right,
+        handler: H,
+    ) -> Self {
+        Self::new(path, HttpMethod::Put, right, on(MethodFilter::PUT, AnyHandler::new(handler)))
+    }
+
+    pub(super) fn delete<H: Handler<T, App>, T: 'static>(
+        path: &'static str,
+        right: Right,
+        handler: H,
+    ) -> Self {
+        Self::new(
+            path,
+            HttpMethod::Delete,
+            right,
+            on(MethodFilter::DELETE, AnyHandler::new(handler)),
+        )
+    }
+
+    fn new(
+        path: &'static str,
+        method: HttpMethod,
+        right: Right,
+        handler: MethodRouter<App>,
+    ) -> Self {
+        let parameters =
+            path.split('/').filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}'));
+        let operation = parameters.fold(OperationBuilder::new(), |operation, name| {
+            let schema = Object::with_type(Type::String);
+            operation.parameter(
+                ParameterBuilder::new()
+                    .name(name)
+                    .parameter_in(ParameterIn::Path)
+                    .required(Required::True)
+                    .schema(Some(schema)),
+            )
+        });
+        let extensions = Extensions::from_iter([("x-fizz-right", right.document())]);
+        let operation = operation.extensions(Some(extensions));
+        let responder = Responder::Any;
+        let route =
+            Self { path, method, right, responder, handler, operation, schemas: Vec::new() };
+        let problem = ResponseBuilder::new()
+            .description("What is wrong, why, and what to do next")
+            .content("application/problem+json", Content::new(Some(reference::<wire::Problem>())));
+        route.add_schema::<wire::Problem>().add_response("default", problem.build())
+    }
+
+    /// Forwards requests to the node that `{id}` names.
+    pub(super) fn on_named_node(self) -> Self {
+        Self { responder: Responder::Named, ..self }
+    }
+
+    /// Forwards requests to the node of the container that `{id}` names.
+    pub(super) fn on_containers_node(self) -> Self {
+        Self { responder: Responder::OfContainer, ..self }
+    }
+
+    /// Sets the summary.
+    pub(super) fn summary(mut self, summary: &str) -> Self {
+        self.operation = self.operation.summary(Some(summary));
+        self
+    }
+
+    /// Adds the query parameters.
+    pub(super) fn query<P: IntoParams>(mut self) -> Self {
+        for parameter in P::into_params(|| Some(ParameterIn::Query)) {
+            self.operation = self.operation.parameter(parameter);
+        }
+        self
+    }
+
+    /// Adds a request header.
+    pub(super) fn header(mut self, name: &str, description: &str) -> Self {
+        self.operation = self.operation.parameter(
+            ParameterBuilder::new()
+                .name(name)
+                .parameter_in(ParameterIn::Header)
+                .required(Required::False)
+                .description(Some(description))
+                .schema(Some(Object::with_type(Type::String))),
+        );
+        self
+    }
+
+    /// Adds a JSON request body.
+    pub(super) fn json_body<T: ToSchema>(mut self) -> Self {
+        let content = Content::new(Some(reference::<T>()));
+        let body = RequestBodyBuilder::new().content(extract::JSON, content);
+        self.operation =
+            self.operation.request_body(Some(body.required(Some(Required::True)).build()));
+        self.add_schema::<T>()
+    }
+
+    /// Adds a tar stream as the request body.
+    pub(super) fn tar_body(mut self) -> Self {
+        let body = RequestBodyBuilder::new().content(extract::TAR, binary_content());
+        self.operation =
+            self.operation.request_body(Some(body.required(Some(Required::True)).build()));
+        self
+    }
+
+    /// Adds arbitrary bytes as the request body.
+    pub(super) fn bytes_body(mut self) -> Self {
+        let body = RequestBodyBuilder::new().content(extract::OCTETS, binary_content());
+        self.operation =
+            self.operation.request_body(Some(body.required(Some(Required::True)).build()));
+        self
+    }
+
+    /// Adds a response with a JSON document.
+    pub(super) fn response<T: ToSchema>(self, status: &str, description: &str) -> Self {
+        let content = Content::new(Some(reference::<T>()));
+        let response =
+            ResponseBuilder::new().description(description).content(extract::JSON, content);
+        self.add_schema::<T>().add_response(status, response.build())
+    }
+
+    /// Adds a response with a JSON list.
+    pub(super) fn list_response<T: ToSchema>(self, description: &str) -> Self {
+        let list = ArrayBuilder::new().items(reference::<T>());
+        let content = Content::new(Some(Schema::Array(list.build())));
+        let response =
+            ResponseBuilder::new().description(description).content(extract::JSON, content);
+        self.add_schema::<T>().add_response("200", response.build())
+    }
+
+    /// Adds a response with a stream of JSON documents.
+    pub(super) fn stream_response<T: ToSchema>(
+        self,
+        content_type: &str,
+        description: &str,
+    ) -> Self {
+        let content = Content::new(Some(reference::<T>()));
+        let response =
+            ResponseBuilder::new().description(description).content(content_type, content);
+        self.add_schema::<T>().add_response("200", response.build())
+    }
+
+    /// Adds a response that is not described by a schema.
+    pub(super) fn raw_response(self, content_type: &str, description: &str) -> Self {
+        // Without a schema, any JSON is valid.
+        let content =
+            if content_type == extract::JSON { Content::default() } else { binary_content() };
+        let response =
+            ResponseBuilder::new().description(description).content(content_type, content);
+        self.add_response("200", response.build())
+    }
+
+    /// Adds a response without a body.
+    pub(super) fn empty_response(self, status: &str, description: &str) -> Self {
+        self.add_response(status, Response::new(description))
+    }
+
+    fn add_response(mut self, status: &str, response: Response) -> Self {
+        self.operation = self.operation.response(status, response);
+        self
+    }
+
+    fn add_schema<T: ToSchema>(mut self) -> Self {
+        self.schemas.push((T::name().into_owned(), T::schema()));
+        T::schemas(&mut self.schemas);
+        self
+    }
+}
+
+fn reference<T: ToSchema>() -> RefOr<Schema> {
+    RefOr::Ref(Ref::from_schema_name(T::name()))
+}
+
+/// The content of a body without a schema.
+fn binary_content() -> Content {
+    let binary = SchemaFormat::Custom("binary".to_owned());
+    let object = utoipa::openapi::ObjectBuilder::new().schema_type(Type::String);
+    ContentBuilder::new().schema(Some(Schema::Object(object.format(Some(binary)).build()))).build()
+}
+
+/// What is built from the table of routes.
+pub(super) struct RouteTable {
+    /// The router of all routes.
+    pub(super) router: Router<App>,
+    /// The OpenAPI document of all routes.
+    pub(super) document: OpenApi,
+    /// The right that each route requires of a remote client.
+    pub(super) rights: Rights,
+    /// The node that answers each route.
+    pub(super) responders: Responders,
+}
+
+/// Builds the router, the document and the rights.
+pub(super) fn build(routes: Vec<Route>) -> RouteTable {
+    let (mut router, mut paths, mut rights) = (Router::new(), Paths::new(), Rights::default());
+    let mut responders = Responders::default();
+    let mut components = ComponentsBuilder::new().security_scheme(TOKEN_SCHEME, token_scheme());
+    for route in routes {
+        router = router.route(route.path, route.handler);
+        rights.add(route.path, method_of(&route.method), route.right);
+        responders.add(route.path, method_of(&route.method), route.responder);
+        paths.add_path_operation(route.path, vec![route.method], route.operation.build());
+        components = components.schemas_from_iter(route.schemas);
+    }
+    let info = InfoBuilder::new()
+        .title("Fizz")
+        .version(env!("CARGO_PKG_VERSION"))
+        .description(Some(
+            "The HTTP interface of a Fizz node: on its Unix socket, and where `api.listen` says, by TLS with access \
+             tokens. `x-fizz-right` is the role that a token needs.",
+        ));
+    // Clients of the Unix socket need no token.
+    let security = [
+        SecurityRequirement::default(),
+        SecurityRequirement::new(TOKEN_SCHEME, std::iter::empty::<String>()),
+    ];
+    let document = OpenApiBuilder::new()
+        .info(info)
+        .paths(paths)
+        .security(Some(security))
+        .components(Some(components.build()));
+    RouteTable { router, document: document.build(), rights, responders }
+}
+
+/// The name of the security scheme for access tokens.
+const TOKEN_SCHEME: &str = "token";
+
+fn token_scheme() -> SecurityScheme {
+    let scheme = HttpBuilder::new().scheme(HttpAuthScheme::Bearer);
+    let description = "An access token, as `fizz access create` prints it";
+    SecurityScheme::Http(scheme.description(Some(description)).build())
+}
+
+/// Converts a method from utoipa's type.
+fn method_of(method: &HttpMethod) -> Method {
+    match method {
+        HttpMethod::Get => Method::GET,
+        HttpMethod::Post => Method::POST,
+        HttpMethod::Put => Method::PUT,
+        HttpMethod::Delete => Method::DELETE,
+        HttpMethod::Options => Method::OPTIONS,
+        HttpMethod::Head => Method::HEAD,
+        HttpMethod::Patch => Method::PATCH,
+        HttpMethod::Trace => Method::TRACE,
+    }
+}

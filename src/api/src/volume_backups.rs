@@ -1,0 +1,50 @@
+//! The requests about backups of volumes that the API passes to the daemon.
+
+use fizz_model::spec::BackupRepository;
+use fizz_node::BackupSource;
+use fizz_storage::restic::Credentials;
+use fizz_wire as wire;
+use tokio::sync::oneshot;
+
+/// Receives the result, or the reason for the failure in words for people.
+pub type BackupReply<T> = oneshot::Sender<Result<T, String>>;
+
+/// A request that this node must carry out. Once it has begun, it continues without its client.
+pub struct BackupJob {
+    /// The volume or bind-mounted path.
+    pub source: BackupSource,
+    /// The restic repository. `None`: the one under `x-fizz.backup` in the Compose file.
+    pub repository: Option<(BackupRepository, Credentials)>,
+    /// How a backup is created.
+    pub options: BackupOptions,
+    /// What to do.
+    pub action: BackupAction,
+}
+
+/// How a backup is created.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct BackupOptions {
+    /// Whether it is restored aside afterwards, and read.
+    pub verify: bool,
+    /// Whether the repository may be missing, or another one than before.
+    pub new_repository: bool,
+}
+
+/// What to do with a volume's backups.
+pub enum BackupAction {
+    /// Create a backup.
+    Create(BackupReply<wire::VolumeBackedUp>),
+    /// Try the repository, and create it if it is new.
+    Check(BackupReply<wire::VolumeBackupChecked>),
+    /// List the backups.
+    List(BackupReply<Vec<wire::VolumeSnapshot>>),
+    /// Restore a backup.
+    Restore {
+        /// The volume or path that the snapshot was made of.
+        from: BackupSource,
+        /// The first digits of its id. `None`: the newest.
+        snapshot: Option<String>,
+        /// Receives the result.
+        reply: BackupReply<wire::VolumeRestored>,
+    },
+}

@@ -1,0 +1,122 @@
+//! Sends the requests of the ACME client, each on a TLS connection of its own.
+
+use std::{
+    error::Error,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use fizz_model::with_causes;
+use futures_util::future::BoxFuture;
+use http_body_util::{BodyExt, Limited};
+use hyper::{
+    Request,
+    client::conn::http1,
+    header::{HOST, RETRY_AFTER},
+    http::uri::Scheme,
+};
+use hyper_util::rt::TokioIo;
+use instant_acme::{BodyWrapper, BytesResponse};
+use tokio::{net::TcpStream, time::timeout};
+use tokio_rustls::{
+    TlsConnector,
+    rustls::{
+        ClientConfig, RootCertStore,
+        crypto::ring,
+        pki_types::{CertificateDer, ServerName, pem::PemObject},
+    },
+};
+
+/// How long one request may take.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The maximum size of a response. The largest are certificate chains of a few kilobytes.
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
+
+/// A request that got no response.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct Unreachable(String);
+
+/// An HTTPS client. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct HttpClient {
+    tls: TlsConnector,
+    /// The `Retry-After` header of the last response, which `instant-acme` leaves out of its errors.
+    retry_after: Arc<Mutex<Option<String>>>,
+}
+
+impl HttpClient {
+    /// A client that trusts the authorities of this machine, or only those in `roots` (PEM).
+    pub(super) fn new(roots: Option<&str>) -> Result<Self, String> {
+        let mut store = RootCertStore::empty();
+        store.add_parsable_certificates(match roots {
+            Some(pem) => CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect(),
+            None => rustls_native_certs::load_native_certs().certs,
+        });
+        match roots {
+            _ if !store.is_empty() => {}
+            Some(_) => return Err("the authority's root is no certificate in PEM".to_owned()),
+            None => {
+                return Err("this node trusts no certificates; install ca-certificates".to_owned());
+            }
+        }
+        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .map_err(|error| error.to_string())?
+            .with_root_certificates(store)
+            .with_no_client_auth();
+        Ok(Self { tls: TlsConnector::from(Arc::new(config)), retry_after: Arc::default() })
+    }
+
+    /// The `Retry-After` header of the last response.
+    pub(super) fn retry_after(&self) -> Option<String> {
+        self.retry_after.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    async fn send(
+        &self,
+        mut request: Request<BodyWrapper<Bytes>>,
+    ) -> Result<BytesResponse, Box<dyn Error + Send + Sync>> {
+        let uri = request.uri().clone();
+        let authority = uri.authority().filter(|_| uri.scheme() == Some(&Scheme::HTTPS));
+        let authority = authority.ok_or("ACME needs a URL that begins with `https://`")?;
+        let host = authority.host().trim_matches(['[', ']']).to_owned();
+        let stream = TcpStream::connect((host.as_str(), uri.port_u16().unwrap_or(443))).await?;
+        let stream = self.tls.connect(ServerName::try_from(host)?, stream).await?;
+        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        request.headers_mut().insert(HOST, authority.as_str().parse()?);
+        *request.uri_mut() = uri.path_and_query().map_or("/", |path| path.as_str()).parse()?;
+        let exchange = async move {
+            let (parts, body) = sender.send_request(request).await?.into_parts();
+            let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes();
+            Ok::<_, Box<dyn Error + Send + Sync>>((parts, body))
+        };
+        // The connection ends once the exchange has dropped its sender. Its errors reach the exchange.
+        let (response, _) = tokio::join!(exchange, connection);
+        let (parts, body) = response?;
+        let retry_after = parts.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok());
+        *self.retry_after.lock().unwrap_or_else(PoisonError::into_inner) =
+            retry_after.map(str::to_owned);
+        Ok(BytesResponse { parts, body: Box::new(body) })
+    }
+}
+
+impl instant_acme::HttpClient for HttpClient {
+    fn request(
+        &self,
+        request: Request<BodyWrapper<Bytes>>,
+    ) -> BoxFuture<'static, Result<BytesResponse, instant_acme::Error>> {
+        let client = self.clone();
+        Box::pin(async move {
+            let uri = request.uri().to_string();
+            let why = match timeout(REQUEST_TIMEOUT, client.send(request)).await {
+                Ok(Ok(response)) => return Ok(response),
+                Ok(Err(error)) => with_causes(&*error),
+                Err(_) => format!("no answer in {} s", REQUEST_TIMEOUT.as_secs()),
+            };
+            Err(instant_acme::Error::Other(Box::new(Unreachable(format!("{uri}: {why}")))))
+        })
+    }
+}

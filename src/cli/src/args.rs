@@ -1,0 +1,343 @@
+//! The definition of the command line, which follows `docker compose`.
+//!
+//! The global options may stand before or after the command: [`command`] adds them to each command. A global option
+//! loses its short form where the command uses the same letter itself (`logs -f` follows, `run -p` publishes).
+
+use std::path::PathBuf;
+
+use clap::{
+    Arg, ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, parser::ValueSource,
+};
+
+use super::{
+    cluster, completion, context,
+    globals::{Globals, globals_after_command},
+    lab, manual, version,
+};
+use crate::{
+    cluster::{doctor, drain, nodes, rebalance, tokens},
+    containers::{cp, exec, inspect, logs, ps, run, stats, top, wait},
+    data::volumes,
+    deployment::up,
+    images::{build, image, list as images, pull, push},
+    networking::{certificates, dns, http, ingress, network, port},
+    projects::{actions, deployments, down, events, explain, history, rollout},
+    security::{access, secrets},
+};
+
+/// Run Compose projects on your machines.
+#[derive(Debug, Parser)]
+#[command(name = "fizz", version, propagate_version = false, max_term_width = 100)]
+pub(super) struct Cli<D: Args> {
+    /// The global options.
+    #[command(flatten)]
+    pub(super) globals: Globals,
+    /// The command.
+    #[command(subcommand)]
+    pub(super) command: Command<D>,
+}
+
+/// All commands. `D` is the type of the daemon's arguments, of which this module knows nothing.
+#[derive(Debug, Subcommand)]
+pub(super) enum Command<D: Args> {
+    /// Create and start containers
+    Up(up::UpArgs),
+    /// Stop and remove containers and networks
+    Down(down::DownArgs),
+    /// Create containers, without starting them
+    Create(up::CreateArgs),
+    /// List containers
+    Ps(ps::PsArgs),
+    /// List deployed projects
+    Ls(deployments::LsArgs),
+    /// View output from containers
+    Logs(logs::LogsArgs),
+    /// Execute a command in a running container
+    Exec(exec::ExecArgs),
+    /// Run a one-off command on a service
+    Run(run::RunArgs),
+    /// Start services
+    Start(actions::StartArgs),
+    /// Stop services
+    Stop(actions::StopArgs),
+    /// Restart service containers
+    Restart(actions::RestartArgs),
+    /// Force stop service containers
+    Kill(actions::KillArgs),
+    /// Removes stopped service containers
+    Rm(actions::RmArgs),
+    /// Scale services
+    Scale(actions::ScaleArgs),
+    /// Pull service images
+    Pull(pull::PullArgs),
+    /// Push service images
+    Push(push::PushArgs),
+    /// Build or rebuild services
+    Build(build::BuildArgs),
+    /// List images used by the created containers
+    Images(images::ImagesArgs),
+    /// Manage the images that the cluster stores itself, without a registry
+    #[command(subcommand)]
+    Image(image::ImageCommand),
+    /// Print the public port for a port binding
+    Port(port::PortArgs),
+    /// Display a live stream of container resource usage statistics
+    Stats(stats::StatsArgs),
+    /// Display the running processes
+    Top(top::TopArgs),
+    /// Receive real time events from containers
+    Events(events::EventsArgs),
+    /// Show everything about containers
+    Inspect(inspect::InspectArgs),
+    /// Block until containers of all (or specified) services stop
+    Wait(wait::WaitArgs),
+    /// Copy files/folders between a service container and the local filesystem
+    Cp(cp::CpArgs),
+    /// Say why a service's replicas are where they are, or have no place
+    Explain(explain::ExplainArgs),
+    /// Look names up, as containers do
+    #[command(subcommand)]
+    Dns(dns::DnsCommand),
+    /// Look into what comes to published ports
+    #[command(subcommand)]
+    Ingress(ingress::IngressCommand),
+    /// Look at HTTP routes and their requests
+    #[command(subcommand)]
+    Http(http::HttpCommand),
+    /// Manage the certificates of HTTP routes
+    #[command(subcommand, visible_alias = "certs")]
+    Cert(certificates::CertCommand),
+    /// Manage networks
+    #[command(subcommand)]
+    Network(network::NetworkCommand),
+    /// List the versions of a project, newest first
+    History(history::HistoryArgs),
+    /// Go back to what a project, or a service of it, was
+    Rollback(rollout::RollbackArgs),
+    /// Look at changes in progress; pause, resume, promote and abort them
+    #[command(subcommand)]
+    Rollout(rollout::RolloutCommand),
+    /// Show what goes on in a project until it is done
+    Watch(rollout::WatchArgs),
+    /// Manage volumes
+    #[command(subcommand)]
+    Volume(volumes::VolumeCommand),
+    /// List the volumes of the project
+    #[command(args_conflicts_with_subcommands = true)]
+    Volumes(volumes::VolumesArgs),
+    /// Manage secrets that are kept in the cluster
+    #[command(subcommand, visible_alias = "secrets")]
+    Secret(secrets::SecretCommand),
+    /// Parse, resolve and render the Compose file in canonical format
+    Config(crate::projects::config::ConfigArgs),
+    /// Make a cluster of this node, for others to join
+    Init(cluster::InitArgs),
+    /// Join this node to a cluster, by one of its members
+    Join(cluster::JoinArgs),
+    /// Take this node out of its cluster
+    Leave(cluster::LeaveArgs),
+    /// Look after the cluster itself
+    #[command(subcommand)]
+    Cluster(cluster::ClusterCommand),
+    /// Manage tokens, with which nodes join
+    #[command(subcommand, visible_alias = "tokens")]
+    Token(tokens::TokenCommand),
+    /// Manage access tokens, with which machines use the API from elsewhere
+    #[command(subcommand)]
+    Access(access::AccessCommand),
+    /// List nodes
+    Nodes(nodes::NodesArgs),
+    /// Manage nodes
+    #[command(subcommand)]
+    Node(nodes::NodeCommand),
+    /// Take all containers off a node, and give it no new ones
+    Drain(drain::DrainArgs),
+    /// Give a node no new containers; what runs on it stays
+    Cordon(drain::NodeArgs),
+    /// Give a node containers again, after `cordon` or `drain`
+    Uncordon(drain::NodeArgs),
+    /// Give nodes that came late their share of what runs
+    Rebalance(rebalance::RebalanceArgs),
+    /// Look what is wrong with a node or a machine, and say what to do about it
+    Doctor(Box<doctor::DoctorArgs<D>>),
+    /// Manage contexts: names for daemons, also on other machines
+    #[command(subcommand)]
+    Context(context::ContextCommand),
+    /// Run a cluster on this machine, to try Fizz and to test it
+    #[command(subcommand)]
+    Lab(lab::LabCommand),
+    /// Show the versions of Fizz and of what is under it
+    Version(version::VersionArgs),
+    /// Print a completion script for a shell
+    #[command(visible_alias = "completions")]
+    Completion(completion::CompletionArgs),
+    /// Write man pages into a directory
+    #[command(hide = true)]
+    Man(manual::ManArgs),
+    /// Print what the last word of an unfinished command line may name; completion scripts ask
+    #[command(hide = true)]
+    CompleteNames(completion::NamesArgs),
+    /// Run this machine's part of the cluster
+    Daemon(D),
+    /// Take away what a daemon that was stopped has left behind, before Fizz is removed
+    Reset(D),
+    /// Be a WireGuard device, where the kernel has none; the daemon starts it
+    #[command(hide = true)]
+    WireguardDevice(WireguardDeviceArgs),
+}
+
+/// `fizz wireguard-device`.
+#[derive(Args, Debug)]
+pub(super) struct WireguardDeviceArgs {
+    /// The device's name
+    #[arg(long, value_name = "NAME")]
+    pub(super) name: String,
+    /// The socket on which it is spoken to
+    #[arg(long, value_name = "PATH")]
+    pub(super) control: PathBuf,
+}
+
+/// The definition of the command line, with the global options added to each command.
+#[must_use]
+pub fn command<D: Args>() -> clap::Command {
+    let root = Cli::<D>::command();
+    let globals: Vec<Arg> =
+        Globals::augment_args(clap::Command::new("globals")).get_arguments().cloned().collect();
+    root.mut_subcommands(|subcommand| {
+        if ["daemon", "reset"].contains(&subcommand.get_name()) {
+            subcommand
+        } else {
+            with_globals(subcommand, &globals)
+        }
+    })
+}
+
+fn with_globals(command: clap::Command, globals: &[Arg]) -> clap::Command {
+    let mut command = command.mut_subcommands(|subcommand| with_globals(subcommand, globals));
+    if command.has_subcommands() && !command.is_args_conflicts_with_subcommands_set() {
+        return command;
+    }
+    for global in globals {
+        let is_same_option = |other: &Arg| {
+            other.get_id() == global.get_id() || other.get_long() == global.get_long()
+        };
+        if command.get_arguments().any(is_same_option) {
+            continue;
+        }
+        let short = global.get_short();
+        let is_short_taken = command.get_arguments().any(|argument| argument.get_short() == short);
+        let arg = if is_short_taken { global.clone().short(None) } else { global.clone() };
+        command = command.arg(arg);
+    }
+    command
+}
+
+/// Builds the arguments from the parsed command line.
+pub(super) fn parse<D: Args>(matches: &ArgMatches) -> Result<Cli<D>, clap::Error> {
+    let mut cli = Cli::from_arg_matches(matches)?;
+    let mut innermost = matches;
+    while let Some((name, inner)) = innermost.subcommand() {
+        innermost = inner;
+        if name == "daemon" {
+            return Ok(cli);
+        }
+    }
+    cli.globals.merge(globals_after_command(innermost));
+    if let Command::Doctor(doctor) = &mut cli.command {
+        doctor.options.daemon_settings = daemon_settings::<D>(innermost);
+    }
+    Ok(cli)
+}
+
+/// The options of the daemon's settings that the command line has, such as `--config`.
+fn daemon_settings<D: Args>(matches: &ArgMatches) -> Vec<String> {
+    let settings = D::augment_args(clap::Command::new("settings"));
+    let is_given = |arg: &&Arg| {
+        let id = arg.get_id().as_str();
+        let is_known = matches.try_contains_id(id).unwrap_or(false);
+        is_known && matches.value_source(id) == Some(ValueSource::CommandLine)
+    };
+    let names = settings.get_arguments().filter(is_given).filter_map(Arg::get_long);
+    names.map(|name| format!("--{name}")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Args, Debug)]
+    struct DaemonArgs {
+        #[arg(long)]
+        config: Option<String>,
+    }
+
+    fn parse_line(line: &str) -> Cli<DaemonArgs> {
+        parse(&command::<DaemonArgs>().get_matches_from(line.split_whitespace())).unwrap()
+    }
+
+    #[test]
+    fn the_definition_of_the_command_line_is_valid() {
+        command::<DaemonArgs>().debug_assert();
+    }
+
+    #[test]
+    fn project_options_stand_before_or_after_the_command() {
+        let cli = parse_line("fizz -f a.yaml -p one up -f b.yaml -p two -d --strict");
+        assert_eq!(cli.globals.file, ["a.yaml", "b.yaml"]);
+        assert_eq!(cli.globals.project_name.as_deref(), Some("two"));
+        assert!(cli.globals.strict);
+        assert!(matches!(cli.command, Command::Up(args) if args.detach));
+        for line in ["fizz volume ls -p shop", "fizz volumes -p shop", "fizz volumes ls -p shop"] {
+            assert_eq!(parse_line(line).globals.project_name.as_deref(), Some("shop"), "{line}");
+        }
+    }
+
+    #[test]
+    fn volumes_takes_services_or_a_command() {
+        let is_command = |line: &str| {
+            let Command::Volumes(args) = parse_line(line).command else { panic!("not volumes") };
+            assert_eq!(args.services.is_empty(), args.command.is_some(), "{line}");
+            args.command.is_some()
+        };
+        assert!(is_command("fizz volumes ls") && !is_command("fizz volumes -q web db"));
+    }
+
+    #[test]
+    fn a_command_keeps_its_own_short_options() {
+        let cli = parse_line("fizz -f a.yaml logs -f --file b.yaml web");
+        assert_eq!(cli.globals.file, ["a.yaml", "b.yaml"]);
+        assert!(
+            matches!(cli.command, Command::Logs(args) if args.follow && args.services == ["web"])
+        );
+        let cli = parse_line("fizz -p shop run -p 80:80 web sh -c -p");
+        assert_eq!(cli.globals.project_name.as_deref(), Some("shop"));
+        let Command::Run(run) = cli.command else { panic!("not run") };
+        assert_eq!(run.publish, ["80:80"]);
+        assert_eq!(run.command, ["sh", "-c", "-p"]);
+    }
+
+    #[test]
+    fn a_command_in_a_container_keeps_its_options() {
+        let cli = parse_line("fizz exec -T web ls -l --host x");
+        assert_eq!(cli.globals.host, None);
+        let Command::Exec(exec) = cli.command else { panic!("not exec") };
+        assert_eq!(exec.command, ["ls", "-l", "--host", "x"]);
+    }
+
+    #[test]
+    fn doctor_gets_the_names_of_the_daemons_settings() {
+        let settings_in = |line: &str| {
+            let Command::Doctor(doctor) = parse_line(line).command else { panic!("not doctor") };
+            doctor.options.daemon_settings
+        };
+        assert_eq!(settings_in("fizz doctor --config /x --strict"), ["--config"]);
+        assert!(settings_in("fizz doctor --strict").is_empty());
+    }
+
+    #[test]
+    fn the_daemon_gets_its_own_arguments() {
+        let cli = parse_line("fizz daemon --config /x");
+        let Command::Daemon(daemon) = cli.command else { panic!("not daemon") };
+        assert_eq!(daemon.config.as_deref(), Some("/x"));
+    }
+}

@@ -1,0 +1,210 @@
+//! `fizz cluster backup`: exports what users created in a cluster, to a file encrypted with age.
+//!
+//! The daemon encrypts only to age keys. For a passphrase, the command generates a key for this one backup, decrypts
+//! the result, and encrypts it with the passphrase. So the daemon needs neither the passphrase nor the memory for
+//! scrypt.
+
+use std::{
+    fs::File,
+    io::{self, IsTerminal, Read},
+    path::{Path, PathBuf},
+};
+
+use age::{Decryptor, Encryptor, Identity, Recipient, scrypt, secrecy::SecretString, x25519};
+use clap::Args;
+use fizz_wire::MakeBackup;
+use zeroize::Zeroizing;
+
+use crate::{
+    atomic_file::write_atomically,
+    client::Route,
+    error::CliError,
+    invocation::Invocation,
+    output::{Output, terminal},
+};
+
+/// The longest backup that the client accepts.
+pub(crate) const BACKUP_BYTES_MAX: usize = 1 << 30;
+
+/// The work factor of scrypt as a power of two, the same as in `age`. Each guess of a passphrase costs about a second
+/// and 256 MiB.
+const WORK_FACTOR: u8 = 18;
+
+/// The longest file with a passphrase or keys.
+const KEYS_BYTES_MAX: u64 = 1 << 20;
+
+/// `fizz cluster backup`.
+#[derive(Args, Debug)]
+pub(crate) struct BackupArgs {
+    /// Write to this file instead of standard output
+    #[arg(short, long, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
+    pub(crate) output: Option<PathBuf>,
+    /// Encrypt to this age key, `age1...`; can be given several times
+    #[arg(short, long = "recipient", value_name = "KEY")]
+    pub(crate) recipients: Vec<String>,
+    /// Encrypt to the age keys in this file, one on each line; can be given several times
+    #[arg(short = 'R', long = "recipients-file", value_name = "FILE",
+          value_hint = clap::ValueHint::FilePath)]
+    pub(crate) recipients_files: Vec<PathBuf>,
+    /// Encrypt with the passphrase in this file instead
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["recipients", "recipients_files"],
+          value_hint = clap::ValueHint::FilePath)]
+    pub(crate) passphrase_file: Option<PathBuf>,
+}
+
+/// `fizz cluster backup`.
+pub(crate) async fn backup(invocation: &Invocation, args: BackupArgs) -> Result<(), CliError> {
+    if args.output.is_none() && io::stdout().is_terminal() {
+        return Err(CliError::Usage(
+            "a backup is no text for a terminal: name a file with -o, or redirect the output"
+                .into(),
+        ));
+    }
+    let recipients = recipients(&args)?;
+    let file = if recipients.is_empty() {
+        let passphrase = match &args.passphrase_file {
+            Some(path) => read_passphrase_file(path)?,
+            None => prompt_for_passphrase(&invocation.output).await?,
+        };
+        let key = x25519::Identity::generate();
+        let backup = request_backup(invocation, vec![key.to_public().to_string()]).await?;
+        let encrypted = reencrypt(&backup, &key, passphrase);
+        encrypted.map_err(CliError::io("can't encrypt the backup"))?
+    } else {
+        request_backup(invocation, recipients).await?
+    };
+    match &args.output {
+        Some(path) => write_atomically(path, &file)
+            .map_err(CliError::io(format!("can't write {}", path.display()))),
+        None => invocation.output.bytes(&file),
+    }
+}
+
+async fn request_backup(
+    invocation: &Invocation,
+    recipients: Vec<String>,
+) -> Result<Vec<u8>, CliError> {
+    let route = Route::new(&["cluster", "backup"]);
+    let mut response = invocation.client.post_for_bytes(&route, &MakeBackup { recipients }).await?;
+    response.read_body(BACKUP_BYTES_MAX).await
+}
+
+/// The age keys from the command line and from the files that it names.
+fn recipients(args: &BackupArgs) -> Result<Vec<String>, CliError> {
+    let mut keys = vec![];
+    for text in &args.recipients {
+        keys.push(parse_recipient(text).map_err(CliError::Usage)?);
+    }
+    for path in &args.recipients_files {
+        let previous_count = keys.len();
+        let text = read_secret_file(path)?;
+        for (number, line) in (1..).zip(text.lines()) {
+            let line = line.trim();
+            if line.is_empty() || line.starts_with('#') {
+                continue;
+            }
+            let error_at =
+                |reason| CliError::Usage(format!("{}:{number}: {reason}", path.display()));
+            keys.push(parse_recipient(line).map_err(error_at)?);
+        }
+        if keys.len() == previous_count {
+            return Err(CliError::Usage(format!("{} has no age key", path.display())));
+        }
+    }
+    Ok(keys)
+}
+
+fn parse_recipient(text: &str) -> Result<String, String> {
+    if text.starts_with("ssh-") {
+        return Err(
+            "fizz encrypts to age keys (`age1...`), not to SSH keys: make one with `age-keygen`"
+                .into(),
+        );
+    }
+    if text.starts_with("AGE-SECRET-KEY-") {
+        return Err("this is a secret key: use its public one, which `age-keygen -y` prints".into());
+    }
+    let key: x25519::Recipient = text.parse().map_err(|error| {
+        format!(
+            "`{text}` is no age key ({error}): `age-keygen` makes one, which begins with `age1`"
+        )
+    })?;
+    Ok(key.to_string())
+}
+
+/// Reads a small text file that contains a secret.
+pub(crate) fn read_secret_file(path: &Path) -> Result<Zeroizing<String>, CliError> {
+    let read = || {
+        let mut text = Zeroizing::new(String::new());
+        File::open(path)?.take(KEYS_BYTES_MAX).read_to_string(&mut text)?;
+        Ok(text)
+    };
+    read().map_err(CliError::io(format!("can't read {}", path.display())))
+}
+
+/// Reads a passphrase from a file, which must have no other line.
+pub(crate) fn read_passphrase_file(path: &Path) -> Result<SecretString, CliError> {
+    let text = read_secret_file(path)?;
+    let line = text.trim_end_matches(['\n', '\r']);
+    if line.is_empty() || line.contains('\n') {
+        let message = format!("{} must have a passphrase, on one line", path.display());
+        return Err(CliError::Usage(message));
+    }
+    Ok(line.to_owned().into())
+}
+
+/// Prompts for a new passphrase, twice.
+async fn prompt_for_passphrase(output: &Output) -> Result<SecretString, CliError> {
+    if !io::stdin().is_terminal() {
+        return Err(CliError::Usage(
+            "a backup has every secret, so it is encrypted: name an age key with -r or -R, or give a passphrase \
+             with --passphrase-file"
+                .into(),
+        ));
+    }
+    let first = terminal::ask_secret(output, "Passphrase for the backup: ").await?;
+    if first.is_empty() {
+        return Err(CliError::Usage("the passphrase is empty".into()));
+    }
+    let second = terminal::ask_secret(output, "The same again: ").await?;
+    if *first != *second {
+        return Err(CliError::Usage("the passphrases are not the same".into()));
+    }
+    Ok(first.as_str().to_owned().into())
+}
+
+/// Decrypts a backup with a key, and encrypts it with a passphrase.
+fn reencrypt(
+    backup: &[u8],
+    key: &x25519::Identity,
+    passphrase: SecretString,
+) -> io::Result<Vec<u8>> {
+    let decrypted = Decryptor::new(backup).map_err(io::Error::other)?;
+    let identities = std::iter::once(key as &dyn Identity);
+    let mut decrypted = decrypted.decrypt(identities).map_err(io::Error::other)?;
+    let mut recipient = scrypt::Recipient::new(passphrase);
+    recipient.set_work_factor(WORK_FACTOR);
+    let encryptor = Encryptor::with_recipients(std::iter::once(&recipient as &dyn Recipient));
+    let mut output = encryptor.map_err(io::Error::other)?.wrap_output(vec![])?;
+    io::copy(&mut decrypted, &mut output)?;
+    output.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_error_for_an_invalid_age_key_says_what_to_use() {
+        let key = x25519::Identity::generate().to_public().to_string();
+        assert_eq!(parse_recipient(&key), Ok(key));
+        for (text, expected) in [
+            ("ssh-ed25519 AAAA", "not to SSH keys"),
+            ("AGE-SECRET-KEY-1X", "use its public one"),
+            ("age1x", "`age1x` is no age key"),
+        ] {
+            let error = parse_recipient(text).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+}

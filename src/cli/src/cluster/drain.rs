@@ -1,0 +1,400 @@
+//! `fizz drain`, `cordon` and `uncordon`, as in Kubernetes. They set the *availability* of a node: open, cordoned or
+//! draining.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use clap::Args;
+use fizz_wire::{
+    Availability, Container, ContainerState, Node, NodeAvailability, NodeState, ServiceAction,
+    ServiceVerb,
+};
+use tokio::time::Instant;
+
+use crate::{
+    client::Route,
+    containers::{self, attached::ShutdownSignals, operation},
+    deployment::data_plan,
+    error::CliError,
+    invocation::Invocation,
+    output::{
+        progress_display::ProgressDisplay,
+        progress_row::{Row, Severity},
+    },
+    projects::{actions, explain},
+};
+
+/// The exit status of a drain that leaves containers that cannot move to another node.
+const EXIT_UNMOVABLE: u8 = 3;
+
+/// The interval of checks which containers remain on the node.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The interval of queries why containers remain on the node.
+const EXPLAIN_INTERVAL: Duration = Duration::from_secs(3);
+
+/// How long the queried node may take to learn by gossip that the node is draining.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// `fizz drain`.
+#[derive(Args, Debug)]
+pub(crate) struct DrainArgs {
+    /// The node: its name, its id, or the beginning of that
+    pub(crate) node: String,
+    /// Don't wait until its containers are gone
+    #[arg(short, long)]
+    pub(crate) detach: bool,
+    /// Stop the services that can run nowhere else, for maintenance; `fizz start` starts them again
+    #[arg(long, conflicts_with = "detach")]
+    pub(crate) stop: bool,
+    /// How many seconds to wait at most; it goes on draining
+    #[arg(short, long, value_name = "SECONDS", conflicts_with = "detach")]
+    pub(crate) timeout: Option<u64>,
+    /// Do not ask for confirmation of changes to data
+    #[arg(short, long)]
+    pub(crate) yes: bool,
+}
+
+/// `fizz cordon` and `fizz uncordon`.
+#[derive(Args, Debug)]
+pub(crate) struct NodeArgs {
+    /// The node: its name, its id, or the beginning of that
+    pub(crate) node: String,
+}
+
+async fn set_availability(
+    invocation: &Invocation,
+    node: &str,
+    availability: NodeAvailability,
+) -> Result<Node, CliError> {
+    let route = Route::new(&["nodes", node, "availability"]);
+    invocation.client.post(&route, &Availability { availability }).await
+}
+
+/// `fizz cordon`.
+pub(crate) async fn cordon(invocation: &Invocation, args: NodeArgs) -> Result<(), CliError> {
+    let node = set_availability(invocation, &args.node, NodeAvailability::Cordoned).await?;
+    invocation
+        .output
+        .note(&format!("Node `{}` takes no new containers; what runs on it stays.", node.name));
+    Ok(())
+}
+
+/// `fizz uncordon`.
+pub(crate) async fn uncordon(invocation: &Invocation, args: NodeArgs) -> Result<(), CliError> {
+    let node = set_availability(invocation, &args.node, NodeAvailability::Open).await?;
+    invocation.output.note(&format!("Node `{}` takes containers again.", node.name));
+    Ok(())
+}
+
+/// `fizz drain`.
+pub(crate) async fn drain(invocation: &Invocation, args: DrainArgs) -> Result<(), CliError> {
+    data_plan::confirm_drain(invocation, &args.node, args.yes).await?;
+    let node = set_availability(invocation, &args.node, NodeAvailability::Draining).await?;
+    let output = &invocation.output;
+    if args.detach {
+        output.note(&format!("Node `{0}` is draining; `fizz drain {0}` waits for it.", node.name));
+        return Ok(());
+    }
+    let mut drain = Drain {
+        invocation,
+        node: &node,
+        display: ProgressDisplay::new(*output),
+        rows: BTreeMap::new(),
+        last_query: None,
+        unmovable: BTreeSet::new(),
+        stoppable_services: BTreeSet::new(),
+        stop_unmovable: args.stop,
+        stopped_services: BTreeSet::new(),
+    };
+    let timeout = args.timeout.map_or(Duration::MAX, Duration::from_secs);
+    let drained = tokio::time::timeout(timeout, drain.wait()).await;
+    drain.display.finish();
+    let start_commands: Vec<String> = drain.stopped_services.iter().map(start_command).collect();
+    if !start_commands.is_empty() {
+        output.note(&format!("Stopped until you start it again: {}", start_commands.join(", ")));
+    }
+    match drained {
+        Ok(Ok(())) => {
+            if drain.unmovable.is_empty() {
+                output.note(&format!(
+                    "Node `{0}` is drained; `fizz uncordon {0}` gives it containers again.",
+                    node.name
+                ));
+                return Ok(());
+            }
+            output.note(&drain.unmovable_text());
+            Err(CliError::Exit(EXIT_UNMOVABLE))
+        }
+        Ok(Err(error)) => {
+            if matches!(error, CliError::Interrupted | CliError::Exit(_)) {
+                output.note(&interrupted_text(&node.name));
+            }
+            Err(error)
+        }
+        Err(_) => {
+            let remaining: Vec<&str> = drain.rows.values().map(|row| row.name.as_str()).collect();
+            let (remaining, hint) = (remaining.join(", "), interrupted_text(&node.name));
+            Err(CliError::Failed(format!("timeout: still there: {remaining}\n  hint: {hint}")))
+        }
+    }
+}
+
+/// The command that starts a stopped service of a project.
+fn start_command((project, service): &(String, String)) -> String {
+    format!("`fizz -p {project} start {service}`")
+}
+
+fn interrupted_text(node: &str) -> String {
+    format!(
+        "node `{node}` goes on draining; `fizz drain {node}` waits again, `fizz uncordon {node}` ends it"
+    )
+}
+
+/// A drain that a command waits for.
+struct Drain<'a> {
+    invocation: &'a Invocation,
+    node: &'a Node,
+    display: ProgressDisplay,
+    /// The printed rows of the containers that remain on the node, by container id.
+    rows: BTreeMap<String, Row>,
+    /// When the placement of the remaining containers was last queried.
+    last_query: Option<Instant>,
+    /// The ids of the containers that could not move to another node at that time.
+    unmovable: BTreeSet<String>,
+    /// The services of these containers that `--stop` would stop.
+    stoppable_services: BTreeSet<(String, String)>,
+    /// Whether these services are to be stopped (`--stop`).
+    stop_unmovable: bool,
+    /// The services that were stopped, each with its project.
+    stopped_services: BTreeSet<(String, String)>,
+}
+
+impl Drain<'_> {
+    /// Waits until all containers that can move have moved. Fails if somebody ends the drain.
+    async fn wait(&mut self) -> Result<(), CliError> {
+        let (mut shutdown, mut has_started) = (ShutdownSignals::new()?, false);
+        let start_deadline = Instant::now() + START_TIMEOUT;
+        loop {
+            let client = &self.invocation.client;
+            let node: Node = client.get(&Route::new(&["nodes", &self.node.id])).await?;
+            if node.state == NodeState::Dead {
+                return Err(CliError::Failed(format!(
+                    "node `{}` died while it was draining\n  hint: `fizz ps -a` shows which of its containers run \
+                     on other nodes",
+                    node.name
+                )));
+            }
+            // The queried node may not know of the drain yet.
+            let is_draining = node.availability == NodeAvailability::Draining;
+            has_started |= is_draining;
+            if has_started && !is_draining {
+                return Err(CliError::Failed(format!(
+                    "node `{}` is {} now: somebody ended the drain",
+                    node.name, node.availability
+                )));
+            }
+            if !has_started && start_deadline <= Instant::now() {
+                return Err(CliError::Failed(format!(
+                    "node `{0}` is still {1}: somebody ended the drain at once, or that node can't be reached\n  \
+                     hint: `fizz nodes` shows its state, `fizz drain {0}` tries again",
+                    node.name, node.availability
+                )));
+            }
+            let route = Route::new(&["containers"]).with_flag("all", true);
+            let containers: Vec<Container> = client.get(&route).await?;
+            let remaining: Vec<&Container> =
+                containers.iter().filter(|container| is_remaining(container, &node.id)).collect();
+            self.show_rows(&remaining);
+            if has_started && remaining.is_empty() {
+                self.unmovable.clear();
+                return Ok(());
+            }
+            if has_started
+                && self.last_query.is_none_or(|instant| EXPLAIN_INTERVAL <= instant.elapsed())
+            {
+                let previous = std::mem::take(&mut self.unmovable);
+                self.unmovable = self.find_unmovable(&remaining).await?;
+                self.stoppable_services =
+                    stoppable_services(&containers, &self.unmovable, &node.id);
+                self.last_query = Some(Instant::now());
+                // The result must be the same twice in a row, as a container may be unable to move for a moment only.
+                let all_unmovable = remaining.iter().all(|container| {
+                    self.unmovable.contains(&container.id)
+                        && !self.stopped_services.contains(&service_key(container))
+                });
+                if all_unmovable
+                    && previous == self.unmovable
+                    && !(self.stop_unmovable && self.stop_services().await?)
+                {
+                    return Ok(());
+                }
+            }
+            tokio::select! {
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
+                status = shutdown.next() => return Err(crate::deployment::watch::interrupt_error(status)),
+            }
+        }
+    }
+
+    /// Adds rows for new containers, and marks those of containers that have left the node.
+    fn show_rows(&mut self, remaining: &[&Container]) {
+        let ids: BTreeSet<&String> = remaining.iter().map(|container| &container.id).collect();
+        let removed: Vec<String> =
+            self.rows.keys().filter(|id| !ids.contains(id)).cloned().collect();
+        for id in removed {
+            if let Some(row) = self.rows.remove(&id) {
+                self.display.show(&Row { status: "Gone".into(), severity: Severity::Done, ..row });
+            }
+        }
+        for container in remaining {
+            if !self.rows.contains_key(&container.id) {
+                self.set_row(container, "Leaving".into(), Severity::Working);
+            }
+        }
+    }
+
+    /// Sets the row of a container, and prints it if it has changed.
+    fn set_row(&mut self, container: &Container, status: String, severity: Severity) {
+        let row = Row { kind: "Container", name: container.name.clone(), status, severity };
+        if self.rows.get(&container.id) != Some(&row) {
+            self.display.show(&row);
+            self.rows.insert(container.id.clone(), row);
+        }
+    }
+
+    /// Stops the services that `--stop` is for. Returns whether it stopped any.
+    async fn stop_services(&mut self) -> Result<bool, CliError> {
+        let mut has_stopped = false;
+        for service in &self.stoppable_services {
+            if self.stopped_services.insert(service.clone()) {
+                let action = ServiceAction {
+                    action: ServiceVerb::Stop,
+                    services: vec![service.1.clone()],
+                    ..ServiceAction::default()
+                };
+                actions::request_action(self.invocation, &service.0, &action).await?;
+                has_stopped = true;
+            }
+        }
+        Ok(has_stopped)
+    }
+
+    /// The message about containers that cannot move.
+    fn unmovable_text(&self) -> String {
+        let names = self.unmovable.iter().filter_map(|id| self.rows.get(id));
+        let names: Vec<&str> = names.map(|row| row.name.as_str()).collect();
+        let (names, node) = (names.join(", "), &self.node.name);
+        let stop_hint = match self.stop_unmovable || self.stoppable_services.is_empty() {
+            true => String::new(),
+            false => format!("`fizz drain --stop {node}` stops it for maintenance, "),
+        };
+        format!(
+            "All that can leave node `{node}` has left. What can run nowhere else stays: {names}.\n  \
+             hint: {stop_hint}`fizz uncordon {node}` ends the drain"
+        )
+    }
+
+    /// Queries why containers remain on the node, and shows the reasons. Returns the ids of those that cannot move.
+    async fn find_unmovable(
+        &mut self,
+        remaining: &[&Container],
+    ) -> Result<BTreeSet<String>, CliError> {
+        let replicas = remaining.iter().filter(|container| !container.one_off);
+        let services: BTreeSet<(&str, &str)> = replicas
+            .map(|container| (container.project.as_str(), container.service.as_str()))
+            .collect();
+        let mut explanations = BTreeMap::new();
+        for (project, service) in services {
+            match explain::get_explanation(self.invocation, project, service).await {
+                Ok(explanation) => drop(explanations.insert((project, service), explanation)),
+                // The service is being removed, and so are its containers.
+                Err(error) if error.is_not_found() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        let mut unmovable = BTreeSet::new();
+        for container in remaining {
+            let explanation =
+                explanations.get(&(container.project.as_str(), container.service.as_str()));
+            let reason = match container.one_off {
+                true => Some("it was started by `fizz run`, and stays until it exits".to_owned()),
+                false => explanation.and_then(|explanation| {
+                    // `slot` is the replica number.
+                    explain::unmovable_reason(explanation, &self.node.id, container.slot)
+                }),
+            };
+            match reason {
+                Some(reason) => {
+                    unmovable.insert(container.id.clone());
+                    self.set_row(container, format!("Stays: {reason}"), Severity::Warning);
+                }
+                None => self.set_row(container, "Leaving".into(), Severity::Working),
+            }
+        }
+        Ok(unmovable)
+    }
+}
+
+/// The project and the service of a container.
+fn service_key(container: &Container) -> (String, String) {
+    (container.project.clone(), container.service.clone())
+}
+
+/// The services with a replica among the `unmovable` containers of a node, except those that also run on other nodes.
+fn stoppable_services(
+    containers: &[Container],
+    unmovable: &BTreeSet<String>,
+    node: &str,
+) -> BTreeSet<(String, String)> {
+    let elsewhere = containers
+        .iter()
+        .filter(|container| container.node != node && containers::is_running(container));
+    let elsewhere: BTreeSet<(String, String)> = elsewhere.map(service_key).collect();
+    let replicas = containers
+        .iter()
+        .filter(|container| unmovable.contains(&container.id) && !container.one_off);
+    replicas.map(service_key).filter(|service| !elsewhere.contains(service)).collect()
+}
+
+/// Whether a drain must wait for a container: it is on the node, and runs or is about to run.
+fn is_remaining(container: &Container, node: &str) -> bool {
+    let is_pending = container.state == ContainerState::Pending;
+    let is_changing = is_pending || operation::from_container(container).is_some();
+    container.node == node && (containers::is_running(container) || is_changing)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::containers::tests::container;
+    use serde_json::json;
+
+    #[test]
+    fn a_drain_does_not_wait_for_ended_containers() {
+        let waits_for =
+            |state: &str, overrides| is_remaining(&container("web", 1, state, overrides), "n");
+        assert!(waits_for("healthy", json!({})));
+        assert!(waits_for("pending", json!({})));
+        assert!(waits_for("stopped", json!({"doing": "removing"})));
+        assert!(!waits_for("stopped", json!({})));
+        assert!(!waits_for("failed", json!({})));
+        assert!(!waits_for("running", json!({"node": "other"})));
+        assert!(!waits_for("running", json!({"node_state": "dead"})));
+    }
+
+    #[test]
+    fn only_services_that_run_nowhere_else_are_stopped() {
+        let containers = [
+            container("db", 1, "running", json!({"id": "db"})),
+            container("web", 1, "running", json!({"id": "web"})),
+            container("web", 2, "running", json!({"id": "other", "node": "other"})),
+            container("task", 1, "running", json!({"id": "task", "one_off": true})),
+        ];
+        let unmovable = ["db", "web", "task"].map(str::to_owned).into();
+        let services = stoppable_services(&containers, &unmovable, "n");
+        assert_eq!(services, [service_key(&containers[0])].into());
+    }
+}

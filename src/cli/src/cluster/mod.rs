@@ -1,0 +1,472 @@
+//! Commands for the cluster: `init`, `join`, `leave`, `cluster status`, `cluster rotate-keys`.
+//!
+//! A *member* is a node that belongs to a cluster. A node joins with a join token or with the cluster's secret; the API
+//! calls either one a `ticket`.
+
+pub(crate) mod backup;
+pub(crate) mod doctor;
+pub(crate) mod drain;
+pub(crate) mod nodes;
+pub(crate) mod rebalance;
+pub(crate) mod restore;
+pub(crate) mod tokens;
+pub(crate) mod upgrade;
+
+use std::{
+    fs::{self, File, OpenOptions},
+    io::Write,
+    net::Ipv6Addr,
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+    pin::pin,
+    time::Duration,
+};
+
+use clap::{Args, Subcommand};
+use fizz_model::Millis;
+use fizz_wire::{Cluster, Founded, Join, Joined, Node, Rotated};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    client::{Client, Route},
+    error::CliError,
+    invocation::Invocation,
+    output::{ListFormat, Listing},
+};
+use crate::{
+    cluster::{
+        backup::BackupArgs, restore::RestoreArgs, tokens::parse_lifetime, upgrade::UpgradeArgs,
+    },
+    deployment::data_plan,
+    security::token_file::{read_token, read_token_file},
+};
+
+/// The port on which nodes listen for each other, for an address without a port.
+const DEFAULT_PORT: u16 = 7780;
+
+/// The environment variable with the token, which applies if the command line has none.
+const TOKEN_VARIABLE: &str = "FIZZ_TOKEN";
+
+/// How long the daemon may take to restart after it has created, joined or left a cluster.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The interval of checks whether the daemon has restarted.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The interval of checks how many containers still have to move before the node leaves.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// `fizz init`.
+#[derive(Args, Debug)]
+pub(super) struct InitArgs {
+    /// Write the cluster's secret into this new file, for its owner only
+    #[arg(long, value_name = "PATH", value_hint = clap::ValueHint::FilePath)]
+    pub(super) secret_file: Option<PathBuf>,
+    /// Print the cluster's secret
+    #[arg(long)]
+    pub(super) show_secret: bool,
+    #[command(flatten)]
+    pub(super) restore: RestoreArgs,
+}
+
+/// `fizz join`.
+#[derive(Args, Debug)]
+pub(super) struct JoinArgs {
+    /// A member of the cluster: HOST, or HOST:PORT where the port is not 7780
+    pub(super) address: String,
+    /// `-` reads the token from standard input
+    #[arg(value_name = "-", value_parser = ["-"])]
+    pub(super) stdin: Option<String>,
+    /// A token from `fizz token create`, or `-` for standard input (also FIZZ_TOKEN)
+    #[arg(long, conflicts_with_all = ["stdin", "token_file", "secret_file"])]
+    pub(super) token: Option<String>,
+    /// A file with the token
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["stdin", "secret_file"],
+          value_hint = clap::ValueHint::FilePath)]
+    pub(super) token_file: Option<PathBuf>,
+    /// A file with the cluster's secret, as `fizz init --secret-file` wrote it
+    #[arg(long, value_name = "FILE", conflicts_with = "stdin",
+          value_hint = clap::ValueHint::FilePath)]
+    pub(super) secret_file: Option<PathBuf>,
+}
+
+/// `fizz leave`.
+#[derive(Args, Debug)]
+pub(super) struct LeaveArgs {
+    /// Leave at once: do not move what runs here, and leave even if no other member can be told
+    #[arg(short, long)]
+    pub(super) force: bool,
+    /// How long what runs here may take to move to other nodes
+    #[arg(long, value_name = "SPAN", default_value = "5m", value_parser = parse_lifetime)]
+    pub(super) timeout: Millis,
+    /// Do not ask for confirmation of changes to data
+    #[arg(short, long)]
+    pub(super) yes: bool,
+}
+
+/// `fizz cluster`.
+#[derive(Debug, Subcommand)]
+pub(super) enum ClusterCommand {
+    /// Show the cluster as this node sees it
+    Status(StatusArgs),
+    /// Save what people made, with all secrets, encrypted to age keys or a passphrase
+    Backup(BackupArgs),
+    /// Give the cluster another key; members that are away get it when they come back
+    RotateKeys(RotateKeysArgs),
+    /// Upgrade all nodes, one after the other
+    Upgrade(UpgradeArgs),
+}
+
+/// `fizz cluster status`.
+#[derive(Args, Debug)]
+pub(super) struct StatusArgs {
+    #[command(flatten)]
+    pub(super) listing: Listing,
+}
+
+/// `fizz cluster rotate-keys`.
+#[derive(Args, Debug)]
+pub(super) struct RotateKeysArgs {}
+
+/// `fizz init`.
+pub(super) async fn init(invocation: &Invocation, args: InitArgs) -> Result<(), CliError> {
+    let (client, output) = (&invocation.client, &invocation.output);
+    client.require_single_node("init")?;
+    let backup = restore::read(output, &args.restore).await?;
+    if let Some(backup) = backup.as_ref().filter(|_| args.restore.dry_run) {
+        return output.line(&restore::listing(backup));
+    }
+    // The file must exist before the cluster is created, as the daemon returns the secret only once.
+    let secret_file = args.secret_file.as_deref().map(create_secret_file).transpose()?;
+    let created = match &backup {
+        Some(backup) => client.post(&cluster_route("restore"), backup).await,
+        None => client.post(&cluster_route("init"), &json!({})).await,
+    };
+    let created: Founded = match created {
+        Ok(created) => created,
+        Err(error) => {
+            if let Some(path) = &args.secret_file {
+                drop(fs::remove_file(path));
+            }
+            return Err(error);
+        }
+    };
+    let saved = match (secret_file, &args.secret_file) {
+        (Some(secret_file), Some(path)) => write_secret(secret_file, path, &created.secret),
+        (Some(_) | None, _) => Ok(()),
+    };
+    if args.show_secret || saved.is_err() {
+        output.line(&created.secret)?;
+    }
+    saved?;
+    let cluster =
+        wait_for_restart(client, |cluster| cluster.id.as_ref() == Some(&created.id)).await?;
+    let node: Node = client.get(&Route::new(&["nodes", &cluster.node])).await?;
+    let address = node.address.unwrap_or_else(|| "ADDRESS".to_owned());
+    output.note(&created_text(&cluster, &address, args.secret_file.as_deref()));
+    if let Some(backup) = &backup {
+        output.note(&format!("\n{}", restore::restored_text(backup, &cluster.node)));
+    }
+    Ok(())
+}
+
+/// The route of an action on the cluster.
+fn cluster_route(action: &str) -> Route {
+    Route::new(&["cluster", action])
+}
+
+fn create_secret_file(path: &Path) -> Result<File, CliError> {
+    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+    file.map_err(CliError::io(format!("can't make {} for the secret", path.display())))
+}
+
+fn write_secret(mut file: File, path: &Path, secret: &str) -> Result<(), CliError> {
+    let result = writeln!(file, "{secret}").and_then(|()| file.sync_all());
+    result.map_err(CliError::io(format!(
+        "the cluster is made, but its secret could not be written to {}, so it is printed",
+        path.display()
+    )))
+}
+
+fn created_text(cluster: &Cluster, address: &str, secret_file: Option<&Path>) -> String {
+    let secret = match secret_file {
+        Some(path) => format!(
+            "The cluster's secret is in {}. Keep it safe: who has it can join without a token.\n",
+            path.display()
+        ),
+        None => String::new(),
+    };
+    format!(
+        "Cluster `{}` is made, and node `{}` is its first member.\n{secret}\n\
+         To let another machine in, make a token here:\n    fizz token create\n\
+         and there, where `fizz daemon` runs:\n    fizz join {address} --token TOKEN",
+        cluster.name, cluster.node
+    )
+}
+
+/// `fizz join`.
+pub(super) async fn join(invocation: &Invocation, args: JoinArgs) -> Result<(), CliError> {
+    let client = &invocation.client;
+    client.require_single_node("join")?;
+    let address = with_port(&args.address);
+    let token = read_join_token(&args)?;
+    let joined: Joined =
+        client.post(&cluster_route("join"), &Join { address, ticket: token }).await?;
+    let cluster =
+        wait_for_restart(client, |cluster| cluster.id.is_some() && cluster.synced).await?;
+    let members: u32 = cluster.members.values().sum();
+    let nodes = if members == 1 { "1 node".to_owned() } else { format!("{members} nodes") };
+    invocation.output.note(&format!(
+        "Node `{}` is a member of cluster `{}`, which has {nodes}.",
+        cluster.node, joined.cluster
+    ));
+    Ok(())
+}
+
+/// Adds the default port to an address without one. An IPv6 address gets brackets.
+fn with_port(address: &str) -> String {
+    if address.parse::<Ipv6Addr>().is_ok() {
+        return format!("[{address}]:{DEFAULT_PORT}");
+    }
+    let has_port = match address.strip_prefix('[') {
+        Some(rest) => rest.contains("]:"),
+        None => address.contains(':'),
+    };
+    if has_port { address.to_owned() } else { format!("{address}:{DEFAULT_PORT}") }
+}
+
+/// Reads the join token or the cluster's secret, from the source that the arguments name.
+fn read_join_token(args: &JoinArgs) -> Result<String, CliError> {
+    let file = args.token_file.as_ref().or(args.secret_file.as_ref());
+    if let Some(path) = file {
+        return read_token_file(path);
+    }
+    if args.stdin.is_some() || args.token.as_deref() == Some("-") {
+        return read_token(std::io::stdin(), "standard input");
+    }
+    let variable = || std::env::var(TOKEN_VARIABLE).ok().filter(|token| !token.is_empty());
+    args.token.clone().or_else(variable).ok_or_else(|| {
+        CliError::Usage(format!(
+            "a token is needed to join: get one from `fizz token create` on a member, and give it with \
+             --token, --token-file, {TOKEN_VARIABLE}, or `-` for standard input; or use --secret-file"
+        ))
+    })
+}
+
+/// `fizz leave`.
+pub(super) async fn leave(invocation: &Invocation, args: LeaveArgs) -> Result<(), CliError> {
+    let client = &invocation.client;
+    client.require_single_node("leave")?;
+    let old_cluster: Cluster = client.get(&Route::new(&["cluster"])).await?;
+    if old_cluster.id.is_some() {
+        data_plan::confirm_departure(invocation, &old_cluster.node, args.yes).await?;
+    }
+    let timeout = (!args.force).then_some(args.timeout.0);
+    let route =
+        cluster_route("leave").with_flag("force", args.force).with_optional("timeout_ms", timeout);
+    let body = json!({});
+    let mut pending_leave = pin!(client.post::<Value>(&route, &body));
+    let mut last_count = None;
+    loop {
+        match tokio::time::timeout(PROGRESS_INTERVAL, &mut pending_leave).await {
+            Ok(answer) => break drop(answer?),
+            Err(_) => {
+                // A daemon that is just restarting does not answer.
+                let node = client.get::<Node>(&Route::new(&["nodes", &old_cluster.node])).await;
+                let Ok(node) = node else { continue };
+                if 0 < node.containers
+                    && last_count.replace(node.containers) != Some(node.containers)
+                {
+                    invocation.output.note(&moving_text(node.containers));
+                }
+            }
+        }
+    }
+    let cluster = wait_for_restart(client, |cluster| cluster.id.is_none()).await?;
+    invocation.output.note(&format!(
+        "Node `{}` has left cluster `{}`, and is on its own.",
+        cluster.node, old_cluster.name
+    ));
+    Ok(())
+}
+
+fn moving_text(containers: u32) -> String {
+    match containers {
+        1 => "Waiting for 1 container to move to another node.".to_owned(),
+        count => format!("Waiting for {count} containers to move to other nodes."),
+    }
+}
+
+/// Waits until the daemon has restarted and `is_expected` accepts its cluster. Until then, requests may block or fail.
+async fn wait_for_restart(
+    client: &Client,
+    is_expected: impl Fn(&Cluster) -> bool,
+) -> Result<Cluster, CliError> {
+    let deadline = Instant::now() + RESTART_TIMEOUT;
+    loop {
+        let answer = client.get::<Cluster>(&Route::new(&["cluster"])).await;
+        match answer {
+            Ok(cluster) if is_expected(&cluster) => return Ok(cluster),
+            Ok(_) | Err(_) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
+            Err(error) => return Err(error),
+            Ok(cluster) => {
+                return Err(CliError::Failed(format!(
+                    "it is done, but the daemon is not ready after {} s: {}\n  hint: see `fizz cluster \
+                     status`, and the daemon's log (`{}`)",
+                    RESTART_TIMEOUT.as_secs(),
+                    cluster.problems.join("; "),
+                    client.command_on_daemon_host("journalctl -u fizz"),
+                )));
+            }
+        }
+    }
+}
+
+/// `fizz cluster`.
+pub(super) async fn cluster(
+    invocation: &Invocation,
+    command: ClusterCommand,
+) -> Result<(), CliError> {
+    match command {
+        ClusterCommand::Status(args) => status(invocation, &args).await,
+        ClusterCommand::Upgrade(args) => upgrade::upgrade(invocation, args).await,
+        ClusterCommand::Backup(args) => backup::backup(invocation, args).await,
+        ClusterCommand::RotateKeys(RotateKeysArgs {}) => {
+            let rotated: Rotated =
+                invocation.client.post(&cluster_route("rotate"), &json!({})).await?;
+            invocation.output.note(&format!(
+                "The cluster has key number {} now. Tokens from before are of no use any more.",
+                rotated.key_epoch
+            ));
+            Ok(())
+        }
+    }
+}
+
+async fn status(invocation: &Invocation, args: &StatusArgs) -> Result<(), CliError> {
+    let cluster: Cluster = invocation.client.get(&Route::new(&["cluster"])).await?;
+    match args.listing.format {
+        ListFormat::Json => invocation.output.json(&cluster),
+        ListFormat::Table => invocation.output.line(&status_text(&cluster)),
+    }
+}
+
+fn status_text(cluster: &Cluster) -> String {
+    let Some(id) = &cluster.id else {
+        return format!(
+            "Node `{}` is in no cluster: make one with `fizz init`, or come into one with `fizz join`",
+            cluster.node
+        );
+    };
+    let members = cluster.members.iter().map(|(state, count)| format!("{count} {state}"));
+    let clock = match cluster.clock_error_ms {
+        None => "not known: too few others have told theirs".to_owned(),
+        Some(0) => "as the others'".to_owned(),
+        Some(offset_ms) if offset_ms < 0 => {
+            format!("{} ms behind the others'", offset_ms.unsigned_abs())
+        }
+        Some(offset_ms) => format!("{offset_ms} ms ahead of the others'"),
+    };
+    let ready = match cluster.problems.as_slice() {
+        [] => "yes".to_owned(),
+        problems => format!("no: {}", problems.join("; ")),
+    };
+    let key = cluster.key_epoch.map_or_else(|| "-".to_owned(), |epoch| format!("number {epoch}"));
+    format!(
+        "Cluster   {} ({id})\nMembers   {}\nKey       {key}\nNode      {}\nClock     {clock}\nReady     {ready}",
+        cluster.name,
+        members.collect::<Vec<_>>().join(", "),
+        cluster.node,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    #[derive(Parser)]
+    struct TestCli {
+        #[command(flatten)]
+        args: JoinArgs,
+    }
+
+    fn parse_args(line: &str) -> Result<JoinArgs, clap::Error> {
+        TestCli::try_parse_from(line.split_whitespace()).map(|parsed| parsed.args)
+    }
+
+    #[test]
+    fn an_address_without_a_port_gets_the_default_port() {
+        for (text, address) in [
+            ("10.0.0.5", "10.0.0.5:7780"),
+            ("10.0.0.5:1", "10.0.0.5:1"),
+            ("kitchen", "kitchen:7780"),
+            ("kitchen.lan:1", "kitchen.lan:1"),
+            ("fd00::5", "[fd00::5]:7780"),
+            ("[fd00::5]", "[fd00::5]:7780"),
+            ("[fd00::5]:1", "[fd00::5]:1"),
+        ] {
+            assert_eq!(with_port(text), address);
+        }
+    }
+
+    #[test]
+    fn a_token_has_exactly_one_source() {
+        assert_eq!(read_join_token(&parse_args("join a --token T").unwrap()).unwrap(), "T");
+        assert!(parse_args("join a -").unwrap().stdin.is_some());
+        assert_eq!(parse_args("join a --token -").unwrap().token.as_deref(), Some("-"));
+        for line in [
+            "join a - --token T",
+            "join a --token T --token-file F",
+            "join a --token-file F --secret-file S",
+            "join a T",
+            "join",
+        ] {
+            assert!(parse_args(line).is_err(), "{line}");
+        }
+        let error =
+            read_join_token(&parse_args("join a --token-file /no/such/file").unwrap()).unwrap_err();
+        assert!(error.to_string().starts_with("can't read /no/such/file: "), "{error}");
+    }
+
+    #[test]
+    fn the_message_of_init_says_how_others_join() {
+        let cluster = Cluster { name: "fizz".into(), node: "a".into(), ..Cluster::default() };
+        let expected = "\
+Cluster `fizz` is made, and node `a` is its first member.
+The cluster's secret is in /root/s. Keep it safe: who has it can join without a token.
+
+To let another machine in, make a token here:
+    fizz token create
+and there, where `fizz daemon` runs:
+    fizz join 10.0.0.5:7780 --token TOKEN";
+        assert_eq!(created_text(&cluster, "10.0.0.5:7780", Some(Path::new("/root/s"))), expected);
+    }
+
+    #[test]
+    fn the_status_lists_problems() {
+        let single_node = Cluster { node: "a".into(), ..Cluster::default() };
+        assert!(status_text(&single_node).contains("is in no cluster: make one with `fizz init`"));
+        let cluster = Cluster {
+            name: "fizz".into(),
+            id: Some("00ff".into()),
+            node: "a".into(),
+            key_epoch: Some(2),
+            members: [("alive".into(), 2), ("dead".into(), 1)].into(),
+            clock_error_ms: Some(-30),
+            synced: true,
+            state: String::new(),
+            ready: false,
+            problems: vec!["the container runtime: no socket".into()],
+        };
+        let expected = "\
+Cluster   fizz (00ff)
+Members   2 alive, 1 dead
+Key       number 2
+Node      a
+Clock     30 ms behind the others'
+Ready     no: the container runtime: no socket";
+        assert_eq!(status_text(&cluster), expected);
+    }
+}

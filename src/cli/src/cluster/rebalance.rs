@@ -1,0 +1,75 @@
+//! `fizz rebalance`: moves replicas to nodes that joined later, until each node has its fair share of them.
+
+use clap::Args;
+use fizz_wire::{Move, Rebalance};
+
+use crate::{
+    client::Route,
+    error::CliError,
+    invocation::Invocation,
+    output::{ListFormat, Listing},
+};
+
+/// `fizz rebalance`.
+#[derive(Args, Debug)]
+pub(crate) struct RebalanceArgs {
+    /// Show what would move, and move nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) listing: Listing,
+}
+
+/// `fizz rebalance`.
+pub(crate) async fn rebalance(
+    invocation: &Invocation,
+    args: RebalanceArgs,
+) -> Result<(), CliError> {
+    let request = Rebalance { dry_run: args.dry_run };
+    let moves: Vec<Move> = invocation.client.post(&Route::new(&["rebalance"]), &request).await?;
+    let output = &invocation.output;
+    match args.listing.format {
+        ListFormat::Json => return output.json(&moves),
+        ListFormat::Table => {}
+    }
+    if moves.is_empty() {
+        output.note("Nothing moves: no move would give nodes a fairer share.");
+        return Ok(());
+    }
+    moves.iter().try_for_each(|replica_move| output.line(&move_text(replica_move)))?;
+    if !args.dry_run {
+        output.note("They move one after another; `fizz ps` shows how far they are.");
+    }
+    Ok(())
+}
+
+/// A move as text, like `shop-web-2 a -> b`. `slot` is the replica number.
+fn move_text(replica_move: &Move) -> String {
+    format!(
+        "{}-{}-{} {} -> {}",
+        replica_move.project,
+        replica_move.service,
+        replica_move.slot,
+        replica_move.from_name,
+        replica_move.to_name
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_move_has_its_replica_and_both_nodes() {
+        let replica_move = Move {
+            project: "shop".into(),
+            service: "web".into(),
+            slot: 3,
+            from: "a".into(),
+            from_name: "one".into(),
+            to: "b".into(),
+            to_name: "two".into(),
+        };
+        assert_eq!(move_text(&replica_move), "shop-web-3 one -> two");
+    }
+}

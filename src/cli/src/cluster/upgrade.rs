@@ -1,0 +1,234 @@
+//! `fizz cluster upgrade`: upgrades all nodes to one Fizz binary (the `program`), one node after the other.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use clap::{Args, Subcommand};
+use fizz_wire::{Node, NodeState, StartUpgrade, Upgrade, UpgradeAction, UpgradeState, UpgradeVerb};
+
+use crate::{
+    client::{Route, full_body},
+    error::CliError,
+    invocation::Invocation,
+    output::{ListFormat, Listing, table::columns},
+    security::secrets_lock,
+};
+
+/// `fizz cluster upgrade`.
+#[derive(Args, Debug)]
+#[command(args_conflicts_with_subcommands = true)]
+pub(crate) struct UpgradeArgs {
+    /// The program that all nodes are to run, by default this `fizz`; a signature is taken from FILE.minisig
+    #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
+    file: Option<PathBuf>,
+    /// The first node to run it [default: the first by name]
+    #[arg(long, value_name = "NODE")]
+    canary: Option<String>,
+    /// Show the order and what would hold it back, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    listing: Listing,
+    #[command(subcommand)]
+    command: Option<UpgradeCommand>,
+}
+
+/// The subcommands of `fizz cluster upgrade`, which control an upgrade in progress.
+#[derive(Debug, Subcommand)]
+enum UpgradeCommand {
+    /// Show how far each node is
+    Status(ControlArgs),
+    /// Let no further node begin for now
+    Pause(ControlArgs),
+    /// Continue; a node that has failed tries again
+    Resume(ControlArgs),
+    /// End the upgrade; nodes that were upgraded stay so
+    Abort(ControlArgs),
+}
+
+/// `fizz cluster upgrade status`, `pause`, `resume` and `abort`.
+#[derive(Args, Debug)]
+struct ControlArgs {
+    #[command(flatten)]
+    listing: Listing,
+}
+
+/// `fizz cluster upgrade`.
+pub(crate) async fn upgrade(invocation: &Invocation, args: UpgradeArgs) -> Result<(), CliError> {
+    let client = &invocation.client;
+    let (verb, listing) = match args.command {
+        None => {
+            let started = start(invocation, &args).await?;
+            return print(invocation, args.listing, &started);
+        }
+        Some(UpgradeCommand::Status(args)) => {
+            let upgrade = client.get(&route(&[])).await?;
+            return print(invocation, args.listing, &upgrade);
+        }
+        Some(UpgradeCommand::Pause(args)) => (UpgradeVerb::Pause, args.listing),
+        Some(UpgradeCommand::Resume(args)) => (UpgradeVerb::Resume, args.listing),
+        Some(UpgradeCommand::Abort(args)) => (UpgradeVerb::Abort, args.listing),
+    };
+    let action = UpgradeAction { action: verb };
+    let upgrade = client.post(&route(&["actions"]), &action).await?;
+    print(invocation, listing, &upgrade)
+}
+
+/// The route of the upgrade API with further path segments.
+fn route(segments: &[&str]) -> Route {
+    Route::new(&[&["cluster", "upgrade"], segments].concat())
+}
+
+/// Uploads the program and starts the upgrade. With `--dry-run`, this only asks for the order of the nodes and for
+/// obstacles.
+async fn start(invocation: &Invocation, args: &UpgradeArgs) -> Result<Upgrade, CliError> {
+    let client = &invocation.client;
+    let mut request = StartUpgrade {
+        canary: args.canary.clone(),
+        dry_run: args.dry_run,
+        ..StartUpgrade::default()
+    };
+    if loses_lock_key(invocation).await {
+        invocation.output.warn(
+            "the secrets are locked, and no other node is alive to keep their key: after the upgrade, three people \
+             must run `fizz secret unlock`",
+        );
+    }
+    if !args.dry_run {
+        let file = match &args.file {
+            Some(file) => file.clone(),
+            None => std::env::current_exe().map_err(CliError::io("can't find this program"))?,
+        };
+        request.signature = read_signature(&file)?;
+        let program =
+            fs::read(&file).map_err(CliError::io(format!("can't read {}", file.display())))?;
+        let uploaded = client.upload_program(&route(&["program"]), full_body(program)).await?;
+        request.program = Some(uploaded.program);
+    }
+    client.post(&route(&[]), &request).await
+}
+
+/// Whether a restart of the only living node would lose the key of locked secrets, which nodes keep only in memory
+/// (`fizz secret lock`). Older daemons have no lock.
+async fn loses_lock_key(invocation: &Invocation) -> bool {
+    if !secrets_lock::status(invocation).await.is_ok_and(|lock| lock.locked) {
+        return false;
+    }
+    let nodes =
+        invocation.client.get::<Vec<Node>>(&Route::new(&["nodes"])).await.unwrap_or_default();
+    nodes.iter().filter(|node| node.state == NodeState::Alive).count() < 2
+}
+
+/// Reads a program's signature from the file `PROGRAM.minisig`, if there is one.
+fn read_signature(program: &Path) -> Result<Option<String>, CliError> {
+    let mut path = program.as_os_str().to_owned();
+    path.push(".minisig");
+    let path = PathBuf::from(path);
+    match fs::read_to_string(&path) {
+        Ok(text) => Ok(Some(text)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(CliError::io(format!("can't read {}", path.display()))(error)),
+    }
+}
+
+fn print(invocation: &Invocation, listing: Listing, upgrade: &Upgrade) -> Result<(), CliError> {
+    match listing.format {
+        ListFormat::Json => invocation.output.json(upgrade),
+        ListFormat::Table => invocation.output.line(&text(upgrade)),
+    }
+}
+
+fn text(upgrade: &Upgrade) -> String {
+    if upgrade.state == UpgradeState::None {
+        return "No upgrade of the cluster was asked for.".to_owned();
+    }
+    let mut text = String::new();
+    if let (Some(version), Some(program)) = (&upgrade.version, &upgrade.program) {
+        let program: String = program.chars().take(12).collect();
+        text.push_str(&format!("Upgrade   {version} ({program})\n"));
+    }
+    text.push_str(&match (&upgrade.program, &upgrade.reason) {
+        (Some(_), None) => format!("State     {}", upgrade.state),
+        (Some(_), Some(reason)) => format!("State     {}: {reason}", upgrade.state),
+        (None, None) => "Not started. Nothing would hold it back".to_owned(),
+        (None, Some(reason)) => format!("Not started. It would wait: {reason}"),
+    });
+    let hint = match upgrade.state {
+        UpgradeState::Failed => {
+            "\nAll other nodes wait. Try again with `fizz cluster upgrade resume`, or end the upgrade with \
+             `fizz cluster upgrade abort`"
+        }
+        UpgradeState::Aborted => "\nNodes that were upgraded stay so",
+        UpgradeState::None
+        | UpgradeState::Running
+        | UpgradeState::Waiting
+        | UpgradeState::Paused
+        | UpgradeState::Done
+        | UpgradeState::Other(_) => "",
+    };
+    let nodes = upgrade.nodes.iter();
+    let rows = nodes.map(|node| [node.name.clone(), node.version.clone(), node.state.to_string()]);
+    format!("{text}{hint}\n\n{}", columns(["NODE", "VERSION", "STATE"], rows))
+}
+
+#[cfg(test)]
+mod tests {
+    use fizz_wire::{NodeUpgradeState, UpgradeNode};
+
+    use super::*;
+
+    #[test]
+    fn a_status_has_the_program_the_nodes_and_a_hint() {
+        let node = |name: &str, state| UpgradeNode {
+            node: String::new(),
+            name: name.to_owned(),
+            version: "0.2.0".to_owned(),
+            state,
+            reason: None,
+        };
+        let upgrade = Upgrade {
+            state: UpgradeState::Failed,
+            reason: Some("cellar went back to what it ran before: it hangs".to_owned()),
+            program: Some("ab".repeat(32)),
+            version: Some("0.3.0".to_owned()),
+            nodes: vec![
+                node("cellar", NodeUpgradeState::Failed),
+                node("attic", NodeUpgradeState::Waiting),
+            ],
+        };
+        let expected = "\
+Upgrade   0.3.0 (abababababab)
+State     failed: cellar went back to what it ran before: it hangs
+All other nodes wait. Try again with `fizz cluster upgrade resume`, or end the upgrade with `fizz cluster upgrade abort`
+
+NODE     VERSION   STATE
+cellar   0.2.0     failed
+attic    0.2.0     waiting";
+        assert_eq!(text(&upgrade), expected);
+        let (state, reason) = (UpgradeState::Waiting, Some("attic is away".to_owned()));
+        let dry_run = Upgrade { state, reason, program: None, version: None, ..upgrade };
+        let text_of_dry_run = text(&dry_run);
+        assert!(
+            text_of_dry_run.starts_with("Not started. It would wait: attic is away\n\nNODE"),
+            "{text_of_dry_run}"
+        );
+        let ready_text = text(&Upgrade { state: UpgradeState::Running, reason: None, ..dry_run });
+        assert!(
+            ready_text.starts_with("Not started. Nothing would hold it back\n\nNODE"),
+            "{ready_text}"
+        );
+    }
+
+    #[test]
+    fn a_signature_is_in_a_file_next_to_its_program() {
+        let program = std::env::temp_dir().join(format!("fizz-signature-{}", std::process::id()));
+        assert_eq!(read_signature(&program).unwrap(), None);
+        let signature_path = program.with_extension("minisig");
+        fs::write(&signature_path, "signed").unwrap();
+        let signature = read_signature(&program);
+        fs::remove_file(&signature_path).unwrap();
+        assert_eq!(signature.unwrap().as_deref(), Some("signed"));
+    }
+}

@@ -1,0 +1,182 @@
+//! Attaches the terminal or the pipes of a command to a process in a container, for `exec`, `run` and `attach`.
+
+use std::pin::pin;
+
+use tokio::{
+    io::{AsyncReadExt, Stdin},
+    signal::unix::{Signal, SignalKind, signal},
+};
+
+use crate::{
+    client::{Frame, Session, SessionWriter},
+    error::{CliError, EXIT_INTERRUPTED},
+    output::{
+        Output,
+        terminal::{self, TerminalModeGuard},
+    },
+};
+
+/// The size of the buffer for standard input.
+const STDIN_BUFFER_BYTES: usize = 16 << 10;
+
+/// Docker's detach keys: Ctrl-P, Ctrl-Q. The Docker engine itself detaches from the process when it receives them,
+/// without telling its client.
+const DETACH_KEYS: [u8; 2] = [0x10, 0x11];
+
+/// The signals that end a command.
+pub(crate) struct ShutdownSignals {
+    interrupt: Signal,
+    terminate: Signal,
+    hang_up: Signal,
+}
+
+impl ShutdownSignals {
+    /// Listens for the signals from now on, in place of their default action.
+    pub(crate) fn new() -> Result<Self, CliError> {
+        let listen = |kind| signal(kind).map_err(CliError::io("can't listen for signals"));
+        Ok(Self {
+            interrupt: listen(SignalKind::interrupt())?,
+            terminate: listen(SignalKind::terminate())?,
+            hang_up: listen(SignalKind::hangup())?,
+        })
+    }
+
+    /// Waits for the next signal, and returns the exit status of a command that it ends.
+    pub(crate) async fn next(&mut self) -> u8 {
+        tokio::select! {
+            _ = self.interrupt.recv() => EXIT_INTERRUPTED,
+            _ = self.terminate.recv() => 143,
+            _ = self.hang_up.recv() => 129,
+        }
+    }
+}
+
+/// Which streams of this command are attached to the process.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct AttachedStreams {
+    /// Whether the process has a terminal.
+    pub(crate) tty: bool,
+    /// Whether the process gets the standard input of this command.
+    pub(crate) stdin: bool,
+}
+
+/// How a session ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SessionEnd {
+    /// The process exited with this status.
+    Exited(i64),
+    /// This command received a signal that ends it with this exit status. The process may still run.
+    Signalled(u8),
+    /// The user pressed the [`DETACH_KEYS`]. The process still runs.
+    Detached,
+}
+
+/// Copies input and output until the process ends, the user detaches, or a signal ends the command.
+pub(crate) async fn run_session(
+    session: Session,
+    streams: AttachedStreams,
+    output: &Output,
+) -> Result<SessionEnd, CliError> {
+    let raw_mode =
+        (streams.tty && streams.stdin && terminal::is_interactive()).then(TerminalModeGuard::raw);
+    let raw_mode = raw_mode.transpose()?;
+    let end = copy_streams(session, streams, output).await;
+    drop(raw_mode);
+    end
+}
+
+async fn copy_streams(
+    mut session: Session,
+    streams: AttachedStreams,
+    output: &Output,
+) -> Result<SessionEnd, CliError> {
+    let Some(writer) = session.take_writer() else { return Ok(SessionEnd::Signalled(1)) };
+    let resize_signal =
+        signal(SignalKind::window_change()).map_err(CliError::io("can't watch the terminal"));
+    let mut shutdown = ShutdownSignals::new()?;
+    // Input and output are copied at the same time, as a process may read no more input until its output is read.
+    let mut input = pin!(send_input(writer, streams, resize_signal?));
+    loop {
+        tokio::select! {
+            frame = session.next() => match frame? {
+                Some(Frame::Stdout(bytes)) => output.bytes(&bytes)?,
+                Some(Frame::Stderr(bytes)) => output.note_bytes(&bytes),
+                Some(Frame::Exit(status)) => return Ok(SessionEnd::Exited(status)),
+                Some(Frame::Error(text)) => return Err(CliError::Failed(text)),
+                None => return Err(CliError::Failed(
+                    "the daemon ended the session before the process ended; see its log".into(),
+                )),
+            },
+            () = &mut input => return Ok(SessionEnd::Detached),
+            status = shutdown.next() => return Ok(SessionEnd::Signalled(status)),
+        }
+    }
+}
+
+/// Sends standard input and the terminal's size to the process, until the user detaches. Errors are ignored, as the
+/// process may have ended already, and its status is about to arrive.
+async fn send_input(
+    mut writer: SessionWriter,
+    streams: AttachedStreams,
+    mut resize_signal: Signal,
+) {
+    let mut stdin = streams.stdin.then(tokio::io::stdin);
+    let (mut bytes, mut last_key) = (vec![0; STDIN_BUFFER_BYTES], 0);
+    if streams.tty {
+        drop(send_terminal_size(&mut writer).await);
+    }
+    loop {
+        tokio::select! {
+            read = read_stdin(&mut stdin, &mut bytes) => match read {
+                Ok(0) | Err(_) => {
+                    stdin = None;
+                    drop(writer.close_stdin().await);
+                }
+                Ok(length) => {
+                    let bytes = bytes.get(..length).unwrap_or_default();
+                    if streams.tty && is_detach_sequence(&mut last_key, bytes) {
+                        return;
+                    }
+                    drop(writer.send_stdin(bytes).await);
+                }
+            },
+            _ = resize_signal.recv(), if streams.tty => drop(send_terminal_size(&mut writer).await),
+        }
+    }
+}
+
+/// Whether the [`DETACH_KEYS`] are among these keys. `last_key` is the key before them, and is updated.
+fn is_detach_sequence(last_key: &mut u8, keys: &[u8]) -> bool {
+    keys.iter().any(|&key| [std::mem::replace(last_key, key), key] == DETACH_KEYS)
+}
+
+async fn read_stdin(stdin: &mut Option<Stdin>, bytes: &mut [u8]) -> std::io::Result<usize> {
+    match stdin {
+        Some(stdin) => stdin.read(bytes).await,
+        None => std::future::pending().await,
+    }
+}
+
+async fn send_terminal_size(writer: &mut SessionWriter) -> Result<(), CliError> {
+    match terminal::size() {
+        Some((columns, rows)) => writer.resize(columns, rows).await,
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_detach_keys_must_follow_each_other_but_may_arrive_separately() {
+        let detaches = |reads: &[&[u8]]| {
+            let mut last_key = 0;
+            reads.iter().any(|keys| is_detach_sequence(&mut last_key, keys))
+        };
+        assert!(detaches(&[b"ls\x10\x11"]));
+        assert!(detaches(&[b"\x10", b"\x11"]));
+        assert!(detaches(&[b"\x10\x10\x11"]));
+        assert!(!detaches(&[b"\x10", b"x\x11", b"\x11\x10"]));
+    }
+}

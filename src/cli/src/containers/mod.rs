@@ -1,0 +1,195 @@
+//! Finds the containers of a project.
+//!
+//! A *deployment* is a deployed Compose project. A container's *slot* is its replica number, from 1.
+
+pub(crate) mod archive;
+pub(crate) mod attached;
+pub(crate) mod container_row;
+pub(crate) mod cp;
+pub(crate) mod exec;
+pub(crate) mod follow;
+pub(crate) mod inspect;
+pub(crate) mod logs;
+pub(crate) mod operation;
+pub(crate) mod ps;
+pub(crate) mod run;
+pub(crate) mod stats;
+pub(crate) mod top;
+pub(crate) mod wait;
+
+use fizz_model::spec::INIT_SERVICE_LABEL;
+use fizz_wire::{Container, Deployment, NodeState};
+
+use super::{
+    client::{Client, Route},
+    error::CliError,
+    invocation::Invocation,
+};
+use crate::projects::{deployments, project::Project};
+
+/// The containers of a project. `all` includes ended and one-off containers. Empty if the project is not deployed.
+pub(super) async fn list(
+    client: &Client,
+    project: &str,
+    all: bool,
+) -> Result<Vec<Container>, CliError> {
+    let route = Route::new(&["containers"]).with_param("project", project).with_flag("all", all);
+    match client.get(&route).await {
+        Err(error) if error.is_not_found() => Ok(Vec::new()),
+        result => result,
+    }
+}
+
+/// The containers of a project's services, sorted by service and slot. It is an error if the project is not deployed,
+/// or has no such service.
+pub(super) async fn list_of_services(
+    client: &Client,
+    project: &str,
+    services: &[String],
+    all: bool,
+) -> Result<Vec<Container>, CliError> {
+    let deployment = deployments::get(client, project).await?;
+    list_of_deployment(client, &deployment, services, all).await
+}
+
+/// Like [`list_of_services`], for commands that change nothing. As in `docker compose`, a project that is not deployed
+/// has no containers. Its services are then those of its Compose files, if there are any.
+pub(super) async fn find_or_empty(
+    invocation: &Invocation,
+    project: &str,
+    services: &[String],
+    all: bool,
+) -> Result<Vec<Container>, CliError> {
+    let client = &invocation.client;
+    let route = Route::new(&["deployments", project]);
+    if let Some(deployment) = deployments::get_optional(client, &route).await? {
+        return list_of_deployment(client, &deployment, services, all).await;
+    }
+    if invocation.globals.project_name.is_some() {
+        let suggestion = deployments::did_you_mean(client, project).await;
+        if !suggestion.is_empty() {
+            invocation.output.warn(&format!("project \"{project}\" is not deployed{suggestion}"));
+        }
+    }
+    if !services.is_empty() {
+        match Project::load(&invocation.globals, services, &invocation.output) {
+            Ok(project) => drop(project.services(services)?),
+            Err(CliError::NoComposeFile(_)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(Vec::new())
+}
+
+/// Like [`list_of_services`], for a deployment that has been read already.
+pub(super) async fn list_of_deployment(
+    client: &Client,
+    deployment: &Deployment,
+    services: &[String],
+    all: bool,
+) -> Result<Vec<Container>, CliError> {
+    deployments::check_services(deployment, services)?;
+    let mut containers = list(client, &deployment.name, all).await?;
+    containers.retain(|container| services.is_empty() || services.contains(&container.service));
+    containers.sort_by(|a, b| (&a.service, a.slot, &a.name).cmp(&(&b.service, b.slot, &b.name)));
+    Ok(containers)
+}
+
+/// A running container of a service: the replica with the index, or the first.
+pub(super) async fn running_container(
+    client: &Client,
+    project: &str,
+    service: &str,
+    index: Option<u32>,
+) -> Result<Container, CliError> {
+    let containers = list_of_services(client, project, &[service.to_owned()], false).await?;
+    select_replica(containers, service, index)
+}
+
+/// The running replica with the index, or the first.
+fn select_replica(
+    containers: Vec<Container>,
+    service: &str,
+    index: Option<u32>,
+) -> Result<Container, CliError> {
+    let mut running =
+        containers.into_iter().filter(|container| is_running(container) && !container.one_off);
+    let container = match index {
+        Some(index) => running.find(|container| container.slot == index),
+        None => running.next(),
+    };
+    container.ok_or_else(|| {
+        let index_text = index.map(|index| format!(" with index {index}")).unwrap_or_default();
+        CliError::Failed(format!(
+            "service \"{service}\" has no running container{index_text}\n  \
+             hint: `fizz ps -a {service}` shows what there is; `fizz up -d {service}` starts it"
+        ))
+    })
+}
+
+/// The id that the container engine gave the container, as `docker inspect` accepts it. Until the engine has created
+/// the container, this is Fizz's own id for it.
+#[must_use]
+pub(super) fn engine_id(container: &Container) -> &str {
+    container.runtime_id.as_ref().unwrap_or(&container.id)
+}
+
+/// The service of an init container. `None` for any other container.
+#[must_use]
+pub(super) fn init_container_service(container: &Container) -> Option<&str> {
+    container.labels.get(INIT_SERVICE_LABEL).map(String::as_str)
+}
+
+/// Whether a container belongs to a service that `is_wanted` accepts, also as an init container.
+#[must_use]
+pub(super) fn belongs_to(container: &Container, is_wanted: impl Fn(&str) -> bool) -> bool {
+    is_wanted(&container.service) || init_container_service(container).is_some_and(is_wanted)
+}
+
+/// Whether the container's process runs.
+#[must_use]
+pub(super) fn is_running(container: &Container) -> bool {
+    // The containers of a dead node count as ended, as other nodes replace them.
+    container.state.is_up() && !is_lost(container)
+}
+
+/// Whether a container's node is dead, so that its state is only the last one that is known.
+#[must_use]
+pub(super) fn is_lost(container: &Container) -> bool {
+    container.node_state == Some(NodeState::Dead)
+}
+
+/// Containers for tests.
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    /// A container with these fields. `overrides` is a JSON object, whose fields replace the default values.
+    pub(crate) fn container(service: &str, slot: u32, state: &str, overrides: Value) -> Container {
+        let mut fields = json!({
+            "id": format!("{service}{slot}"), "name": format!("shop-{service}-{slot}"),
+            "node": "n", "node_name": "one", "project": "shop", "service": service, "slot": slot,
+            "one_off": false, "image": "busybox", "state": state, "restarts": 0, "revision": "r1",
+            "created_ms": 0, "since_ms": 60_000, "command": "sleep 1000000000000000", "ports": [],
+            "addresses": {},
+        });
+        fields.as_object_mut().unwrap().extend(overrides.as_object().unwrap().clone());
+        serde_json::from_value(fields).unwrap()
+    }
+
+    #[test]
+    fn an_index_selects_a_replica_and_without_one_the_first_that_runs_is_selected() {
+        let replicas = || {
+            vec![
+                container("web", 1, "stopped", json!({})),
+                container("web", 2, "running", json!({})),
+                container("web", 3, "running", json!({})),
+            ]
+        };
+        assert_eq!(select_replica(replicas(), "web", None).unwrap().slot, 2);
+        assert_eq!(select_replica(replicas(), "web", Some(3)).unwrap().slot, 3);
+        let error = select_replica(replicas(), "web", Some(1)).unwrap_err().to_string();
+        assert!(error.contains("no running container with index 1"), "{error}");
+    }
+}

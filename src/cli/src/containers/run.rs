@@ -1,0 +1,421 @@
+//! `fizz run`: runs a one-off container of a service, in addition to its replicas.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use fizz_compose::{LoadRequest, files::MemoryFiles, json as tree_json, load};
+use fizz_wire::{
+    Container, ContainerState, Created, Deployed, Event, EventKind, RunOneOff, ServiceIntent,
+};
+use serde_json::{Value, json};
+
+use super::{
+    attached::{AttachedStreams, SessionEnd, ShutdownSignals, run_session},
+    exec::resolve_variables,
+};
+use crate::{
+    client::{Events, Route, Session},
+    deployment::{
+        deploy::{self, DeployFlags, UpOptions},
+        pending_reasons,
+        readiness::{self, ConditionStatus, ServiceFilter, Snapshot},
+        watch::{self, ProjectWatcher},
+    },
+    error::{CliError, exit_with},
+    images::{
+        image_catalog::ImageCatalog,
+        pull::{self, ImageFlags, PullWhen},
+    },
+    invocation::Invocation,
+    output::terminal,
+    projects::{
+        deployments,
+        project::{self, Project},
+    },
+};
+
+/// `fizz run`.
+#[derive(Args, Clone, Debug, Default)]
+pub(crate) struct RunArgs {
+    /// Run container in background and print container ID
+    #[arg(short, long)]
+    pub(crate) detach: bool,
+    /// Automatically remove the container when it exits
+    #[arg(long)]
+    pub(crate) rm: bool,
+    /// Set environment variables
+    #[arg(short, long, value_name = "NAME=VALUE")]
+    pub(crate) env: Vec<String>,
+    /// Run as specified username or uid
+    #[arg(short, long)]
+    pub(crate) user: Option<String>,
+    /// Working directory inside the container
+    #[arg(short, long)]
+    pub(crate) workdir: Option<String>,
+    /// Override the entrypoint of the image
+    #[arg(long)]
+    pub(crate) entrypoint: Option<String>,
+    /// Add or override a label
+    #[arg(short, long, value_name = "NAME=VALUE")]
+    pub(crate) label: Vec<String>,
+    /// Assign a name to the container
+    #[arg(long)]
+    pub(crate) name: Option<String>,
+    /// Don't start linked services
+    #[arg(long)]
+    pub(crate) no_deps: bool,
+    /// Publish a container's port(s) to the host
+    #[arg(short, long, value_name = "PORTS")]
+    pub(crate) publish: Vec<String>,
+    /// Run command with all service's ports enabled and mapped to the host
+    #[arg(short = 'P', long, conflicts_with = "publish")]
+    pub(crate) service_ports: bool,
+    /// Keep STDIN open even if not attached (always on; for old habits)
+    #[arg(short, long, hide = true)]
+    pub(crate) interactive: bool,
+    /// Allocate a pseudo-TTY (on when standard output is a terminal; for old habits)
+    #[arg(short, long, hide = true, overrides_with = "no_tty")]
+    pub(crate) tty: bool,
+    /// Disable pseudo-TTY allocation
+    #[arg(short = 'T', long = "no-tty", visible_alias = "no-TTY")]
+    pub(crate) no_tty: bool,
+    /// Use the service's network aliases in the networks the container connects to
+    #[arg(long)]
+    pub(crate) use_aliases: bool,
+    /// Bind mount a volume
+    #[arg(short, long, value_name = "VOLUME")]
+    pub(crate) volume: Vec<String>,
+    /// Build image before starting container
+    #[arg(long)]
+    pub(crate) build: bool,
+    /// Pull image before running
+    #[arg(long, value_name = "POLICY")]
+    pub(crate) pull: Option<PullWhen>,
+    /// Pull without printing progress information
+    #[arg(long)]
+    pub(crate) quiet_pull: bool,
+    /// The service
+    pub(crate) service: String,
+    /// The command and its arguments
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    pub(crate) command: Vec<String>,
+}
+
+/// `fizz run`.
+pub(crate) async fn run(invocation: &Invocation, args: RunArgs) -> Result<(), CliError> {
+    let service_names = [args.service.clone()];
+    let project = Project::load(&invocation.globals, &service_names, &invocation.output)?;
+    project.service(&args.service)?;
+    let tty = !args.no_tty && !args.detach && terminal::is_interactive();
+    let request = run_request(&args, &project, tty)?;
+    deploy_missing(invocation, &project, &args).await?;
+    let route = Route::new(&["deployments", &project.name, "services", &args.service, "run"]);
+    let mut events = invocation.client.events(Some(&project.name), None);
+    if args.detach {
+        events.connect().await?;
+    }
+    let created: Created = invocation.client.post(&route, &request).await?;
+    let id = created.container;
+    if args.detach {
+        let engine_id = wait_until_created(invocation, &mut events, &id).await?;
+        return invocation.output.line(args.name.as_deref().unwrap_or(&engine_id));
+    }
+    let session = attach(invocation, &id).await?;
+    match run_session(session, AttachedStreams { tty, stdin: true }, &invocation.output).await? {
+        SessionEnd::Exited(code) => exit_with(code),
+        SessionEnd::Signalled(status) => {
+            end_container(invocation, &id, args.rm).await?;
+            Err(CliError::Exit(status))
+        }
+        SessionEnd::Detached => {
+            note_still_running(invocation, &id);
+            Ok(())
+        }
+    }
+}
+
+/// Waits until the container runtime has created a container, and returns the runtime's id for it.
+async fn wait_until_created(
+    invocation: &Invocation,
+    events: &mut Events,
+    id: &str,
+) -> Result<String, CliError> {
+    let failed = |reason: Option<&str>| {
+        CliError::Failed(format!("can't start {id}: {}", reason.unwrap_or("it was removed")))
+    };
+    let mut signals = ShutdownSignals::new()?;
+    let mut reason = String::new();
+    loop {
+        match invocation.client.get::<Container>(&Route::new(&["containers", id])).await {
+            Ok(Container { runtime_id: Some(engine_id), .. }) => return Ok(engine_id),
+            Ok(container) if container.state == ContainerState::Failed => {
+                return Err(failed(container.reason.as_deref()));
+            }
+            Ok(container) => {
+                reason = container.reason.map(|reason| format!(": {reason}")).unwrap_or_default()
+            }
+            // A container that has ended may be removed already. Its events still have the result.
+            Err(error) if error.is_not_found() => {}
+            Err(error) => return Err(error),
+        }
+        let event = tokio::select! {
+            event = next_container_event(events, id) => event?,
+            () = tokio::time::sleep(pending_reasons::NOTICE_INTERVAL) => {
+                invocation.output.note(&format!("Waiting for container {id} to be made{reason}"));
+                continue;
+            }
+            status = signals.next() => {
+                note_still_running(invocation, id);
+                return Err(watch::interrupt_error(status));
+            }
+        };
+        if let Some(engine_id) = event.runtime_id {
+            return Ok(engine_id);
+        }
+        let has_failed = event.container_state() == Some(ContainerState::Failed);
+        if event.kind == EventKind::ContainerRemoved || has_failed {
+            return Err(failed(event.reason.as_deref()));
+        }
+    }
+}
+
+/// Waits for the next event of a container, or for a `Gap`, which says that the daemon has dropped events.
+async fn next_container_event(events: &mut Events, id: &str) -> Result<Event, CliError> {
+    loop {
+        let event = events.next().await?;
+        if event.container.as_deref() == Some(id) || event.kind == EventKind::Gap {
+            return Ok(event);
+        }
+    }
+}
+
+/// Attaches to a new container, which is started only after that. If this fails, the container is removed.
+async fn attach(invocation: &Invocation, id: &str) -> Result<Session, CliError> {
+    let route = Route::new(&["containers", id, "attach"]).with_param("stdin", true);
+    let mut signals = ShutdownSignals::new()?;
+    let session = tokio::select! {
+        session = invocation.client.open_session(&route, &Value::Null) => session,
+        status = signals.next() => Err(CliError::Exit(status)),
+    };
+    if session.is_err() {
+        // If the removal fails, too, the first error is still the more important one.
+        drop(end_container(invocation, id, true).await);
+    }
+    session
+}
+
+/// Prints that the container continues without the command.
+fn note_still_running(invocation: &Invocation, id: &str) {
+    invocation.output.note(&format!("container {id} goes on running; `fizz ps -a` lists it"));
+}
+
+/// Ends a container after a signal to the command: removes it with `--rm`, and else leaves it running.
+async fn end_container(invocation: &Invocation, id: &str, remove: bool) -> Result<(), CliError> {
+    if !remove {
+        note_still_running(invocation, id);
+        return Ok(());
+    }
+    let route =
+        Route::new(&["containers", id]).with_param("force", true).with_param("volumes", true);
+    match invocation.client.delete::<Value>(&route).await {
+        Err(error) if !error.is_not_found() => Err(error),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+/// The request for the container that the options describe.
+fn run_request(args: &RunArgs, project: &Project, tty: bool) -> Result<RunOneOff, CliError> {
+    let (publish, volumes) = long_syntax(&args.publish, &args.volume, &project.model)?;
+    let label = |text: &String| {
+        let (name, value) = text.split_once('=').unwrap_or((text, ""));
+        (name.to_owned(), value.to_owned())
+    };
+    Ok(RunOneOff {
+        command: args.command.clone(),
+        entrypoint: args.entrypoint.as_deref().map(split_words).transpose()?,
+        name: args.name.clone(),
+        environment: resolve_variables(&args.env),
+        labels: args.label.iter().map(label).collect::<BTreeMap<_, _>>(),
+        user: args.user.clone(),
+        working_dir: args.workdir.clone(),
+        tty,
+        stdin: !args.detach,
+        service_ports: args.service_ports,
+        publish,
+        volumes,
+        use_aliases: args.use_aliases,
+        remove: args.rm,
+        no_deps: args.no_deps,
+        detach: args.detach,
+    })
+}
+
+/// Prepares the images of the service and its dependencies. Then it deploys those that are not deployed yet: the
+/// dependencies with all replicas, and the service itself without replicas.
+async fn deploy_missing(
+    invocation: &Invocation,
+    project: &Project,
+    args: &RunArgs,
+) -> Result<(), CliError> {
+    let service_names = [args.service.clone()];
+    let route = Route::new(&["deployments", &project.name]);
+    let deployment = deployments::get_optional(&invocation.client, &route).await?;
+    // `intent` is a service's desired state: running, stopped or removed.
+    let is_deployed = |name: &str| {
+        deployment
+            .iter()
+            .flat_map(|deployment| &deployment.services)
+            .any(|service| service.name == name && service.intent != ServiceIntent::Remove)
+    };
+    let mut watch = ProjectWatcher::begin(invocation, &project.name).await?;
+    // With `--no-deps`, its init containers do not run either.
+    let needed = match args.no_deps {
+        true => vec![project.service(&args.service)?],
+        false => project.with_dependencies(&service_names)?,
+    };
+    let credentials = pull::credentials_for(invocation, &needed).await?;
+    let flags = ImageFlags {
+        pull: args.pull,
+        build: args.build,
+        no_build: false,
+        quiet_pull: args.quiet_pull,
+    };
+    let catalog = ImageCatalog::read(invocation, &needed).await?;
+    let sources = pull::ImageSources { credentials: &credentials, catalog: &catalog };
+    let images =
+        pull::prepare(invocation, project, &needed, &flags, sources, &watch.display).await?;
+    // Services that are deployed already keep their definitions and numbers of replicas.
+    let names = needed.iter().map(|service| service.name.to_string());
+    let services: Vec<String> = names.filter(|name| !is_deployed(name)).collect();
+    if services.is_empty() {
+        return Ok(());
+    }
+    let options = UpOptions { no_deps: true, ..UpOptions::default() };
+    let flags = DeployFlags { no_recreate: true, ..DeployFlags::default() };
+    let mut request = deploy::deploy_request(project, &services, &flags, &options)?;
+    if services.contains(&args.service) {
+        request.scale.insert(args.service.clone(), 0);
+    }
+    (request.images, request.credentials) = (images, credentials);
+    let plan = deploy::plan_with_files(invocation, project, &mut request).await?;
+    deploy::check_errors(project, &plan.errors)?;
+    let deployed: Deployed =
+        invocation.client.post(&Route::new(&["deployments"]), &request).await?;
+    let filter: ServiceFilter =
+        services.into_iter().filter(|service| *service != args.service).collect();
+    if filter.is_empty() {
+        return Ok(());
+    }
+    watch.filter.clone_from(&filter);
+    let init_containers = needed.iter().filter(|service| service.init_container_of().is_some());
+    let init_containers = init_containers.map(|service| service.name.to_string());
+    let init_containers: ServiceFilter =
+        init_containers.filter(|name| filter.contains(name)).collect();
+    let init_status = |snapshot: &Snapshot| match init_containers.is_empty() {
+        true => ConditionStatus::Done,
+        false => readiness::ready(snapshot, &init_containers),
+    };
+    let condition = |snapshot: &Snapshot| match init_status(snapshot) {
+        ConditionStatus::Done => readiness::started(snapshot, &filter),
+        status @ (ConditionStatus::Waiting | ConditionStatus::Failed { .. }) => status,
+    };
+    watch.wait_until(deployed.event, None, condition).await.map(|_| ())
+}
+
+/// Converts the values of `-p` and `-v` to the long syntax. For this, they are loaded as part of a Compose file with
+/// one service, so the same rules apply.
+fn long_syntax(
+    publish: &[String],
+    volumes: &[String],
+    model: &Value,
+) -> Result<(Vec<Value>, Vec<Value>), CliError> {
+    if publish.is_empty() && volumes.is_empty() {
+        return Ok((Vec::new(), Vec::new()));
+    }
+    let working_dir =
+        project::working_dir().map_err(CliError::io("can't find the working directory"))?;
+    let path = working_dir.join("options.json");
+    let volume_definitions = model.get("volumes").cloned().unwrap_or_else(|| json!({}));
+    let text = json!({
+        "name": "options", "volumes": volume_definitions,
+        "services": {"run": {"image": "x", "ports": publish, "volumes": volumes}},
+    });
+    let files = MemoryFiles([(path.clone(), text.to_string().into_bytes())].into());
+    let mut request = LoadRequest {
+        files: vec![path.display().to_string()],
+        working_dir,
+        ..LoadRequest::default()
+    };
+    request.options.interpolate = false;
+    let loaded = load(&request, &files).map_err(|problems| {
+        CliError::Usage(format!("--publish or --volume: {}", problems.to_string().trim_end()))
+    })?;
+    let model = tree_json::from_tree(&loaded.model);
+    let list = |key: &str| {
+        let list = model.pointer(&format!("/services/run/{key}")).and_then(Value::as_array);
+        list.cloned().unwrap_or_default()
+    };
+    Ok((list("ports"), list("volumes")))
+}
+
+/// Splits a command line into words as a shell does: blanks, quotes, backslashes.
+fn split_words(line: &str) -> Result<Vec<String>, CliError> {
+    let mut words = Vec::new();
+    let mut word: Option<String> = None;
+    let mut quote = None;
+    let mut chars = line.chars();
+    while let Some(c) = chars.next() {
+        match (c, quote) {
+            (c, Some(opening)) if c == opening => quote = None,
+            ('\\', None | Some('"')) => word.get_or_insert_default().extend(chars.next()),
+            (c, Some(_)) => word.get_or_insert_default().push(c),
+            ('\'' | '"', None) => {
+                quote = Some(c);
+                word.get_or_insert_default();
+            }
+            (c, None) if c.is_whitespace() => words.extend(word.take()),
+            (c, None) => word.get_or_insert_default().push(c),
+        }
+    }
+    if quote.is_some() {
+        return Err(CliError::Usage(format!("`{line}` has a quote that does not end")));
+    }
+    words.extend(word);
+    Ok(words)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entrypoint_is_split_like_in_a_shell() {
+        for (line, expected) in [
+            ("sh -c 'a b'", vec!["sh", "-c", "a b"]),
+            (r#"a\ b "c \" d"e"#, vec!["a b", "c \" de"]),
+            ("'' x", vec!["", "x"]),
+            ("  ", vec![]),
+        ] {
+            assert_eq!(split_words(line).unwrap(), expected, "{line}");
+        }
+        assert!(split_words("'a").is_err());
+    }
+
+    #[test]
+    fn ports_and_volumes_follow_the_rules_of_compose_files() {
+        let model = json!({"volumes": {"data": {"name": "shop_data"}}});
+        let (ports, volumes) =
+            long_syntax(&["8080:80/udp".into()], &["data:/d:ro".into(), "/etc:/e".into()], &model)
+                .unwrap();
+        assert_eq!(ports[0]["target"], 80);
+        assert_eq!(ports[0]["published"], "8080");
+        assert_eq!(ports[0]["protocol"], "udp");
+        assert_eq!(
+            (&volumes[0]["type"], &volumes[0]["read_only"]),
+            (&json!("volume"), &json!(true))
+        );
+        assert_eq!((&volumes[1]["type"], &volumes[1]["source"]), (&json!("bind"), &json!("/etc")));
+        let error = long_syntax(&["80:http".into()], &[], &model).unwrap_err().to_string();
+        assert!(error.contains("http"), "{error}");
+    }
+}

@@ -1,0 +1,71 @@
+//! `fizz wait`: waits until containers end.
+
+use clap::Args;
+use fizz_wire::{Container, Ended};
+
+use super::{is_lost, list_of_services};
+use crate::{
+    client::Route,
+    error::{CliError, exit_with},
+    invocation::Invocation,
+    projects::down::{DownArgs, down},
+};
+
+/// `fizz wait`.
+#[derive(Args, Debug)]
+pub(crate) struct WaitArgs {
+    /// Services
+    #[arg(required = true)]
+    pub(crate) services: Vec<String>,
+    /// Drops project when the first container stops
+    #[arg(long)]
+    pub(crate) down_project: bool,
+}
+
+/// `fizz wait`. The exit status is that of the last container.
+pub(crate) async fn wait(invocation: &Invocation, args: WaitArgs) -> Result<(), CliError> {
+    let project = invocation.project_name()?;
+    let client = &invocation.client;
+    let containers = list_of_services(client, &project, &args.services, true).await?;
+    let containers = awaited(&containers);
+    if containers.is_empty() {
+        return Err(CliError::Failed(format!("no containers for project \"{project}\"")));
+    }
+    let waits = containers.into_iter().map(|container| async move {
+        if let Some(exit_code) = container.exit_code.filter(|_| is_lost(container)) {
+            return Ok((container, exit_code));
+        }
+        let route = Route::new(&["containers", &container.id, "wait"]);
+        client.get::<Ended>(&route).await.map(|ended| (container, ended.exit_code))
+    });
+    if args.down_project {
+        let waits = waits.map(Box::pin);
+        let (first, _, _) = futures_util::future::select_all(waits).await;
+        let (container, exit_code) = first?;
+        invocation.output.line(&ended_text(container, exit_code))?;
+        down(invocation, DownArgs { yes: true, ..DownArgs::default() }).await?;
+        return exit_with(exit_code);
+    }
+    let mut last_exit_code = 0;
+    for result in futures_util::future::join_all(waits).await {
+        let (container, exit_code) = result?;
+        invocation.output.line(&ended_text(container, exit_code))?;
+        last_exit_code = exit_code;
+    }
+    exit_with(last_exit_code)
+}
+
+/// The containers to wait for. One of a dead node is left out if another has taken its slot (replica number).
+fn awaited(containers: &[Container]) -> Vec<&Container> {
+    let replicas = || containers.iter().filter(|container| !container.one_off);
+    let is_replaced = |lost: &Container| {
+        replicas().any(|other| {
+            !is_lost(other) && (&other.service, other.slot) == (&lost.service, lost.slot)
+        })
+    };
+    replicas().filter(|container| !(is_lost(container) && is_replaced(container))).collect()
+}
+
+fn ended_text(container: &Container, code: i64) -> String {
+    format!("container \"{}\" exited with status code {code}", container.name)
+}

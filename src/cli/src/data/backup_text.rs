@@ -1,0 +1,36 @@
+//! The messages about backups of volumes that several commands print.
+
+use fizz_wire::VolumeRestored;
+
+use crate::output::{Output, format::rfc3339};
+
+/// The number of digits of a snapshot's id that restic prints.
+const SHORT_ID_DIGITS: usize = 8;
+
+/// Tells that a repository was created.
+pub(crate) fn new_repository_text(repository: &str, node: &str) -> String {
+    format!(
+        "Created the repository {repository} from node {node}. Keep its password outside the cluster: without it \
+         nothing can be restored."
+    )
+}
+
+/// Tells what was restored.
+pub(crate) fn note_restored(output: &Output, volume: &str, restored: &VolumeRestored) {
+    let VolumeRestored { snapshot, node_name, previous, warnings } = restored;
+    warnings.iter().for_each(|warning| output.warn(warning));
+    output.note(&format!(
+        "Restored {volume} on {node_name} from snapshot {}, made on {} at {}.",
+        short_id(&snapshot.id),
+        snapshot.node_name,
+        rfc3339(snapshot.created_ms / 1000, ""),
+    ));
+    if let Some(previous) = previous {
+        output.note(&format!("The previous data is kept in {previous} until you remove it."));
+    }
+}
+
+/// The first digits of a snapshot's id.
+pub(crate) fn short_id(id: &str) -> &str {
+    id.get(..SHORT_ID_DIGITS).unwrap_or(id)
+}

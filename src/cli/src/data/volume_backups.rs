@@ -1,0 +1,227 @@
+//! `fizz volume backup`, `backups` and `restore`: backups of volumes as snapshots in a restic repository.
+
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    io::Read,
+    os::unix::ffi::OsStringExt,
+    path::{Path, PathBuf},
+};
+
+use clap::Args;
+use fizz_compose::decode::CONTENT_BYTES_MAX;
+use fizz_model::spec::S3Options;
+use fizz_wire::{SecretValue, VolumeBackedUp, VolumeBackupRequest, VolumeRestored, VolumeSnapshot};
+
+use super::{
+    backup_text::{new_repository_text, note_restored, short_id},
+    restore_all::restore_all,
+};
+use crate::{
+    client::Route,
+    error::CliError,
+    invocation::Invocation,
+    output::{
+        ListFormat, Listing,
+        format::{ago, decimal_bytes, now, rfc3339},
+        table::columns,
+    },
+};
+
+/// `fizz volume backup`.
+#[derive(Args, Debug)]
+pub(crate) struct CreateBackupArgs {
+    #[command(flatten)]
+    data: BackupArgs,
+    /// Restore the new backup aside, and read all of it
+    #[arg(long)]
+    verify: bool,
+    /// Continue even if the repository that was used before is missing or has been replaced
+    #[arg(long)]
+    new_repository: bool,
+}
+
+/// `fizz volume backups`.
+#[derive(Args, Debug)]
+pub(crate) struct BackupArgs {
+    /// Name of a volume, or absolute path of a bind mount on its node
+    volume: String,
+    #[command(flatten)]
+    common: RepositoryArgs,
+}
+
+/// The options of all three commands.
+#[derive(Args, Debug)]
+struct RepositoryArgs {
+    /// On this node; by default the one that has the data
+    #[arg(long)]
+    node: Option<String>,
+    /// Use this restic repository, not that of x-fizz.backup; AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
+    /// RESTIC_REST_PASSWORD are read from the environment
+    #[arg(short, long, visible_alias = "to", value_name = "REPOSITORY")]
+    repo: Option<String>,
+    /// Read the repository's password from this file; by default RESTIC_PASSWORD_FILE or RESTIC_PASSWORD
+    #[arg(long, value_name = "FILE", requires = "repo")]
+    password_file: Option<PathBuf>,
+    /// Private key for an SFTP repository
+    #[arg(long, value_name = "FILE", requires = "repo")]
+    ssh_key: Option<PathBuf>,
+    /// Host keys for an SFTP repository
+    #[arg(long, value_name = "FILE", requires = "repo")]
+    ssh_known_hosts: Option<PathBuf>,
+    /// Region of an S3 repository
+    #[arg(long, value_name = "REGION", requires = "repo")]
+    s3_region: Option<String>,
+    /// Where requests to an S3 repository name the bucket
+    #[arg(long, value_name = "STYLE", requires = "repo", value_parser = S3Options::BUCKET_LOOKUPS)]
+    s3_bucket_lookup: Option<String>,
+    #[command(flatten)]
+    listing: Listing,
+}
+
+/// `fizz volume restore`.
+#[derive(Args, Debug)]
+pub(crate) struct RestoreArgs {
+    /// Name of a volume, or absolute path of a bind mount on its node
+    #[arg(required_unless_present = "all")]
+    volume: Option<String>,
+    #[command(flatten)]
+    common: RepositoryArgs,
+    /// Id of the snapshot; the newest by default
+    snapshot: Option<String>,
+    /// Restore a backup of this other volume or path
+    #[arg(long, value_name = "VOLUME")]
+    from: Option<String>,
+    /// Restore all lost volumes and paths from the repositories of their x-fizz.backup
+    #[arg(long, conflicts_with_all = ["volume", "from", "repo"])]
+    all: bool,
+}
+
+impl RepositoryArgs {
+    fn request(&self, volume: &str) -> Result<VolumeBackupRequest, CliError> {
+        Ok(VolumeBackupRequest {
+            volume: volume.to_owned(),
+            node: self.node.clone(),
+            repository: self.repo.clone(),
+            secrets: self.secrets()?,
+            s3_region: self.s3_region.clone(),
+            s3_bucket_lookup: self.s3_bucket_lookup.clone(),
+            ..VolumeBackupRequest::default()
+        })
+    }
+
+    /// The credentials for `--repo`, from the variables that restic reads, and from files.
+    fn secrets(&self) -> Result<BTreeMap<String, SecretValue>, CliError> {
+        let mut secrets = BTreeMap::new();
+        let Some(repository) = &self.repo else { return Ok(secrets) };
+        let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+        for (scheme, key, name) in [
+            ("", "password", "RESTIC_PASSWORD"),
+            ("s3:", "s3_access_key", "AWS_ACCESS_KEY_ID"),
+            ("s3:", "s3_secret_key", "AWS_SECRET_ACCESS_KEY"),
+            ("rest:", "rest_password", "RESTIC_REST_PASSWORD"),
+        ] {
+            let value = variable(name).filter(|_| repository.starts_with(scheme));
+            secrets.extend(value.map(|text| (key.to_owned(), SecretValue(text.into_vec().into()))));
+        }
+        let password_file =
+            self.password_file.clone().or_else(|| variable("RESTIC_PASSWORD_FILE").map(Into::into));
+        for (key, path) in [
+            ("password", &password_file),
+            ("ssh_key", &self.ssh_key),
+            ("ssh_known_hosts", &self.ssh_known_hosts),
+        ] {
+            if let Some(path) = path {
+                secrets.insert(key.to_owned(), read_secret(path)?);
+            }
+        }
+        if !secrets.contains_key("password") {
+            let why =
+                "the repository needs a password: use --password-file, or set RESTIC_PASSWORD";
+            return Err(CliError::Usage(why.to_owned()));
+        }
+        Ok(secrets)
+    }
+}
+
+fn read_secret(path: &Path) -> Result<SecretValue, CliError> {
+    let mut value = SecretValue::default();
+    let read = |file: File| file.take(CONTENT_BYTES_MAX as u64 + 1).read_to_end(&mut value.0);
+    let name = path.display();
+    match File::open(path).and_then(read).map_err(CliError::io(format!("can't read {name}")))? {
+        0..=CONTENT_BYTES_MAX => Ok(value),
+        _ => Err(CliError::Usage(format!("{name} is larger than {CONTENT_BYTES_MAX} bytes"))),
+    }
+}
+
+/// `fizz volume backup`.
+pub(crate) async fn backup(
+    invocation: &Invocation,
+    args: &CreateBackupArgs,
+) -> Result<(), CliError> {
+    let Invocation { client, output, .. } = invocation;
+    let &CreateBackupArgs { data: BackupArgs { ref volume, ref common }, verify, new_repository } =
+        args;
+    let request = VolumeBackupRequest { verify, new_repository, ..common.request(volume)? };
+    let backup: VolumeBackedUp = client.post(&Route::new(&["volume-backups"]), &request).await?;
+    backup
+        .repository_warning
+        .iter()
+        .chain(&backup.warnings)
+        .for_each(|warning| output.warn(warning));
+    if common.listing.format == ListFormat::Json {
+        return output.json(&backup);
+    }
+    if backup.is_new_repository {
+        output.note(&new_repository_text(&backup.repository, &backup.node_name));
+    }
+    let paused = backup.paused_ms.map(|ms| format!("; containers were paused for {ms} ms"));
+    output.note(&format!(
+        "Backed up {volume} on {}: {}, {} added{}.",
+        backup.node_name,
+        decimal_bytes(backup.bytes),
+        decimal_bytes(backup.added_bytes),
+        paused.unwrap_or_default()
+    ));
+    if backup.is_verified {
+        output.note("The backup is verified.");
+    }
+    output.line(short_id(&backup.snapshot))
+}
+
+/// `fizz volume backups`.
+pub(crate) async fn list(invocation: &Invocation, args: &BackupArgs) -> Result<(), CliError> {
+    let route = Route::new(&["volume-backups", "list"]);
+    let request = args.common.request(&args.volume)?;
+    let snapshots: Vec<VolumeSnapshot> = invocation.client.post(&route, &request).await?;
+    if args.common.listing.format == ListFormat::Json {
+        return invocation.output.json(&snapshots);
+    }
+    let rows = snapshots.iter().map(|snapshot| {
+        [
+            short_id(&snapshot.id).to_owned(),
+            rfc3339(snapshot.created_ms / 1000, ""),
+            ago(now(), snapshot.created_ms),
+            snapshot.node_name.clone(),
+        ]
+    });
+    invocation.output.line(&columns(["SNAPSHOT", "TIME", "CREATED", "NODE"], rows))
+}
+
+/// `fizz volume restore`.
+pub(crate) async fn restore(invocation: &Invocation, args: RestoreArgs) -> Result<(), CliError> {
+    let Invocation { client, output, .. } = invocation;
+    let RestoreArgs { volume, common, snapshot, from, all } = args;
+    let Some(volume) = volume.filter(|_| !all) else {
+        return restore_all(invocation, common.node.as_deref(), &common.listing).await;
+    };
+    let request = VolumeBackupRequest { snapshot, from, ..common.request(&volume)? };
+    let restored: VolumeRestored =
+        client.post(&Route::new(&["volume-backups", "restore"]), &request).await?;
+    if common.listing.format == ListFormat::Json {
+        restored.warnings.iter().for_each(|warning| output.warn(warning));
+        return output.json(&restored);
+    }
+    note_restored(output, &volume, &restored);
+    Ok(())
+}

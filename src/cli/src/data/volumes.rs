@@ -1,0 +1,309 @@
+//! `fizz volumes`, `fizz volume ls`, `rm` and `inspect`.
+
+use std::collections::BTreeSet;
+
+use clap::{Args, Subcommand};
+use fizz_wire::{Data, DataKind, DataState, Service, Standby, Volume};
+use serde_json::{Value, json};
+
+use super::{volume_backups, volume_move, volume_recovery};
+use crate::{
+    client::Route,
+    containers::container_row::labels_text,
+    deployment::data_plan,
+    error::CliError,
+    invocation::Invocation,
+    output::{
+        format::{ago, now, rfc3339},
+        rows::{Field, Rows},
+        table::table,
+    },
+    projects::deployments,
+};
+
+/// The fields of a volume that a Go template in `--format` can use.
+const FIELDS: [Field<Volume>; 10] = [
+    Field("Driver", "DRIVER", |volume| volume.driver.clone().into()),
+    Field("Name", "VOLUME NAME", |volume| volume.name.clone().into()),
+    Field("Project", "PROJECT", |volume| volume.project.clone().unwrap_or_default().into()),
+    Field("Mountpoint", "MOUNTPOINT", |volume| volume.mountpoint.clone().into()),
+    Field("Labels", "LABELS", |volume| labels_text(&volume.labels).into()),
+    Field("Label", "", |volume| json!(volume.labels)),
+    Field("Scope", "SCOPE", |_| "local".into()),
+    // Docker measures these only for `docker system df`.
+    Field("Links", "LINKS", |_| "N/A".into()),
+    Field("Size", "SIZE", |_| "N/A".into()),
+    Field("Node", "NODE", |volume| volume.node_name.clone().into()),
+];
+
+/// `fizz volume`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum VolumeCommand {
+    /// List volumes: of the project, if one is named, else of all
+    #[command(visible_alias = "list")]
+    Ls(LsArgs),
+    /// Remove volumes, with what is in them
+    Rm(RmArgs),
+    /// Show everything about volumes
+    Inspect(InspectArgs),
+    /// Move a volume or bind-mounted data to another node, with the services that use it
+    Mv(volume_move::MoveArgs),
+    /// Back up a volume or a bind-mounted path with restic
+    Backup(volume_backups::CreateBackupArgs),
+    /// List the backups of a volume or path
+    Backups(volume_backups::BackupArgs),
+    /// Restore a volume or path from a backup; its present data is kept aside
+    Restore(volume_backups::RestoreArgs),
+    /// Use the data that a node has, such as a disk from another machine, instead of lost data
+    Adopt(volume_recovery::AdoptArgs),
+    /// Give up lost data, so that its services start empty
+    Reset(volume_recovery::ResetArgs),
+}
+
+/// `fizz volume ls`.
+#[derive(Args, Debug)]
+pub(crate) struct LsArgs {
+    /// Only display volume names
+    #[arg(short, long)]
+    pub(crate) quiet: bool,
+    #[command(flatten)]
+    pub(crate) rows: Rows,
+}
+
+/// `fizz volume rm`.
+#[derive(Args, Debug)]
+pub(crate) struct RmArgs {
+    /// Names of volumes
+    #[arg(required = true)]
+    pub(crate) names: Vec<String>,
+    /// On this node, where several have a volume of the name
+    #[arg(long)]
+    pub(crate) node: Option<String>,
+}
+
+/// `fizz volume inspect`.
+#[derive(Args, Debug)]
+pub(crate) struct InspectArgs {
+    /// Names of volumes
+    #[arg(required = true)]
+    pub(crate) names: Vec<String>,
+    /// On this node, where several have a volume of the name
+    #[arg(long)]
+    pub(crate) node: Option<String>,
+}
+
+/// `fizz volumes`: those of the project, as `docker compose volumes` lists them.
+#[derive(Args, Debug)]
+pub(crate) struct VolumesArgs {
+    /// Those that these services mount; all by default
+    pub(crate) services: Vec<String>,
+    #[command(flatten)]
+    pub(crate) list: LsArgs,
+    #[command(subcommand)]
+    pub(crate) command: Option<VolumeCommand>,
+}
+
+/// `fizz volumes`.
+pub(crate) async fn volumes(invocation: &Invocation, args: VolumesArgs) -> Result<(), CliError> {
+    if let Some(command) = args.command {
+        return volume(invocation, command).await;
+    }
+    let project = invocation.project_name()?;
+    let mut volumes = list_volumes(invocation, Some(&project)).await?;
+    if !args.services.is_empty() {
+        let route = Route::new(&["deployments", &project]);
+        let deployment = deployments::get_optional(&invocation.client, &route).await?;
+        if let Some(deployment) = &deployment {
+            deployments::check_services(deployment, &args.services)?;
+        }
+        let services = deployment.iter().flat_map(|deployment| &deployment.services);
+        let mounted =
+            mounted_volumes(services.filter(|service| args.services.contains(&service.name)));
+        volumes
+            .retain(|volume| volume.resource.as_deref().is_some_and(|key| mounted.contains(key)));
+    }
+    print(invocation, &volumes, &args.list)
+}
+
+/// The keys in the Compose file of the volumes that services mount.
+fn mounted_volumes<'a>(services: impl Iterator<Item = &'a Service>) -> BTreeSet<&'a str> {
+    let mounts =
+        services.filter_map(|service| service.definition.get("volumes")?.as_array()).flatten();
+    let volumes = mounts.filter(|mount| mount["type"] == "volume");
+    volumes.filter_map(|volume| volume.get("source")?.as_str()).collect()
+}
+
+/// `fizz volume`.
+pub(crate) async fn volume(
+    invocation: &Invocation,
+    command: VolumeCommand,
+) -> Result<(), CliError> {
+    match command {
+        VolumeCommand::Ls(args) => {
+            let project = invocation.globals.project_name.as_deref();
+            print(invocation, &list_volumes(invocation, project).await?, &args)
+        }
+        VolumeCommand::Mv(args) => volume_move::move_volume(invocation, &args).await,
+        VolumeCommand::Rm(args) => rm(invocation, &args).await,
+        VolumeCommand::Adopt(args) => volume_recovery::adopt(invocation, args).await,
+        VolumeCommand::Reset(args) => volume_recovery::reset(invocation, args).await,
+        VolumeCommand::Inspect(args) => inspect(invocation, &args).await,
+        VolumeCommand::Backup(args) => volume_backups::backup(invocation, &args).await,
+        VolumeCommand::Backups(args) => volume_backups::list(invocation, &args).await,
+        VolumeCommand::Restore(args) => volume_backups::restore(invocation, args).await,
+    }
+}
+
+/// Lists the volumes of a project, or of all projects.
+async fn list_volumes(
+    invocation: &Invocation,
+    project: Option<&str>,
+) -> Result<Vec<Volume>, CliError> {
+    let route = Route::new(&["volumes"]).with_optional("project", project);
+    let (mut volumes, warnings): (Vec<Volume>, _) =
+        invocation.client.get_with_warnings(&route).await?;
+    warnings.iter().for_each(|warning| invocation.output.warn(warning));
+    let mut unlisted = data_plan::list_data(invocation, project).await?;
+    unlisted.retain(|data| {
+        needs_row(data)
+            && !volumes
+                .iter()
+                .any(|volume| (&volume.name, &volume.node) == (&data.name, &data.node))
+    });
+    volumes.extend(unlisted.into_iter().map(Volume::from));
+    volumes.sort_by(|a, b| (&a.name, &a.node_name).cmp(&(&b.name, &b.node_name)));
+    Ok(volumes)
+}
+
+/// Whether recorded data is listed although no runtime lists it for a project: it is lost, it is a volume on a dead
+/// node, or it has backups.
+fn needs_row(data: &Data) -> bool {
+    let has_backups = data.last_backup_ms.is_some() || data.backup_failure.is_some();
+    match data.state {
+        DataState::Lost => true,
+        DataState::Unreachable => data.kind == DataKind::Volume || has_backups,
+        DataState::Available => has_backups,
+        DataState::Released | DataState::Other(_) => false,
+    }
+}
+
+fn print(invocation: &Invocation, volumes: &[Volume], args: &LsArgs) -> Result<(), CliError> {
+    let output = &invocation.output;
+    for data in volumes.iter().filter_map(|volume| volume.data.as_ref()) {
+        if let Some((loss, ways_out)) = data.loss.as_ref().zip(data.ways_out.as_ref()) {
+            output.warn(&format!("{loss}; {ways_out}"));
+        }
+        if let Some(failure) = &data.backup_failure {
+            output.warn(&format!("the last backup of {} has failed: {failure}", data.description));
+        }
+    }
+    if args.quiet {
+        // Scripts pass these names to `fizz volume rm`.
+        let mut existing = volumes.iter().filter(|volume| !volume.driver.is_empty());
+        return existing.try_for_each(|volume| output.line(&volume.name));
+    }
+    args.rows.format.print(output, &FIELDS, volumes, volumes_table)
+}
+
+/// The table. It has a column for the node, the state, standby copies and backups only if that tells anything.
+fn volumes_table(volumes: &[Volume]) -> String {
+    type Cell = fn(&Volume) -> Option<String>;
+    let is_shown = |cell: Cell| volumes.iter().any(|volume| cell(volume).is_some());
+    let standby: Cell = |volume| volume.standby.as_ref().map(standby_text);
+    let backup: Cell = |volume| backup_text(volume.data.as_ref()?);
+    let has_trouble = is_shown(|volume| {
+        let state = volume.data.as_ref().map(|data| &data.state);
+        state.filter(|state| **state != DataState::Available).map(ToString::to_string)
+    });
+    let columns: [(&str, bool, Cell); 8] = [
+        ("DRIVER", true, |volume| Some(volume.driver.clone())),
+        ("VOLUME NAME", true, |volume| Some(volume.name.clone())),
+        ("PROJECT", true, |volume| volume.project.clone()),
+        ("MOUNTPOINT", true, |volume| Some(volume.mountpoint.clone())),
+        (
+            "NODE",
+            has_trouble || volumes.iter().any(|volume| volume.node != volumes[0].node),
+            |volume| Some(volume.node_name.clone()),
+        ),
+        ("STATE", has_trouble, |volume| Some(volume.data.as_ref()?.state.to_string())),
+        ("STANDBY", is_shown(standby), standby),
+        ("LAST BACKUP", is_shown(backup), backup),
+    ];
+    let shown = || columns.iter().filter(|(_, is_shown, _)| *is_shown);
+    let rows = volumes.iter().map(|volume| {
+        let text = |cell: &Cell| {
+            cell(volume).filter(|text| !text.is_empty()).unwrap_or_else(|| "-".into())
+        };
+        shown().map(|(.., cell)| text(cell)).collect::<Vec<_>>()
+    });
+    table(shown().map(|(heading, ..)| (*heading).to_owned()).collect::<Vec<_>>(), rows)
+}
+
+/// The age and the result of the last backup.
+fn backup_text(data: &Data) -> Option<String> {
+    let success = data.last_backup_ms.map(|time| ago(now(), time));
+    let Some(failed) = data.backup_failed_ms.map(|time| ago(now(), time)) else { return success };
+    Some(format!("failed {failed}; last success: {}", success.as_deref().unwrap_or("never")))
+}
+
+/// The standby copies of a volume with their ages, and the last failure. Other nodes keep these copies for the case
+/// that the volume's own node dies.
+fn standby_text(standby: &Standby) -> String {
+    let copies =
+        standby.copies_ms.iter().map(|(node, time)| format!("{node} ({})", ago(now(), *time)));
+    let mut parts: Vec<String> = copies.collect();
+    parts.extend(parts.is_empty().then(|| "no copy".to_owned()));
+    parts.extend(standby.restored_from_ms.map(|time| {
+        format!("restored from the copy of {}, later writes are lost", rfc3339(time / 1000, ""))
+    }));
+    parts.extend(standby.failure.clone());
+    parts.join("; ")
+}
+
+/// Removes all volumes that can be removed, and fails if one cannot.
+async fn rm(invocation: &Invocation, args: &RmArgs) -> Result<(), CliError> {
+    let mut failure = None;
+    for name in &args.names {
+        let route = Route::new(&["volumes", name]).with_optional("node", args.node.as_ref());
+        let result = invocation.client.delete::<Value>(&route).await;
+        match result {
+            Ok(_) => invocation.output.line(name)?,
+            Err(error @ CliError::Refused(_)) => {
+                if let Some(previous_error) = failure.replace(error) {
+                    invocation.output.error(&previous_error);
+                }
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    failure.map_or(Ok(()), Err)
+}
+
+async fn inspect(invocation: &Invocation, args: &InspectArgs) -> Result<(), CliError> {
+    let mut volumes: Vec<Volume> = Vec::new();
+    for name in &args.names {
+        let route = Route::new(&["volumes", name]).with_optional("node", args.node.as_ref());
+        volumes.push(invocation.client.get(&route).await?);
+    }
+    invocation.output.json(&volumes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mounted_volumes_do_not_include_folders() {
+        let service: Service = serde_json::from_value(json!({
+            "project": "shop", "name": "web", "intent": "run", "image": "x", "mode": "replicated",
+            "replicas": 1, "running": 1, "healthy": 1, "ready": true, "revision": "r",
+            "definition": {"volumes": [
+                {"type": "volume", "source": "data", "target": "/data"},
+                {"type": "bind", "source": "/srv", "target": "/srv"},
+                {"type": "volume", "target": "/cache"},
+            ]},
+        }))
+        .unwrap();
+        assert_eq!(mounted_volumes([&service].into_iter()), BTreeSet::from(["data"]));
+    }
+}

@@ -1,0 +1,204 @@
+//! `fizz up --adopt`: replaces the containers of Docker Compose by those of a deployment.
+//!
+//! The old containers are *set aside*, dependents first: they are stopped and renamed, and keep their volumes. They are
+//! removed once the new ones are ready, and restored if those fail. The daemon finds in the containers' names how far
+//! an adoption has come, so the same command continues one that was interrupted.
+
+use fizz_model::spec::DependencyCondition;
+use fizz_wire::{Accepted, ComposeContainer, ProblemKind, RestoreComposeContainer};
+use serde_json::Value;
+
+use super::{
+    readiness::{self, ServiceFilter},
+    watch::ProjectWatcher,
+};
+use crate::{
+    client::Route,
+    error::CliError,
+    invocation::Invocation,
+    output::{
+        ProgressMode,
+        progress_display::ProgressDisplay,
+        progress_row::{Row, Severity},
+    },
+    projects::{deployments, project::Project},
+};
+
+/// The adoption of a project.
+pub(crate) struct Adoption<'a> {
+    invocation: &'a Invocation,
+    project: &'a Project,
+    /// The containers to replace, each after those that it depends on.
+    containers: Vec<ComposeContainer>,
+    /// Whether the containers can take the deployment's place. An earlier adoption may have removed some of them.
+    can_roll_back: bool,
+}
+
+impl<'a> Adoption<'a> {
+    /// Finds the containers to replace. Whether they may be replaced is checked with the deployment's plan.
+    pub(crate) async fn read(
+        invocation: &'a Invocation,
+        project: &'a Project,
+    ) -> Result<Self, CliError> {
+        let client = &invocation.client;
+        let listed =
+            client.get(&Route::new(&["compose-projects", &project.name, "containers"])).await;
+        let mut containers: Vec<ComposeContainer> =
+            listed.map_err(|error| match error.is_kind(&ProblemKind::NoRoute) {
+                true => {
+                    CliError::Usage("the daemon is too old for `--adopt`: upgrade it first".into())
+                }
+                false => error,
+            })?;
+        containers
+            .retain(|container| !container.one_off && project.service(&container.service).is_ok());
+        // A service has more dependencies, direct or not, than each of them.
+        containers.sort_by_cached_key(|container| {
+            let services = project.with_dependencies(std::slice::from_ref(&container.service));
+            services.map_or(0, |services| services.len())
+        });
+        let route = Route::new(&["deployments", &project.name]);
+        let is_deployed = deployments::get_optional(client, &route).await?.is_some();
+        let is_complete = project.spec.services.values().all(|service| {
+            service.init_container_of().is_some()
+                || containers.iter().any(|container| container.service == service.name.as_str())
+        });
+        let can_roll_back = !containers.is_empty() && (!is_deployed || is_complete);
+        Ok(Self { invocation, project, containers, can_roll_back })
+    }
+
+    /// Prints which containers are replaced, below the deployment's plan.
+    pub(crate) fn print_plan(&self, dry_run: bool) -> Result<(), CliError> {
+        if self.containers.is_empty() {
+            return Ok(());
+        }
+        let names: Vec<&str> = self.containers.iter().map(|old| old.name.as_str()).collect();
+        let text = format!(
+            "Replaces these containers of Docker Compose, and keeps their data: {}",
+            names.join(", ")
+        );
+        let output = &self.invocation.output;
+        if dry_run {
+            return output.line(&text);
+        }
+        if output.progress != ProgressMode::Quiet {
+            output.note(&format!(
+                "{text}\nIf this command is interrupted, run it again to continue."
+            ));
+        }
+        Ok(())
+    }
+
+    /// Sets the containers aside, each before those that it depends on.
+    pub(crate) async fn set_aside(&self, display: &ProgressDisplay) -> Result<(), CliError> {
+        for container in self.containers.iter().rev() {
+            display.show(&row(container, "Stopping", Severity::Working));
+            let route = self.route(&[&container.id, "set-aside"]);
+            self.invocation.client.post::<Value>(&route, &Value::Null).await?;
+            display.show(&row(container, "Stopped", Severity::Done));
+        }
+        Ok(())
+    }
+
+    /// Removes the old containers if their replacement has succeeded, and restores them if it has failed.
+    pub(crate) async fn conclude<T>(
+        &self,
+        replaced: Result<T, CliError>,
+        watch: &mut ProjectWatcher<'_>,
+    ) -> Result<T, CliError> {
+        let error = match replaced {
+            Ok(value) => match self.remove(&watch.display).await {
+                Ok(()) => return Ok(value),
+                Err(error) if error.is_kind(&ProblemKind::ComposeProject) => error,
+                Err(error) => return Err(self.unfinished(error)),
+            },
+            Err(error) => error,
+        };
+        watch.display.finish();
+        // An interrupt has no message.
+        if !self.can_roll_back || error.message().is_none() {
+            return Err(self.unfinished(error));
+        }
+        // Its hints are about containers that are removed now.
+        let message = error.to_string();
+        let lines: Vec<&str> =
+            message.lines().filter(|line| !line.starts_with("  hint: ")).collect();
+        self.invocation.output.error(&CliError::Failed(lines.join("\n")));
+        self.roll_back(watch).await.map_err(|error| self.unfinished(error))?;
+        Err(CliError::Failed(format!(
+            "project {} was not adopted; its containers of Docker Compose are restored",
+            self.project.name
+        )))
+    }
+
+    async fn remove(&self, display: &ProgressDisplay) -> Result<(), CliError> {
+        self.invocation.client.delete::<Value>(&self.route(&[])).await?;
+        self.containers.iter().for_each(|old| display.show(&row(old, "Removed", Severity::Done)));
+        display.finish();
+        Ok(())
+    }
+
+    /// Removes the deployment without its volumes, and then restores the old containers.
+    async fn roll_back(&self, watch: &mut ProjectWatcher<'_>) -> Result<(), CliError> {
+        let client = &self.invocation.client;
+        match client.delete::<Accepted>(&Route::new(&["deployments", &self.project.name])).await {
+            Ok(Accepted { event }) => {
+                let all = ServiceFilter::new();
+                watch
+                    .wait_until(event, None, |snapshot| readiness::removed(snapshot, &all))
+                    .await?;
+            }
+            Err(error) if error.is_not_found() => {}
+            Err(error) => return Err(error),
+        }
+        // One container that cannot start does not keep the others down.
+        let mut result = Ok(());
+        for container in &self.containers {
+            watch.display.show(&row(container, "Restoring", Severity::Working));
+            let request =
+                RestoreComposeContainer { wait_for_health: self.must_be_healthy(container) };
+            let route = self.route(&[&container.id, "restore"]);
+            let restored = client.post::<Value>(&route, &request).await;
+            watch.display.show(&match restored {
+                Ok(_) => row(container, "Restored", Severity::Done),
+                Err(_) => row(container, "Not restored", Severity::Failed),
+            });
+            result = result.and(restored.map(drop));
+        }
+        watch.display.finish();
+        result
+    }
+
+    /// Whether another service waits until a container is healthy.
+    fn must_be_healthy(&self, container: &ComposeContainer) -> bool {
+        let mut dependencies =
+            self.project.spec.services.values().flat_map(|spec| &spec.depends_on);
+        dependencies.any(|(name, dependency)| {
+            name.as_str() == container.service
+                && dependency.condition == DependencyCondition::Healthy
+        })
+    }
+
+    /// Tells the user how to go on after an error that leaves containers set aside, and returns that error.
+    fn unfinished(&self, error: CliError) -> CliError {
+        if !self.containers.is_empty() {
+            self.invocation.output.note(&format!(
+                "The adoption of project {} is not finished. All data is kept.\n  To continue, run `fizz up --adopt` \
+                 again.\n  To return to Docker Compose, run `fizz down`, and then `docker compose up -d --force-recreate`.",
+                self.project.name
+            ));
+        }
+        error
+    }
+
+    fn route(&self, segments: &[&str]) -> Route {
+        Route::new(
+            &[&["compose-projects", self.project.name.as_str(), "containers"], segments].concat(),
+        )
+    }
+}
+
+fn row(container: &ComposeContainer, status: &str, severity: Severity) -> Row {
+    let name = format!("{} (Compose)", container.name);
+    Row { kind: "Container", name, status: status.to_owned(), severity }
+}

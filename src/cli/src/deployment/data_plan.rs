@@ -1,0 +1,209 @@
+//! The section `Data:` of a plan: what a command does to data, and the confirmation that this needs on a terminal.
+
+use std::io::{self, IsTerminal};
+
+use fizz_wire::{Data, DataChange, DataEffect, DataKind, DataState, Node};
+
+use crate::{
+    client::Route,
+    error::CliError,
+    invocation::Invocation,
+    output::{
+        BOLD, GREEN, RED, YELLOW,
+        format::{ago, now},
+        styled,
+    },
+};
+
+/// The recorded data of a project, or of all. A daemon of version 0.2 has no records.
+pub(crate) async fn list_data(
+    invocation: &Invocation,
+    project: Option<&str>,
+) -> Result<Vec<Data>, CliError> {
+    match invocation.client.get(&Route::new(&["data"]).with_optional("project", project)).await {
+        Err(error) if error.is_not_found() => Ok(vec![]),
+        result => result,
+    }
+}
+
+/// The used data that a node has. The node is given by its name or id.
+async fn on_node<'a>(
+    invocation: &Invocation,
+    all: &'a [Data],
+    node: &str,
+) -> Result<Vec<&'a Data>, CliError> {
+    if all.is_empty() {
+        return Ok(vec![]);
+    }
+    let node: Node = invocation.client.get(&Route::new(&["nodes", node])).await?;
+    let own = all.iter().filter(|data| {
+        data.node == node.id
+            && data.used
+            && matches!(data.state, DataState::Available | DataState::Unreachable)
+    });
+    Ok(own.collect())
+}
+
+/// A change of recorded data.
+#[must_use]
+pub(crate) fn change(data: &Data, effect: DataEffect, message: String) -> DataChange {
+    DataChange {
+        effect,
+        subject: data.description.clone(),
+        message,
+        last_backup_ms: data.last_backup_ms,
+    }
+}
+
+/// The services of some data as text: `shop/db`.
+#[must_use]
+pub(crate) fn users(data: &Data) -> String {
+    match data.services.is_empty() {
+        true => format!("project {}", data.project),
+        false => {
+            Vec::from_iter(data.services.iter().map(|name| format!("{}/{name}", data.project)))
+                .join(", ")
+        }
+    }
+}
+
+/// Shows which data the replicas of a node leave behind if it is drained, and asks whether to continue. Only those can
+/// move whose service has data of the same name on another node.
+pub(crate) async fn confirm_drain(
+    invocation: &Invocation,
+    node: &str,
+    yes: bool,
+) -> Result<(), CliError> {
+    let all = list_data(invocation, None).await?;
+    let left = on_node(invocation, &all, node).await?.into_iter().filter(|data| {
+        all.iter().any(|other| {
+            other.name == data.name
+                && other.node != data.node
+                && other.state == DataState::Available
+        })
+    });
+    let changes = left.map(|data| {
+        let message = format!(
+            "stays on {}; replicas of {} that move use that of another node",
+            data.node_name,
+            users(data)
+        );
+        change(data, DataEffect::LeftBehind, message)
+    });
+    show_and_confirm(invocation, &changes.collect::<Vec<_>>(), yes)
+}
+
+/// Shows which data the cluster loses with a node that leaves it or is removed, and asks whether to continue.
+pub(crate) async fn confirm_departure(
+    invocation: &Invocation,
+    node: &str,
+    yes: bool,
+) -> Result<(), CliError> {
+    let all = list_data(invocation, None).await?;
+    let changes = on_node(invocation, &all, node).await?.into_iter().map(|data| {
+        let has_others = all.iter().any(|other| other.name == data.name && other.node != data.node);
+        let consequence = match has_others || data.kind == DataKind::AnonymousVolume {
+            true => "continues without it",
+            false => "waits until you restore, adopt or reset it",
+        };
+        change(
+            data,
+            DataEffect::LeftBehind,
+            format!("stays on {}; {} {consequence}", data.node_name, users(data)),
+        )
+    });
+    show_and_confirm(invocation, &changes.collect::<Vec<_>>(), yes)
+}
+
+/// The lines of the section. None if nothing happens to data.
+#[must_use]
+pub(crate) fn lines(changes: &[DataChange], colour: bool) -> Vec<String> {
+    let width = changes.iter().map(|change| change.subject.chars().count()).max().unwrap_or(0);
+    let lines = changes.iter().map(|change| {
+        let (style, mark) = match change.effect {
+            DataEffect::StartsEmpty => (GREEN, "+"),
+            DataEffect::Deleted => (RED, "-"),
+            DataEffect::LeftBehind
+            | DataEffect::SecondWriter
+            | DataEffect::Lost
+            | DataEffect::OptionsDiffer
+            | DataEffect::Anonymous
+            | DataEffect::Other(_) => (YELLOW, "!"),
+        };
+        let backup =
+            change.last_backup_ms.map(|time| format!(" (last backup {})", ago(now(), time)));
+        let DataChange { subject, message, .. } = change;
+        format!(
+            "  {} {subject:width$}   {message}{}",
+            styled(colour, style, mark),
+            backup.unwrap_or_default()
+        )
+    });
+    let heading = (!changes.is_empty()).then(|| styled(colour, BOLD, "Data:"));
+    heading.into_iter().chain(lines).collect()
+}
+
+/// Prints the section, and asks whether to continue as [`confirm`] does.
+pub(crate) fn show_and_confirm(
+    invocation: &Invocation,
+    changes: &[DataChange],
+    yes: bool,
+) -> Result<(), CliError> {
+    let output = &invocation.output;
+    lines(changes, output.colour_err).iter().for_each(|line| output.note(line));
+    confirm(invocation, changes, yes)
+}
+
+/// Asks on a terminal whether to continue, unless `yes` is set or the changes only inform.
+pub(crate) fn confirm(
+    invocation: &Invocation,
+    changes: &[DataChange],
+    yes: bool,
+) -> Result<(), CliError> {
+    let is_accepted = yes || !changes.iter().any(needs_confirmation) || !io::stdin().is_terminal();
+    match is_accepted || invocation.output.confirm("Continue with these changes to data?")? {
+        true => Ok(()),
+        false => Err(CliError::Failed("nothing was changed".into())),
+    }
+}
+
+fn needs_confirmation(change: &DataChange) -> bool {
+    match change.effect {
+        DataEffect::Lost | DataEffect::OptionsDiffer | DataEffect::Anonymous => false,
+        DataEffect::StartsEmpty
+        | DataEffect::LeftBehind
+        | DataEffect::Deleted
+        | DataEffect::SecondWriter
+        | DataEffect::Other(_) => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_section_has_one_aligned_line_for_each_change() {
+        let change = |effect, subject: &str, message: &str| DataChange {
+            effect,
+            subject: subject.to_owned(),
+            message: message.to_owned(),
+            last_backup_ms: None,
+        };
+        let changes = [
+            change(DataEffect::StartsEmpty, "volume shop_db2", "new and empty, for db"),
+            change(
+                DataEffect::LeftBehind,
+                "volume shop_data",
+                "no longer used by db; it stays on cellar",
+            ),
+        ];
+        let expected = [
+            "Data:",
+            "  + volume shop_db2    new and empty, for db",
+            "  ! volume shop_data   no longer used by db; it stays on cellar",
+        ];
+        assert_eq!(lines(&changes, false), expected);
+        assert!(lines(&[], false).is_empty());
+    }
+}

@@ -1,0 +1,296 @@
+//! The plan of a deployment as text. Like `terraform plan`, it shows users what would change before it is applied.
+
+use fizz_wire::{FieldChange, Plan, PlannedAction, ServicePlan};
+use serde_json::Value;
+
+use super::{data_plan, placement_notes, plan_reasons};
+use crate::{
+    client::Client,
+    output::{BOLD, FAINT, GREEN, Output, ProgressMode, RED, Style, YELLOW, styled},
+};
+
+/// Variables whose names contain one of these words are hidden.
+const SECRET_WORDS: [&str; 11] = [
+    "PASSWORD",
+    "PASSWD",
+    "PASSPHRASE",
+    "SECRET",
+    "TOKEN",
+    "CREDENTIAL",
+    "PRIVATE",
+    "APIKEY",
+    "_KEY",
+    "AUTH",
+    "_PASS",
+];
+
+/// The placeholder for a hidden value.
+const HIDDEN: &str = "(hidden)";
+
+/// Whether a plan changes anything.
+#[must_use]
+pub(crate) fn has_changes(plan: &Plan) -> bool {
+    let changes_services = plan.services.iter().any(|plan| plan.action != PlannedAction::Keep);
+    changes_services || !plan.networks.is_empty() || !plan.volumes.is_empty()
+}
+
+/// The names of the services that a plan removes.
+#[must_use]
+pub(crate) fn removed_services(plan: &Plan) -> Vec<&str> {
+    let removed = plan.services.iter().filter(|plan| plan.action == PlannedAction::Remove);
+    removed.map(|plan| plan.service.as_str()).collect()
+}
+
+/// Corrects `here` of the services that can run on only one node (`tied`). The daemon sets it if that node is its own.
+/// After this call it means this command's machine, which may be another one.
+#[must_use]
+pub(crate) fn relative_to_client(client: &Client, mut plan: Plan) -> Plan {
+    if !client.is_local() {
+        plan.tied.iter_mut().for_each(|service| service.here = false);
+    }
+    plan
+}
+
+/// The plan as text.
+#[must_use]
+pub(crate) fn text(plan: &Plan, colour: bool) -> String {
+    let mut lines = vec![styled(colour, BOLD, &heading(plan))];
+    for (kind, names) in [("network", &plan.networks), ("volume", &plan.volumes)] {
+        lines.extend(
+            names.iter().map(|name| marked_line(colour, GREEN, '+', &format!("{kind} {name}"))),
+        );
+    }
+    for service in plan.services.iter().filter(|plan| plan.action != PlannedAction::Keep) {
+        lines.extend(service_lines(service, colour));
+    }
+    if !plan.orphans.is_empty() {
+        lines.push(format!(
+            "  orphans, which stay: {} (remove them with --remove-orphans)",
+            plan.orphans.join(", ")
+        ));
+    }
+    if has_changes(plan) {
+        lines.extend(placement_notes::lines(plan));
+    }
+    lines.extend(data_plan::lines(&plan.data, colour));
+    lines.join("\n")
+}
+
+/// Prints a plan that is about to be applied. What happens to data is printed even with `--progress quiet`.
+pub(crate) fn note(output: &Output, plan: &Plan) {
+    match output.progress == ProgressMode::Quiet {
+        true => data_plan::lines(&plan.data, output.colour_err)
+            .iter()
+            .for_each(|line| output.note(line)),
+        false => output.note(&text(plan, output.colour_err)),
+    }
+}
+
+fn heading(plan: &Plan) -> String {
+    let unchanged = plan.services.iter().filter(|plan| plan.action == PlannedAction::Keep).count();
+    let (project, version) = (&plan.project, plan.version);
+    match (has_changes(plan), version) {
+        (false, _) if !plan.data.is_empty() => format!("Plan for {project}: no service changes"),
+        (false, _) => format!("Plan for {project}: nothing changes"),
+        (true, 0) => format!("Plan for {project}, which is new:"),
+        (true, _) if unchanged == 0 => format!("Plan for {project}, now at version {version}:"),
+        (true, _) => {
+            let plural = if unchanged == 1 { "" } else { "s" };
+            format!(
+                "Plan for {project}, now at version {version} ({unchanged} service{plural} unchanged):"
+            )
+        }
+    }
+}
+
+fn service_lines(service: &ServicePlan, colour: bool) -> Vec<String> {
+    let name = &service.service;
+    let (style, mark, word) = match &service.action {
+        PlannedAction::Create => (GREEN, '+', "created"),
+        PlannedAction::Start => (GREEN, '+', "started"),
+        PlannedAction::Remove => (RED, '-', "removed"),
+        PlannedAction::Replace => (YELLOW, '~', "replaced"),
+        PlannedAction::Update => (YELLOW, '~', "updated in place"),
+        PlannedAction::Scale => (YELLOW, '~', "scaled"),
+        other @ (PlannedAction::Keep | PlannedAction::Other(_)) => (YELLOW, '~', other.as_str()),
+    };
+    let heading = format!("service {name}: {word}{}", replicas_text(service));
+    let mut lines = vec![marked_line(colour, style, mark, &heading)];
+    let changes = service.changes.iter().map(|change| (change.path.clone(), change_text(change)));
+    let rows: Vec<(String, String)> = changes.chain(plan_reasons::rows(service)).collect();
+    let width = rows.iter().map(|(subject, _)| subject.chars().count()).max().unwrap_or(0);
+    lines.extend(rows.iter().map(|(subject, text)| {
+        format!("      {}  {text}", styled(colour, FAINT, &format!("{subject:width$}")))
+    }));
+    let warning = plan_reasons::rollback_warning(service);
+    lines.extend(warning.map(|text| format!("    {}", marked_line(colour, RED, '!', &text))));
+    lines
+}
+
+/// A service's replicas before and after, if they are worth a note.
+fn replicas_text(service: &ServicePlan) -> String {
+    match (service.replicas_before, service.replicas_after) {
+        (before, 0) if service.action == PlannedAction::Remove && before != 0 => {
+            format!(" ({before} running)")
+        }
+        (before, after) if before == after || service.action == PlannedAction::Create => {
+            match after {
+                0 | 1 => String::new(),
+                _ => format!(" ({after} replicas)"),
+            }
+        }
+        (before, after) => format!(" (replicas {before} -> {after})"),
+    }
+}
+
+fn change_text(change: &FieldChange) -> String {
+    let text = |value: &Value| value_text(&change.path, value);
+    match (&change.before, &change.after) {
+        (Some(before), Some(after)) => format!("{} -> {}", text(before), text(after)),
+        (None, Some(after)) => format!("+ {}", text(after)),
+        (Some(before), None) => format!("- {}", text(before)),
+        (None, None) => "changes".into(),
+    }
+}
+
+fn marked_line(colour: bool, style: Style, mark: char, text: &str) -> String {
+    format!("  {} {text}", styled(colour, style, &mark.to_string()))
+}
+
+/// A value as JSON on one line, without values that look like secrets.
+fn value_text(path: &str, value: &Value) -> String {
+    let mut value = value.clone();
+    let mut keys = path.rsplit('.');
+    let name = keys.next().unwrap_or_default();
+    let is_variable = keys.next().is_some_and(|key| matches!(key, "environment" | "args"));
+    hide_secrets(name, is_variable, &mut value);
+    if value == HIDDEN {
+        return HIDDEN.to_owned();
+    }
+    crate::output::format::truncate(&value.to_string(), 120)
+}
+
+/// Replaces the values of variables whose names look like secrets, and passwords within URLs.
+fn hide_secrets(name: &str, is_variable: bool, value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            let are_variables = matches!(name, "environment" | "args");
+            for (name, field) in fields {
+                hide_secrets(name, are_variables, field);
+            }
+        }
+        Value::Array(items) => {
+            items.iter_mut().for_each(|item| hide_secrets(name, is_variable, item))
+        }
+        Value::Null => {}
+        _ if is_variable && looks_secret(name) => *value = HIDDEN.into(),
+        Value::String(text) => {
+            if let Some(redacted) = without_password(text) {
+                *text = redacted;
+            }
+        }
+        Value::Bool(_) | Value::Number(_) => {}
+    }
+}
+
+/// Whether a variable's name says that its value is a secret.
+#[must_use]
+pub(crate) fn looks_secret(name: &str) -> bool {
+    let name = name.to_ascii_uppercase();
+    SECRET_WORDS.iter().any(|word| name.contains(word))
+        || matches!(name.as_str(), "PASS" | "KEY" | "PIN")
+}
+
+/// A URL like `scheme://user:password@host` with its password hidden. `None` if the text is no such URL.
+fn without_password(text: &str) -> Option<String> {
+    let (scheme, rest) = text.split_once("://")?;
+    let (authority, _) = rest.split_at_checked(rest.find('/').unwrap_or(rest.len()))?;
+    let (login, _) = authority.rsplit_once('@')?;
+    let (user, password) = login.split_once(':').filter(|(_, password)| !password.is_empty())?;
+    let after = rest.get(user.len() + 1 + password.len()..)?;
+    Some(format!("{scheme}://{user}:{HIDDEN}{after}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn change(path: &str, before: Value, after: Value) -> FieldChange {
+        let some = |value: Value| Some(value).filter(|value| !value.is_null());
+        FieldChange { path: path.into(), before: some(before), after: some(after) }
+    }
+
+    #[test]
+    fn a_plan_lists_each_service_and_its_changed_fields() {
+        let service = |name: &str, action: &str, before, after, changes| ServicePlan {
+            service: name.into(),
+            action: action.into(),
+            replicas_before: before,
+            replicas_after: after,
+            changes,
+            ..ServicePlan::default()
+        };
+        let plan = Plan {
+            project: "shop".into(),
+            version: 3,
+            services: vec![
+                service("db", "keep", 1, 1, vec![]),
+                service("mail", "create", 0, 2, vec![]),
+                service("old", "remove", 1, 0, vec![]),
+                service(
+                    "web",
+                    "replace",
+                    2,
+                    3,
+                    vec![
+                        change("image", json!("web:1"), json!("web:2")),
+                        change("environment.DB_PASSWORD", json!("a"), json!("b")),
+                        change("init", Value::Null, json!(true)),
+                    ],
+                ),
+            ],
+            networks: vec!["shop_default".into()],
+            volumes: vec![],
+            orphans: vec!["cron".into()],
+            ..Plan::default()
+        };
+        let expected = "\
+Plan for shop, now at version 3 (1 service unchanged):
+  + network shop_default
+  + service mail: created (2 replicas)
+  - service old: removed (1 running)
+  ~ service web: replaced (replicas 2 -> 3)
+      image                    \"web:1\" -> \"web:2\"
+      environment.DB_PASSWORD  (hidden) -> (hidden)
+      init                     + true
+  orphans, which stay: cron (remove them with --remove-orphans)";
+        assert_eq!(text(&plan, false), expected);
+        assert_eq!(removed_services(&plan), ["old"]);
+    }
+
+    #[test]
+    fn a_plan_without_changes_is_one_line() {
+        let plan = Plan { project: "shop".into(), version: 1, ..Plan::default() };
+        assert_eq!(text(&plan, false), "Plan for shop: nothing changes");
+    }
+
+    #[test]
+    fn secrets_are_hidden_in_all_values() {
+        for (path, value, expected) in [
+            (
+                "environment",
+                json!({"API_TOKEN": "x", "A": "1"}),
+                r#"{"API_TOKEN":"(hidden)","A":"1"}"#,
+            ),
+            ("environment.MYSQL_ROOT_PASSWORD", json!("x"), "(hidden)"),
+            ("environment.KEYBOARD", json!("us"), "\"us\""),
+            ("build.args.NPM_TOKEN", json!("x"), "(hidden)"),
+            ("environment.URL", json!("postgres://u:p@db/x"), "\"postgres://u:(hidden)@db/x\""),
+            ("secrets", json!(["db_password"]), "[\"db_password\"]"),
+            ("environment.URL", json!("http://a:1/@x"), "\"http://a:1/@x\""),
+        ] {
+            assert_eq!(value_text(path, &value), expected, "{path}");
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! `fizz up` and `fizz create`: deploy a project, and wait until its containers run or exist.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use clap::Args;
+use fizz_wire::{Deploy, Deployed};
+
+use super::{
+    adopt::Adoption,
+    backup_targets,
+    deploy::{self, DeployFlags, UpOptions},
+    foreground::{self, Foreground},
+    progress::{self, RolloutWait},
+    readiness::{self, ServiceFilter, Snapshot},
+    watch::ProjectWatcher,
+};
+use crate::{
+    client::Route,
+    error::CliError,
+    invocation::Invocation,
+    networking::ingress,
+    output::format::now,
+    projects::{deployments, project::Project},
+};
+
+/// `fizz up`.
+#[derive(Args, Debug)]
+pub(crate) struct UpArgs {
+    /// Services; all by default
+    pub(crate) services: Vec<String>,
+    /// Detached mode: Run containers in the background
+    #[arg(short, long)]
+    pub(crate) detach: bool,
+    /// Options that `create` has too.
+    #[command(flatten)]
+    pub(crate) flags: DeployFlags,
+    /// Replace the project's containers of Docker Compose on this node, and keep all their data. Implies --wait
+    #[arg(long, conflicts_with_all = [
+        "services", "no_deps", "no_start", "renew_anon_volumes", "abort_on_container_exit",
+        "abort_on_container_failure", "exit_code_from",
+    ])]
+    pub(crate) adopt: bool,
+    /// Don't start linked services
+    #[arg(long)]
+    pub(crate) no_deps: bool,
+    /// Recreate dependent containers. Incompatible with --no-recreate
+    #[arg(long, conflicts_with = "no_recreate")]
+    pub(crate) always_recreate_deps: bool,
+    /// Don't start the services after creating them
+    #[arg(long)]
+    pub(crate) no_start: bool,
+    /// Use this timeout in seconds for container shutdown
+    #[arg(short, long, value_name = "SECONDS")]
+    pub(crate) timeout: Option<u64>,
+    /// Recreate anonymous volumes instead of retrieving data from the previous containers
+    #[arg(short = 'V', long)]
+    pub(crate) renew_anon_volumes: bool,
+    /// Wait for services to be running|healthy. Implies detached mode
+    #[arg(long)]
+    pub(crate) wait: bool,
+    /// Maximum duration in seconds to wait for the project to be running|healthy
+    #[arg(long, value_name = "SECONDS")]
+    pub(crate) wait_timeout: Option<u64>,
+    /// Stops all containers if any container was stopped. Incompatible with -d
+    #[arg(long, conflicts_with_all = ["detach", "wait"])]
+    pub(crate) abort_on_container_exit: bool,
+    /// Stops all containers if any container exited with failure. Incompatible with -d
+    #[arg(long, conflicts_with_all = ["detach", "wait", "abort_on_container_exit"])]
+    pub(crate) abort_on_container_failure: bool,
+    /// Return the exit code of the selected service container. Implies --abort-on-container-exit
+    #[arg(long, value_name = "SERVICE", conflicts_with_all = ["detach", "wait"])]
+    pub(crate) exit_code_from: Option<String>,
+    /// Restrict attaching to the specified services
+    #[arg(long, value_name = "SERVICE")]
+    pub(crate) attach: Vec<String>,
+    /// Do not attach (stream logs) to the specified services
+    #[arg(long, value_name = "SERVICE")]
+    pub(crate) no_attach: Vec<String>,
+    /// Don't print prefix in logs
+    #[arg(long)]
+    pub(crate) no_log_prefix: bool,
+    /// Produce monochrome output
+    #[arg(long)]
+    pub(crate) no_color: bool,
+    /// Show timestamps
+    #[arg(long)]
+    pub(crate) timestamps: bool,
+}
+
+/// `fizz create`.
+#[derive(Args, Debug)]
+pub(crate) struct CreateArgs {
+    /// Services; all by default
+    pub(crate) services: Vec<String>,
+    /// Options that `up` has too.
+    #[command(flatten)]
+    pub(crate) flags: DeployFlags,
+}
+
+/// `fizz create`.
+pub(crate) async fn create(invocation: &Invocation, args: CreateArgs) -> Result<(), CliError> {
+    let project = deploy::load_project(invocation, &args.services, &args.flags)?;
+    let options = UpOptions { no_start: true, ..UpOptions::default() };
+    let request = deploy::deploy_request(&project, &args.services, &args.flags, &options)?;
+    let mut watch = ProjectWatcher::begin(invocation, &project.name).await?;
+    let deployed = deploy::deploy(invocation, &project, request, &args.flags, &mut watch).await?;
+    let Some(deployed) = deployed else { return Ok(()) };
+    let filter = services_to_wait_for(&project, &args.services, false)?;
+    watch.filter.clone_from(&filter);
+    watch
+        .wait_until(deployed.event, None, |snapshot| readiness::created(snapshot, &filter))
+        .await
+        .map(|_| ())
+}
+
+/// `fizz up`.
+pub(crate) async fn up(invocation: &Invocation, mut args: UpArgs) -> Result<(), CliError> {
+    args.wait |= args.adopt;
+    let project = deploy::load_project(invocation, &args.services, &args.flags)?;
+    for name in args.exit_code_from.iter().chain(&args.attach).chain(&args.no_attach) {
+        project.service(name)?;
+    }
+    let request = up_request(&project, &args)?;
+    let mut watch = ProjectWatcher::begin(invocation, &project.name).await?;
+    let start_time = now();
+    let route = Route::new(&["deployments", &project.name]);
+    let before = deployments::get_optional(&invocation.client, &route).await?;
+    let mut rollout_wait =
+        RolloutWait::from(&before.map(|deployment| deployment.services).unwrap_or_default());
+    rollout_wait.until_complete = args.wait;
+    let deployed = match args.adopt {
+        true => adopt(invocation, &project, request, &args, &mut watch, &mut rollout_wait).await?,
+        false => deploy::deploy(invocation, &project, request, &args.flags, &mut watch).await?,
+    };
+    let Some(deployed) = deployed else { return Ok(()) };
+    rollout_wait.expect_changes(&deployed.plan);
+    let filter = services_to_wait_for(&project, &args.services, args.no_deps)?;
+    watch.filter.clone_from(&filter);
+    let is_detached = args.detach || args.wait || args.no_start;
+    if is_detached {
+        // An adoption has waited already.
+        if !args.adopt {
+            watch.set_continues_after_interrupt();
+            let snapshot =
+                wait_until_up(&mut watch, &args, &deployed, &filter, &rollout_wait).await?;
+            progress::canary_hints(&snapshot, &filter)
+                .iter()
+                .for_each(|text| invocation.output.note(text));
+        }
+        backup_targets::check(invocation, &project).await;
+        return ingress::warn_of_port_conflicts(invocation, &deployed.plan).await;
+    }
+    let foreground = Foreground {
+        invocation,
+        project: &project.name,
+        attached: attached(&project, &args),
+        timeout_ms: args.timeout.map(|number| number.saturating_mul(1000)),
+        abort: foreground::AbortPolicy::from_flags(
+            args.abort_on_container_exit || args.exit_code_from.is_some(),
+            args.abort_on_container_failure,
+        ),
+        exit_code_from: args.exit_code_from.clone(),
+        style: crate::containers::follow::LineStyle {
+            prefix: !args.no_log_prefix,
+            timestamps: args.timestamps,
+            colour: invocation.output.colour && !args.no_color,
+            project: project.name.clone(),
+        },
+    };
+    let run = foreground.run(&mut watch, &deployed, start_time, &filter, &rollout_wait);
+    backup_targets::check_during(invocation, &project, run).await
+}
+
+/// Deploys a project in place of its containers of Docker Compose, and waits until it is ready. `None` in a dry run.
+async fn adopt(
+    invocation: &Invocation,
+    project: &Project,
+    request: Deploy,
+    args: &UpArgs,
+    watch: &mut ProjectWatcher<'_>,
+    rollout_wait: &mut RolloutWait,
+) -> Result<Option<Deployed>, CliError> {
+    let adoption = Adoption::read(invocation, project).await?;
+    let request = Deploy { adopt: true, ..request };
+    let prepared = deploy::prepare(invocation, project, request, &args.flags, watch).await?;
+    adoption.print_plan(args.flags.dry_run)?;
+    let Some((request, plan)) = prepared else { return Ok(None) };
+    let replace = async {
+        adoption.set_aside(&watch.display).await?;
+        let deployed = deploy::submit(invocation, &request, &plan).await?;
+        rollout_wait.expect_changes(&deployed.plan);
+        wait_until_up(watch, args, &deployed, &ServiceFilter::new(), rollout_wait).await?;
+        Ok(deployed)
+    };
+    let result = replace.await;
+    adoption.conclude(result, watch).await.map(Some)
+}
+
+/// The request for the deployment that the options describe.
+fn up_request(project: &Project, args: &UpArgs) -> Result<Deploy, CliError> {
+    let options = UpOptions {
+        no_deps: args.no_deps,
+        always_recreate_deps: args.always_recreate_deps,
+        no_start: args.no_start,
+        timeout_ms: args.timeout.map(|number| number.saturating_mul(1000)),
+        renew_anon_volumes: args.renew_anon_volumes,
+    };
+    deploy::deploy_request(project, &args.services, &args.flags, &options)
+}
+
+/// The services for which the command waits.
+fn services_to_wait_for(
+    project: &Project,
+    services: &[String],
+    no_deps: bool,
+) -> Result<ServiceFilter, CliError> {
+    let affected = deploy::affected_services(project, services, no_deps)?;
+    Ok(affected.iter().map(|service| service.name.to_string()).collect())
+}
+
+/// Waits until the services are created, started or ready, as the options say.
+async fn wait_until_up(
+    watch: &mut ProjectWatcher<'_>,
+    args: &UpArgs,
+    deployed: &Deployed,
+    filter: &ServiceFilter,
+    rollout_wait: &RolloutWait,
+) -> Result<Snapshot, CliError> {
+    let timeout = args.wait_timeout.filter(|_| args.wait).map(Duration::from_secs);
+    let condition = |snapshot: &Snapshot| match (args.no_start, args.wait) {
+        (true, _) => readiness::created(snapshot, filter),
+        (false, true) => rollout_wait.check(snapshot, filter, readiness::ready_and_stable),
+        (false, false) => rollout_wait.check(snapshot, filter, readiness::started),
+    };
+    watch.wait_until(deployed.event, timeout, condition).await
+}
+
+/// The services whose output is shown.
+fn attached(project: &Project, args: &UpArgs) -> BTreeSet<String> {
+    let services = project.spec.services.values();
+    let attached = services.filter(|service| {
+        let name = service.init_container_of().unwrap_or(service.name.as_str());
+        let contains_name = |list: &[String]| list.iter().any(|text| text == name);
+        let is_selected = match (args.attach.is_empty(), args.services.is_empty()) {
+            (false, _) => contains_name(&args.attach),
+            (true, false) => contains_name(&args.services) && service.attach,
+            (true, true) => service.attach,
+        };
+        is_selected && !contains_name(&args.no_attach)
+    });
+    attached.map(|service| service.name.to_string()).collect()
+}

@@ -1,0 +1,216 @@
+//! `fizz image`: the cluster's own image store, which needs no registry. To *share* an image is to copy it there from
+//! the container engine of a machine.
+
+use std::{io::IsTerminal, path::PathBuf};
+
+use clap::{Args, Subcommand};
+use fizz_wire::{self as wire, ClusterImage, PrunedImages};
+
+use super::{image_archive, image_catalog, image_transfer::ImageTransfers};
+use crate::{
+    client::Route,
+    containers::container_row::short_id,
+    error::CliError,
+    invocation::Invocation,
+    output::{
+        format::decimal_bytes,
+        progress_display::ProgressDisplay,
+        progress_row::{Row, Severity},
+        rows::{Field, Rows},
+        table::columns,
+    },
+};
+
+/// The fields of an image that a Go template in `--format` can use.
+const FIELDS: [Field<ClusterImage>; 6] = [
+    Field("Names", "NAME", |image| names(image).join(",").into()),
+    Field("Digest", "DIGEST", |image| image.digest.clone().into()),
+    Field("Platforms", "PLATFORM", |image| image.platforms.join(",").into()),
+    Field("Size", "SIZE", |image| image.size_bytes.into()),
+    Field("Nodes", "NODES", |image| image.nodes.join(",").into()),
+    Field("Services", "USED BY", |image| image.services.join(",").into()),
+];
+
+/// `fizz image`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ImageCommand {
+    /// List the images of the cluster, and the nodes that have them
+    #[command(visible_alias = "list")]
+    Ls(LsArgs),
+    /// Give images of this machine's Docker or Podman to the cluster
+    Push(PushArgs),
+    /// Give the images of an archive to the cluster, as `docker save` writes it
+    Load(LoadArgs),
+    /// Remove the images that no deployment and none of its past versions use, on all nodes
+    Prune(PruneArgs),
+}
+
+/// `fizz image ls`.
+#[derive(Args, Debug)]
+pub(crate) struct LsArgs {
+    /// Only display digests
+    #[arg(short, long)]
+    quiet: bool,
+    #[command(flatten)]
+    rows: Rows,
+}
+
+/// `fizz image push`.
+#[derive(Args, Debug)]
+pub(crate) struct PushArgs {
+    /// Names of images
+    #[arg(required = true)]
+    names: Vec<String>,
+}
+
+/// `fizz image load`.
+#[derive(Args, Debug)]
+pub(crate) struct LoadArgs {
+    /// The archive, in Docker's or the OCI format; `-` is standard input
+    #[arg(default_value = "-")]
+    archive: PathBuf,
+    /// The name for its image, instead of the names in it
+    #[arg(long, value_name = "NAME[:TAG]")]
+    name: Option<String>,
+}
+
+/// `fizz image prune`.
+#[derive(Args, Debug)]
+pub(crate) struct PruneArgs {
+    /// Do not ask for confirmation
+    #[arg(short = 'y', long, visible_alias = "force")]
+    yes: bool,
+}
+
+/// `fizz image`.
+pub(crate) async fn image(invocation: &Invocation, command: ImageCommand) -> Result<(), CliError> {
+    match command {
+        ImageCommand::Ls(args) => list(invocation, &args).await,
+        ImageCommand::Push(args) => push(invocation, &args.names).await,
+        ImageCommand::Load(args) => load(invocation, &args).await,
+        ImageCommand::Prune(args) => prune(invocation, &args).await,
+    }
+}
+
+async fn list(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
+    let (mut images, warnings): (Vec<ClusterImage>, _) =
+        invocation.client.get_with_warnings(&Route::new(&["cluster", "images"])).await?;
+    warnings.iter().for_each(|warning| invocation.output.warn(warning));
+    images.sort_by_cached_key(|image| (image.names.is_empty(), names(image).join(",")));
+    if args.quiet {
+        return images.iter().try_for_each(|image| invocation.output.line(&image.digest));
+    }
+    args.rows.format.print(&invocation.output, &FIELDS, &images, images_table)
+}
+
+fn images_table(images: &[ClusterImage]) -> String {
+    let list = |items: &[String]| if items.is_empty() { "-".to_owned() } else { items.join(", ") };
+    let rows = images.iter().map(|image| {
+        let size =
+            if image.nodes.is_empty() { "-".to_owned() } else { decimal_bytes(image.size_bytes) };
+        let (platforms, nodes) = (list(&image.platforms), list(&image.nodes));
+        [
+            list(&names(image)),
+            short_digest(&image.digest),
+            platforms,
+            size,
+            nodes,
+            list(&image.services),
+        ]
+    });
+    columns(["NAME", "DIGEST", "PLATFORM", "SIZE", "NODES", "USED BY"], rows)
+}
+
+fn names(image: &ClusterImage) -> Vec<String> {
+    image.names.iter().map(|name| name.name.clone()).collect()
+}
+
+fn short_digest(digest: &str) -> String {
+    short_id(digest.trim_start_matches("sha256:"), false).to_owned()
+}
+
+async fn push(invocation: &Invocation, names: &[String]) -> Result<(), CliError> {
+    let display = ProgressDisplay::new(invocation.output);
+    let transfers = ImageTransfers { invocation, display: &display, quiet: false };
+    for name in names {
+        if let Some(node) = local_node_with(invocation, name).await? {
+            image_catalog::share(&transfers, &node, name, None).await?;
+            continue;
+        }
+        let row = |status: &str, severity| Row {
+            kind: "Image",
+            name: name.clone(),
+            status: status.into(),
+            severity,
+        };
+        display.show(&row("Sharing", Severity::Working));
+        let uploaded = image_archive::upload_saved(invocation, name).await;
+        uploaded.inspect_err(|_| display.show(&row("Failed", Severity::Failed)))?;
+        display.show(&row("Shared", Severity::Done));
+    }
+    display.finish();
+    Ok(())
+}
+
+/// This machine's node, if its engine has an image and can push it. Then no archive is needed.
+async fn local_node_with(invocation: &Invocation, name: &str) -> Result<Option<String>, CliError> {
+    let client = &invocation.client;
+    if !client.is_local() {
+        return Ok(None);
+    }
+    let version: wire::Version = client.get(&Route::new(&["version"])).await?;
+    let can_push =
+        |runtime: String| ["docker", "podman"].iter().any(|name| runtime.starts_with(name));
+    let route = Route::new(&["images", "inspect"]).with_param("reference", name);
+    if !version.runtime.is_some_and(can_push) || client.get::<wire::Image>(&route).await.is_err() {
+        return Ok(None);
+    }
+    Ok(Some(client.get::<wire::Cluster>(&Route::new(&["cluster"])).await?.node))
+}
+
+async fn load(invocation: &Invocation, args: &LoadArgs) -> Result<(), CliError> {
+    let name = args.name.as_deref();
+    let images = if args.archive.as_os_str() != "-" {
+        let cannot_read = || CliError::io(format!("can't read {}", args.archive.display()));
+        if args.archive.is_dir() {
+            return Err(cannot_read()(std::io::ErrorKind::IsADirectory.into()));
+        }
+        let file = tokio::fs::File::open(&args.archive).await.map_err(cannot_read())?;
+        image_archive::upload(invocation, file, name).await?
+    } else if std::io::stdin().is_terminal() {
+        let message = "name an archive, or pipe one in: `docker save app:7 | fizz image load`";
+        return Err(CliError::Usage(message.into()));
+    } else {
+        image_archive::upload(invocation, tokio::io::stdin(), name).await?
+    };
+    for image in &images {
+        for name in names(image) {
+            invocation.output.line(&format!("Loaded image: {name}"))?;
+        }
+        if image.names.is_empty() {
+            let digest = short_digest(&image.digest);
+            invocation.output.warn(&format!(
+                "image {digest} has no name, so no service can use it; load it again with --name"
+            ));
+        }
+    }
+    Ok(())
+}
+
+async fn prune(invocation: &Invocation, args: &PruneArgs) -> Result<(), CliError> {
+    let (client, output) = (&invocation.client, &invocation.output);
+    let question = "Remove all images of the cluster that no deployment uses, also pushed ones?";
+    if !args.yes && std::io::stdin().is_terminal() && !output.confirm(question)? {
+        return Ok(());
+    }
+    let route = Route::new(&["cluster", "images", "prune"]);
+    let (pruned, warnings): (Vec<PrunedImages>, _) = client.post_with_warnings(&route).await?;
+    warnings.iter().for_each(|warning| output.warn(warning));
+    for node in &pruned {
+        for digest in &node.digests {
+            output.line(&format!("Deleted: {} on {}", short_digest(digest), node.node))?;
+        }
+    }
+    let bytes = pruned.iter().map(|node| node.bytes).sum();
+    output.line(&format!("Total reclaimed space: {}", decimal_bytes(bytes)))
+}

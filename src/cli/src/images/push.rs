@@ -1,0 +1,121 @@
+//! `fizz push`, which `fizz build --push` also runs after the build.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use fizz_model::spec::ServiceSpec;
+use fizz_wire::Push;
+use futures_util::{StreamExt, stream};
+
+use super::{
+    build_request, credentials,
+    image_transfer::{Direction, ImageTransfers},
+};
+use crate::{
+    error::CliError, invocation::Invocation, output::progress_display::ProgressDisplay,
+    projects::project::Project,
+};
+
+/// How many images are pushed at once.
+const PUSHES_MAX: usize = 4;
+
+/// `fizz push`.
+#[derive(Args, Debug)]
+pub(crate) struct PushArgs {
+    /// Services; all by default
+    pub(crate) services: Vec<String>,
+    #[command(flatten)]
+    pub(crate) flags: PushFlags,
+    /// Also push images of services declared as dependencies
+    #[arg(long)]
+    pub(crate) include_deps: bool,
+}
+
+/// The options of a push.
+#[derive(Args, Clone, Copy, Debug, Default)]
+pub(crate) struct PushFlags {
+    /// Push without printing progress information
+    #[arg(short, long)]
+    pub(crate) quiet: bool,
+    /// Push what it can and ignores images with push failures
+    #[arg(long)]
+    pub(crate) ignore_push_failures: bool,
+}
+
+/// `fizz push`.
+pub(crate) async fn push(invocation: &Invocation, args: PushArgs) -> Result<(), CliError> {
+    let project = Project::load(&invocation.globals, &args.services, &invocation.output)?;
+    let services = match args.include_deps {
+        true => project.with_dependencies(&args.services)?,
+        false => project.services(&args.services)?,
+    };
+    push_all(invocation, &project, &services, args.flags).await
+}
+
+/// Pushes the images that services build, with all their tags.
+pub(crate) async fn push_all(
+    invocation: &Invocation,
+    project: &Project,
+    services: &[&ServiceSpec],
+    flags: PushFlags,
+) -> Result<(), CliError> {
+    let mut images = BTreeSet::new();
+    for service in services {
+        match project.build_of(service.name.as_str()) {
+            Some(definition) if project.has_image_key(service.name.as_str()) => {
+                images.extend(build_request::tags(service, definition));
+            }
+            definition => {
+                let message = skip_message(service, definition.is_some());
+                message.iter().for_each(|message| invocation.output.note(message));
+            }
+        }
+    }
+    let references: Vec<&str> = images.iter().map(String::as_str).collect();
+    let (credentials, warnings) = credentials::collect(&references).await?;
+    warnings.iter().for_each(|warning| invocation.output.warn(warning));
+    let display = ProgressDisplay::new(invocation.output);
+    let transfers = ImageTransfers { invocation, display: &display, quiet: flags.quiet };
+    let pushes = images.iter().map(|image| {
+        let request = Push { image: image.clone(), credentials: credentials.clone() };
+        let transfers = &transfers;
+        async move { transfers.run(Direction::Push, image, &request, false).await }
+    });
+    let results: Vec<_> = stream::iter(pushes).buffer_unordered(PUSHES_MAX).collect().await;
+    display.finish();
+    let mut failure = None;
+    for error in results.into_iter().filter_map(Result::err) {
+        if flags.ignore_push_failures {
+            invocation.output.warn(&error.to_string());
+        } else if let Some(previous_error) = failure.replace(error) {
+            invocation.output.error(&previous_error);
+        }
+    }
+    failure.map_or(Ok(()), Err)
+}
+
+/// The message that a service's image is not pushed. Init containers have none, as no Compose file names them.
+fn skip_message(service: &ServiceSpec, has_build: bool) -> Option<String> {
+    let missing_key = if has_build { "image" } else { "build" };
+    let message = || format!(" Service {}  Skipped: it has no `{missing_key}`", service.name);
+    service.init_container_of().is_none().then(message)
+}
+
+#[cfg(test)]
+mod tests {
+    use fizz_model::spec::INIT_SERVICE_LABEL;
+
+    use super::{super::pull::tests::service, *};
+
+    #[test]
+    fn only_services_of_the_compose_file_have_a_skip_message() {
+        let mut web = service("web", "nginx", false);
+        let message =
+            |service: &ServiceSpec, has_build| skip_message(service, has_build).unwrap_or_default();
+        assert_eq!(message(&web, false), " Service web  Skipped: it has no `build`");
+        assert_eq!(message(&web, true), " Service web  Skipped: it has no `image`");
+        web.container.labels.insert(INIT_SERVICE_LABEL.into(), "app".into());
+        assert_eq!(message(&web, false), "");
+        assert_eq!(message(&web, true), "");
+    }
+}

@@ -1,0 +1,91 @@
+//! Makes a cluster of a lab's nodes, with the same commands as a user. A lab is a test cluster on one machine, with
+//! Linux namespaces as its nodes. The lab's *record* is the file with its properties, such as the number of nodes.
+
+use std::time::Duration;
+
+use fizz_wire::{Node, NodeState};
+use tokio::{process::Command, time::Instant};
+
+use super::{
+    model::LabNode,
+    record::{LabPaths, LabRecord},
+    spawn::own_binary,
+};
+use crate::{
+    client::{Client, Route},
+    error::CliError,
+};
+
+/// How long it may take until every node sees all nodes alive, and the interval of checking.
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How long a daemon may take to answer one request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Initializes the cluster on the first node, and joins the others to it.
+pub(super) async fn create(paths: &LabPaths, record: LabRecord) -> Result<(), CliError> {
+    let first = LabNode::FIRST;
+    run_fizz(paths, first, &["init"]).await?;
+    if record.nodes == 1 {
+        return Ok(());
+    }
+    let token = run_fizz(paths, first, &["token", "create", "--uses", "0", "--ttl", "1h"]).await?;
+    let address = first.cluster_address(record.number).to_string();
+    for node in record.nodes().into_iter().filter(|node| *node != first) {
+        run_fizz(paths, node, &["join", &address, "--token", token.trim()]).await?;
+    }
+    Ok(())
+}
+
+/// Waits until every node sees every node alive.
+pub(super) async fn wait_until_all_alive(
+    paths: &LabPaths,
+    record: LabRecord,
+) -> Result<(), CliError> {
+    let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
+    for node in record.nodes() {
+        let client = Client::for_host(&paths.host(node))?;
+        loop {
+            let route = Route::new(&["nodes"]);
+            let peers =
+                tokio::time::timeout(REQUEST_TIMEOUT, client.get::<Vec<Node>>(&route)).await;
+            let peers = peers.unwrap_or_else(|_| Ok(Vec::new()))?;
+            let alive = peers.iter().filter(|peer| peer.state == NodeState::Alive).count();
+            if alive == usize::from(record.nodes) {
+                break;
+            }
+            if deadline < Instant::now() {
+                return Err(CliError::Failed(format!(
+                    "node {node} sees {alive} of {} nodes alive after {} s; its log is {}",
+                    record.nodes,
+                    CONVERGENCE_TIMEOUT.as_secs(),
+                    paths.log_file(node, "fizz").display()
+                )));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+    Ok(())
+}
+
+/// Runs a `fizz` command against a node, and returns its standard output.
+async fn run_fizz(paths: &LabPaths, node: LabNode, args: &[&str]) -> Result<String, CliError> {
+    // The token is secret, so errors do not contain it.
+    let public_args = args.iter().take_while(|arg| **arg != "--token").copied().collect::<Vec<_>>();
+    let description = format!("`fizz {}` on node {node}", public_args.join(" "));
+    let output = Command::new(own_binary())
+        .arg("--host")
+        .arg(paths.host(node))
+        .args(args)
+        .stdin(std::process::Stdio::null())
+        .kill_on_drop(true)
+        .output()
+        .await
+        .map_err(CliError::io(format!("can't run {description}")))?;
+    if output.status.success() {
+        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+    }
+    let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+    Err(CliError::Failed(format!("{description} failed, {}: {stderr}", output.status)))
+}

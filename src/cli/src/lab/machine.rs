@@ -1,0 +1,211 @@
+//! `fizz lab machine`: the init process of a node, started in new namespaces. It sets the namespaces up like a machine,
+//! starts the runtime and the daemon, and reaps processes that have ended. When it is killed, the kernel kills all
+//! processes of the node (pid_namespaces(7)). The switch has such a process, too, which only keeps its namespace alive.
+//!
+//! A lab is a test cluster on one machine, with Linux namespaces as its nodes. The *switch* is the network namespace
+//! with the bridge that connects the nodes. The lab's *record* is the file with its properties, such as the number of
+//! nodes.
+
+use std::{
+    fs::{self, File, OpenOptions},
+    io,
+    os::{fd::AsRawFd, unix::process::CommandExt},
+    path::Path,
+    process::{Command, Stdio},
+};
+
+use clap::Args;
+use nix::{
+    mount::{MsFlags, mount},
+    sys::wait::{WaitPidFlag, WaitStatus, waitpid},
+    unistd::{Pid, dup2_stdin, getpid, sethostname, setsid},
+};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::{
+    cgroups,
+    model::{Engine, LabName, LabNode, Role},
+    record::{LabPaths, LabRecord},
+    spawn::{empty_log, own_binary, search_path},
+};
+use crate::{error::CliError, invocation::Invocation};
+
+/// The text in a node's log that reports that its daemon or its runtime
+/// has ended. Commands that wait for the node search the log for it.
+pub(super) const PROGRAM_ENDED_MARKER: &str = " has ended: ";
+
+/// The file system in which eBPF programs and maps are pinned (bpf(2)).
+const BPF_FS: &str = "/sys/fs/bpf";
+
+/// `fizz lab machine`.
+#[derive(Args, Debug)]
+pub(crate) struct MachineArgs {
+    /// The lab
+    name: LabName,
+    /// A node, or `switch`
+    role: Role,
+}
+
+/// `fizz lab machine`.
+pub(super) async fn machine(invocation: &Invocation, args: MachineArgs) -> Result<(), CliError> {
+    // Standard input is the lab's lock. Other commands can find this
+    // process by its command line now, so release the lock.
+    let dev_null = File::open("/dev/null").map_err(CliError::io("can't open /dev/null"))?;
+    dup2_stdin(dev_null).map_err(|error| CliError::io("can't let go of the lock")(error.into()))?;
+    // In its own session, the process gets no SIGINT from the terminal. The call fails if it leads a session already.
+    let _ = setsid();
+    let paths = LabPaths::new(args.name);
+    match args.role {
+        Role::Switch => std::future::pending().await,
+        Role::Node(node) if getpid() == Pid::from_raw(1) => {
+            let record = paths.record()?.ok_or_else(|| {
+                CliError::Failed(format!("there is no record of a lab `{}`", paths.name))
+            })?;
+            set_up_namespaces(&paths, node, record.runtime)?;
+            Machine { invocation, paths, node, record, programs: Vec::new() }.run().await
+        }
+        Role::Node(_) => Err(CliError::Usage(
+            "`fizz lab machine` is a node's first process, and this is no new machine; use `fizz lab up`"
+                .to_owned(),
+        )),
+    }
+}
+
+/// Gives the node its own host name, control groups and mounts, and lets it forward packets.
+fn set_up_namespaces(paths: &LabPaths, node: LabNode, engine: Engine) -> Result<(), CliError> {
+    let failed =
+        |message: &'static str| move |error: nix::Error| CliError::io(message)(error.into());
+    sethostname(node.to_string()).map_err(failed("can't set the host name"))?;
+    cgroups::create_and_enter(&paths.name, node)?;
+    mount_run(&paths.node_run_dir(node)).map_err(CliError::io("can't mount /run"))?;
+    for dir in engine.private_dirs() {
+        mount_private_dir(Path::new(dir)).map_err(CliError::io(format!("can't mount {dir}")))?;
+    }
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+    // What is pinned there is removed with the node, and other nodes do not see it.
+    if Path::new(BPF_FS).is_dir() {
+        mount(Some("bpf"), BPF_FS, Some("bpf"), flags, Some("mode=700"))
+            .map_err(failed("can't mount /sys/fs/bpf"))?;
+    }
+    mount(Some("proc"), "/proc", Some("proc"), flags, None::<&str>)
+        .map_err(failed("can't mount /proc"))?;
+    // Containers may have mounts with shared propagation, which the mounts of the node must have, too.
+    let shared = MsFlags::MS_REC | MsFlags::MS_SHARED;
+    mount(None::<&str>, "/", None::<&str>, shared, None::<&str>)
+        .map_err(failed("can't share the machine's mounts"))?;
+    for file in ["/proc/sys/net/ipv4/ip_forward", "/proc/sys/net/ipv6/conf/all/forwarding"] {
+        match fs::write(file, "1") {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                return Err(CliError::io(format!("can't write {file}"))(error));
+            }
+            Ok(()) | Err(_) => {}
+        }
+    }
+    Ok(())
+}
+
+/// Mounts an empty `/run`, in which only the node's own directory stays visible.
+fn mount_run(dir: &Path) -> io::Result<()> {
+    let node_dir = File::open(dir)?;
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+    mount(Some("tmpfs"), "/run", Some("tmpfs"), flags, Some("mode=755"))?;
+    for new_dir in [dir, Path::new("/run/lock"), Path::new("/run/netns")] {
+        fs::create_dir_all(new_dir)?;
+    }
+    let node_dir = format!("/proc/self/fd/{}", node_dir.as_raw_fd());
+    mount(Some(node_dir.as_str()), dir, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
+    Ok(())
+}
+
+/// Mounts an empty directory of the node over one that all nodes would share.
+fn mount_private_dir(dir: &Path) -> io::Result<()> {
+    let source = Path::new("/run/own").join(dir.strip_prefix("/").unwrap_or(dir));
+    fs::create_dir_all(&source)?;
+    fs::create_dir_all(dir)?;
+    mount(Some(&source), dir, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
+    Ok(())
+}
+
+/// A running node, as its init process sees it.
+struct Machine<'a> {
+    invocation: &'a Invocation,
+    paths: LabPaths,
+    node: LabNode,
+    record: LabRecord,
+    /// The programs that were started and have not ended, with the names of their logs.
+    programs: Vec<(&'static str, Pid)>,
+}
+
+impl Machine<'_> {
+    /// Runs the node until this process is killed. SIGHUP restarts the programs that have ended.
+    async fn run(mut self) -> Result<(), CliError> {
+        let listen = |kind| signal(kind).map_err(CliError::io("can't listen for signals"));
+        let mut child_signals = listen(SignalKind::child())?;
+        let mut restart_signals = listen(SignalKind::hangup())?;
+        for socket in [self.paths.runtime_socket(self.node), self.paths.socket(self.node)] {
+            // A node that was killed has left its sockets.
+            drop(fs::remove_file(socket));
+        }
+        self.start_all()?;
+        loop {
+            tokio::select! {
+                _ = child_signals.recv() => self.reap(),
+                _ = restart_signals.recv() => {
+                    self.reap();
+                    // Commands that wait for the node must not take an earlier end for a failure to start.
+                    empty_log(&self.paths.log_file(self.node, "machine"))
+                        .map_err(CliError::io("can't empty the log"))?;
+                    self.start_all()?;
+                }
+            }
+        }
+    }
+
+    /// Starts the runtime and the daemon, unless they run.
+    fn start_all(&mut self) -> Result<(), CliError> {
+        if let Some(runtime) = self.record.runtime.command(&self.paths, self.node) {
+            self.start("runtime", runtime)?;
+        }
+        let mut daemon = Command::new(own_binary());
+        daemon.arg0("fizz").args(["daemon", "--config"]).arg(self.paths.config_file(self.node));
+        self.start("fizz", daemon)
+    }
+
+    /// Starts a program with its output in the log of that name, unless it runs.
+    fn start(&mut self, name: &'static str, mut command: Command) -> Result<(), CliError> {
+        if self.programs.iter().any(|(program, _)| *program == name) {
+            return Ok(());
+        }
+        let path = self.paths.log_file(self.node, name);
+        let log = OpenOptions::new().create(true).append(true).open(&path);
+        let log = log.and_then(|log| Ok((log.try_clone()?, log)));
+        let (stdout, stderr) =
+            log.map_err(CliError::io(format!("can't write {}", path.display())))?;
+        // The environment of the command that booted the node would take precedence over the node's configuration.
+        command.env_clear().env("PATH", search_path()).env("HOME", "/root");
+        let child = command.stdin(Stdio::null()).stdout(stdout).stderr(stderr).spawn();
+        let child = child.map_err(CliError::io(format!("can't start {name}")))?;
+        let pid = i32::try_from(child.id()).map_err(|_| CliError::Exit(1))?;
+        self.programs.push((name, Pid::from_raw(pid)));
+        Ok(())
+    }
+
+    /// Reaps all processes that have ended, including orphans, whose parent becomes this process.
+    fn reap(&mut self) {
+        while let Ok(status) = waitpid(None, Some(WaitPidFlag::WNOHANG)) {
+            let (pid, outcome) = match status {
+                WaitStatus::Exited(pid, code) => (pid, format!("exit status {code}")),
+                WaitStatus::Signaled(pid, signal, _) => (pid, signal.to_string()),
+                WaitStatus::Stopped(..)
+                | WaitStatus::PtraceEvent(..)
+                | WaitStatus::PtraceSyscall(_)
+                | WaitStatus::Continued(_) => continue,
+                WaitStatus::StillAlive => return,
+            };
+            if let Some(index) = self.programs.iter().position(|program| program.1 == pid) {
+                let (name, _) = self.programs.swap_remove(index);
+                self.invocation.output.note(&format!("{name}{PROGRAM_ENDED_MARKER}{outcome}"));
+            }
+        }
+    }
+}

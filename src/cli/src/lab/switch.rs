@@ -1,0 +1,105 @@
+//! The switch: a bridge in its own network namespace, to which all nodes of a lab are connected, and nothing else. A
+//! lab is a test cluster on one machine, with Linux namespaces as its nodes.
+
+use std::{
+    fs::File,
+    io::Write as _,
+    process::{Command, Stdio},
+};
+
+use super::{
+    engine::find_program,
+    faults::{Faults, nft_rules},
+    links,
+    model::{LabNode, Role},
+    namespaces,
+    process::{self, Process},
+    record::{LabPaths, Lock},
+    spawn::spawn_namespace_holder,
+};
+use crate::error::CliError;
+
+/// Returns the process that holds the switch's namespace. If the switch does not run, this starts it.
+pub(super) fn ensure_running(paths: &LabPaths, lock: &Lock) -> Result<Process, CliError> {
+    if let Some(switch) = find_running(paths)? {
+        return Ok(switch);
+    }
+    namespaces::in_new_network(|| {
+        links::create_bridge()?;
+        spawn_namespace_holder(paths, lock, Role::Switch, &paths.run_dir.join("switch.log"))
+    })?;
+    find_running(paths)?.ok_or_else(|| {
+        CliError::Failed(format!(
+            "the switch ended at once; {} may say why",
+            paths.run_dir.join("switch.log").display()
+        ))
+    })
+}
+
+/// The process that holds the switch's namespace, if it runs.
+pub(super) fn find_running(paths: &LabPaths) -> Result<Option<Process>, CliError> {
+    let processes = process::list().map_err(CliError::io("can't read /proc"))?;
+    Ok(process::namespace_holders(&processes, &paths.name).remove(&Role::Switch))
+}
+
+/// Connects a node's network namespace to the switch, unless it is connected.
+pub(super) fn connect_node(
+    switch: Process,
+    node: LabNode,
+    lab_number: u8,
+    namespace: &File,
+) -> Result<(), CliError> {
+    namespaces::in_network(switch, || match links::has_switch_port(node)? {
+        true => Ok(()),
+        false => links::create_switch_port(node, lab_number, namespace),
+    })
+}
+
+/// Disconnects a node from the switch.
+pub(super) fn disconnect_node(switch: Process, node: LabNode) -> Result<(), CliError> {
+    namespaces::in_network(switch, || links::remove_switch_port(node))
+}
+
+/// Replaces the switch's injected faults atomically.
+pub(super) fn apply_faults(paths: &LabPaths, faults: &Faults) -> Result<(), CliError> {
+    let Some(switch) = find_running(paths)? else {
+        return Err(CliError::Failed(format!(
+            "the switch of lab `{}` does not run; run `sudo fizz lab up --name {}`",
+            paths.name, paths.name
+        )));
+    };
+    let nft = find_program("nft").ok_or_else(|| {
+        CliError::Failed(
+            "`nft` is not installed, and the switch drops packets by it; its package is nftables"
+                .to_owned(),
+        )
+    })?;
+    let rules = nft_rules(faults);
+    namespaces::in_network(switch, || {
+        let failed = CliError::io("can't run nft");
+        let run = || {
+            let mut nft = Command::new(nft)
+                .args(["-f", "-"])
+                .stdin(Stdio::piped())
+                .stdout(Stdio::null())
+                .stderr(Stdio::piped())
+                .spawn()?;
+            if let Some(mut stdin) = nft.stdin.take() {
+                stdin.write_all(rules.as_bytes())?;
+            }
+            nft.wait_with_output()
+        };
+        let output = run().map_err(failed)?;
+        if output.status.success() {
+            return Ok(());
+        }
+        let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        Err(CliError::Failed(format!("nft refused the switch's rules: {stderr}")))
+    })
+}
+
+/// Applies the recorded faults, if there are any, to a switch that may have been started again.
+pub(super) fn reapply_injected_faults(paths: &LabPaths) -> Result<(), CliError> {
+    let faults = paths.faults()?;
+    if faults == Faults::default() { Ok(()) } else { apply_faults(paths, &faults) }
+}

@@ -1,0 +1,202 @@
+//! The command line. It is a client of the daemon's HTTP API. Of the rest of Fizz it uses only the shared types in
+//! `model` and the loader of Compose files.
+
+mod args;
+mod atomic_file;
+mod client;
+mod cluster;
+mod completion;
+mod containers;
+mod context;
+mod data;
+mod deployment;
+mod error;
+mod globals;
+mod images;
+mod invocation;
+mod lab;
+mod manual;
+mod networking;
+mod option_names;
+mod output;
+mod projects;
+mod security;
+mod version;
+
+use std::{ffi::OsString, path::PathBuf, process::ExitCode};
+
+use args::Command;
+pub use args::command;
+use clap::error::ErrorKind;
+use client::Client;
+pub use cluster::doctor::Examine;
+use error::CliError;
+use futures_util::future::LocalBoxFuture;
+use globals::Globals;
+use invocation::Invocation;
+use output::Output;
+
+/// What the process does after the command line was parsed.
+#[derive(Debug)]
+pub enum MainAction<D> {
+    /// Exit, as the command is done.
+    Done(ExitCode),
+    /// Run the daemon with these arguments.
+    Daemon(D),
+    /// Remove what a daemon with these arguments has left on this machine.
+    Reset(D),
+    /// Run a WireGuard device in user space.
+    WireguardDevice {
+        /// The name of the network interface.
+        name: String,
+        /// The path of the socket for its configuration.
+        control: PathBuf,
+    },
+}
+
+/// Parses the command line, and runs the command if it is one of a client. The caller runs the daemon and its child
+/// processes. `D` are the daemon's arguments. `examine` checks this machine for `fizz doctor` if no daemon answers.
+#[must_use]
+pub fn invoke<D: clap::Args>(
+    arguments: impl IntoIterator<Item = OsString>,
+    examine: Examine<D>,
+) -> MainAction<D> {
+    let clap_command = args::command::<D>();
+    let arguments: Vec<OsString> = arguments.into_iter().collect();
+    let matches = clap_command.clone().try_get_matches_from(&arguments);
+    let cli = match matches.and_then(|matches| args::parse::<D>(&matches)) {
+        Ok(cli) => cli,
+        Err(error)
+            if error.kind() == ErrorKind::DisplayHelp
+                && manual::show_page(&clap_command, &arguments) =>
+        {
+            return MainAction::Done(ExitCode::SUCCESS);
+        }
+        Err(error) => {
+            let error = option_names::with_typed_names(error, &clap_command, &arguments);
+            // clap reports help as an error, too. If printing fails, there is no way to report that.
+            drop(error.print());
+            return MainAction::Done(ExitCode::from(u8::from(error.use_stderr())));
+        }
+    };
+    if let Command::Daemon(daemon) = cli.command {
+        return MainAction::Daemon(daemon);
+    }
+    if let Command::Reset(daemon) = cli.command {
+        return MainAction::Reset(daemon);
+    }
+    if let Command::WireguardDevice(args::WireguardDeviceArgs { name, control }) = cli.command {
+        return MainAction::WireguardDevice { name, control };
+    }
+    let globals = cli.globals;
+    let output =
+        Output::new(globals.ansi.unwrap_or_default(), globals.progress.unwrap_or_default());
+    let status = match run_command(clap_command, globals, output, cli.command, examine) {
+        Ok(()) => 0,
+        Err(error) => {
+            output.error(&error);
+            error.status()
+        }
+    };
+    MainAction::Done(ExitCode::from(status))
+}
+
+/// Runs a command on a new async runtime.
+fn run_command<D: clap::Args>(
+    clap_command: clap::Command,
+    globals: Globals,
+    output: Output,
+    command: Command<D>,
+    examine: Examine<D>,
+) -> Result<(), CliError> {
+    let client = Client::from_globals(&globals, output);
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+    let runtime = runtime.map_err(CliError::io("can't start"))?;
+    let invocation = Invocation { globals, output, client, clap_command };
+    let result = runtime.block_on(async {
+        let result = dispatch(&invocation, command, examine).await;
+        match result {
+            // The daemon closes the connections of a token that has become invalid. The refusal explains that.
+            Err(error) if error.may_be_lost_connection() => {
+                Err(invocation.client.token_refusal().await.unwrap_or(error))
+            }
+            result => result,
+        }
+    });
+    // A thread may still block on standard input; the process exits without it.
+    runtime.shutdown_background();
+    result
+}
+
+async fn dispatch<D: clap::Args>(
+    invocation: &Invocation,
+    command: Command<D>,
+    examine: Examine<D>,
+) -> Result<(), CliError> {
+    // One future of all commands would be as large as the largest, and slow to compile.
+    let work: LocalBoxFuture<'_, Result<(), CliError>> = match command {
+        Command::Up(args) => Box::pin(deployment::up::up(invocation, args)),
+        Command::Down(args) => Box::pin(projects::down::down(invocation, args)),
+        Command::Create(args) => Box::pin(deployment::up::create(invocation, args)),
+        Command::Ps(args) => Box::pin(containers::ps::ps(invocation, args)),
+        Command::Ls(args) => Box::pin(projects::deployments::ls(invocation, args)),
+        Command::Logs(args) => Box::pin(containers::logs::logs(invocation, args)),
+        Command::Exec(args) => Box::pin(containers::exec::exec(invocation, args)),
+        Command::Run(args) => Box::pin(containers::run::run(invocation, args)),
+        Command::Start(args) => Box::pin(projects::actions::start(invocation, args)),
+        Command::Stop(args) => Box::pin(projects::actions::stop(invocation, args)),
+        Command::Restart(args) => Box::pin(projects::actions::restart(invocation, args)),
+        Command::Kill(args) => Box::pin(projects::actions::kill(invocation, args)),
+        Command::Rm(args) => Box::pin(projects::actions::rm(invocation, args)),
+        Command::Scale(args) => Box::pin(projects::actions::scale(invocation, args)),
+        Command::Pull(args) => Box::pin(images::pull::pull(invocation, args)),
+        Command::Push(args) => Box::pin(images::push::push(invocation, args)),
+        Command::Build(args) => Box::pin(images::build::build(invocation, args)),
+        Command::Image(command) => Box::pin(images::image::image(invocation, command)),
+        Command::Images(args) => Box::pin(images::list::images(invocation, args)),
+        Command::Port(args) => Box::pin(networking::port::port(invocation, args)),
+        Command::Stats(args) => Box::pin(containers::stats::stats(invocation, args)),
+        Command::Top(args) => Box::pin(containers::top::top(invocation, args)),
+        Command::Events(args) => Box::pin(projects::events::events(invocation, args)),
+        Command::Inspect(args) => Box::pin(containers::inspect::inspect(invocation, args)),
+        Command::Wait(args) => Box::pin(containers::wait::wait(invocation, args)),
+        Command::Cp(args) => Box::pin(containers::cp::cp(invocation, args)),
+        Command::Context(command) => Box::pin(context::context(invocation, command)),
+        Command::Explain(args) => Box::pin(projects::explain::explain(invocation, args)),
+        Command::Dns(command) => Box::pin(networking::dns::dns(invocation, command)),
+        Command::Ingress(command) => Box::pin(networking::ingress::ingress(invocation, command)),
+        Command::Http(command) => Box::pin(networking::http::http(invocation, command)),
+        Command::Cert(command) => Box::pin(networking::certificates::cert(invocation, command)),
+        Command::History(args) => Box::pin(projects::history::history(invocation, args)),
+        Command::Network(command) => Box::pin(networking::network::network(invocation, command)),
+        Command::Rollback(args) => Box::pin(projects::rollout::rollback(invocation, args)),
+        Command::Rollout(command) => Box::pin(projects::rollout::rollout(invocation, command)),
+        Command::Watch(args) => Box::pin(projects::rollout::watch(invocation, args)),
+        Command::Volume(command) => Box::pin(data::volumes::volume(invocation, command)),
+        Command::Volumes(args) => Box::pin(data::volumes::volumes(invocation, args)),
+        Command::Secret(command) => Box::pin(security::secrets::secret(invocation, command)),
+        Command::Config(args) => return projects::config::config(invocation, &args),
+        Command::Init(args) => Box::pin(cluster::init(invocation, args)),
+        Command::Join(args) => Box::pin(cluster::join(invocation, args)),
+        Command::Leave(args) => Box::pin(cluster::leave(invocation, args)),
+        Command::Cluster(command) => Box::pin(cluster::cluster(invocation, command)),
+        Command::Token(command) => Box::pin(cluster::tokens::token(invocation, command)),
+        Command::Access(command) => Box::pin(security::access::access(invocation, command)),
+        Command::Nodes(args) => Box::pin(cluster::nodes::nodes(invocation, args)),
+        Command::Node(command) => Box::pin(cluster::nodes::node(invocation, command)),
+        Command::Drain(args) => Box::pin(cluster::drain::drain(invocation, args)),
+        Command::Cordon(args) => Box::pin(cluster::drain::cordon(invocation, args)),
+        Command::Uncordon(args) => Box::pin(cluster::drain::uncordon(invocation, args)),
+        Command::Rebalance(args) => Box::pin(cluster::rebalance::rebalance(invocation, args)),
+        Command::Doctor(args) => Box::pin(cluster::doctor::doctor(invocation, *args, examine)),
+        Command::Lab(command) => Box::pin(lab::lab(invocation, command)),
+        Command::Version(args) => Box::pin(version::version(invocation, args)),
+        Command::Completion(args) => return completion::completion(invocation, &args),
+        Command::Man(args) => return manual::man(invocation, &args),
+        Command::CompleteNames(args) => Box::pin(completion::names(invocation, args)),
+        // `invoke` has returned these to its caller.
+        Command::Daemon(_) | Command::Reset(_) | Command::WireguardDevice(_) => return Ok(()),
+    };
+    work.await
+}

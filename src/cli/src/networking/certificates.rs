@@ -1,0 +1,295 @@
+//! The certificates of the HTTP proxy: `cert ls`, `cert add`, `cert renew`, `cert rm`, `cert account`.
+//!
+//! An *authority* is a certificate authority (CA). An *order* is a request for a certificate by ACME (RFC 8555), and a
+//! *managed* certificate is one that the cluster orders and renews itself.
+
+use std::{
+    fs::File,
+    io::Read,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use clap::{Args, Subcommand, builder::PossibleValuesParser};
+use fizz_model::{HostName, WallTime};
+use fizz_wire::{
+    AcmeAccount, AddCertificate, Certificate, CertificateKind, CertificateState, SecretValue,
+    SetAcmeAccount,
+};
+use serde_json::Value;
+use zeroize::Zeroizing;
+
+use crate::{
+    client::Route,
+    error::CliError,
+    invocation::Invocation,
+    output::{
+        ListFormat, Listing,
+        format::{now, relative_time, rfc3339},
+        table::columns,
+    },
+    security::token_file::read_credential_file,
+};
+
+/// The maximum size of a file in PEM.
+const PEM_BYTES_MAX: u64 = 256 << 10;
+
+/// The interval of polling an order, and the number of polls before a note is printed.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const SILENT_POLLS_MAX: u32 = 20;
+
+/// `fizz cert`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum CertCommand {
+    /// List certificates, and say what is wrong with them
+    #[command(visible_alias = "list")]
+    Ls(Listing),
+    /// Add a certificate or an authority of your own, or its successor
+    Add(AddArgs),
+    /// Order a host's certificate now, and wait for it
+    Renew(RenewArgs),
+    /// Remove a certificate with its key
+    #[command(visible_alias = "remove")]
+    Rm(RmArgs),
+    /// Show or set the ACME account; setting it agrees to the authority's terms of service
+    Account(AccountArgs),
+}
+
+/// `fizz cert add`.
+#[derive(Args, Debug)]
+pub(crate) struct AddArgs {
+    /// The certificate, followed by the intermediate ones, in PEM
+    #[arg(value_name = "CERTIFICATE")]
+    certificate: PathBuf,
+    /// Its private key, unless that is in the same file
+    #[arg(value_name = "KEY")]
+    key: Option<PathBuf>,
+    /// It is an authority, which is to sign the certificates of all hosts in this domain
+    #[arg(long, value_name = "DOMAIN")]
+    authority: Option<HostName>,
+}
+
+/// `fizz cert renew`.
+#[derive(Args, Debug)]
+pub(crate) struct RenewArgs {
+    /// The host
+    #[arg(value_name = "HOST")]
+    host: HostName,
+    /// Do not wait
+    #[arg(short, long)]
+    detach: bool,
+}
+
+/// `fizz cert rm`.
+#[derive(Args, Debug)]
+pub(crate) struct RmArgs {
+    /// Its name, as `fizz cert ls` shows it
+    #[arg(value_name = "NAME")]
+    name: HostName,
+    /// Its kind, where several have the name
+    #[arg(long, value_name = "KIND", value_parser = PossibleValuesParser::new(CertificateKind::SPELLINGS))]
+    kind: Option<String>,
+}
+
+/// `fizz cert account`.
+#[derive(Args, Debug)]
+pub(crate) struct AccountArgs {
+    /// The address at which the authority reaches you
+    #[arg(long, value_name = "ADDRESS")]
+    email: Option<String>,
+    /// The authority's directory, if it is not Let's Encrypt
+    #[arg(long, value_name = "URL", requires = "email")]
+    directory: Option<String>,
+    /// The certificate that the authority's server is verified with, if the nodes do not trust it
+    #[arg(long, value_name = "FILE", requires = "email")]
+    root: Option<PathBuf>,
+    /// The id of your account with the authority (external account binding)
+    #[arg(long, value_name = "ID", requires_all = ["email", "eab_key_file"])]
+    eab_id: Option<String>,
+    /// The file with the key of that account
+    #[arg(long, value_name = "FILE", requires = "eab_id")]
+    eab_key_file: Option<PathBuf>,
+    /// Remove the account: no certificate is ordered any more
+    #[arg(long, conflicts_with = "email")]
+    remove: bool,
+}
+
+/// `fizz cert`.
+pub(crate) async fn cert(invocation: &Invocation, command: CertCommand) -> Result<(), CliError> {
+    match command {
+        CertCommand::Ls(listing) => ls(invocation, listing).await,
+        CertCommand::Add(args) => add(invocation, args).await,
+        CertCommand::Renew(args) => renew(invocation, &args).await,
+        CertCommand::Rm(RmArgs { name, kind }) => {
+            let route = Route::new(&["certificates", name.as_str()]).with_optional("kind", kind);
+            invocation.client.delete::<Value>(&route).await?;
+            invocation.output.line(name.as_str())
+        }
+        CertCommand::Account(args) => account(invocation, args).await,
+    }
+}
+
+async fn list(invocation: &Invocation) -> Result<Vec<Certificate>, CliError> {
+    invocation.client.get(&Route::new(&["certificates"])).await
+}
+
+async fn ls(invocation: &Invocation, listing: Listing) -> Result<(), CliError> {
+    let certificates = list(invocation).await?;
+    if listing.format == ListFormat::Json {
+        return invocation.output.json(&certificates);
+    }
+    invocation.output.line(&certificates_table(&certificates, now()))?;
+    let mut problems =
+        certificates.iter().filter_map(|certificate| problem_text(certificate, now()));
+    problems.try_for_each(|problem| invocation.output.line(&format!("\n{problem}")))
+}
+
+fn certificates_table(certificates: &[Certificate], now: WallTime) -> String {
+    let time = |ms: Option<u64>| ms.map_or_else(|| "-".to_owned(), |ms| relative_time(now, ms));
+    let rows = certificates.iter().map(|certificate| {
+        [
+            certificate.name.clone(),
+            certificate.kind.to_string(),
+            certificate.state.to_string(),
+            certificate.issuer.clone().unwrap_or_else(|| "-".to_owned()),
+            time(certificate.not_after_ms),
+            time(certificate.next_order_ms.filter(|ms| now.0 < *ms)),
+            certificate.services.join(", "),
+        ]
+    });
+    columns(["NAME", "KIND", "STATE", "ISSUER", "EXPIRES", "NEXT ORDER", "SERVICES"], rows)
+}
+
+/// What is wrong with a certificate and what to do, if anything is.
+fn problem_text(certificate: &Certificate, now: WallTime) -> Option<String> {
+    let name = &certificate.name;
+    let mut text = format!("{name}: {}", certificate.advice.as_ref()?);
+    if let Some(detail) = &certificate.detail {
+        text = format!("{text}\n  seen: {detail}");
+    }
+    if let Some(ms) =
+        certificate.next_order_ms.filter(|_| certificate.state == CertificateState::Failed)
+    {
+        let (time, relative) = (rfc3339(ms / 1000, ""), relative_time(now, ms));
+        text =
+            format!("{text}\n  next try: {time}, {relative}; `fizz cert renew '{name}'` tries now");
+    }
+    Some(text)
+}
+
+async fn add(invocation: &Invocation, args: AddArgs) -> Result<(), CliError> {
+    let mut pem = read_pem(&args.certificate)?;
+    if let Some(key) = &args.key {
+        pem = Zeroizing::new([pem.as_str(), "\n", &read_pem(key)?].concat());
+    }
+    let pem = SecretValue(Zeroizing::new(pem.as_bytes().to_vec()));
+    let request =
+        AddCertificate { pem, authority_for: args.authority.map(|domain| domain.to_string()) };
+    let mut added = invocation.client.post(&Route::new(&["certificates"]), &request).await;
+    if let Err(CliError::Refused(problem)) = &mut added {
+        // The daemon names the field of its request, and the user knows only the files.
+        let files = [Some(&args.certificate), args.key.as_ref()].into_iter().flatten();
+        let files: Vec<String> = files.map(|file| file.display().to_string()).collect();
+        for text in &mut problem.problems {
+            if let Some(reason) = text.strip_prefix("pem: ") {
+                *text = format!("{}: {reason}", files.join(" and "));
+            }
+        }
+    }
+    let added: Certificate = added?;
+    invocation.output.line(&certificates_table(&[added], now()))
+}
+
+fn read_pem(path: &Path) -> Result<Zeroizing<String>, CliError> {
+    let mut bytes = Zeroizing::new(vec![]);
+    let read =
+        File::open(path).and_then(|file| file.take(PEM_BYTES_MAX + 1).read_to_end(&mut bytes));
+    if PEM_BYTES_MAX < read.map_err(CliError::io(format!("can't read {}", path.display())))? as u64
+    {
+        let kib = PEM_BYTES_MAX >> 10;
+        return Err(CliError::Usage(format!(
+            "{} has over {kib} KiB, and no chain of certificates has",
+            path.display()
+        )));
+    }
+    Ok(Zeroizing::new(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').to_owned()))
+}
+
+async fn renew(invocation: &Invocation, args: &RenewArgs) -> Result<(), CliError> {
+    let host = args.host.as_str();
+    let route = Route::new(&["certificates", host, "renew"]);
+    invocation.client.post::<Value>(&route, &serde_json::json!({})).await?;
+    if args.detach {
+        return Ok(());
+    }
+    let is_requested = |certificate: &Certificate| {
+        certificate.name == host && certificate.kind == CertificateKind::Managed
+    };
+    for polls in 0.. {
+        let Some(certificate) = list(invocation).await?.into_iter().find(is_requested) else {
+            break;
+        };
+        if let Some(problem) = problem_text(&certificate, now()) {
+            return Err(CliError::Failed(problem));
+        }
+        if certificate.state != CertificateState::Ordering {
+            return invocation.output.line(&certificates_table(&[certificate], now()));
+        }
+        if polls == SILENT_POLLS_MAX {
+            let node = certificate.ordered_by.as_deref().unwrap_or("a node");
+            invocation.output.note(&format!("Waiting for {node} to obtain the certificate"));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Err(CliError::Failed(format!("no route has `{host}` any more")))
+}
+
+async fn account(invocation: &Invocation, args: AccountArgs) -> Result<(), CliError> {
+    let (client, route) = (&invocation.client, Route::new(&["acme", "account"]));
+    if args.remove {
+        return client.delete::<Value>(&route).await.map(drop);
+    }
+    let account: AcmeAccount = match args.email {
+        None => client.get(&route).await?,
+        Some(email) => {
+            let key = args
+                .eab_key_file
+                .map(|path| read_credential_file(&path, "the account's key"))
+                .transpose()?;
+            let request = SetAcmeAccount {
+                email,
+                directory: args.directory,
+                roots: args
+                    .root
+                    .map(|path| read_pem(&path))
+                    .transpose()?
+                    .map(|pem| pem.to_string()),
+                external_id: args.eab_id,
+                external_key: key.map(|key| SecretValue(Zeroizing::new(key.into_bytes()))),
+            };
+            client.post(&route, &request).await?
+        }
+    };
+    invocation.output.line(&columns(["EMAIL", "DIRECTORY"], [[account.email, account.directory]]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_order_says_what_to_do_and_when_it_is_tried_again() {
+        let failed = Certificate {
+            name: "shop.example.com".to_owned(),
+            state: CertificateState::Failed,
+            advice: Some("wait".to_owned()),
+            detail: Some("too many certificates".to_owned()),
+            next_order_ms: Some(7_200_000),
+            ..Certificate::default()
+        };
+        let expected = "shop.example.com: wait\n  seen: too many certificates\n  next try: 1970-01-01T02:00:00Z, in 2 \
+                        hours; `fizz cert renew 'shop.example.com'` tries now";
+        assert_eq!(problem_text(&failed, WallTime(0)).unwrap(), expected);
+        assert_eq!(problem_text(&Certificate::default(), WallTime(0)), None);
+    }
+}

@@ -1,0 +1,138 @@
+//! `fizz dns query`: resolves a name as a container or a node does. That DNS client is the `asker`.
+
+use clap::{Args, Subcommand};
+use fizz_wire::{NameAnswer, NameOutcome};
+
+use crate::{
+    client::Route,
+    containers,
+    error::CliError,
+    invocation::Invocation,
+    output::{ListFormat, Listing},
+};
+
+/// `fizz dns`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum DnsCommand {
+    /// Show what a name leads to, as a container or a node is answered
+    Query(QueryArgs),
+}
+
+/// `fizz dns query`.
+#[derive(Args, Debug)]
+pub(crate) struct QueryArgs {
+    /// The name; or an address, to be told its name
+    pub(crate) name: String,
+    /// The type of record: A, AAAA, SRV, PTR or ANY [default: A]
+    #[arg(value_name = "TYPE")]
+    pub(crate) kind: Option<String>,
+    /// Ask as a container of this service does; the node itself asks by default, which knows whole names only
+    #[arg(long, value_name = "SERVICE")]
+    pub(crate) from: Option<String>,
+    /// Index of the container that asks if the service has multiple replicas
+    #[arg(long, requires = "from")]
+    pub(crate) index: Option<u32>,
+    #[command(flatten)]
+    pub(crate) listing: Listing,
+}
+
+/// `fizz dns`.
+pub(crate) async fn dns(invocation: &Invocation, command: DnsCommand) -> Result<(), CliError> {
+    match command {
+        DnsCommand::Query(args) => query(invocation, &args).await,
+    }
+}
+
+async fn query(invocation: &Invocation, args: &QueryArgs) -> Result<(), CliError> {
+    let mut route = Route::new(&["names", &args.name]);
+    if let Some(kind) = &args.kind {
+        route = route.with_param("kind", kind);
+    }
+    if let Some(service) = &args.from {
+        let project = invocation.project_name()?;
+        let container =
+            containers::running_container(&invocation.client, &project, service, args.index)
+                .await?;
+        route = route.with_param("container", &container.id);
+    }
+    let answer: NameAnswer = invocation.client.get(&route).await?;
+    match args.listing.format {
+        ListFormat::Json => invocation.output.json(&answer)?,
+        ListFormat::Table => {
+            for name in &answer.records {
+                invocation.output.line(&format!(
+                    "{}. {} IN {} {}",
+                    name.name, name.ttl_seconds, name.kind, name.data
+                ))?;
+            }
+        }
+    }
+    match explain_outcome(&answer) {
+        None => Ok(()),
+        Some((reason, true)) => {
+            invocation.output.note(&reason);
+            Ok(())
+        }
+        Some((reason, false)) => Err(CliError::Failed(reason)),
+    }
+}
+
+/// The reason why an answer has no records, and whether that is expected. `None` if it has records.
+fn explain_outcome(answer: &NameAnswer) -> Option<(String, bool)> {
+    let NameAnswer { name, kind, asker, .. } = answer;
+    let text = match answer.outcome {
+        NameOutcome::Found => return None,
+        NameOutcome::NoData => {
+            format!(
+                "{name} exists, and has no {kind} record: no replica is ready, or it is of another type"
+            )
+        }
+        NameOutcome::NoName => format!(
+            "{name} does not exist for {asker}\n  hint: short names are of the asker's own project and networks; \
+             `fizz dns query SERVICE.PROJECT.fizz.internal` asks as the node, which sees all"
+        ),
+        NameOutcome::Forwarded => {
+            let resolvers = match answer.resolvers.as_slice() {
+                [] => "the resolvers of its host".to_owned(),
+                addresses => addresses.join(", "),
+            };
+            return Some((
+                format!("{name} is none of the cluster's: {resolvers} are asked for {asker}"),
+                true,
+            ));
+        }
+        // `UnknownClient`: the client has no address yet in the mesh, the WireGuard network between the nodes.
+        NameOutcome::UnknownClient | NameOutcome::Other(_) => {
+            format!("{asker} has no address of the mesh yet, and is told to ask again")
+        }
+    };
+    Some((text, false))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_without_records_is_explained() {
+        let answer = |outcome: &str, resolvers: &[&str]| NameAnswer {
+            name: "db".into(),
+            kind: "A".into(),
+            asker: "shop-web-1".into(),
+            outcome: outcome.into(),
+            records: vec![],
+            resolvers: resolvers.iter().map(|&resolver| resolver.to_owned()).collect(),
+        };
+        assert_eq!(explain_outcome(&answer("found", &[])), None);
+        let (reason, is_expected) = explain_outcome(&answer("no-name", &[])).unwrap();
+        assert!(reason.starts_with("db does not exist for shop-web-1") && !is_expected, "{reason}");
+        let (reason, is_expected) =
+            explain_outcome(&answer("forwarded", &["10.0.0.1", "10.0.0.2"])).unwrap();
+        assert!(
+            reason.contains("10.0.0.1, 10.0.0.2 are asked for shop-web-1") && is_expected,
+            "{reason}"
+        );
+        assert!(!explain_outcome(&answer("no-data", &[])).unwrap().1);
+        assert!(explain_outcome(&answer("stranger", &[])).unwrap().0.contains("no address"));
+    }
+}

@@ -1,0 +1,9 @@
+//! The commands for networks, published ports, DNS, HTTP routes and certificates.
+
+pub(crate) mod certificates;
+pub(crate) mod dns;
+pub(crate) mod http;
+pub(crate) mod ingress;
+pub(crate) mod network;
+pub(crate) mod port;
+pub(crate) mod ports;

@@ -1,0 +1,48 @@
+//! `fizz network`: the networks of projects. `migrate` changes a project's networks from local ones on one node to
+//! overlay networks, which span all nodes.
+
+use clap::{Args, Subcommand};
+use fizz_wire::Migrate;
+
+use crate::{
+    client::Route,
+    error::CliError,
+    invocation::Invocation,
+    projects::rollout::{PlanOptions, plan_and_apply},
+};
+
+/// `fizz network`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum NetworkCommand {
+    /// Have the networks of what was deployed on one node span all nodes; its services are replaced one by one
+    Migrate(MigrateArgs),
+}
+
+/// `fizz network migrate`.
+#[derive(Args, Debug)]
+pub(crate) struct MigrateArgs {
+    /// The project; that of this folder by default
+    project: Option<String>,
+    /// Show the plan and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Don't wait until it is done
+    #[arg(short, long)]
+    detach: bool,
+}
+
+/// `fizz network`.
+pub(crate) async fn network(
+    invocation: &Invocation,
+    command: NetworkCommand,
+) -> Result<(), CliError> {
+    let NetworkCommand::Migrate(args) = command;
+    let project = match args.project {
+        Some(project) => project,
+        None => invocation.project_name()?,
+    };
+    let route = Route::new(&["deployments", &project, "migrate"]);
+    let request = |dry_run, if_version| Migrate { if_version, dry_run };
+    let options = PlanOptions { dry_run: args.dry_run, detach: args.detach, yes: false };
+    plan_and_apply(invocation, &project, &route, request, options).await
+}

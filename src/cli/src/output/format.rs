@@ -1,0 +1,297 @@
+//! Formats numbers, durations and times for users, and parses them.
+
+use fizz_model::{Millis, WallTime};
+
+use crate::error::CliError;
+
+/// The current time.
+#[must_use]
+pub(crate) fn now() -> WallTime {
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "this is the clock of the command line, which is no pure layer"
+    )]
+    let now = std::time::SystemTime::now();
+    let since_epoch = now.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    WallTime(u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX))
+}
+
+/// A duration in one unit, in the words of `docker ps`: `5 seconds`, `About a minute`, `3 weeks`.
+#[must_use]
+pub(crate) fn human_duration(duration: Millis) -> String {
+    let seconds = duration.0 / 1000;
+    let (minutes, hours) = (seconds / 60, (seconds + 1800) / 3600);
+    let days = seconds / 86_400;
+    match seconds {
+        0 => "Less than a second".into(),
+        1 => "1 second".into(),
+        2..60 => format!("{seconds} seconds"),
+        60..120 => "About a minute".into(),
+        120..3600 => format!("{minutes} minutes"),
+        3600..5400 => "About an hour".into(),
+        5400..172_800 => format!("{hours} hours"),
+        172_800..1_209_600 => format!("{days} days"),
+        1_209_600..5_184_000 => format!("{} weeks", days / 7),
+        5_184_000..63_072_000 => format!("{} months", days / 30),
+        _ => format!("{} years", days / 365),
+    }
+}
+
+/// The time since an event: `5 seconds ago`.
+#[must_use]
+pub(crate) fn ago(now: WallTime, event_ms: u64) -> String {
+    format!("{} ago", human_duration(Millis(now.0.saturating_sub(event_ms))))
+}
+
+/// A time before or after now: `in 2 hours`, `5 seconds ago`.
+#[must_use]
+pub(crate) fn relative_time(now: WallTime, time_ms: u64) -> String {
+    match time_ms.checked_sub(now.0).filter(|remaining_ms| *remaining_ms > 0) {
+        Some(remaining_ms) => format!("in {}", human_duration(Millis(remaining_ms)).to_lowercase()),
+        None => ago(now, time_ms),
+    }
+}
+
+/// A size in decimal units, for images: `187MB`.
+#[must_use]
+pub(crate) fn decimal_bytes(bytes: u64) -> String {
+    scale_bytes(bytes, 1000, &["B", "kB", "MB", "GB", "TB", "PB", "EB"])
+}
+
+/// A size in binary units, for memory: `1.5GiB`.
+#[must_use]
+pub(crate) fn binary_bytes(bytes: u64) -> String {
+    scale_bytes(bytes, 1024, &["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"])
+}
+
+/// A size with up to three or four significant digits in the largest unit that fits.
+fn scale_bytes(bytes: u64, base: u64, units: &[&str]) -> String {
+    let mut scale = 1_u64;
+    let mut unit = units.first().copied().unwrap_or_default();
+    for next_unit in units.iter().skip(1) {
+        let Some(next_scale) = scale.checked_mul(base).filter(|next_scale| bytes >= *next_scale)
+        else {
+            break;
+        };
+        (scale, unit) = (next_scale, next_unit);
+    }
+    let whole = bytes / scale;
+    let hundredths = u128::from(bytes % scale) * 100 / u128::from(scale);
+    let digits = match (whole, hundredths) {
+        (_, 0) => whole.to_string(),
+        (0..10, _) => format!("{whole}.{hundredths:02}"),
+        (10..100, _) => format!("{whole}.{}", hundredths / 10),
+        _ => whole.to_string(),
+    };
+    format!("{digits}{unit}")
+}
+
+/// The number of days from 1970-01-01 to a date of the proleptic Gregorian calendar.
+fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
+    let year = if month <= 2 { year - 1 } else { year };
+    let era = year.div_euclid(400);
+    let year_of_era = year.rem_euclid(400);
+    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
+    era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719_468
+}
+
+/// The date (year, month, day) that is this number of days after 1970-01-01.
+fn civil_from_days(days: i64) -> (i64, i64, i64) {
+    let days = days + 719_468;
+    let (era, day_of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
+    let year = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let day_of_year = day_of_era - (365 * year + year / 4 - year / 100);
+    let shifted_month = (5 * day_of_year + 2) / 153;
+    let (day, month) =
+        (day_of_year - (153 * shifted_month + 2) / 5 + 1, (shifted_month + 2) % 12 + 1);
+    (era * 400 + year + i64::from(month <= 2), month, day)
+}
+
+/// A time in UTC as RFC 3339. `fraction` is the fraction of the second with its point, or empty.
+#[must_use]
+pub(crate) fn rfc3339(seconds: u64, fraction: &str) -> String {
+    let seconds = i64::try_from(seconds).unwrap_or(i64::MAX);
+    let (year, month, day) = civil_from_days(seconds / 86_400);
+    let second_of_day = seconds % 86_400;
+    let (hour, minute, second) =
+        (second_of_day / 3600, second_of_day / 60 % 60, second_of_day % 60);
+    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z")
+}
+
+/// A time in milliseconds since the epoch as RFC 3339.
+#[must_use]
+pub(crate) fn rfc3339_ms(ms: u64) -> String {
+    rfc3339(ms / 1000, &format!(".{:03}", ms % 1000))
+}
+
+/// A time as RFC 3339, from a text with nanoseconds since the epoch.
+#[must_use]
+pub(crate) fn rfc3339_ns(ns: &str) -> String {
+    match ns.parse::<u64>() {
+        Ok(ns) => rfc3339(ns / 1_000_000_000, &format!(".{:09}", ns % 1_000_000_000)),
+        Err(_) => ns.to_owned(),
+    }
+}
+
+/// Parses a value of `--since` or `--until`: a date, a date and time (RFC 3339; UTC without a zone), seconds since the
+/// epoch, or a duration before now (`42m`, `1h30m`).
+pub(crate) fn parse_time(text: &str, now: WallTime) -> Result<WallTime, CliError> {
+    let parsed = parse_epoch(text)
+        .or_else(|| parse_date(text))
+        .or_else(|| parse_duration(text).map(|duration| now.0.saturating_sub(duration.0)));
+    parsed.map(WallTime).ok_or_else(|| {
+        CliError::Usage(format!(
+            "`{text}` is no time: use 2026-01-02T13:23:37Z, seconds since 1970, or a span like 42m"
+        ))
+    })
+}
+
+fn parse_epoch(text: &str) -> Option<u64> {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    whole.parse::<u64>().ok()?.checked_mul(1000)?.checked_add(parse_millis(fraction)?)
+}
+
+/// Parses the digits after a decimal point as thousandths.
+fn parse_millis(fraction: &str) -> Option<u64> {
+    if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    format!("{fraction:0<3}").get(..3)?.parse().ok()
+}
+
+fn parse_date(text: &str) -> Option<u64> {
+    let (date, time) = text.split_once(['T', ' ']).unwrap_or((text, "00:00:00"));
+    let mut parts = date.splitn(3, '-').map(|part| part.parse::<i64>().ok());
+    let (year, month, day) = (parts.next()??, parts.next()??, parts.next()??);
+    let days = days_from_civil(year, month, day);
+    if civil_from_days(days) != (year, month, day) {
+        return None;
+    }
+    let (time, offset) = split_zone(time)?;
+    let (time_of_day, fraction) = time.split_once('.').unwrap_or((time, ""));
+    let mut parts = time_of_day.splitn(3, ':').map(|part| part.parse::<i64>().ok());
+    let (hour, minute) = (parts.next()??, parts.next().unwrap_or(Some(0))?);
+    let second = parts.next().unwrap_or(Some(0))?;
+    if hour > 23 || minute > 59 || second > 60 {
+        return None;
+    }
+    let seconds = days * 86_400 + hour * 3600 + minute * 60 + second - offset;
+    u64::try_from(seconds).ok()?.checked_mul(1000)?.checked_add(parse_millis(fraction)?)
+}
+
+/// Splits a time such as `12:00Z` or `12:00+02:00` into the time and the offset of its zone in seconds.
+fn split_zone(time: &str) -> Option<(&str, i64)> {
+    if let Some(time) = time.strip_suffix('Z') {
+        return Some((time, 0));
+    }
+    let Some(index) = time.rfind(['+', '-']) else { return Some((time, 0)) };
+    let (time, zone) = time.split_at_checked(index)?;
+    let (hours, minutes) = zone.get(1..)?.split_once(':')?;
+    let offset = hours.parse::<i64>().ok()? * 3600 + minutes.parse::<i64>().ok()? * 60;
+    Some((time, if zone.starts_with('-') { -offset } else { offset }))
+}
+
+/// Parses a duration in the format of Go: `1h30m`, `250ms`, `1.5s`.
+#[must_use]
+pub(crate) fn parse_duration(text: &str) -> Option<Millis> {
+    let mut rest = text;
+    let mut total = 0_u64;
+    while !rest.is_empty() {
+        let number_length = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
+        let (number, unparsed) = rest.split_at_checked(number_length)?;
+        let unit = unparsed.find(|c: char| c.is_ascii_digit()).unwrap_or(unparsed.len());
+        let (unit, unparsed) = unparsed.split_at_checked(unit)?;
+        let scale = match unit {
+            "ms" => 1,
+            "s" => 1000,
+            "m" => 60_000,
+            "h" => 3_600_000,
+            "d" => 86_400_000,
+            _ => return None,
+        };
+        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+        let duration_ms = whole.parse::<u64>().ok()?.checked_mul(scale)?;
+        total =
+            total.checked_add(duration_ms)?.checked_add(parse_millis(fraction)? * scale / 1000)?;
+        rest = unparsed;
+    }
+    (!text.is_empty()).then_some(Millis(total))
+}
+
+/// Truncates a text to `chars_max` characters. The last one is then an ellipsis.
+#[must_use]
+pub(crate) fn truncate(text: &str, chars_max: usize) -> String {
+    if text.chars().count() <= chars_max {
+        return text.to_owned();
+    }
+    let mut truncated: String = text.chars().take(chars_max.saturating_sub(1)).collect();
+    truncated.push('…');
+    truncated
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_have_the_words_of_docker() {
+        let texts = [0, 1_000, 59_000, 60_000, 150_000, 3_700_000, 90_000_000, 1_300_000_000]
+            .map(|ms| human_duration(Millis(ms)));
+        let expected = [
+            "Less than a second",
+            "1 second",
+            "59 seconds",
+            "About a minute",
+            "2 minutes",
+            "About an hour",
+            "25 hours",
+            "2 weeks",
+        ];
+        assert_eq!(texts, expected);
+    }
+
+    #[test]
+    fn sizes_keep_their_significant_digits() {
+        assert_eq!(decimal_bytes(999), "999B");
+        assert_eq!(decimal_bytes(187_400_000), "187MB");
+        assert_eq!(decimal_bytes(4_310_000), "4.31MB");
+        assert_eq!(binary_bytes(1 << 30), "1GiB");
+        assert_eq!(binary_bytes((3 << 20) / 2), "1.50MiB");
+        assert_eq!(binary_bytes(u64::MAX), "15.9EiB");
+    }
+
+    #[test]
+    fn dates_are_formatted_and_parsed() {
+        for (text, ms) in [
+            ("1970-01-01T00:00:00.000Z", 0),
+            ("2000-02-29T12:00:00.250Z", 951_825_600_250),
+            ("2026-11-24T02:31:22.000Z", 1_795_487_482_000),
+            ("2100-03-01T00:00:00.000Z", 4_107_542_400_000),
+        ] {
+            assert_eq!(rfc3339_ms(ms), text);
+            assert_eq!(parse_time(text, WallTime(0)).unwrap(), WallTime(ms), "{text}");
+        }
+        assert_eq!(rfc3339_ns("1500000000000000001"), "2017-07-14T02:40:00.000000001Z");
+    }
+
+    #[test]
+    fn times_have_several_formats() {
+        let now = WallTime(10_000_000);
+        for (text, ms) in [
+            ("42m", 10_000_000 - 42 * 60_000),
+            ("1h30m", 4_600_000),
+            ("1.5s", 9_998_500),
+            ("17", 17_000),
+            ("17.25", 17_250),
+            ("1970-01-02", 86_400_000),
+            ("1970-01-01T02:00:00+02:00", 0),
+            ("1970-01-01T00:00:01", 1000),
+        ] {
+            assert_eq!(parse_time(text, now).unwrap(), WallTime(ms), "{text}");
+        }
+        for text in ["", "yesterday", "1970-13-01", "1970-02-30", "5x", "1970-01-01T25:00:00Z", "m"]
+        {
+            assert!(parse_time(text, now).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,373 @@
+//! Commands that change deployed services: `start`, `stop`, `restart`, `kill`, `rm`, `scale`.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use clap::Args;
+use fizz_wire::{
+    Accepted, Container, ContainerState, Service, ServiceAction, ServiceIntent, ServiceVerb,
+};
+
+use super::{deployments, edited_files, replica_counts::parse_scale};
+use crate::{
+    client::Route,
+    containers::{self, operation},
+    deployment::{
+        lost_containers,
+        readiness::{ConditionStatus, ServiceFilter, Snapshot, ready, started, stopped},
+        watch::ProjectWatcher,
+    },
+    error::CliError,
+    invocation::Invocation,
+};
+
+/// `fizz start`.
+#[derive(Args, Debug)]
+pub(crate) struct StartArgs {
+    /// Services; all by default
+    pub(crate) services: Vec<String>,
+    /// Wait for services to be running|healthy
+    #[arg(long)]
+    pub(crate) wait: bool,
+    /// Maximum duration in seconds to wait for the project to be running|healthy
+    #[arg(long, value_name = "SECONDS")]
+    pub(crate) wait_timeout: Option<u64>,
+}
+
+/// `fizz stop`.
+#[derive(Args, Debug)]
+pub(crate) struct StopArgs {
+    /// Services; all by default
+    pub(crate) services: Vec<String>,
+    /// Specify a shutdown timeout in seconds
+    #[arg(short, long, value_name = "SECONDS")]
+    pub(crate) timeout: Option<u64>,
+}
+
+/// `fizz restart`.
+#[derive(Args, Debug)]
+pub(crate) struct RestartArgs {
+    /// Services; all by default
+    pub(crate) services: Vec<String>,
+    /// Specify a shutdown timeout in seconds
+    #[arg(short, long, value_name = "SECONDS")]
+    pub(crate) timeout: Option<u64>,
+    /// Don't restart dependent services
+    #[arg(long)]
+    pub(crate) no_deps: bool,
+}
+
+/// `fizz kill`.
+#[derive(Args, Debug)]
+pub(crate) struct KillArgs {
+    /// Services; all by default
+    pub(crate) services: Vec<String>,
+    /// Signal to send to the containers
+    #[arg(short, long, default_value = "SIGKILL")]
+    pub(crate) signal: String,
+}
+
+/// `fizz rm`.
+#[derive(Args, Debug)]
+pub(crate) struct RmArgs {
+    /// Services; all by default
+    pub(crate) services: Vec<String>,
+    /// Don't ask to confirm removal
+    #[arg(short, long)]
+    pub(crate) force: bool,
+    /// Stop the containers, if required, before removing
+    #[arg(short, long)]
+    pub(crate) stop: bool,
+    /// Remove any anonymous volumes attached to containers
+    #[arg(short, long)]
+    pub(crate) volumes: bool,
+}
+
+/// `fizz scale`.
+#[derive(Args, Debug)]
+pub(crate) struct ScaleArgs {
+    /// How many of which: SERVICE=REPLICAS
+    #[arg(required = true, value_name = "SERVICE=REPLICAS")]
+    pub(crate) scale: Vec<String>,
+    /// Don't start linked services (they are left alone in any case)
+    #[arg(long)]
+    pub(crate) no_deps: bool,
+}
+
+/// Requests an action on services of a project. Returns an event id: later events in the daemon's stream show the
+/// action's progress.
+pub(crate) async fn request_action(
+    invocation: &Invocation,
+    project: &str,
+    action: &ServiceAction,
+) -> Result<u64, CliError> {
+    let route = Route::new(&["deployments", project, "actions"]);
+    invocation.client.post::<Accepted>(&route, action).await.map(|accepted| accepted.event)
+}
+
+/// An action on services, without further options.
+fn service_action(action: ServiceVerb, services: &[String]) -> ServiceAction {
+    ServiceAction { action, services: services.to_vec(), ..ServiceAction::default() }
+}
+
+fn to_millis(seconds: Option<u64>) -> Option<u64> {
+    seconds.map(|seconds| seconds.saturating_mul(1000))
+}
+
+/// Requests an action, and waits until `condition` is met.
+async fn request_and_wait(
+    invocation: &Invocation,
+    action: &ServiceAction,
+    timeout: Option<Duration>,
+    condition: impl Fn(&Snapshot, &ServiceFilter) -> ConditionStatus,
+) -> Result<(), CliError> {
+    let project = invocation.project_name()?;
+    let deployment =
+        deployments::get_with_services(&invocation.client, &project, &action.services).await?;
+    let mut watch = ProjectWatcher::begin(invocation, &project).await?;
+    let event = request_action(invocation, &project, action).await?;
+    let filter: ServiceFilter = action.services.iter().cloned().collect();
+    watch.filter.clone_from(&filter);
+    let snapshot =
+        watch.wait_until(event, timeout, |snapshot| condition(snapshot, &filter)).await?;
+    if action.action == ServiceVerb::Kill {
+        for warning in lost_containers::missed_signals(&snapshot, &filter) {
+            invocation.output.warn(&warning);
+        }
+    }
+    if rereads_files(action) {
+        edited_files::warn(invocation, &deployment, &action.services).await;
+    }
+    Ok(())
+}
+
+/// Whether users expect containers to read their files again after an action. Many programs do on SIGHUP.
+fn rereads_files(action: &ServiceAction) -> bool {
+    let signal = action.signal.as_deref().unwrap_or_default().to_ascii_uppercase();
+    matches!(action.action, ServiceVerb::Start | ServiceVerb::Restart)
+        || matches!(signal.as_str(), "SIGHUP" | "HUP" | "1")
+}
+
+/// `fizz start`.
+pub(crate) async fn start(invocation: &Invocation, args: StartArgs) -> Result<(), CliError> {
+    let action = service_action(ServiceVerb::Start, &args.services);
+    if !args.wait {
+        return request_and_wait(invocation, &action, None, started).await;
+    }
+    let timeout = args.wait_timeout.map(Duration::from_secs);
+    request_and_wait(invocation, &action, timeout, ready).await
+}
+
+/// `fizz stop`.
+pub(crate) async fn stop(invocation: &Invocation, args: StopArgs) -> Result<(), CliError> {
+    let action = ServiceAction {
+        timeout_ms: to_millis(args.timeout),
+        ..service_action(ServiceVerb::Stop, &args.services)
+    };
+    request_and_wait(invocation, &action, None, stopped).await
+}
+
+/// `fizz restart`. It waits until each container that ran has restarted or was replaced.
+pub(crate) async fn restart(invocation: &Invocation, args: RestartArgs) -> Result<(), CliError> {
+    let project = invocation.project_name()?;
+    let previous = containers::list(&invocation.client, &project, false).await?;
+    let action = ServiceAction {
+        timeout_ms: to_millis(args.timeout),
+        no_deps: args.no_deps,
+        ..service_action(ServiceVerb::Restart, &args.services)
+    };
+    let is_restarting = |snapshot: &Snapshot, filter: &ServiceFilter| {
+        let old_containers = previous
+            .iter()
+            .filter(|container| !container.one_off && containers::is_running(container));
+        // Init containers do not restart with their service.
+        let mut old_containers = old_containers.filter(|container| match filter.is_empty() {
+            true => containers::init_container_service(container).is_none(),
+            false => filter.contains(&container.service),
+        });
+        old_containers.any(|old| {
+            snapshot
+                .containers
+                .iter()
+                .any(|container| container.id == old.id && !has_restarted(old, container))
+        })
+    };
+    request_and_wait(invocation, &action, None, |snapshot, filter| {
+        if is_restarting(snapshot, filter) {
+            ConditionStatus::Waiting
+        } else {
+            started(snapshot, filter)
+        }
+    })
+    .await
+}
+
+/// Whether a container that ran has started again, even if it has failed since.
+fn has_restarted(old: &Container, new: &Container) -> bool {
+    let became_healthy = old.state == ContainerState::Running
+        && new.state != ContainerState::Running
+        && old.restarts == new.restarts;
+    let has_more_restarts = new.restarts > old.restarts && new.state != ContainerState::Pending;
+    let has_later_start = containers::is_running(new)
+        && operation::from_container(new).is_none()
+        && !became_healthy
+        && new.since_ms > old.since_ms;
+    has_more_restarts || has_later_start
+}
+
+/// `fizz kill`. It waits for the containers to stop only if the signal is SIGKILL, as others need not end a process.
+pub(crate) async fn kill(invocation: &Invocation, args: KillArgs) -> Result<(), CliError> {
+    let is_sigkill = matches!(args.signal.to_ascii_uppercase().as_str(), "SIGKILL" | "KILL" | "9");
+    let action = ServiceAction {
+        signal: Some(args.signal),
+        ..service_action(ServiceVerb::Kill, &args.services)
+    };
+    request_and_wait(invocation, &action, None, |snapshot, filter| match is_sigkill {
+        true => stopped(snapshot, filter),
+        false => ConditionStatus::Done,
+    })
+    .await
+}
+
+/// `fizz rm`.
+pub(crate) async fn rm(invocation: &Invocation, args: RmArgs) -> Result<(), CliError> {
+    let project = invocation.project_name()?;
+    let client = &invocation.client;
+    let deployment = deployments::get_with_services(client, &project, &args.services).await?;
+    let containers = containers::list_of_deployment(client, &deployment, &[], true).await?;
+    let removed_containers = removable(&deployment.services, &containers, &args);
+    let output = &invocation.output;
+    if removed_containers.is_empty() {
+        output.note("No stopped containers");
+        return Ok(());
+    }
+    let names: Vec<_> =
+        removed_containers.iter().map(|container| container.name.as_str()).collect();
+    output.note(&format!("Going to remove {}", names.join(", ")));
+    if !args.force && !output.confirm("Are you sure?")? {
+        return Ok(());
+    }
+    let action = ServiceAction {
+        force: args.stop,
+        volumes: args.volumes,
+        ..service_action(ServiceVerb::Remove, &args.services)
+    };
+    request_and_wait(invocation, &action, None, |snapshot, _| {
+        let is_left = removed_containers
+            .iter()
+            .any(|removed| snapshot.containers.iter().any(|container| container.id == removed.id));
+        if is_left { ConditionStatus::Waiting } else { ConditionStatus::Done }
+    })
+    .await
+}
+
+/// The containers that `rm` removes. All containers of a service are removed together, with its init containers. A
+/// container on a dead node counts as running until its service is stopped.
+fn removable<'a>(
+    services: &[Service],
+    containers: &'a [Container],
+    args: &RmArgs,
+) -> Vec<&'a Container> {
+    let should_run = |name: &str| {
+        services.iter().any(|service| service.name == name && service.intent == ServiceIntent::Run)
+    };
+    let running_services = containers.iter().filter(|container| {
+        containers::is_running(container)
+            || (container.state.is_up() && should_run(&container.service))
+    });
+    let running_services: BTreeSet<&str> =
+        running_services.map(|container| container.service.as_str()).collect();
+    let is_named = |service: &str| {
+        args.services.is_empty() || args.services.iter().any(|name| name == service)
+    };
+    let is_removable = |container: &&Container| {
+        let is_service_running =
+            || containers::belongs_to(container, |service| running_services.contains(service));
+        !container.one_off
+            && containers::belongs_to(container, is_named)
+            && (args.stop || !is_service_running())
+    };
+    containers.iter().filter(is_removable).collect()
+}
+
+/// `fizz scale`.
+pub(crate) async fn scale(invocation: &Invocation, args: ScaleArgs) -> Result<(), CliError> {
+    let scale = parse_scale(&args.scale)?;
+    let services: Vec<String> = scale.keys().cloned().collect();
+    let action =
+        ServiceAction { scale: scale.clone(), ..service_action(ServiceVerb::Scale, &services) };
+    request_and_wait(invocation, &action, None, |snapshot, filter| {
+        match is_scaled(snapshot, &scale) {
+            true => started(snapshot, filter),
+            false => ConditionStatus::Waiting,
+        }
+    })
+    .await
+}
+
+/// Whether no service has more running containers than its new number of replicas.
+fn is_scaled(snapshot: &Snapshot, scale: &BTreeMap<String, u32>) -> bool {
+    let running_count = |name: &str| {
+        let containers = snapshot
+            .containers
+            .iter()
+            .filter(|container| container.service == name && !container.one_off);
+        containers.filter(|container| containers::is_running(container)).count()
+    };
+    scale.iter().all(|(name, count)| {
+        u32::try_from(running_count(name)).is_ok_and(|replicas| replicas <= *count)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::containers::tests::container;
+    use serde_json::json;
+
+    #[test]
+    fn init_containers_are_removed_with_their_service_and_stay_while_it_runs() {
+        let init_container = json!({"labels": {"fizz.init-of": "web"}});
+        let containers = |web: &str| {
+            let init_container = container("web-pre_start-0", 1, "stopped", init_container.clone());
+            [
+                container("db", 1, "stopped", json!({})),
+                container("web", 1, web, json!({})),
+                init_container,
+            ]
+        };
+        let removed_services = |web: &str, services: &[&str], stop: bool| -> Vec<String> {
+            let services = services.iter().map(|service| (*service).to_owned()).collect();
+            let args = RmArgs { services, force: false, stop, volumes: false };
+            let containers = containers(web);
+            removable(&[], &containers, &args)
+                .into_iter()
+                .map(|container| container.service.clone())
+                .collect()
+        };
+        assert_eq!(removed_services("running", &[], false), ["db"]);
+        assert_eq!(removed_services("stopped", &["web"], false), ["web", "web-pre_start-0"]);
+        assert_eq!(removed_services("running", &["web"], true), ["web", "web-pre_start-0"]);
+    }
+
+    #[test]
+    fn a_container_has_restarted_once_its_process_started_later() {
+        let old = container("web", 1, "healthy", json!({"since_ms": 5}));
+        assert!(!has_restarted(&old, &old));
+        let stopping = container("web", 1, "healthy", json!({"since_ms": 5, "doing": "stopping"}));
+        assert!(!has_restarted(&old, &stopping));
+        let stopped = container("web", 1, "stopped", json!({"since_ms": 6}));
+        assert!(!has_restarted(&old, &stopped));
+        let running = container("web", 1, "running", json!({"since_ms": 7}));
+        assert!(has_restarted(&old, &running));
+        let just_started = container("web", 1, "running", json!({"since_ms": 5}));
+        let became_healthy = container("web", 1, "healthy", json!({"since_ms": 6}));
+        assert!(!has_restarted(&just_started, &became_healthy));
+        let pending = container("web", 1, "pending", json!({"since_ms": 7, "restarts": 1}));
+        assert!(!has_restarted(&old, &pending));
+        let failed = container("web", 1, "failed", json!({"since_ms": 8, "restarts": 1}));
+        assert!(has_restarted(&old, &failed), "it started again, and then failed");
+    }
+}

@@ -1,0 +1,66 @@
+//! Warns of mounted files that were edited since the last deployment. Containers get copies of configs, of secrets and,
+//! in a cluster, of small files of the project's folder. So a restart does not show them an edit, as it does with the
+//! bind mounts of `docker compose`.
+
+use fizz_compose::files::STDIN;
+use fizz_wire::{Deployment, Plan, ReplaceCause, Service, ServicePlan};
+
+use super::project::Project;
+use crate::{
+    deployment::deploy::{self, DeployFlags, UpOptions},
+    error::CliError,
+    invocation::Invocation,
+};
+
+/// Warns if the files of these services (none means all) differ from the copies that their containers have. It says
+/// nothing if the project's files are not here or cannot be compared: the command works without them.
+pub(crate) async fn warn(invocation: &Invocation, deployment: &Deployment, services: &[String]) {
+    let has_copies = |service: &Service| {
+        (services.is_empty() || services.contains(&service.name))
+            && ["configs", "secrets"].iter().any(|key| service.definition.get(key).is_some())
+    };
+    let reads_stdin = invocation.globals.file.iter().any(|file| file == STDIN);
+    if reads_stdin || !deployment.services.iter().any(has_copies) {
+        return;
+    }
+    let Ok(plan) = plan(invocation, deployment, services).await else { return };
+    for warning in plan.services.iter().filter_map(warning) {
+        invocation.output.warn(&warning);
+    }
+}
+
+/// What `fizz up` would change about these services, apart from their images.
+async fn plan(
+    invocation: &Invocation,
+    deployment: &Deployment,
+    services: &[String],
+) -> Result<Plan, CliError> {
+    let project = Project::load(&invocation.globals, services, &invocation.output)?;
+    let options = UpOptions { no_deps: true, ..UpOptions::default() };
+    let mut request =
+        deploy::deploy_request(&project, services, &DeployFlags::default(), &options)?;
+    // With `-p`, this folder may have another project, whose secrets are not meant for this cluster.
+    if request.working_dir != deployment.working_dir {
+        request.secrets.clear();
+    }
+    deploy::plan_with_files(invocation, &project, &mut request).await
+}
+
+fn warning(service: &ServicePlan) -> Option<String> {
+    let is_file =
+        |cause: &ReplaceCause| matches!(cause, ReplaceCause::Config | ReplaceCause::Secret);
+    let edited = service.reasons.iter().filter(|reason| is_file(&reason.cause));
+    let edited: Vec<&str> = edited.filter_map(|reason| reason.target.as_deref()).collect();
+    // A file that was added to a copied folder, or removed from it, changes the list of configs.
+    let has_other_files = service.changes.iter().any(|change| change.path.starts_with("configs"));
+    let difference = match (edited.is_empty(), has_other_files) {
+        (true, false) => return None,
+        (true, true) => "mounted files".to_owned(),
+        (false, _) => format!("contents of {}", edited.join(", ")),
+    };
+    Some(format!(
+        "service {0} still has the old {difference}: its containers get copies, which only a deployment updates\n  \
+         hint: run `fizz up -d {0}`",
+        service.service
+    ))
+}

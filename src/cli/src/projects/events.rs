@@ -1,0 +1,277 @@
+//! `fizz events`: prints the events of projects and of the cluster.
+//!
+//! A *gap* is an event that stands for earlier events which the daemon no longer has.
+
+use std::time::Duration;
+
+use clap::Args;
+use fizz_compose::init;
+use fizz_model::WallTime;
+use fizz_wire::{ContainerState, Event, EventKind, HealthOutcome};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use crate::{
+    containers::attached::ShutdownSignals,
+    error::{CliError, EXIT_INTERRUPTED},
+    invocation::Invocation,
+    output::format::{now, parse_time, rfc3339_ms},
+};
+
+/// How long to wait for further past events after `--until`. The stream does not mark the last past event.
+const PAST_EVENT_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// `fizz events`.
+#[derive(Args, Debug)]
+pub(crate) struct EventsArgs {
+    /// Services; all by default
+    pub(crate) services: Vec<String>,
+    /// Output events as a stream of json objects
+    #[arg(long)]
+    pub(crate) json: bool,
+    /// Show events since a time
+    #[arg(long, value_name = "TIME")]
+    pub(crate) since: Option<String>,
+    /// Stream events until a time
+    #[arg(long, value_name = "TIME")]
+    pub(crate) until: Option<String>,
+    /// Of all projects
+    #[arg(short, long)]
+    pub(crate) all: bool,
+    /// Show health checks that passed, too
+    #[arg(long)]
+    pub(crate) health_checks: bool,
+}
+
+impl EventsArgs {
+    /// Whether an event matches the options, except for those about time.
+    fn matches(&self, event: &Event) -> bool {
+        // The missing events may concern any service.
+        if event.kind == EventKind::Gap {
+            return true;
+        }
+        let is_passed_check = event.health() == Some(HealthOutcome::Passed);
+        let is_named = |service: &str| self.services.iter().any(|name| name == service);
+        let matches_service = self.services.is_empty()
+            || event.service.as_deref().is_some_and(|service| {
+                is_named(service) || init::service_of(service).is_some_and(is_named)
+            });
+        matches_service && (self.health_checks || !is_passed_check)
+    }
+}
+
+/// `fizz events`.
+pub(crate) async fn events(invocation: &Invocation, args: EventsArgs) -> Result<(), CliError> {
+    let project = if args.all { None } else { Some(invocation.project_name()?) };
+    let time =
+        |text: &Option<String>| text.as_deref().map(|text| parse_time(text, now())).transpose();
+    let (since, until) = (time(&args.since)?, time(&args.until)?);
+    // Event ids start at 1, so that 0 requests all events that the daemon still has.
+    let mut events = invocation.client.events(project.as_deref(), since.map(|_| 0));
+    events.connect().await?;
+    let mut shutdown = ShutdownSignals::new()?;
+    let remaining_ms = until.map_or(u64::MAX, |until| until.0.saturating_sub(now().0));
+    let remaining =
+        Duration::from_millis(remaining_ms.min(u64::from(u32::MAX) * 1000)).max(PAST_EVENT_TIMEOUT);
+    let timer = tokio::time::sleep(remaining);
+    tokio::pin!(timer);
+    loop {
+        let event = tokio::select! {
+            biased;
+            status = shutdown.next() => return match status {
+                EXIT_INTERRUPTED => Ok(()),
+                status => Err(CliError::Exit(status)),
+            },
+            event = events.next() => event?,
+            () = &mut timer, if until.is_some() => return Ok(()),
+        };
+        // A gap has the time of its end, so the missing events may be older than `until`.
+        if event.kind != EventKind::Gap && until.is_some_and(|until| until.0 < event.at_ms) {
+            return Ok(());
+        }
+        if args.matches(&event) && is_new_enough(&event, since) {
+            match (args.json, event.kind == EventKind::Gap) {
+                (true, _) => invocation.output.line(&event_json(&event).to_string())?,
+                (false, true) => invocation.output.warn(&gap_text(&event)),
+                (false, false) => invocation.output.line(&event_text(&event))?,
+            }
+        }
+        // The output may have blocked for long, and more past events may have arrived since.
+        let min_deadline = Instant::now() + PAST_EVENT_TIMEOUT;
+        if timer.deadline() < min_deadline {
+            timer.as_mut().reset(min_deadline);
+        }
+    }
+}
+
+/// Whether an event is not older than a time. A gap from a daemon of an earlier version has no time, and counts as new.
+fn is_new_enough(event: &Event, since: Option<WallTime>) -> bool {
+    let is_undated = event.kind == EventKind::Gap && event.at_ms == 0;
+    is_undated || since.is_none_or(|since| since.0 <= event.at_ms)
+}
+
+/// The message for a gap: that events are missing.
+fn gap_text(event: &Event) -> String {
+    let until = match event.at_ms {
+        0 => String::new(),
+        at_ms => format!(" until {}", rfc3339_ms(at_ms)),
+    };
+    format!(
+        "events{until} are missing: a node keeps only its latest, and none from before it started; `fizz ps -a` shows \
+         how things are now"
+    )
+}
+
+/// An event as JSON. If Docker has the same event, the fields of `docker compose events --json` are added. Only `id`
+/// differs: it is that of the event, and `runtime_id` is the container runtime's id of the container.
+fn event_json(event: &Event) -> Value {
+    let mut document = serde_json::to_value(event).unwrap_or_default();
+    if let (Some(document), Some(action)) = (document.as_object_mut(), docker_action(event)) {
+        let mut attributes = json!({"name": event.name});
+        if let Some(code) = event.exit_code {
+            attributes["exitCode"] = code.to_string().into();
+        }
+        document.insert("time".into(), rfc3339_ms(event.at_ms).into());
+        document.insert("type".into(), "container".into());
+        document.insert("action".into(), action.into());
+        document.insert("attributes".into(), attributes);
+    }
+    document
+}
+
+/// The name of a container's event in Docker. `None` if Docker has no such event.
+fn docker_action(event: &Event) -> Option<&'static str> {
+    if event.kind == EventKind::ContainerRemoved {
+        return Some("destroy");
+    }
+    match event.container_state()? {
+        ContainerState::Pending => Some("create"),
+        ContainerState::Running => Some("start"),
+        ContainerState::Healthy => Some("health_status: healthy"),
+        ContainerState::Unhealthy => Some("health_status: unhealthy"),
+        ContainerState::Stopped | ContainerState::Failed => Some("die"),
+        ContainerState::Other(_) => None,
+    }
+}
+
+/// An event as a line: its time, its kind, its subject, the new state, and details.
+fn event_text(event: &Event) -> String {
+    let mut text = format!("{} {}", rfc3339_ms(event.at_ms), event.kind);
+    for field in [&event.name, &event.state].into_iter().flatten() {
+        text.push_str(&format!(" {field}"));
+    }
+    let mut details = Vec::new();
+    for (name, value) in [
+        ("project", &event.project),
+        ("service", &event.service),
+        ("container", &event.container),
+        ("reason", &event.reason),
+    ] {
+        let value = value.as_ref().filter(|value| !value.is_empty());
+        details.extend(value.map(|value| format!("{name}={value}")));
+    }
+    details.extend(event.exit_code.map(|code| format!("exit_code={code}")));
+    if !details.is_empty() {
+        text.push_str(&format!(" ({})", details.join(", ")));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+    use serde_json::json;
+
+    #[derive(Parser)]
+    struct TestCli {
+        #[command(flatten)]
+        args: EventsArgs,
+    }
+
+    #[test]
+    fn passed_health_checks_are_shown_only_with_their_option() {
+        let shows = |line: &str, kind: &str, state: &str| {
+            let event = Event {
+                kind: kind.into(),
+                state: Some(state.into()),
+                service: Some("web".into()),
+                ..Event::default()
+            };
+            TestCli::parse_from(line.split_whitespace()).args.matches(&event)
+        };
+        assert!(!shows("events", "container.health", "passed"));
+        assert!(shows("events", "container.health", "failed"));
+        assert!(shows("events", "container.state", "healthy"));
+        assert!(shows("events --health-checks web", "container.health", "passed"));
+        assert!(!shows("events --health-checks db", "container.health", "passed"));
+    }
+
+    #[test]
+    fn a_gap_is_shown_unless_it_is_older_than_since() {
+        let gap = |at_ms| Event { kind: EventKind::Gap, at_ms, ..Event::default() };
+        let args = TestCli::parse_from(["events", "web"]).args;
+        assert!(args.matches(&gap(5)));
+        for (at_ms, since, expected) in
+            [(5, None, true), (5, Some(5), true), (5, Some(6), false), (0, Some(6), true)]
+        {
+            assert_eq!(
+                is_new_enough(&gap(at_ms), since.map(WallTime)),
+                expected,
+                "{at_ms} {since:?}"
+            );
+        }
+        assert!(!is_new_enough(
+            &Event { kind: "node.state".into(), ..Event::default() },
+            Some(WallTime(1))
+        ));
+        assert!(
+            gap_text(&gap(1000)).starts_with("events until 1970-01-01T00:00:01.000Z are missing")
+        );
+        assert!(gap_text(&gap(0)).starts_with("events are missing"));
+        assert_eq!(event_json(&gap(5))["kind"], "gap");
+    }
+
+    #[test]
+    fn events_of_an_init_container_belong_to_its_service() {
+        let args = TestCli::parse_from(["events", "web"]).args;
+        let event_of = |service: &str| Event { service: Some(service.into()), ..Event::default() };
+        assert!(args.matches(&event_of("web-pre_start-0")));
+        assert!(!args.matches(&event_of("api-pre_start-0")));
+    }
+
+    #[test]
+    fn the_json_of_a_containers_event_also_has_the_fields_of_docker_compose() {
+        let event = |overrides: Value| {
+            let mut event = json!({"id": 7, "at_ms": 1000, "kind": "container.state", "service": "web",
+                "container": "c", "runtime_id": "e", "name": "shop-web-1"});
+            event.as_object_mut().unwrap().extend(overrides.as_object().unwrap().clone());
+            event_json(&serde_json::from_value(event).unwrap())
+        };
+        assert_eq!(
+            event(json!({"state": "failed", "exit_code": 1})),
+            json!({"id": 7, "at_ms": 1000, "kind": "container.state", "service": "web", "container": "c",
+                "runtime_id": "e", "name": "shop-web-1", "state": "failed", "exit_code": 1,
+                "time": "1970-01-01T00:00:01.000Z", "type": "container", "action": "die",
+                "attributes": {"name": "shop-web-1", "exitCode": "1"}})
+        );
+        assert_eq!(event(json!({"state": "healthy"}))["action"], "health_status: healthy");
+        assert_eq!(event(json!({"kind": "container.removed"}))["action"], "destroy");
+        let doing = event(json!({"kind": "container.doing", "state": "stopping"}));
+        assert_eq!(doing.get("action"), None);
+    }
+
+    #[test]
+    fn an_event_is_a_line_with_details() {
+        let event: Event = serde_json::from_value(json!({
+            "id": 7, "at_ms": 1000, "kind": "container.state", "project": "shop", "service": "web",
+            "container": "c", "name": "shop-web-1", "state": "failed", "exit_code": 1,
+        }))
+        .unwrap();
+        assert_eq!(
+            event_text(&event),
+            "1970-01-01T00:00:01.000Z container.state shop-web-1 failed (project=shop, service=web, \
+             container=c, exit_code=1)"
+        );
+    }
+}

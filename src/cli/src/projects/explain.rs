@@ -1,0 +1,218 @@
+//! `fizz explain`: explains the placement of a service's replicas.
+//!
+//! A replica's `slot` is its number, from 1. Each node has a *verdict*, whose `objections` are the reasons why it
+//! cannot run one more replica.
+
+use clap::Args;
+use fizz_compose::init;
+use fizz_model::{Millis, TimeZone, WallTime};
+use fizz_wire::{Cron, Explanation, NodeVerdict, ReplicaPlace};
+
+use super::deployments;
+use crate::{
+    client::Route,
+    error::CliError,
+    invocation::Invocation,
+    networking::ingress,
+    output::{ListFormat, Listing, format, table::columns},
+};
+
+/// `fizz explain`.
+#[derive(Args, Debug)]
+pub(crate) struct ExplainArgs {
+    /// The service
+    pub(crate) service: String,
+    #[command(flatten)]
+    pub(crate) listing: Listing,
+}
+
+/// `fizz explain`.
+pub(crate) async fn explain(invocation: &Invocation, args: ExplainArgs) -> Result<(), CliError> {
+    let project = invocation.project_name()?;
+    let explanation = match get_explanation(invocation, &project, &args.service).await {
+        Err(error) if error.is_not_found() => {
+            let services = [args.service];
+            deployments::get_with_services(&invocation.client, &project, &services).await?;
+            return Err(error);
+        }
+        result => result?,
+    };
+    match args.listing.format {
+        ListFormat::Json => invocation.output.json(&explanation),
+        ListFormat::Table => {
+            invocation.output.line(&explanation_text(&explanation, format::now()))?;
+            let service = format!("{project}/{}", explanation.service);
+            let conflicts = ingress::service_port_conflicts(invocation, &service).await;
+            conflicts.iter().for_each(|warning| invocation.output.warn(warning));
+            Ok(())
+        }
+    }
+}
+
+/// The explanation of the placement of a service's replicas.
+pub(crate) async fn get_explanation(
+    invocation: &Invocation,
+    project: &str,
+    service: &str,
+) -> Result<Explanation, CliError> {
+    let route = Route::new(&["deployments", project, "services", service, "explain"]);
+    invocation.client.get(&route).await
+}
+
+fn explanation_text(explanation: &Explanation, now: WallTime) -> String {
+    let replicas = explanation.replicas.iter().map(|placement| {
+        let name = format!("{}-{}", explanation.service, placement.slot);
+        [name, placement.node_name.clone().unwrap_or_else(|| "-".into()), replica_reason(placement)]
+    });
+    let nodes = explanation.nodes.iter().map(|verdict| {
+        let is_eligible = if verdict.objections.is_empty() { "yes" } else { "no" };
+        [verdict.name.clone(), is_eligible.to_owned(), verdict.objections.join("; ")]
+    });
+    let mut sections = Vec::new();
+    sections.extend(explanation.cron.as_ref().map(|cron| schedule_table(cron, now)));
+    if !explanation.replicas.is_empty() {
+        sections.push(columns(["REPLICA", "NODE", "WHY"], replicas));
+    }
+    sections.push(columns(["NODE", "ONE MORE", "WHY NOT"], nodes));
+    sections.extend(
+        explanation
+            .waits_for_data
+            .as_ref()
+            .map(|reason| format!("It waits for its data: {reason}.")),
+    );
+    let is_other = |name: &&String| init::service_of(name) != Some(explanation.service.as_str());
+    let colocated: Vec<&str> =
+        explanation.with.iter().filter(is_other).map(String::as_str).collect();
+    if !colocated.is_empty() {
+        sections.push(format!("It is always on one node with {}.", colocated.join(", ")));
+    }
+    sections.join("\n\n")
+}
+
+/// The schedule of a service, with its last and its next run.
+fn schedule_table(cron: &Cron, now: WallTime) -> String {
+    let last = cron.last_ms.map_or_else(|| "-".to_owned(), |last_ms| format::ago(now, last_ms));
+    let zone = cron.zone.parse().unwrap_or_else(|_| TimeZone::utc());
+    let format_next = |next_ms: u64| {
+        let duration = format::human_duration(Millis(next_ms.saturating_sub(now.0)));
+        format!("{} {zone}, in {duration}", zone.local_time(WallTime(next_ms)))
+    };
+    let next = cron.next_ms.map_or_else(|| "suspended".to_owned(), format_next);
+    columns(["SCHEDULE", "LAST RUN", "NEXT RUN"], [[cron.schedule.clone(), last, next]])
+}
+
+/// Why a replica is assigned to its node, and where it runs until it has moved there.
+fn replica_reason(replica: &ReplicaPlace) -> String {
+    // The table of nodes has the objections to each node.
+    let reason = if replica.node.is_some() { &replica.why } else { "no node may have it" };
+    let other_nodes =
+        replica.runs_on.iter().filter(|name| Some(*name) != replica.node_name.as_ref());
+    let other_nodes: Vec<&str> = other_nodes.map(String::as_str).collect();
+    match other_nodes.is_empty() {
+        true => reason.to_owned(),
+        false => format!("{reason}; now it runs on {}", other_nodes.join(", ")),
+    }
+}
+
+/// The reason why a replica cannot move from a node that is being drained. `None` if it can.
+#[must_use]
+pub(crate) fn unmovable_reason(explanation: &Explanation, node: &str, slot: u32) -> Option<String> {
+    // A replica that no node can run also stays where it runs.
+    let stays = |placement: &&ReplicaPlace| placement.node.as_deref().is_none_or(|id| id == node);
+    let placement =
+        explanation.replicas.iter().filter(|placement| placement.slot == slot).find(stays)?;
+    if placement.node.is_none() {
+        return Some(format!("no other node may have it ({})", placement.why));
+    }
+    let is_excluded =
+        |verdict: &&NodeVerdict| verdict.node != node && !verdict.objections.is_empty();
+    let objections = explanation.nodes.iter().filter(is_excluded);
+    let objections: Vec<String> =
+        objections.map(|node| format!("{}: {}", node.name, node.objections.join(", "))).collect();
+    Some(match objections.is_empty() {
+        true => placement.why.clone(),
+        false => format!("{} ({})", placement.why, objections.join("; ")),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn explanation(replicas: Value, nodes: Value, with: Value) -> Explanation {
+        serde_json::from_value(json!({"project": "shop", "service": "web", "replicas": replicas,
+            "nodes": nodes, "with": with}))
+        .unwrap()
+    }
+
+    #[test]
+    fn a_scheduled_service_has_its_last_and_its_next_run() {
+        let mut explanation = explanation(json!([]), json!([]), json!([]));
+        let hours = |number: u64| WallTime(number * 3_600_000);
+        let (last_ms, next_ms) = (Some(hours(2).0), Some(hours(6).0));
+        let (schedule, zone) = ("0 * * * *".into(), "Europe/Berlin".into());
+        explanation.cron = Some(Cron { schedule, zone, next_ms, last_ms });
+        let expected = "\
+SCHEDULE    LAST RUN      NEXT RUN
+0 * * * *   2 hours ago   1970-01-01 07:00 Europe/Berlin, in 2 hours";
+        assert!(
+            explanation_text(&explanation, hours(4)).starts_with(expected),
+            "{}",
+            explanation_text(&explanation, hours(4))
+        );
+    }
+
+    #[test]
+    fn every_replica_and_every_node_has_a_reason() {
+        let explanation = explanation(
+            json!([
+                {"slot": 1, "node": "a", "node_name": "one", "why": "it is there already",
+                    "runs_on": ["one"]},
+                {"slot": 2, "node": "b", "node_name": "two", "why": "it was moved there",
+                    "runs_on": ["one"]},
+                {"slot": 3, "node": null, "node_name": null, "why": "one: full", "runs_on": []},
+            ]),
+            json!([
+                {"node": "a", "name": "one", "objections": ["cordoned", "it has no label disk"]},
+                {"node": "b", "name": "two", "objections": []},
+            ]),
+            json!(["app", "db"]),
+        );
+        let expected = "\
+REPLICA   NODE   WHY
+web-1     one    it is there already
+web-2     two    it was moved there; now it runs on one
+web-3     -      no node may have it
+
+NODE   ONE MORE   WHY NOT
+one    no         cordoned; it has no label disk
+two    yes
+
+It is always on one node with app, db.";
+        assert_eq!(explanation_text(&explanation, WallTime(0)), expected);
+    }
+
+    #[test]
+    fn an_unmovable_replica_has_a_reason() {
+        let explanation = explanation(
+            json!([{"slot": 1, "node": "a", "node_name": "one", "why": "it should leave",
+                "runs_on": ["one"]}]),
+            json!([
+                {"node": "a", "name": "one", "objections": ["draining"]},
+                {"node": "b", "name": "two", "objections": ["its volume data is on one"]},
+            ]),
+            json!([]),
+        );
+        let reason = unmovable_reason(&explanation, "a", 1).unwrap();
+        assert_eq!(reason, "it should leave (two: its volume data is on one)");
+        assert_eq!(unmovable_reason(&explanation, "b", 1), None);
+        assert_eq!(unmovable_reason(&explanation, "a", 2), None);
+        let without_node = json!([{"slot": 1, "node": null, "node_name": null, "why": "a: x", "runs_on": ["one"]}]);
+        let explanation = self::explanation(without_node, json!([]), json!([]));
+        assert_eq!(
+            unmovable_reason(&explanation, "a", 1).unwrap(),
+            "no other node may have it (a: x)"
+        );
+    }
+}

@@ -1,0 +1,214 @@
+//! `fizz history`: lists the versions of a project.
+//!
+//! Each change of a deployed project is stored as a numbered version, which the API calls a *revision*. Its `runs` are
+//! the services whose current definition comes from it. It is a `conflict` if another version got the same number on
+//! the other side of a network partition.
+
+use clap::Args;
+use fizz_model::WallTime;
+use fizz_wire::{ChangeKind, Revision, RevisionChange};
+
+use super::target::Target;
+use crate::{
+    client::Route,
+    error::CliError,
+    invocation::Invocation,
+    output::{
+        ListFormat, Listing,
+        format::{ago, now},
+        table::columns,
+    },
+};
+
+/// `fizz history`.
+#[derive(Args, Debug)]
+pub(crate) struct HistoryArgs {
+    /// A project, or a service of the project of this folder or of -p; the project by default
+    #[arg(value_name = "PROJECT|SERVICE")]
+    pub(crate) target: Option<String>,
+    #[command(flatten)]
+    pub(crate) listing: Listing,
+}
+
+/// `fizz history`.
+pub(crate) async fn history(invocation: &Invocation, args: HistoryArgs) -> Result<(), CliError> {
+    let target = Target::find(invocation, args.target.as_deref()).await?;
+    let mut revisions = list_revisions(invocation, &target.project).await?;
+    if let Some(service) = &target.service {
+        revisions = revisions_of_service(revisions, service);
+    }
+    let output = &invocation.output;
+    match args.listing.format {
+        ListFormat::Json => output.json(&revisions),
+        ListFormat::Table => {
+            output.line(&history_table(&revisions, now()))?;
+            if let Some(conflict) = revisions.iter().find(|revision| revision.conflict) {
+                output.note(&format!(
+                    "\nVersions of one number were applied in parts of the cluster that did not reach \
+                     each other.\nOne of them runs; `fizz rollback {} {}` goes to this one.",
+                    target.service.as_ref().unwrap_or(&target.project),
+                    conflict.name
+                ));
+            }
+            Ok(())
+        }
+    }
+}
+
+/// The stored versions of a project, newest first.
+pub(crate) async fn list_revisions(
+    invocation: &Invocation,
+    project: &str,
+) -> Result<Vec<Revision>, CliError> {
+    invocation.client.get(&Route::new(&["deployments", project, "revisions"])).await
+}
+
+/// The versions of a service: those that changed it, the oldest one that has it, and the one that it runs now.
+fn revisions_of_service(revisions: Vec<Revision>, service: &str) -> Vec<Revision> {
+    let has_service = |revision: &Revision| revision.services.iter().any(|name| name == service);
+    let oldest = revisions.iter().rposition(has_service);
+    let is_relevant = |(index, revision): &(usize, Revision)| {
+        let changed = revision.changes.iter().any(|change| change.service == service);
+        changed || Some(*index) == oldest || revision.runs.iter().any(|name| name == service)
+    };
+    revisions.into_iter().enumerate().filter(is_relevant).map(|(_, revision)| revision).collect()
+}
+
+fn history_table(revisions: &[Revision], now: WallTime) -> String {
+    let rows = revisions.iter().map(|revision| {
+        let conflict = if revision.conflict { " (conflict)" } else { "" };
+        [
+            format!("{}{conflict}", revision.name),
+            ago(now, revision.at_ms),
+            revision.by_name.clone(),
+            origin(revision),
+            changes(revision),
+            runs(revision),
+        ]
+    });
+    columns(["VERSION", "WHEN", "BY", "WHAT", "CHANGES", "RUNS"], rows)
+}
+
+/// What created a version: by `up`, or by a rollback to another version.
+fn origin(revision: &Revision) -> String {
+    match revision.returns_to {
+        Some(version) => format!("back to {version}"),
+        None => "applied".into(),
+    }
+}
+
+/// The changes to services: `+mail -old ~web`.
+fn changes(revision: &Revision) -> String {
+    if revision.changes.is_empty() {
+        return "-".into();
+    }
+    let change = |change: &RevisionChange| {
+        let sign = match change.change {
+            ChangeKind::Added => "+",
+            ChangeKind::Removed => "-",
+            ChangeKind::Changed | ChangeKind::Other(_) => "~",
+        };
+        format!("{sign}{}", change.service)
+    };
+    revision.changes.iter().map(change).collect::<Vec<_>>().join(" ")
+}
+
+fn runs(revision: &Revision) -> String {
+    match revision.runs.len() {
+        0 => "-".into(),
+        count if count == revision.services.len() => "all".into(),
+        _ => revision.runs.join(", "),
+    }
+}
+
+/// The versions after another one as lines of text, oldest first.
+pub(crate) async fn changes_since(
+    invocation: &Invocation,
+    project: &str,
+    version: u64,
+) -> Result<Vec<String>, CliError> {
+    Ok(later_versions(&list_revisions(invocation, project).await?, version, now()))
+}
+
+fn later_versions(revisions: &[Revision], version: u64, now: WallTime) -> Vec<String> {
+    let later_revisions = revisions.iter().rev().filter(|revision| version < revision.version);
+    let line = |revision: &Revision| {
+        let (name, age, author) = (&revision.name, ago(now, revision.at_ms), &revision.by_name);
+        format!("  version {name}, {age} by {author}, {}: {}", origin(revision), changes(revision))
+    };
+    later_revisions.map(line).collect()
+}
+
+/// The name of the version that a service runs now, if it is stored.
+#[must_use]
+pub(crate) fn current_version_name(revisions: &[Revision], service: &str) -> Option<String> {
+    let current =
+        revisions.iter().find(|revision| revision.runs.iter().any(|name| name == service));
+    current.map(|revision| revision.name.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    /// A version with these fields. `overrides` is a JSON object, whose fields replace the default values.
+    fn revision(version: u64, name: &str, overrides: Value) -> Revision {
+        let mut fields = json!({"version": version, "content": "c", "name": name, "conflict": false,
+            "at_ms": 0, "by": "n", "by_name": "one", "returns_to": null, "services": ["db", "web"],
+            "changes": [], "runs": []});
+        fields.as_object_mut().unwrap().extend(overrides.as_object().unwrap().clone());
+        serde_json::from_value(fields).unwrap()
+    }
+
+    fn revisions() -> Vec<Revision> {
+        let changed = |service: &str| json!([{"service": service, "change": "changed"}]);
+        vec![
+            revision(4, "4", json!({"returns_to": 2, "changes": changed("web"), "runs": ["db"]})),
+            revision(
+                3,
+                "3.ab12",
+                json!({"conflict": true, "changes": changed("db"), "runs": ["web"]}),
+            ),
+            revision(
+                3,
+                "3.9f00",
+                json!({"conflict": true, "by_name": "two", "changes": [
+                {"service": "mail", "change": "added"}, {"service": "web", "change": "removed"}]}),
+            ),
+            revision(2, "2", json!({})),
+        ]
+    }
+
+    #[test]
+    fn the_table_has_the_author_the_changes_and_the_running_services() {
+        let expected = "\
+VERSION             WHEN            BY    WHAT        CHANGES      RUNS
+4                   2 minutes ago   one   back to 2   ~web         db
+3.ab12 (conflict)   2 minutes ago   one   applied     ~db          web
+3.9f00 (conflict)   2 minutes ago   two   applied     +mail -web   -
+2                   2 minutes ago   one   applied     -            -";
+        assert_eq!(history_table(&revisions(), WallTime(120_000)), expected);
+    }
+
+    #[test]
+    fn a_service_has_the_versions_that_changed_it_and_the_first() {
+        let names = |service: &str| -> Vec<String> {
+            revisions_of_service(revisions(), service)
+                .into_iter()
+                .map(|revision| revision.name)
+                .collect()
+        };
+        assert_eq!(names("db"), ["4", "3.ab12", "2"]);
+        assert_eq!(names("mail"), ["3.9f00"]);
+        assert_eq!(current_version_name(&revisions(), "web"), Some("3.ab12".into()));
+        assert_eq!(current_version_name(&revisions(), "mail"), None);
+    }
+
+    #[test]
+    fn later_versions_are_listed_oldest_first() {
+        let lines = later_versions(&revisions(), 3, WallTime(5000));
+        assert_eq!(lines, ["  version 4, 5 seconds ago by one, back to 2: ~web"]);
+        assert_eq!(later_versions(&revisions(), 2, WallTime(5000)).len(), 3);
+    }
+}

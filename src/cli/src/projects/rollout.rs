@@ -1,0 +1,338 @@
+//! `fizz rollout`, `fizz rollback` and `fizz watch`: rollouts in progress, and earlier versions of projects.
+//!
+//! A *plan* is the daemon's list of what a request would change, from a dry run.
+
+use clap::{Args, Subcommand};
+use fizz_wire::{
+    Accepted, Container, Deployed, Plan, Rollback, RolloutAction, RolloutStage, RolloutVerb,
+    Service, ServiceIntent,
+};
+use serde::Serialize;
+
+use super::{deployments, target::Target};
+use crate::{
+    client::Route,
+    containers,
+    deployment::{
+        data_plan, deploy, pending_reasons, plan,
+        progress::{self, RolloutWait},
+        readiness::{self, ServiceFilter},
+        watch::ProjectWatcher,
+    },
+    error::CliError,
+    invocation::Invocation,
+    output::{ListFormat, Listing, table::columns},
+};
+
+/// `fizz rollout`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum RolloutCommand {
+    /// Show how far changes of services are
+    Status(StatusArgs),
+    /// Change no more replicas for now
+    Pause(ServicesArgs),
+    /// Go on with what is paused
+    Resume(ServicesArgs),
+    /// Change all replicas, as the canaries were
+    Promote(ServicesArgs),
+    /// Go back to what the services were before
+    Abort(ServicesArgs),
+}
+
+/// `fizz rollout status`.
+#[derive(Args, Debug)]
+pub(crate) struct StatusArgs {
+    /// Services; all by default
+    pub(crate) services: Vec<String>,
+    #[command(flatten)]
+    pub(crate) listing: Listing,
+}
+
+/// `fizz rollout pause`, `resume`, `promote` and `abort`.
+#[derive(Args, Debug)]
+pub(crate) struct ServicesArgs {
+    /// Services; all by default
+    pub(crate) services: Vec<String>,
+}
+
+/// `fizz rollback`.
+#[derive(Args, Debug)]
+pub(crate) struct RollbackArgs {
+    /// A project, or a service of the project of this folder or of -p; the project by default
+    #[arg(value_name = "PROJECT|SERVICE")]
+    pub(crate) target: Option<String>,
+    /// A version, as `fizz history` shows it [default: the last that was different]
+    #[arg(value_parser = parse_version)]
+    pub(crate) version: Option<Version>,
+    /// Show the plan and change nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Don't wait until it is done
+    #[arg(short, long)]
+    pub(crate) detach: bool,
+    /// Do not ask for confirmation of changes to data
+    #[arg(short, long)]
+    pub(crate) yes: bool,
+}
+
+/// `fizz watch`.
+#[derive(Args, Debug)]
+pub(crate) struct WatchArgs {
+    /// The project; that of this folder by default
+    pub(crate) project: Option<String>,
+}
+
+/// A version of a project. Two versions may have the same number; then
+/// the beginning of the content's hash distinguishes them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Version {
+    number: u64,
+    content: Option<String>,
+}
+
+/// Parses a version like `3` or `3.1a2b`.
+fn parse_version(text: &str) -> Result<Version, String> {
+    let (number, content) = match text.split_once('.') {
+        Some((number, content)) => (number, Some(content)),
+        None => (text, None),
+    };
+    let is_hash =
+        |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let invalid =
+        || format!("`{text}` is no version: use 3, or 3.1a2b, as `fizz history` shows it");
+    let number = number.parse().map_err(|_| invalid())?;
+    if content.is_some_and(|content| !is_hash(content)) {
+        return Err(invalid());
+    }
+    Ok(Version { number, content: content.map(str::to_lowercase) })
+}
+
+/// `fizz rollout`.
+pub(crate) async fn rollout(
+    invocation: &Invocation,
+    command: RolloutCommand,
+) -> Result<(), CliError> {
+    match command {
+        RolloutCommand::Status(args) => status(invocation, &args).await,
+        RolloutCommand::Pause(args) => control(invocation, RolloutVerb::Pause, args).await,
+        RolloutCommand::Resume(args) => control(invocation, RolloutVerb::Resume, args).await,
+        RolloutCommand::Promote(args) => control(invocation, RolloutVerb::Promote, args).await,
+        RolloutCommand::Abort(args) => control(invocation, RolloutVerb::Abort, args).await,
+    }
+}
+
+async fn status(invocation: &Invocation, args: &StatusArgs) -> Result<(), CliError> {
+    let project = invocation.project_name()?;
+    let services = read_services(invocation, &project, &args.services).await?;
+    match args.listing.format {
+        ListFormat::Json => invocation.output.json(&services),
+        ListFormat::Table => {
+            let containers = containers::list(&invocation.client, &project, true).await?;
+            invocation.output.line(&status_table(&services, &containers))
+        }
+    }
+}
+
+/// Reads the named services of a project, or all.
+async fn read_services(
+    invocation: &Invocation,
+    project: &str,
+    names: &[String],
+) -> Result<Vec<Service>, CliError> {
+    let mut services =
+        deployments::get_with_services(&invocation.client, project, names).await?.services;
+    services.retain(|service| names.is_empty() || names.contains(&service.name));
+    Ok(services)
+}
+
+fn status_table(services: &[Service], containers: &[Container]) -> String {
+    let rows = services.iter().map(|service| {
+        let failure = service.failed.as_ref().map(|change| change.why.clone());
+        let pending = || pending_reasons::container_reasons(service, containers).join(", ");
+        let reason = service.stuck.clone().or(failure).unwrap_or_else(pending);
+        [
+            service.name.clone(),
+            stage(service).to_owned(),
+            progress::replicas_text(service),
+            progress::nodes_text(service),
+            reason,
+        ]
+    });
+    columns(["SERVICE", "STAGE", "REPLICAS", "NODES", "WHY"], rows)
+}
+
+/// The stage of a service's rollout, or its desired state (`intent`) if that is stopped or removed.
+fn stage(service: &Service) -> &str {
+    if service.intent != ServiceIntent::Run {
+        return service.intent.as_str();
+    }
+    let was_rolled_back = service.stage == RolloutStage::Done && service.failed.is_some();
+    if was_rolled_back { "went back" } else { service.stage.as_str() }
+}
+
+/// Pauses, resumes, promotes or aborts rollouts.
+async fn control(
+    invocation: &Invocation,
+    action: RolloutVerb,
+    args: ServicesArgs,
+) -> Result<(), CliError> {
+    let project = invocation.project_name()?;
+    let route = Route::new(&["deployments", &project, "rollout"]);
+    let request = RolloutAction { action: action.clone(), services: args.services.clone() };
+    invocation.client.post::<Accepted>(&route, &request).await?;
+    let services = read_services(invocation, &project, &args.services).await?;
+    for service in services.iter().filter(|service| service.stage != RolloutStage::Done) {
+        let (status, _) = progress::status(service);
+        invocation.output.note(&format!("Service {}: {status}", service.name));
+    }
+    if action != RolloutVerb::Pause {
+        invocation.output.note(&format!("It goes on; `fizz watch {project}` shows it."));
+    }
+    Ok(())
+}
+
+/// `fizz rollback`.
+pub(crate) async fn rollback(invocation: &Invocation, args: RollbackArgs) -> Result<(), CliError> {
+    let target = Target::find(invocation, args.target.as_deref()).await?;
+    let project = target.project.as_str();
+    let route = Route::new(&["deployments", project, "rollback"]);
+    let request = Rollback {
+        service: target.service.clone(),
+        version: args.version.as_ref().map(|version| version.number),
+        content: args.version.and_then(|version| version.content),
+        ..Rollback::default()
+    };
+    let request_for = |dry_run, if_version| Rollback { dry_run, if_version, ..request.clone() };
+    plan_and_apply(
+        invocation,
+        project,
+        &route,
+        request_for,
+        PlanOptions { dry_run: args.dry_run, detach: args.detach, yes: args.yes },
+    )
+    .await
+}
+
+/// The options of commands that show a plan before they apply it.
+#[derive(Clone, Copy)]
+pub(crate) struct PlanOptions {
+    /// Only show the plan.
+    pub(crate) dry_run: bool,
+    /// Do not wait for the end of the rollout.
+    pub(crate) detach: bool,
+    /// Do not ask for confirmation of changes to data.
+    pub(crate) yes: bool,
+}
+
+/// Shows the plan of a request, applies it and waits until it is complete, as far as the options allow. `request` makes
+/// the request, either as a dry run, or for the project's version on which the plan is based.
+pub(crate) async fn plan_and_apply<R: Serialize>(
+    invocation: &Invocation,
+    project: &str,
+    route: &Route,
+    request: impl Fn(bool, Option<u64>) -> R,
+    options: PlanOptions,
+) -> Result<(), CliError> {
+    let before = deployments::get(&invocation.client, project).await?.services;
+    let plan: Plan = invocation.client.post(route, &request(true, None)).await?;
+    let plan = plan::relative_to_client(&invocation.client, plan);
+    let output = &invocation.output;
+    if options.dry_run {
+        return output.line(&plan::text(&plan, output.colour));
+    }
+    plan::note(output, &plan);
+    data_plan::confirm(invocation, &plan.data, options.yes)?;
+    let watch = ProjectWatcher::begin(invocation, project).await?;
+    let result = invocation.client.post(route, &request(false, Some(plan.version))).await;
+    let deployed: Deployed = deploy::explain_conflict(invocation, project, &plan, result).await?;
+    if options.detach {
+        output.note(&format!("It goes on; `fizz watch {project}` shows it."));
+        return Ok(());
+    }
+    wait_for_plan(watch, RolloutWait::from(&before), &deployed.plan, deployed.event).await
+}
+
+/// Waits until all changes of a plan are complete. `event` is the id of the last event before them.
+pub(crate) async fn wait_for_plan(
+    mut watch: ProjectWatcher<'_>,
+    mut rollout_wait: RolloutWait,
+    plan: &Plan,
+    event: u64,
+) -> Result<(), CliError> {
+    rollout_wait.expect_changes(plan);
+    rollout_wait.until_complete = true;
+    let filter: ServiceFilter = plan.services.iter().map(|plan| plan.service.clone()).collect();
+    watch.filter.clone_from(&filter);
+    watch.set_continues_after_interrupt();
+    let condition = |snapshot: &readiness::Snapshot| {
+        rollout_wait.check(snapshot, &filter, readiness::ready_and_stable)
+    };
+    watch.wait_until(event, None, condition).await.map(|_| ())
+}
+
+/// `fizz watch`.
+pub(crate) async fn watch(invocation: &Invocation, args: WatchArgs) -> Result<(), CliError> {
+    let project = match args.project {
+        Some(project) => project,
+        None => invocation.project_name()?,
+    };
+    let before = deployments::get(&invocation.client, &project).await?.services;
+    let mut rollout_wait = RolloutWait::from(&before);
+    rollout_wait.until_complete = true;
+    let mut watch = ProjectWatcher::begin(invocation, &project).await?;
+    watch.set_continues_after_interrupt();
+    let filter = ServiceFilter::new();
+    let condition = |snapshot: &readiness::Snapshot| {
+        rollout_wait.check(snapshot, &filter, readiness::ready_and_stable)
+    };
+    let snapshot = watch.wait_from_now_until(condition).await?;
+    for hint in progress::canary_hints(&snapshot, &filter) {
+        invocation.output.note(&hint);
+    }
+    invocation.output.note(&format!("Nothing goes on in {project}: all is as it should be."));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{containers::tests::container, deployment::readiness::tests::service};
+    use serde_json::json;
+
+    #[test]
+    fn a_version_has_a_number_and_optionally_the_beginning_of_its_hash() {
+        let parsed = |number, content: Option<&str>| {
+            Ok(Version { number, content: content.map(str::to_owned) })
+        };
+        assert_eq!(parse_version("3"), parsed(3, None));
+        assert_eq!(parse_version("3.AB12"), parsed(3, Some("ab12")));
+        for invalid in ["", "v3", "3.", "3.xyz", ".ab", "-1"] {
+            assert!(parse_version(invalid).unwrap_err().contains("fizz history"), "{invalid}");
+        }
+    }
+
+    #[test]
+    fn the_status_has_the_stage_of_each_rollout_and_why_it_stopped() {
+        let nodes = json!([
+            {"node": "a", "name": "one", "containers": 2},
+            {"node": "b", "name": "two", "containers": 1},
+        ]);
+        let failed_change = json!({"revision": "r2", "why": "shop-app-1: no"});
+        let services = [
+            service("app", json!({"stage": "done", "updated": 1, "failed": failed_change})),
+            service("db", json!({"stage": "going", "intent": "stop"})),
+            service(
+                "web",
+                json!({"stage": "paused", "replicas": 3, "updated": 1, "failing": 1,
+                "previous": "r0", "nodes": nodes, "stuck": "its update is paused"}),
+            ),
+        ];
+        let containers = [container("db", 1, "running", json!({"doing": "stopping"}))];
+        let expected = "\
+SERVICE   STAGE       REPLICAS                 NODES          WHY
+app       went back   1/1 updated                             shop-app-1: no
+db        stop        0/1 up                                  shop-db-1 (stopping)
+web       paused      1/3 updated, 1 failing   one (2), two   its update is paused";
+        assert_eq!(status_table(&services, &containers), expected);
+    }
+}

@@ -1,0 +1,194 @@
+//! Access tokens, which authorize the use of the API from other machines: `access create`, `access ls`,
+//! `access revoke`, `access authority`. The API calls the stored permissions of a token a *grant*.
+
+use clap::{Args, Subcommand, ValueEnum};
+use fizz_model::{Millis, ProjectPattern, WallTime};
+use fizz_wire::{AccessRole, CreateGrant, Grant, NewGrant};
+use serde_json::Value;
+
+use crate::{
+    client::Route,
+    cluster::tokens::parse_lifetime,
+    error::CliError,
+    invocation::Invocation,
+    output::{
+        ListFormat, Listing,
+        format::{ago, now, relative_time},
+        table::columns,
+    },
+};
+
+/// `fizz access`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum AccessCommand {
+    /// Make an access token, and print it
+    Create(CreateArgs),
+    /// List access tokens and what they may do
+    #[command(visible_alias = "list")]
+    Ls(LsArgs),
+    /// Make access tokens useless
+    #[command(visible_alias = "rm")]
+    Revoke(RevokeArgs),
+    /// Print the certificate that clients such as curl are to trust
+    Authority,
+}
+
+/// `fizz access create`.
+#[derive(Args, Debug)]
+pub(crate) struct CreateArgs {
+    /// What to call the token
+    #[arg(value_name = "NAME")]
+    pub(crate) name: String,
+    /// What it may do
+    #[arg(long, value_name = "ROLE")]
+    pub(crate) role: Role,
+    /// Only with this project, or with all whose names begin so, like `shop-*`; can be repeated
+    #[arg(long = "project", value_name = "PROJECT", value_parser = check_project_pattern)]
+    pub(crate) projects: Vec<String>,
+    /// Also for what reaches beyond a project: privileged containers, files and devices of the nodes
+    #[arg(long)]
+    pub(crate) trusted: bool,
+    /// How long it is valid: 12h, 90d
+    #[arg(long, value_name = "SPAN", default_value = "90d", value_parser = parse_lifetime)]
+    pub(crate) ttl: Millis,
+}
+
+/// What an access token may do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Role {
+    /// See what there is and how it is, with logs and metrics
+    Read,
+    /// And change projects, and run commands in their containers
+    Deploy,
+    /// And change the cluster
+    Admin,
+}
+
+impl From<Role> for AccessRole {
+    fn from(role: Role) -> Self {
+        match role {
+            Role::Read => Self::Read,
+            Role::Deploy => Self::Deploy,
+            Role::Admin => Self::Admin,
+        }
+    }
+}
+
+/// `fizz access ls`.
+#[derive(Args, Debug)]
+pub(crate) struct LsArgs {
+    /// Only display names
+    #[arg(short, long)]
+    pub(crate) quiet: bool,
+    #[command(flatten)]
+    pub(crate) listing: Listing,
+}
+
+/// `fizz access revoke`.
+#[derive(Args, Debug)]
+pub(crate) struct RevokeArgs {
+    /// Names of access tokens, as `fizz access ls` shows them
+    #[arg(required = true, value_name = "NAME")]
+    pub(crate) names: Vec<String>,
+}
+
+/// Checks the pattern of `--project`, and returns it unchanged.
+fn check_project_pattern(text: &str) -> Result<String, String> {
+    text.parse::<ProjectPattern>().map(|_| text.to_owned()).map_err(|error| error.to_string())
+}
+
+/// `fizz access`.
+pub(crate) async fn access(
+    invocation: &Invocation,
+    command: AccessCommand,
+) -> Result<(), CliError> {
+    match command {
+        AccessCommand::Create(args) => create(invocation, args).await,
+        AccessCommand::Ls(args) => ls(invocation, &args).await,
+        AccessCommand::Revoke(args) => revoke(invocation, &args).await,
+        AccessCommand::Authority => authority(invocation).await,
+    }
+}
+
+/// Creates an access token, and prints nothing else, so that the output can be redirected to a file.
+async fn create(invocation: &Invocation, args: CreateArgs) -> Result<(), CliError> {
+    let CreateArgs { name, role, projects, trusted, ttl } = args;
+    let request = CreateGrant { name, role: role.into(), projects, trusted, ttl_ms: ttl.0 };
+    let grant: NewGrant = invocation.client.post(&Route::new(&["grants"]), &request).await?;
+    invocation.output.line(&grant.token)
+}
+
+async fn ls(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
+    let grants: Vec<Grant> = invocation.client.get(&Route::new(&["grants"])).await?;
+    let output = &invocation.output;
+    if args.quiet {
+        return grants.iter().try_for_each(|grant| output.line(&grant.name));
+    }
+    match args.listing.format {
+        ListFormat::Json => output.json(&grants),
+        ListFormat::Table => output.line(&grants_table(&grants, now())),
+    }
+}
+
+fn grants_table(grants: &[Grant], now: WallTime) -> String {
+    let rows = grants.iter().map(|grant| {
+        let expires = relative_time(now, grant.expires_ms);
+        let (name, role) = (grant.name.clone(), grant.role.to_string());
+        let (projects, created) = (grant.projects.join(", "), ago(now, grant.created_ms));
+        let trusted = if grant.trusted { "yes" } else { "no" }.to_owned();
+        [name, role, trusted, projects, created, expires, grant.by_name.clone()]
+    });
+    columns(["NAME", "ROLE", "TRUSTED", "PROJECTS", "CREATED", "EXPIRES", "BY"], rows)
+}
+
+/// Revokes each token. A token that cannot be revoked does not stop the others, but the command fails.
+async fn revoke(invocation: &Invocation, args: &RevokeArgs) -> Result<(), CliError> {
+    let mut failure = None;
+    for name in &args.names {
+        match invocation.client.delete::<Value>(&Route::new(&["grants", name])).await {
+            Ok(_) => invocation.output.line(name)?,
+            Err(error @ CliError::Refused(_)) => {
+                if let Some(previous) = failure.replace(error) {
+                    invocation.output.error(&previous);
+                }
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    failure.map_or(Ok(()), Err)
+}
+
+async fn authority(invocation: &Invocation) -> Result<(), CliError> {
+    let mut response = invocation.client.download(&Route::new(&["authority"])).await?;
+    let certificate = response.read_body(CERTIFICATE_BYTES_MAX).await?;
+    invocation.output.line(String::from_utf8_lossy(&certificate).trim_end())
+}
+
+/// The longest certificate that the client accepts.
+const CERTIFICATE_BYTES_MAX: usize = 64 << 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tokens_are_listed_with_their_permissions_and_expiry() {
+        let grant = |name: &str, projects: &[&str], expires_ms| Grant {
+            name: name.into(),
+            role: AccessRole::Deploy,
+            projects: projects.iter().map(|pattern| (*pattern).to_owned()).collect(),
+            trusted: name == "ci",
+            created_ms: 0,
+            by: "n".into(),
+            by_name: "a".into(),
+            expires_ms,
+        };
+        let grants = [grant("ci", &["shop", "shop-*"], 3_600_000), grant("old", &["*"], 60_000)];
+        let table = grants_table(&grants, WallTime(120_000));
+        let lines: Vec<Vec<&str>> =
+            table.lines().map(|line| line.split_whitespace().collect()).collect();
+        assert_eq!(lines[1][..5], ["ci", "deploy", "yes", "shop,", "shop-*"], "{table}");
+        assert_eq!(lines[2][..4], ["old", "deploy", "no", "*"], "{table}");
+        assert!(table.contains("in 58 minutes") && table.contains("minute ago"), "{table}");
+    }
+}

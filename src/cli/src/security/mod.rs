@@ -1,0 +1,6 @@
+//! The commands for secrets and access tokens.
+
+pub(crate) mod access;
+pub(crate) mod secrets;
+pub(crate) mod secrets_lock;
+pub(crate) mod token_file;

@@ -1,0 +1,135 @@
+//! `fizz secret lock`, `unlock` and `shares`: protect secrets against the theft of a node's disk.
+//!
+//! While secrets are *locked*, decrypting them needs a key that nodes keep in memory only. Users keep Shamir *shares*
+//! of that key, and enter them after an outage of all nodes. The secrets are *open* on a node that has the key.
+
+use std::{
+    io::{self, IsTerminal},
+    path::PathBuf,
+};
+
+use clap::Args;
+use fizz_wire::{GiveShare, LockSecrets, LockShares, SecretsLock};
+use serde_json::Value;
+use zeroize::Zeroizing;
+
+use super::token_file::{read_credential, read_credential_file};
+use crate::{client::Route, error::CliError, invocation::Invocation, output::terminal};
+
+/// `fizz secret lock`.
+#[derive(Args, Debug)]
+pub(crate) struct LockArgs {
+    /// Take the lock off: nodes open secrets by themselves again
+    #[arg(long, conflicts_with = "recipients")]
+    off: bool,
+    #[command(flatten)]
+    shares: SharesArgs,
+}
+
+/// `fizz secret shares`.
+#[derive(Args, Debug)]
+pub(crate) struct SharesArgs {
+    /// An age key (`age1...`) that a share is sealed to; once for each of the five
+    #[arg(short, long = "recipient", value_name = "KEY")]
+    recipients: Vec<String>,
+}
+
+/// `fizz secret unlock`.
+#[derive(Args, Debug)]
+pub(crate) struct UnlockArgs {
+    /// The file with a share; `-`, or none, is standard input
+    #[arg(value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
+    file: Option<PathBuf>,
+}
+
+/// `fizz secret lock`.
+pub(crate) async fn lock(invocation: &Invocation, args: LockArgs) -> Result<(), CliError> {
+    if args.off {
+        invocation.client.delete::<Value>(&lock_route()).await?;
+        invocation.output.note("The secrets are not locked any more.");
+        return Ok(());
+    }
+    if status(invocation).await?.locked {
+        return Err(CliError::Usage(
+            "the secrets are locked already: `fizz secret shares` prints new shares".to_owned(),
+        ));
+    }
+    print_new_shares(invocation, args.shares).await
+}
+
+/// `fizz secret shares`.
+pub(crate) async fn shares(invocation: &Invocation, args: SharesArgs) -> Result<(), CliError> {
+    if !status(invocation).await?.locked {
+        return Err(CliError::Usage(
+            "the secrets are not locked: `fizz secret lock` locks them and prints the shares"
+                .to_owned(),
+        ));
+    }
+    print_new_shares(invocation, args).await
+}
+
+async fn print_new_shares(invocation: &Invocation, args: SharesArgs) -> Result<(), CliError> {
+    let request = LockSecrets { recipients: args.recipients };
+    let LockShares { shares, needed } = invocation.client.post(&lock_route(), &request).await?;
+    let count = shares.len();
+    for share in shares.into_iter().map(Zeroizing::new) {
+        invocation.output.line(share.trim_end())?;
+    }
+    invocation.output.note(&format!(
+        "The secrets are locked. Give these {count} shares to {count} people: they are not shown again. After an outage \
+         of all nodes, {needed} of them run `fizz secret unlock`."
+    ));
+    Ok(())
+}
+
+/// `fizz secret unlock`.
+pub(crate) async fn unlock(invocation: &Invocation, args: &UnlockArgs) -> Result<(), CliError> {
+    let lock = status(invocation).await?;
+    if lock.open {
+        invocation.output.note(&format!("The secrets are open on {}.", lock.node));
+        return Ok(());
+    }
+    let text = read_shares(invocation, args).await?;
+    let mut lock = lock;
+    for share in text.split_whitespace() {
+        let request = GiveShare { share: share.to_owned() };
+        lock =
+            invocation.client.post(&Route::new(&["cluster", "lock", "shares"]), &request).await?;
+        if lock.open {
+            break;
+        }
+    }
+    let SecretsLock { node, shares_given, shares_needed, .. } = &lock;
+    invocation.output.note(&if lock.open {
+        format!("The secrets are open on {node}, which opens them on the other nodes.")
+    } else {
+        format!(
+            "{node} has {shares_given} of {shares_needed} shares. The others have to be given to the same node."
+        )
+    });
+    Ok(())
+}
+
+/// Reads shares from a file, standard input or a prompt. They are never arguments, which every process could read.
+async fn read_shares(
+    invocation: &Invocation,
+    args: &UnlockArgs,
+) -> Result<Zeroizing<String>, CliError> {
+    let file = args.file.as_deref().filter(|file| file.as_os_str() != "-");
+    if file.is_none() && io::stdin().is_terminal() {
+        return terminal::ask_secret(&invocation.output, "Share: ").await;
+    }
+    let text = match file {
+        Some(file) => read_credential_file(file, "a share"),
+        None => read_credential(io::stdin(), "standard input", "a share"),
+    };
+    text.map(Zeroizing::new)
+}
+
+pub(crate) async fn status(invocation: &Invocation) -> Result<SecretsLock, CliError> {
+    invocation.client.get(&lock_route()).await
+}
+
+fn lock_route() -> Route {
+    Route::new(&["cluster", "lock"])
+}

@@ -1,0 +1,153 @@
+//! Broadcast to all members (the nodes of the cluster) in a few network delays. Each member gets about two copies.
+//!
+//! Broadcast by division of the ring (El-Ansary, Alima, Brand, Haridi, 2003): the sender divides the ring of the other
+//! members, sorted by id, into a few ranges. It sends the message to the first member of each range, which divides the
+//! rest of its range likewise. Every member gets one copy, after log(N) steps. A relay divides the range by its own
+//! member list, so that members that only it knows are reached, too. One lost message would lose a range, so every
+//! broadcast is sent twice, with different random starts; anti-entropy, the periodic comparison of states, repairs the
+//! rest.
+
+use fizz_model::{NodeId, Random};
+
+use super::{
+    packet::{BroadcastPayload, DOT_BYTES_MAX, LISTS_BYTES_MAX, UPDATE_BYTES_MAX},
+    relay_range::{RelayRange, ring_position},
+};
+
+/// The number of ranges that one member divides its range into. A cluster of a thousand members is reached in three
+/// steps.
+pub const FAN_OUT: usize = 16;
+
+/// How many times every message is broadcast, in case packets are lost.
+pub const REDUNDANCY: usize = 2;
+
+/// The next receivers, each with the range that it relays the message to. `ring` is sorted.
+#[must_use]
+pub fn relay_targets(
+    ring: &[NodeId],
+    me: NodeId,
+    range: RelayRange,
+    random: &mut Random,
+) -> Vec<(NodeId, RelayRange)> {
+    let (first, count) = range.members(ring);
+    let member = |index: usize| ring.get((first + index) % ring.len()).copied();
+    let subrange_count = FAN_OUT.min(count);
+    let jitter = random.below(count.checked_div(subrange_count).unwrap_or(0));
+    let first_index = |subrange: usize| match subrange {
+        0 => 0,
+        _ if subrange == subrange_count => count,
+        _ => count * subrange / subrange_count + jitter,
+    };
+    let last_position = range.start.wrapping_add(range.length);
+    let relay = |subrange: usize| {
+        // This member needs no copy. If it is the first one of a range, the next one is the relay.
+        let mut members = (first_index(subrange)..first_index(subrange + 1)).filter_map(member);
+        let relay = members.find(|node| *node != me)?;
+        let last_position = match member(first_index(subrange + 1)) {
+            Some(next) if subrange + 1 < subrange_count => ring_position(next).wrapping_sub(1),
+            _ => last_position,
+        };
+        let start = ring_position(relay);
+        Some((relay, RelayRange { start, length: last_position.wrapping_sub(start) }))
+    };
+    (0..subrange_count).filter_map(relay).collect()
+}
+
+/// Splits a payload into fragments that each fit into a packet. A payload has membership updates, writes (changes to
+/// the replicated state), and announcements: the ids (dots) of writes that receivers must download separately.
+#[must_use]
+pub fn fragment(payload: BroadcastPayload) -> Vec<BroadcastPayload> {
+    let mut fragments = vec![];
+    let (mut fragment, mut free_bytes) = (BroadcastPayload::default(), LISTS_BYTES_MAX);
+    let mut reserve = |fragment: &mut BroadcastPayload, bytes: usize| {
+        if free_bytes < bytes {
+            fragments.push(std::mem::take(fragment));
+            free_bytes = LISTS_BYTES_MAX;
+        }
+        free_bytes -= bytes;
+    };
+    for update in payload.updates {
+        reserve(&mut fragment, UPDATE_BYTES_MAX);
+        fragment.updates.push(update);
+    }
+    for dot in payload.announcements {
+        reserve(&mut fragment, DOT_BYTES_MAX);
+        fragment.announcements.push(dot);
+    }
+    for write in payload.writes {
+        reserve(&mut fragment, write.len() + 2);
+        fragment.writes.push(write);
+    }
+    if !fragment.is_empty() {
+        fragments.push(fragment);
+    }
+    fragments
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use std::collections::BTreeMap;
+
+    fn ring(count: usize, seed: u64) -> Vec<NodeId> {
+        let mut random = Random::new(seed);
+        let mut ring: Vec<NodeId> = (0..count).map(|_| NodeId(random.next_u128())).collect();
+        ring.sort();
+        ring
+    }
+
+    /// The number of copies that each member receives, and the number of steps until the last one.
+    fn broadcast(ring: &[NodeId], origin: NodeId, seed: u64) -> (BTreeMap<NodeId, usize>, usize) {
+        let mut random = Random::new(seed);
+        let mut copies = BTreeMap::new();
+        let mut pending = vec![(origin, RelayRange::all(ring, &mut random), 0)];
+        let mut steps = 0;
+        while let Some((node, range, step)) = pending.pop() {
+            steps = steps.max(step);
+            for (relay, subrange) in relay_targets(ring, node, range, &mut random) {
+                *copies.entry(relay).or_default() += 1;
+                pending.push((relay, subrange, step + 1));
+            }
+        }
+        (copies, steps)
+    }
+
+    proptest! {
+        #[test]
+        fn every_other_member_gets_a_broadcast_exactly_once(count in 1..400_usize, seed: u64, origin: usize) {
+            let ring = ring(count, seed);
+            let origin = ring[origin % count];
+            let (copies, _) = broadcast(&ring, origin, seed);
+            prop_assert!(copies.values().all(|number| *number == 1));
+            // The origin gets a copy, too, if it is not the first member of its range.
+            let receivers = copies.keys().filter(|node| **node != origin).count();
+            prop_assert_eq!(receivers, count - 1);
+        }
+    }
+
+    #[test]
+    fn a_thousand_members_are_reached_in_a_few_steps() {
+        let ring = ring(1_024, 7);
+        let (copies, steps) = broadcast(&ring, ring[99], 7);
+        assert!(1_023 <= copies.len() && steps <= 4, "{steps}");
+    }
+
+    #[test]
+    fn a_broadcast_reaches_a_member_that_only_a_relay_knows() {
+        let origin_ring = ring(100, 3);
+        let (mut random, origin) = (Random::new(1), origin_ring[0]);
+        let newcomer = NodeId(origin_ring[50].0 + 1);
+        let mut relay_ring = origin_ring.clone();
+        relay_ring.insert(51, newcomer);
+        let mut copies = 0;
+        let mut pending = vec![(origin, RelayRange::all(&origin_ring, &mut random), &origin_ring)];
+        while let Some((node, range, ring)) = pending.pop() {
+            for (relay, subrange) in relay_targets(ring, node, range, &mut random) {
+                copies += usize::from(relay == newcomer);
+                pending.push((relay, subrange, &relay_ring));
+            }
+        }
+        assert_eq!(copies, 1);
+    }
+}

@@ -1,0 +1,114 @@
+//! Broadcasts new writes and membership updates, and relays those of others (see [`super::broadcast`]).
+//!
+//! A member is a node of the cluster, and a write is one change to the replicated state. If writes are too large or too
+//! many for packets, an *announcement* is broadcast instead: only a write's id, its *dot*. Receivers then fetch the
+//! write from the sender over a stream.
+
+use std::sync::Arc;
+
+use fizz_model::{NodeId, Now};
+
+use super::{
+    Gossip,
+    broadcast::{REDUNDANCY, fragment, relay_targets},
+    exchange::split_oversized,
+    output::Output,
+    packet::{BroadcastPayload, Packet},
+    relay_range::RelayRange,
+};
+use crate::{
+    state::{ClusterState, Dot, EncodingVersion, Write},
+    swim,
+};
+
+/// The maximum number of writes that are broadcast in packets at once. More are fetched by stream: a deployment of
+/// a thousand services has as many writes, and encrypting them for each member would block the event loop for too long.
+const BROADCAST_WRITES_MAX: usize = 128;
+
+impl Gossip {
+    /// Handles a broadcast for the members in a range of node ids.
+    pub(super) fn handle_broadcast(
+        &mut self,
+        sender: NodeId,
+        range: RelayRange,
+        payload: BroadcastPayload,
+        state: &mut Arc<ClusterState>,
+        now: Now,
+    ) {
+        // An announcement promises that its sender has the write. So this member relays an announcement only once it has the write
+        // itself.
+        let (known, missing): (Vec<Dot>, Vec<Dot>) =
+            payload.announcements.iter().partition(|dot| state.has_seen(**dot));
+        let relayed = BroadcastPayload { announcements: known, ..payload.clone() };
+        self.relay(range, &relayed, Output::Send);
+        for dot in missing {
+            self.fetches.add_announcement(dot, range, now.monotonic);
+            self.start_fetch(sender, now);
+        }
+        for bytes in &payload.writes {
+            if let Ok(write) = state.decode_write(bytes) {
+                self.receive_write(write, state, now);
+            }
+        }
+        self.deliver_ready_writes(state, now);
+        if !payload.updates.is_empty() {
+            self.handle_swim(swim::Input::Updates(payload.updates), now);
+        }
+    }
+
+    /// Broadcasts this member's own writes once they are durable.
+    pub(super) fn broadcast_writes(&mut self, writes: &[Write], encoding_version: EncodingVersion) {
+        let (writes, announcements) = if BROADCAST_WRITES_MAX < writes.len() {
+            // A member that fetches the last write gets all of them.
+            (vec![], writes.iter().map(|write| write.dot).max().into_iter().collect())
+        } else {
+            split_oversized(writes, encoding_version)
+        };
+        self.broadcast(
+            BroadcastPayload { writes, announcements, ..BroadcastPayload::default() },
+            Output::SendAfterPersist,
+        );
+    }
+
+    /// Broadcasts a payload to all members.
+    pub(super) fn broadcast(
+        &mut self,
+        payload: BroadcastPayload,
+        output: fn(NodeId, Packet) -> Output,
+    ) {
+        for payload in fragment(payload) {
+            for _ in 0..REDUNDANCY {
+                let range = RelayRange::all(self.swim.living_members(), &mut self.random);
+                self.relay(range, &payload, output);
+            }
+        }
+    }
+
+    /// Sends a payload to the members that relay it within a range.
+    fn relay(
+        &mut self,
+        range: RelayRange,
+        payload: &BroadcastPayload,
+        output: fn(NodeId, Packet) -> Output,
+    ) {
+        if payload.is_empty() {
+            return;
+        }
+        for (relay, range) in
+            relay_targets(self.swim.living_members(), self.me, range, &mut self.random)
+        {
+            self.outputs.push(output(relay, Packet::Broadcast(range, payload.clone())));
+        }
+    }
+
+    /// Relays the announcements whose writes have arrived since.
+    pub(super) fn relay_fetched_announcements(&mut self, state: &ClusterState) {
+        for (dot, ranges) in self.fetches.take_arrived(|dot| state.has_seen(dot)) {
+            let payload =
+                BroadcastPayload { announcements: vec![dot], ..BroadcastPayload::default() };
+            ranges
+                .into_iter()
+                .for_each(|range| self.relay(range, &payload, Output::SendAfterPersist));
+        }
+    }
+}

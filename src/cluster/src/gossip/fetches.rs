@@ -1,0 +1,126 @@
+//! Tracks fetches, and the announcements that wait for them.
+//!
+//! A write is one change to the replicated state, and its *dot* is its unique id. A *fetch* downloads the missing
+//! writes from another member (node) over a stream. An *announcement* is a broadcast with only a dot, for a write that
+//! is too large for a packet. A member relays it once it has fetched the write.
+
+use std::collections::BTreeMap;
+
+use fizz_model::{Millis, MonotonicTime, NodeId};
+
+use super::relay_range::RelayRange;
+use crate::state::{Dot, Write};
+
+/// How long an announcement waits for its write. After that, anti-entropy must find the write.
+const ANNOUNCEMENT_AGE_MAX: Millis = Millis(10_000);
+
+/// The maximum number of waiting announcements.
+const ANNOUNCEMENTS_MAX: usize = 1_024;
+
+/// The fetches in progress.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Fetches {
+    active: BTreeMap<NodeId, Fetch>,
+    announcements: BTreeMap<Dot, Announcement>,
+}
+
+/// A fetch from one member.
+#[derive(Clone, Debug)]
+pub(super) struct Fetch {
+    started_at: MonotonicTime,
+    /// Whether this member joins the cluster again by this fetch.
+    pub(super) is_rejoin: bool,
+    /// Whether one of its writes was deferred: the state could not apply it yet.
+    pub(super) is_incomplete: bool,
+    /// Whether to fetch again, because of an announcement that arrived after the start.
+    pub(super) needs_refetch: bool,
+    /// Received writes about projects. They are applied together at the end.
+    pub(super) held_back_writes: Vec<Write>,
+}
+
+/// An announcement for a write that this member does not have yet.
+#[derive(Clone, Debug)]
+struct Announcement {
+    received_at: MonotonicTime,
+    /// The ranges of node ids to relay the announcement in.
+    ranges: Vec<RelayRange>,
+}
+
+impl Fetches {
+    /// Starts a fetch from a member, unless one is in progress. That one is repeated after its end, as it may miss
+    /// newer writes. Returns whether a fetch was started.
+    pub(super) fn start(&mut self, peer: NodeId, now: MonotonicTime) -> bool {
+        if let Some(fetch) = self.active.get_mut(&peer) {
+            fetch.needs_refetch |= fetch.started_at < now;
+            return false;
+        }
+        let fetch = Fetch {
+            started_at: now,
+            is_rejoin: false,
+            is_incomplete: false,
+            needs_refetch: false,
+            held_back_writes: vec![],
+        };
+        self.active.insert(peer, fetch);
+        true
+    }
+
+    /// Starts the fetch with which this member joins the cluster again, unless a fetch is in progress. Returns whether
+    /// it was started.
+    pub(super) fn start_rejoin(&mut self, peer: NodeId, now: MonotonicTime) -> bool {
+        let has_started = self.start(peer, now);
+        if let Some(fetch) = self.active.get_mut(&peer).filter(|_| has_started) {
+            fetch.is_rejoin = true;
+        }
+        has_started
+    }
+
+    /// Whether any fetch is in progress.
+    pub(super) fn is_active(&self) -> bool {
+        !self.active.is_empty()
+    }
+
+    /// Marks a fetch as incomplete, as one of its writes was deferred.
+    pub(super) fn mark_incomplete(&mut self, peer: NodeId) {
+        if let Some(fetch) = self.active.get_mut(&peer) {
+            fetch.is_incomplete = true;
+        }
+    }
+
+    /// Keeps a write until the end of a fetch.
+    pub(super) fn keep_write(&mut self, peer: NodeId, write: Write) {
+        if let Some(fetch) = self.active.get_mut(&peer) {
+            fetch.held_back_writes.push(write);
+        }
+    }
+
+    /// Ends a fetch.
+    pub(super) fn end(&mut self, peer: NodeId) -> Option<Fetch> {
+        self.active.remove(&peer)
+    }
+
+    /// Adds an announcement, to be relayed within a range once its write has arrived.
+    pub(super) fn add_announcement(&mut self, dot: Dot, range: RelayRange, now: MonotonicTime) {
+        self.announcements
+            .retain(|_, announcement| now < announcement.received_at + ANNOUNCEMENT_AGE_MAX);
+        if ANNOUNCEMENTS_MAX <= self.announcements.len() {
+            return;
+        }
+        let announcement = self
+            .announcements
+            .entry(dot)
+            .or_insert(Announcement { received_at: now, ranges: vec![] });
+        announcement.ranges.push(range);
+    }
+
+    /// Removes and returns the announcements whose writes have arrived.
+    pub(super) fn take_arrived(
+        &mut self,
+        has_arrived: impl Fn(Dot) -> bool,
+    ) -> Vec<(Dot, Vec<RelayRange>)> {
+        let arrived: Vec<Dot> =
+            self.announcements.keys().copied().filter(|dot| has_arrived(*dot)).collect();
+        let take = |dot| Some((dot, self.announcements.remove(&dot)?.ranges));
+        arrived.into_iter().filter_map(take).collect()
+    }
+}

@@ -1,0 +1,49 @@
+//! Ranges of the ring: the members (nodes) of the cluster, sorted by id. A broadcast names the range in which its
+//! receiver must relay it.
+
+use std::cmp::Ordering;
+
+use fizz_model::{NodeId, Random};
+
+/// A range of positions in the ring, which may wrap around. A position is the leading 32 bits of an id. If
+/// two members have the same position (a chance of one in four billion), one more copy is sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RelayRange {
+    /// The position before the first one of the range.
+    pub start: u32,
+    /// The number of positions.
+    pub length: u32,
+}
+
+impl RelayRange {
+    /// The whole ring, beginning at a random member. Only the position before that member is left out, as a length
+    /// cannot distinguish the whole ring from an empty range.
+    #[must_use]
+    pub fn all(ring: &[NodeId], random: &mut Random) -> Self {
+        let first = ring.get(random.below(ring.len())).copied().map_or(0, ring_position);
+        Self { start: first.wrapping_sub(1), length: u32::MAX }
+    }
+
+    /// The empty range, for a message that its receiver does not relay.
+    #[must_use]
+    pub fn empty() -> Self {
+        Self { start: 0, length: 0 }
+    }
+
+    /// The members of a sorted ring that are in the range: the index of the first one, and their number.
+    pub(super) fn members(self, ring: &[NodeId]) -> (usize, usize) {
+        let last = self.start.wrapping_add(self.length);
+        let begin = ring.partition_point(|node| ring_position(*node) <= self.start);
+        let end = ring.partition_point(|node| ring_position(*node) <= last);
+        match last.cmp(&self.start) {
+            Ordering::Greater => (begin, end - begin),
+            Ordering::Equal => (begin, 0),
+            Ordering::Less => (begin, ring.len() - begin + end),
+        }
+    }
+}
+
+/// The position of an id in the ring.
+pub(super) fn ring_position(node: NodeId) -> u32 {
+    (node.0 >> 96) as u32
+}

@@ -1,0 +1,278 @@
+//! The encodings of the replicated state's record keys, dots and version vectors. A *dot* is the id of a write: the id
+//! of the writing node and a sequence number. [`RecordKey`] and [`SecretPath`] have the meaning of the keys.
+//!
+//! The order and the types of fields and variants never change, as in [`super::encodings`].
+//!
+//! A *grant* is the stored permissions of an access token. An *epoch* is a generation of the cluster's key. The *lock*
+//! (`fizz secret lock`) encrypts secrets with a further key that is on no disk.
+//!
+//! Certificates are `Own` (added by a user), `Managed` (obtained and renewed by the cluster), or an `Authority` (a
+//! private CA that a user has added).
+
+use std::net::IpAddr;
+
+use fizz_model::{
+    ContainerId, ContentHash, NodeId, SecretName, SecretScope, SecretVersion, SecretsLockId,
+    ServiceKey, TokenId,
+};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    change::{Collection, RecordKey},
+    clock::{Dot, WriterId},
+    codec_error::CodecError,
+    lists::List,
+    records::{
+        CertificateId, CertificateKind, DataKey, IpAllocation, MountedSecret, RevisionKey,
+        SecretPath,
+    },
+    vector::VersionVector,
+};
+
+/// The maximum sequence number that is accepted from a peer, so that later numbers do not overflow.
+pub(super) const SEQUENCE_MAX: u64 = u64::MAX >> 1;
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum RecordKeyEncoding {
+    Node(u128),
+    Service(String, String),
+    Deployment(String),
+    ProjectSecret(String, String),
+    RegistrySecret(String),
+    Container(u128),
+    IpAllocation(IpAddr, u128),
+    Token(u64),
+    ClusterKey(u32, u128),
+    Revision(String, u64, u128),
+    Upgrade,
+    ExternalSecret(ScopeEncoding, String),
+    PastSecretVersion(MountedSecretEncoding, u128),
+    Grant(String),
+    Lock(u32),
+    Certificate(CertificateIdEncoding),
+    CertificateSecret(CertificateIdEncoding),
+    AcmeAccount,
+    Volume(String),
+    Data(String, u128),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum CertificateIdEncoding {
+    Managed(String),
+    Own(String),
+    Authority(String),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum ScopeEncoding {
+    Cluster,
+    Project(String),
+    Service(String, String),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum MountedSecretEncoding {
+    Project(String, String),
+    External(ScopeEncoding, String),
+}
+
+impl From<&RecordKey> for RecordKeyEncoding {
+    fn from(record_key: &RecordKey) -> Self {
+        match record_key {
+            RecordKey::Node(id) => Self::Node(id.0),
+            RecordKey::Service(key) => {
+                Self::Service(key.project.to_string(), key.service.to_string())
+            }
+            RecordKey::Deployment(name) => Self::Deployment(name.to_string()),
+            RecordKey::Revision(key) => {
+                Self::Revision(key.project.to_string(), key.version, key.content.0)
+            }
+            RecordKey::Secret(SecretPath::Project(project, key)) => {
+                Self::ProjectSecret(project.to_string(), key.clone())
+            }
+            RecordKey::Secret(SecretPath::Registry(registry)) => {
+                Self::RegistrySecret(registry.clone())
+            }
+            RecordKey::Secret(SecretPath::JoinToken(id)) => Self::Token(id.0),
+            RecordKey::Secret(SecretPath::ClusterKey(epoch, node)) => {
+                Self::ClusterKey(*epoch, node.0)
+            }
+            RecordKey::Secret(SecretPath::External(scope, name)) => {
+                Self::ExternalSecret(scope.into(), name.to_string())
+            }
+            RecordKey::Secret(SecretPath::PastVersion(secret, version)) => {
+                Self::PastSecretVersion(secret.into(), version.0)
+            }
+            RecordKey::Secret(SecretPath::Lock(lock)) => Self::Lock(lock.0),
+            RecordKey::Container(id) => Self::Container(id.0),
+            RecordKey::IpAllocation(allocation) => {
+                Self::IpAllocation(allocation.address, allocation.container.0)
+            }
+            RecordKey::Upgrade => Self::Upgrade,
+            RecordKey::Grant(name) => Self::Grant(name.to_string()),
+            RecordKey::Certificate(key) => Self::Certificate(key.into()),
+            RecordKey::Secret(SecretPath::Certificate(key)) => Self::CertificateSecret(key.into()),
+            RecordKey::Secret(SecretPath::AcmeAccount) => Self::AcmeAccount,
+            RecordKey::Volume(name) => Self::Volume(name.clone()),
+            RecordKey::Data(key) => Self::Data(key.name.clone(), key.node.0),
+        }
+    }
+}
+
+impl RecordKeyEncoding {
+    pub(super) fn into_record_key(self) -> Result<RecordKey, CodecError> {
+        Ok(match self {
+            Self::Node(id) => RecordKey::Node(NodeId(id)),
+            Self::Service(project, service) => RecordKey::Service(ServiceKey {
+                project: project.parse()?,
+                service: service.parse()?,
+            }),
+            Self::Deployment(name) => RecordKey::Deployment(name.parse()?),
+            Self::Revision(project, version, content) => {
+                let (project, content) = (project.parse()?, ContentHash(content));
+                RecordKey::Revision(RevisionKey { project, version, content })
+            }
+            Self::ProjectSecret(project, key) => {
+                RecordKey::Secret(SecretPath::Project(project.parse()?, key))
+            }
+            Self::RegistrySecret(registry) => RecordKey::Secret(SecretPath::Registry(registry)),
+            Self::Token(id) => RecordKey::Secret(SecretPath::JoinToken(TokenId(id))),
+            Self::ClusterKey(epoch, node) => {
+                RecordKey::Secret(SecretPath::ClusterKey(epoch, NodeId(node)))
+            }
+            Self::Container(id) => RecordKey::Container(ContainerId(id)),
+            Self::IpAllocation(address, id) => {
+                RecordKey::IpAllocation(IpAllocation { address, container: ContainerId(id) })
+            }
+            Self::Upgrade => RecordKey::Upgrade,
+            Self::ExternalSecret(scope, name) => {
+                let (scope, name) = decode_external_secret(scope, &name)?;
+                RecordKey::Secret(SecretPath::External(scope, name))
+            }
+            Self::PastSecretVersion(secret, version) => {
+                let secret = match secret {
+                    MountedSecretEncoding::Project(project, key) => {
+                        MountedSecret::Project(project.parse()?, key)
+                    }
+                    MountedSecretEncoding::External(scope, name) => {
+                        let (scope, name) = decode_external_secret(scope, &name)?;
+                        MountedSecret::External(scope, name)
+                    }
+                };
+                RecordKey::Secret(SecretPath::PastVersion(secret, SecretVersion(version)))
+            }
+            Self::Grant(name) => RecordKey::Grant(name.parse()?),
+            Self::Lock(lock) => RecordKey::Secret(SecretPath::Lock(SecretsLockId(lock))),
+            Self::Certificate(key) => RecordKey::Certificate(key.into_key()?),
+            Self::CertificateSecret(key) => {
+                RecordKey::Secret(SecretPath::Certificate(key.into_key()?))
+            }
+            Self::AcmeAccount => RecordKey::Secret(SecretPath::AcmeAccount),
+            Self::Volume(name) => RecordKey::Volume(name),
+            Self::Data(name, node) => RecordKey::Data(DataKey { name, node: NodeId(node) }),
+        })
+    }
+}
+
+fn decode_external_secret(
+    scope: ScopeEncoding,
+    name: &str,
+) -> Result<(SecretScope, SecretName), CodecError> {
+    let scope = match scope {
+        ScopeEncoding::Cluster => SecretScope::Cluster,
+        ScopeEncoding::Project(project) => SecretScope::Project(project.parse()?),
+        ScopeEncoding::Service(project, service) => SecretScope::Service(ServiceKey {
+            project: project.parse()?,
+            service: service.parse()?,
+        }),
+    };
+    Ok((scope, name.parse()?))
+}
+
+impl From<&SecretScope> for ScopeEncoding {
+    fn from(scope: &SecretScope) -> Self {
+        match scope {
+            SecretScope::Cluster => Self::Cluster,
+            SecretScope::Project(project) => Self::Project(project.to_string()),
+            SecretScope::Service(key) => {
+                Self::Service(key.project.to_string(), key.service.to_string())
+            }
+        }
+    }
+}
+
+impl From<&MountedSecret> for MountedSecretEncoding {
+    fn from(secret: &MountedSecret) -> Self {
+        match secret {
+            MountedSecret::Project(project, key) => Self::Project(project.to_string(), key.clone()),
+            MountedSecret::External(scope, name) => Self::External(scope.into(), name.to_string()),
+        }
+    }
+}
+
+impl From<&CertificateId> for CertificateIdEncoding {
+    fn from(key: &CertificateId) -> Self {
+        let name = key.name.to_string();
+        match key.kind {
+            CertificateKind::Managed => Self::Managed(name),
+            CertificateKind::UserProvided => Self::Own(name),
+            CertificateKind::Authority => Self::Authority(name),
+        }
+    }
+}
+
+impl CertificateIdEncoding {
+    fn into_key(self) -> Result<CertificateId, CodecError> {
+        let (name, kind) = match self {
+            Self::Managed(name) => (name, CertificateKind::Managed),
+            Self::Own(name) => (name, CertificateKind::UserProvided),
+            Self::Authority(name) => (name, CertificateKind::Authority),
+        };
+        Ok(CertificateId { name: name.parse()?, kind })
+    }
+}
+
+pub(super) fn collection_number(collection: Collection) -> u8 {
+    match collection {
+        Collection::Nodes => 0,
+        Collection::Services => 1,
+        Collection::Deployments => 2,
+        Collection::Secrets => 3,
+        Collection::Containers => 4,
+        Collection::IpAllocations => 5,
+        Collection::Revisions => 6,
+        Collection::Upgrades => 7,
+        Collection::Grants => 8,
+        Collection::Certificates => 9,
+        Collection::Volumes => 10,
+        Collection::Data => 11,
+    }
+}
+
+pub(super) fn collection_from_number(number: u8) -> Result<Collection, CodecError> {
+    let mut collections = Collection::ALL.into_iter();
+    let collection = collections.find(|collection| collection_number(*collection) == number);
+    collection.ok_or_else(|| CodecError::Damaged(format!("collection {number}")))
+}
+
+/// Decodes a dot, and checks its sequence number.
+pub(super) fn decode_dot(writer: u64, sequence: u64) -> Result<Dot, CodecError> {
+    if (1..=SEQUENCE_MAX).contains(&sequence) {
+        return Ok(Dot { writer: WriterId(writer), sequence });
+    }
+    Err(CodecError::Damaged(format!("a write has the number {sequence}")))
+}
+
+/// The encoding of a version vector: writer ids and sequence numbers, sorted by writer.
+pub(super) type VectorEncoding = List<(u64, u64)>;
+
+pub(super) fn encode_vector(vector: &VersionVector) -> VectorEncoding {
+    List(vector.iter().map(|dot| (dot.writer.0, dot.sequence)).collect())
+}
+
+pub(super) fn decode_vector(vector: VectorEncoding) -> Result<VersionVector, CodecError> {
+    let dots: Result<_, _> =
+        vector.0.into_iter().map(|(writer, sequence)| decode_dot(writer, sequence)).collect();
+    let vector = VersionVector::from_sorted(dots?);
+    vector.ok_or_else(|| CodecError::Damaged("a version vector is not sorted".to_owned()))
+}

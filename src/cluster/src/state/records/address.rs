@@ -1,0 +1,32 @@
+//! The addresses of containers in the overlay network, which spans the nodes.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use fizz_model::ContainerId;
+
+/// An overlay address that is allocated to a container. Each IPv4 address has an IPv6 address that is derived from it.
+/// That one is allocated only while a program in the container listens on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct IpAllocation {
+    /// The address in the overlay.
+    pub address: IpAddr,
+    /// The container's id.
+    pub container: ContainerId,
+}
+
+impl IpAllocation {
+    /// The allocation of an IPv4 address to a container.
+    #[must_use]
+    pub const fn new(address: Ipv4Addr, container: ContainerId) -> Self {
+        Self { address: IpAddr::V4(address), container }
+    }
+
+    /// The IPv4 address, if it is one.
+    #[must_use]
+    pub const fn v4(&self) -> Option<Ipv4Addr> {
+        match self.address {
+            IpAddr::V4(address) => Some(address),
+            IpAddr::V6(_) => None,
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! The records of the HTTP proxy's certificates. They have the public data; the keys are secrets
+//! ([`SecretPath::Certificate`](super::SecretPath::Certificate)).
+//!
+//! An *order* is a request to a certificate authority for a new certificate, as in ACME.
+
+use fizz_model::{CertificateKind, HostName, NodeId, WallTime};
+
+/// Identifies a certificate.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CertificateId {
+    /// Its name: see [`CertificateKind`].
+    pub name: HostName,
+    /// Where it comes from.
+    pub kind: CertificateKind,
+}
+
+impl CertificateId {
+    /// The id of the certificate that the cluster obtains for a host.
+    #[must_use]
+    pub fn managed(host: &HostName) -> Self {
+        Self { name: host.clone(), kind: CertificateKind::Managed }
+    }
+}
+
+/// A certificate, and the state of the order for the next one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CertificateRecord {
+    /// The current certificate. `None`: no order has succeeded yet.
+    pub issued: Option<CertificateInfo>,
+    /// The order that is in progress.
+    pub attempt: Option<OrderAttempt>,
+    /// The last order, if it failed.
+    pub failure: Option<OrderFailure>,
+}
+
+/// The public fields of a certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CertificateInfo {
+    /// The hosts that it is for.
+    pub names: Vec<HostName>,
+    /// The name of the authority that has signed it.
+    pub issuer: String,
+    /// The start of its validity.
+    pub not_before: WallTime,
+    /// The end of its validity.
+    pub not_after: WallTime,
+    /// When it is to be replaced.
+    pub renew_at: WallTime,
+}
+
+/// A node's lease on the order of a certificate. Other nodes do not order it meanwhile.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OrderAttempt {
+    /// The node that orders.
+    pub node: NodeId,
+    /// When it took the lease.
+    pub started: WallTime,
+    /// The digest with which all nodes answer a TLS-ALPN-01 challenge (RFC 8737, section 3).
+    pub tls_alpn: Option<[u8; 32]>,
+}
+
+/// A failed order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OrderFailure {
+    /// The kind of problem.
+    pub problem: OrderProblem,
+    /// The error message of the authority, or of the step that failed.
+    pub detail: String,
+    /// How many orders in a row have failed.
+    pub count: u32,
+    /// No node orders again before this time.
+    pub retry_at: WallTime,
+}
+
+/// Why an order failed, by what the user must do about it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OrderProblem {
+    /// The name has no address.
+    NoAddress,
+    /// The authority could not connect to the name's address.
+    PortClosed,
+    /// Another server answers at the name's address.
+    WrongServer,
+    /// The account has reached a limit of the authority.
+    RateLimited,
+    /// The authority does not issue certificates for this name.
+    NameRefused,
+    /// The user's job that publishes the TXT record of a DNS-01 challenge failed, or the authority did not find its
+    /// record.
+    DnsRecord,
+    /// The authority was not reached.
+    AuthorityUnreachable,
+    /// Anything else.
+    Other,
+}
+
+impl OrderProblem {
+    /// What is wrong, and what to do, as text for users.
+    #[must_use]
+    pub const fn advice(self) -> &'static str {
+        match self {
+            Self::NoAddress => {
+                "the name has no address in DNS: add an A or AAAA record with the address of a node"
+            }
+            Self::PortClosed => {
+                "the authority reaches neither port 80 nor 443 at the name's address: open one of them in the \
+                 firewall, and check that the address is a node's"
+            }
+            Self::WrongServer => {
+                "the name leads to another server: point all its A and AAAA records at nodes of this cluster"
+            }
+            Self::RateLimited => {
+                "a rate limit of the authority is reached: wait until the next try"
+            }
+            Self::NameRefused => {
+                "the authority issues no certificate for this name: check it and its CAA records, or add a \
+                 certificate or an authority of your own with `fizz cert add`"
+            }
+            Self::DnsRecord => {
+                "the TXT record was not published: the job of `certificate.dns` must end with status 0 once the \
+                 record is on all name servers"
+            }
+            Self::AuthorityUnreachable => {
+                "the authority is not reached: let the nodes connect to the directory of `fizz cert account`"
+            }
+            Self::Other => "the order failed",
+        }
+    }
+}
+
+/// Why a certificate was not obtained.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{detail}")]
+pub struct OrderError {
+    /// The kind of problem.
+    pub problem: OrderProblem,
+    /// The error message of the authority, or of the step that failed.
+    pub detail: String,
+    /// The time before which the authority takes no further order, if it has named one.
+    pub retry_at: Option<WallTime>,
+}
+
+impl OrderError {
+    /// An error after which the usual backoff applies.
+    #[must_use]
+    pub fn new(problem: OrderProblem, detail: impl ToString) -> Self {
+        Self { problem, detail: detail.to_string(), retry_at: None }
+    }
+
+    /// An error that fits no other kind of problem.
+    #[must_use]
+    pub fn other(detail: impl ToString) -> Self {
+        Self::new(OrderProblem::Other, detail)
+    }
+}

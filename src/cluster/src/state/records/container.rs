@@ -1,0 +1,267 @@
+//! The records of containers in the replicated state, and the conditions that callers check.
+
+use std::{collections::BTreeMap, num::NonZeroU64, sync::Arc};
+
+use fizz_model::{
+    ContainerId, ContainerName, ContainerState, ImageId, Millis, NodeId, ObservedPort, RuntimeId,
+    ServiceKey, Slot, TemplateHash, WallTime,
+};
+
+use super::service::{ServiceRecord, Stage, Template};
+
+/// The identity and the status of a container. Only the container's node writes it.
+///
+/// Callers use the following methods instead of comparing states:
+///
+/// | | It runs | and its check passes | and it is not terminating |
+/// |---|---|---|---|
+/// | [`ContainerState::is_up`] | yes | | |
+/// | [`Self::may_receive_traffic`] | yes | | yes |
+/// | [`Self::is_healthy`] | yes | yes | |
+/// | [`Self::is_serving`] | yes | yes | yes |
+///
+/// These methods use the record alone. `reconcile::ContainerView` also considers what the container's own node sees in
+/// the runtime, and `node::NodeView` whether the container's node is reachable.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ContainerRecord {
+    /// The container's id.
+    pub id: ContainerId,
+    /// The node that runs it.
+    pub node: NodeId,
+    /// The service's key.
+    pub service: ServiceKey,
+    /// The replica's number, as in `web-1`.
+    pub slot: Slot,
+    /// Its name in the runtime.
+    pub name: ContainerName,
+    /// The hash of its template: the version of the service's definition that it was created from.
+    pub template_hash: TemplateHash,
+    /// The settings of `fizz run`, if it is such a container.
+    pub one_off: Option<OneOff>,
+    /// The image of its template when it was recorded.
+    pub desired_image: Option<ImageId>,
+    /// The id of the image that it runs, once known.
+    pub image: Option<ImageId>,
+    /// The command line of its process, once known.
+    pub command: String,
+    /// Its id in the runtime, once known.
+    pub runtime_id: Option<RuntimeId>,
+    /// Its state.
+    pub state: ContainerState,
+    /// When it entered its state.
+    pub state_since: WallTime,
+    /// When it was recorded.
+    pub created: WallTime,
+    /// The reason for its state.
+    pub reason: Option<Arc<str>>,
+    /// The exit status of its last run.
+    pub exit_code: Option<i64>,
+    /// How many times it was restarted.
+    pub restart_count: u32,
+    /// How many times the restart policy has restarted it since it last stayed up for `restart_policy.window`.
+    pub consecutive_restarts: u32,
+    /// The number of its service's restart requests (`fizz restart`) that were applied to it.
+    pub handled_restart_requests: u64,
+    /// The start requests (`fizz start`, `fizz up`) that were applied to it.
+    pub handled_start_requests: AppliedStarts,
+    /// Whether its health check failed so many times that it must be replaced.
+    pub liveness_failed: bool,
+    /// Whether a user stopped it, by a signal or by stopping its job. Then the restart policy does not apply.
+    pub stopped_on_request: bool,
+    /// Whether it has a health check, from its service or its image. If a running container gets its first
+    /// health check, it keeps serving until the first result.
+    pub has_health_check: bool,
+    /// Its published ports.
+    pub ports: Vec<ObservedPort>,
+    /// Its addresses by network.
+    pub addresses: BTreeMap<String, String>,
+}
+
+impl ContainerRecord {
+    /// Whether it runs and is about to stop while its service continues. Never true for a container of `fizz run`.
+    #[must_use]
+    pub fn is_terminating(&self) -> bool {
+        self.state.is_up() && self.is_withdrawn() && self.one_off.is_none()
+    }
+
+    /// Whether its node is stopping it, or has stopped it, while its service should run, as in an update or a drain. It
+    /// does not count as completed, and is restarted if it is still needed.
+    #[must_use]
+    pub fn is_withdrawn(&self) -> bool {
+        self.handled_start_requests == AppliedStarts::Withdrawn
+    }
+
+    /// Whether it was ever started.
+    #[must_use]
+    pub fn has_run(&self) -> bool {
+        self.state.is_up() || self.exit_code.is_some() || 0 < self.restart_count
+    }
+
+    /// Whether it proves that the init containers of its service have completed on its node: a container with the
+    /// current template has run there. During a rollback any template counts, as init containers do not run again.
+    #[must_use]
+    pub fn was_initialized_for(&self, service: &ServiceRecord) -> bool {
+        let has_valid_template =
+            self.matches_template(&service.template) || service.rollout.stage == Stage::RollingBack;
+        has_valid_template && self.has_run() && self.one_off.is_none()
+    }
+
+    /// Marks it as withdrawn: its node stops it although its service should run. Other nodes stop routing traffic to
+    /// it.
+    pub fn withdraw(&mut self) {
+        self.handled_start_requests = AppliedStarts::Withdrawn;
+    }
+
+    /// Whether all start requests of its service were applied to it.
+    #[must_use]
+    pub fn has_handled_start_requests(&self, service: &ServiceRecord) -> bool {
+        service.start_requests <= u64::from(self.handled_start_requests)
+    }
+
+    /// Whether it runs and is not terminating. If no replica behind a published port is healthy, connections are routed
+    /// to all replicas that may receive traffic, as one of them may work.
+    #[must_use]
+    pub fn may_receive_traffic(&self) -> bool {
+        self.state.is_up() && !self.is_terminating()
+    }
+
+    /// Whether it exited with status 0 without having been asked to stop.
+    #[must_use]
+    pub fn has_completed(&self) -> bool {
+        self.state == ContainerState::Stopped
+            && self.exit_code == Some(0)
+            && !self.stopped_on_request
+    }
+
+    /// Whether it runs and passes its health check, if it has one. It may be terminating.
+    #[must_use]
+    pub fn is_healthy(&self) -> bool {
+        match self.state {
+            ContainerState::Healthy => true,
+            ContainerState::Running => !self.has_health_check,
+            ContainerState::Pending
+            | ContainerState::Unhealthy
+            | ContainerState::Stopped
+            | ContainerState::Failed => false,
+        }
+    }
+
+    /// Whether it runs, is not terminating, and its health check has not decided yet.
+    #[must_use]
+    pub fn is_starting(&self) -> bool {
+        self.state == ContainerState::Running && self.has_health_check && !self.is_terminating()
+    }
+
+    /// Whether it is healthy and not terminating: it gets connections and DNS names, and other replicas may stop.
+    #[must_use]
+    pub fn is_serving(&self) -> bool {
+        self.is_healthy() && !self.is_terminating()
+    }
+
+    /// Whether it counts as a failure of its version: it failed, is unhealthy, failed its liveness check, or was
+    /// restarted and has not run for longer than `monitor` since. A container that was stopped on request does not
+    /// count.
+    #[must_use]
+    pub fn is_failing(&self, time_in_state: Millis, monitor: Millis) -> bool {
+        let is_unhealthy = match self.state {
+            ContainerState::Failed | ContainerState::Unhealthy => true,
+            ContainerState::Pending => 0 < self.consecutive_restarts,
+            ContainerState::Running => 0 < self.consecutive_restarts && time_in_state <= monitor,
+            ContainerState::Healthy | ContainerState::Stopped => false,
+        };
+        !self.stopped_on_request && (is_unhealthy || self.liveness_failed)
+    }
+
+    /// The record of a container that was not created yet.
+    #[must_use]
+    pub fn pending(
+        id: ContainerId,
+        node: NodeId,
+        service: ServiceKey,
+        template_hash: TemplateHash,
+        created: WallTime,
+    ) -> Self {
+        Self {
+            id,
+            node,
+            service,
+            slot: Slot(0),
+            name: ContainerName::from_id(id),
+            template_hash,
+            one_off: None,
+            desired_image: None,
+            image: None,
+            command: String::new(),
+            runtime_id: None,
+            state: ContainerState::Pending,
+            state_since: created,
+            created,
+            reason: None,
+            exit_code: None,
+            restart_count: 0,
+            consecutive_restarts: 0,
+            handled_restart_requests: 0,
+            handled_start_requests: AppliedStarts::Withdrawn,
+            liveness_failed: false,
+            stopped_on_request: false,
+            has_health_check: false,
+            ports: vec![],
+            addresses: BTreeMap::new(),
+        }
+    }
+
+    /// Whether it was created from this template.
+    #[must_use]
+    pub fn matches_template(&self, template: &Template) -> bool {
+        let image = |id| self.is_for_image(id);
+        self.template_hash == template.hash && template.image.as_ref().is_none_or(image)
+    }
+
+    /// Whether it was created for this image, or runs it if the template named none. A container may run another image
+    /// than it was created for, as the wanted one can be unavailable. Comparing the image that it runs would replace it
+    /// again and again.
+    #[must_use]
+    pub fn is_for_image(&self, image: &ImageId) -> bool {
+        let own_image = self.desired_image.as_ref().or(self.image.as_ref());
+        own_image.is_none_or(|own_image| own_image == image)
+    }
+}
+
+/// The start requests of its service that were applied to a container.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum AppliedStarts {
+    /// None. Its node has withdrawn it (see [`ContainerRecord::is_withdrawn`]), or its service is unknown or was never
+    /// started.
+    Withdrawn,
+    /// All requests up to this number.
+    Through(NonZeroU64),
+}
+
+/// Converts the number of applied requests, as it is encoded. 0 is [`AppliedStarts::Withdrawn`].
+impl From<u64> for AppliedStarts {
+    fn from(number: u64) -> Self {
+        NonZeroU64::new(number).map_or(Self::Withdrawn, Self::Through)
+    }
+}
+
+impl From<AppliedStarts> for u64 {
+    fn from(starts: AppliedStarts) -> Self {
+        match starts {
+            AppliedStarts::Withdrawn => 0,
+            AppliedStarts::Through(number) => number.get(),
+        }
+    }
+}
+
+/// The settings of a container of `fizz run`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct OneOff {
+    /// The service's Compose definition with the changes of `fizz run`, as JSON.
+    pub definition: Arc<str>,
+    /// Whether it is removed when it has ended.
+    pub remove: bool,
+    /// Whether it starts without waiting for the dependencies of the service.
+    pub no_deps: bool,
+    /// Whether it starts only after a client has attached to it.
+    pub waits_for_attach: bool,
+}

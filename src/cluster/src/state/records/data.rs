@@ -1,0 +1,249 @@
+//! The records of the places where services keep data: one for each volume or host path on each node.
+//!
+//! A record exists from the first start of a service until a person deletes the data. So data that has disappeared can
+//! be told from data that is new. `docs/decisions/032-data-is-recorded.md` has the reasons.
+
+use std::{collections::BTreeSet, path::Path, sync::Arc};
+
+use fizz_model::{NodeId, ProjectName, ServiceKey, ServiceName, Slot, WallTime};
+
+/// Identifies the data of one name on one node. The replicas of a service may each have a volume of the same name.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct DataKey {
+    /// The volume's name, or the absolute path.
+    pub name: String,
+    /// The node that has the data.
+    pub node: NodeId,
+}
+
+/// What the cluster remembers of some data. Its node writes what it finds. Other nodes write what users request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DataRecord {
+    /// The project that has used it first.
+    pub project: ProjectName,
+    /// The services of that project that mount it, or did so when they were removed.
+    pub services: BTreeSet<ServiceName>,
+    /// What it is.
+    pub kind: DataKind,
+    /// How its node recognises it. `None`: the node has not looked at it yet, and accepts what it finds.
+    pub identity: Option<DataIdentity>,
+    /// Whether it has ever been seen with content. Data that was never used cannot be lost.
+    pub is_used: bool,
+    /// Whether its node still has it.
+    pub condition: DataCondition,
+    /// When it entered that condition.
+    pub since: WallTime,
+    /// Its backups.
+    pub backup: BackupStatus,
+}
+
+/// The kind of a place with data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DataKind {
+    /// A named volume of the project.
+    Volume,
+    /// A volume that the project declares as `external`, and so never removes.
+    ExternalVolume,
+    /// The host path of a bind mount.
+    Path,
+    /// An anonymous volume of one replica, from the Compose file or from `VOLUME` in the image.
+    AnonymousVolume {
+        /// The replica's number.
+        slot: Slot,
+        /// Where the container mounts it.
+        target: String,
+    },
+    /// The standby copies of a deleted volume. The record tells their node to remove them.
+    StandbyCopies,
+}
+
+/// How a node recognises data. Nothing is written into the data for this.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DataIdentity {
+    /// A volume, with the label that it got at its creation. Engines never change labels.
+    Volume(String),
+    /// A path on the local file system that is mounted here.
+    MountPoint(String),
+    /// A path on a network file system.
+    NetworkFileSystem,
+}
+
+/// Whether a node still has some data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DataCondition {
+    /// The node has it, or is about to create it.
+    Present,
+    /// The node has it, and it may be empty: its own service has emptied it, or it has just been moved or restored.
+    MayBeEmpty,
+    /// It was used, and is gone.
+    Lost(DataLoss),
+    /// No service waits for it any more: a person has deleted it or given it up, or its replica has left it behind.
+    Released,
+}
+
+/// How used data was lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DataLoss {
+    /// The volume or path does not exist.
+    Missing,
+    /// It exists, and has no content.
+    Empty,
+    /// Another volume has its name, or another file system is at its path.
+    Replaced,
+    /// Its node was removed from the cluster.
+    NodeRemoved,
+}
+
+/// What a node finds when it looks at a volume or path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DataFinding {
+    /// Nothing has the name.
+    Missing,
+    /// It has no content.
+    Empty {
+        /// What it is.
+        identity: DataIdentity,
+        /// When its last entry was removed, or it was created.
+        since: WallTime,
+    },
+    /// It has content, or the node cannot look into it.
+    Filled(DataIdentity),
+}
+
+/// The backups of some data.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BackupStatus {
+    /// The repository that has had its backups.
+    pub repository: Option<BackupRepository>,
+    /// When the last successful backup was made.
+    pub last_success: Option<WallTime>,
+    /// When a backup was last restored and read as a test.
+    pub last_verified: Option<WallTime>,
+    /// When and why the last attempt has failed, if it has.
+    pub failure: Option<(WallTime, Arc<str>)>,
+}
+
+/// A repository of restic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BackupRepository {
+    /// Where it is, without credentials.
+    pub location: String,
+    /// The id in its configuration.
+    pub id: String,
+}
+
+impl DataRecord {
+    /// The record of data that its node has not looked at yet.
+    #[must_use]
+    pub fn new(project: ProjectName, kind: DataKind, now: WallTime) -> Self {
+        Self {
+            project,
+            services: BTreeSet::new(),
+            kind,
+            identity: None,
+            is_used: false,
+            condition: DataCondition::Present,
+            since: now,
+            backup: BackupStatus::default(),
+        }
+    }
+
+    /// The service of an anonymous volume. Other data belongs to no single service.
+    #[must_use]
+    pub fn service(&self) -> Option<ServiceKey> {
+        let is_anonymous = matches!(self.kind, DataKind::AnonymousVolume { .. });
+        let service = self.services.first().filter(|_| is_anonymous)?.clone();
+        Some(ServiceKey { project: self.project.clone(), service })
+    }
+
+    /// Whether it has content that its services need.
+    #[must_use]
+    pub fn is_needed(&self) -> bool {
+        self.is_used && self.condition != DataCondition::Released
+    }
+
+    /// Whether it is needed, and no other node can reach it.
+    #[must_use]
+    pub fn ties_to_node(&self) -> bool {
+        self.is_needed() && self.identity != Some(DataIdentity::NetworkFileSystem)
+    }
+
+    /// Changes the condition.
+    pub fn set_condition(&mut self, condition: DataCondition, now: WallTime) {
+        if self.condition != condition {
+            (self.condition, self.since) = (condition, now);
+        }
+    }
+
+    /// Why a finding is not this data. No container may start on such a finding, and no copy may be made of it.
+    #[must_use]
+    pub fn mismatch(&self, finding: &DataFinding) -> Option<DataLoss> {
+        if !self.is_needed() {
+            return None;
+        }
+        let is_other = |found| self.identity.as_ref().is_some_and(|own| !own.accepts(found));
+        match finding {
+            DataFinding::Missing => Some(DataLoss::Missing),
+            DataFinding::Empty { identity, .. } | DataFinding::Filled(identity)
+                if is_other(identity) =>
+            {
+                Some(DataLoss::Replaced)
+            }
+            DataFinding::Empty { .. } => {
+                (self.condition != DataCondition::MayBeEmpty).then_some(DataLoss::Empty)
+            }
+            DataFinding::Filled(_) => None,
+        }
+    }
+}
+
+impl DataIdentity {
+    /// Whether data that was recorded with this identity may now have the other. A path may get a file system of its
+    /// own, as when a person moves it to a larger disk, but it may not lose one.
+    fn accepts(&self, found: &Self) -> bool {
+        match (self, found) {
+            (Self::MountPoint(recorded), Self::MountPoint(found)) => {
+                Path::new(found).starts_with(recorded)
+            }
+            (Self::MountPoint(_), Self::NetworkFileSystem) => true,
+            (Self::Volume(_) | Self::MountPoint(_) | Self::NetworkFileSystem, _) => self == found,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn used(identity: DataIdentity) -> DataRecord {
+        let record = DataRecord::new("shop".parse().unwrap(), DataKind::Path, WallTime(1));
+        DataRecord { identity: Some(identity), is_used: true, ..record }
+    }
+
+    #[test]
+    fn a_path_may_gain_a_file_system_but_not_lose_one() {
+        let at = |path: &str| DataIdentity::MountPoint(path.to_owned());
+        let mismatch = |recorded, found| used(recorded).mismatch(&DataFinding::Filled(found));
+        assert_eq!(mismatch(at("/"), at("/srv")), None);
+        assert_eq!(mismatch(at("/srv"), DataIdentity::NetworkFileSystem), None);
+        assert_eq!(mismatch(at("/srv"), at("/")), Some(DataLoss::Replaced));
+        assert_eq!(mismatch(at("/srv"), at("/srv2")), Some(DataLoss::Replaced));
+        assert_eq!(mismatch(DataIdentity::NetworkFileSystem, at("/")), Some(DataLoss::Replaced));
+    }
+
+    #[test]
+    fn only_needed_data_can_be_lost() {
+        let identity = DataIdentity::Volume("1".to_owned());
+        let empty = DataFinding::Empty { identity: identity.clone(), since: WallTime(2) };
+        let record = used(identity);
+        assert_eq!(record.mismatch(&DataFinding::Missing), Some(DataLoss::Missing));
+        assert_eq!(record.mismatch(&empty), Some(DataLoss::Empty));
+        let emptied = DataRecord { condition: DataCondition::MayBeEmpty, ..record.clone() };
+        assert_eq!(emptied.mismatch(&empty), None);
+        assert_eq!(emptied.mismatch(&DataFinding::Missing), Some(DataLoss::Missing));
+        let released = DataRecord { condition: DataCondition::Released, ..record.clone() };
+        for record in [released, DataRecord { is_used: false, ..record }] {
+            assert_eq!(record.mismatch(&DataFinding::Missing), None);
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! The records of secrets.
+
+use fizz_model::{
+    NodeId, ProjectName, SecretName, SecretScope, SecretVersion, SecretsLockId, TokenId,
+};
+
+use super::CertificateId;
+
+/// The key of a secret in the replicated state.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SecretPath {
+    /// A secret of a project, by its key under `secrets:`.
+    Project(ProjectName, String),
+    /// The credentials for a registry, by its domain.
+    Registry(String),
+    /// The record of a join token.
+    JoinToken(TokenId),
+    /// A key of the cluster, by its epoch (generation), encrypted for one node.
+    ClusterKey(u32, NodeId),
+    /// A secret of `fizz secret create`, by its scope (cluster, project or service) and name.
+    External(SecretScope, SecretName),
+    /// A past version of a secret, to which a past version of a deployment refers.
+    PastVersion(MountedSecret, SecretVersion),
+    /// The record of `fizz secret lock`, which encrypts all secrets with a key that is on no disk. A new lock replaces
+    /// the previous one.
+    Lock(SecretsLockId),
+    /// A certificate's chain and its private key, in PEM.
+    Certificate(CertificateId),
+    /// The cluster's account with an ACME authority.
+    AcmeAccount,
+}
+
+/// A secret that services mount.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MountedSecret {
+    /// A secret of a project, by its key under `secrets:`.
+    Project(ProjectName, String),
+    /// A secret of `fizz secret create`, by its scope and name.
+    External(SecretScope, SecretName),
+}
+
+impl MountedSecret {
+    /// The path of its current value.
+    #[must_use]
+    pub fn current_path(&self) -> SecretPath {
+        match self.clone() {
+            Self::Project(project, key) => SecretPath::Project(project, key),
+            Self::External(scope, name) => SecretPath::External(scope, name),
+        }
+    }
+}
+
+impl SecretPath {
+    /// The secret, if services can mount it.
+    #[must_use]
+    pub fn mounted_secret(&self) -> Option<MountedSecret> {
+        match self.clone() {
+            Self::Project(project, key) => Some(MountedSecret::Project(project, key)),
+            Self::External(scope, name) => Some(MountedSecret::External(scope, name)),
+            Self::PastVersion(secret, _) => Some(secret),
+            Self::Registry(_)
+            | Self::JoinToken(_)
+            | Self::ClusterKey(..)
+            | Self::Lock(_)
+            | Self::Certificate(_)
+            | Self::AcmeAccount => None,
+        }
+    }
+
+    /// For a past version: the secret and the version.
+    #[must_use]
+    pub fn past_version(&self) -> Option<(&MountedSecret, SecretVersion)> {
+        match self {
+            Self::PastVersion(secret, version) => Some((secret, *version)),
+            Self::Project(..)
+            | Self::Registry(_)
+            | Self::JoinToken(_)
+            | Self::ClusterKey(..)
+            | Self::External(..)
+            | Self::Lock(_)
+            | Self::Certificate(_)
+            | Self::AcmeAccount => None,
+        }
+    }
+
+    /// The project that it belongs to, and with which it is removed.
+    #[must_use]
+    pub fn project(&self) -> Option<&ProjectName> {
+        match self {
+            Self::Project(project, _)
+            | Self::PastVersion(MountedSecret::Project(project, _), _) => Some(project),
+            Self::Registry(_)
+            | Self::JoinToken(_)
+            | Self::ClusterKey(..)
+            | Self::External(..)
+            | Self::PastVersion(MountedSecret::External(..), _)
+            | Self::Lock(_)
+            | Self::Certificate(_)
+            | Self::AcmeAccount => None,
+        }
+    }
+}
+
+/// An encrypted secret. Only nodes of the cluster can decrypt it.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SealedSecret {
+    /// The value, encrypted with age (age-encryption.org), and usually again with the cluster's key.
+    pub ciphertext: Vec<u8>,
+    /// A keyed hash of the plaintext, to detect changes.
+    pub fingerprint: [u8; 16],
+}
+
+impl SealedSecret {
+    /// The version of its value.
+    #[must_use]
+    pub fn version(&self) -> SecretVersion {
+        SecretVersion(u128::from_be_bytes(self.fingerprint))
+    }
+}
+
+impl std::fmt::Debug for SealedSecret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "SealedSecret({} bytes)", self.ciphertext.len())
+    }
+}

@@ -1,0 +1,136 @@
+//! The records of services: the container template, the number of replicas, and the progress of rollouts.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use fizz_model::{
+    ImageId, Millis, NodeId, ScheduledTime, Slot, TemplateHash,
+    spec::{DeploySpec, UpdateSpec},
+};
+
+/// A service of a deployment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServiceRecord {
+    /// The current definition and image of its containers.
+    pub template: Template,
+    /// The previous template while a rollout is in progress: the target of a rollback.
+    pub previous: Option<Arc<Template>>,
+    /// The rollout from the previous to the current template.
+    pub rollout: Rollout,
+    /// The nodes on which replicas are to be placed, by slot (replica number): after a rebalance, or for new local
+    /// data.
+    pub target_nodes: BTreeMap<Slot, NodeId>,
+    /// For a service with a cron schedule: only scheduled times after this one get a run. A run has its time as its
+    /// slot.
+    pub cron_start_time: Option<ScheduledTime>,
+    /// For a job: the completed replicas whose container records were deleted with their nodes. A new template or a
+    /// restart clears them.
+    pub completed_job_slots: BTreeSet<Slot>,
+    /// The number of replicas, from the definition or from `fizz scale`.
+    pub replicas: u32,
+    /// The desired state of its containers.
+    pub desired_state: DesiredState,
+    /// The number of restart requests. A container to which fewer were applied is restarted.
+    pub restart_requests: u64,
+    /// The number of start requests. An ended container to which fewer were applied is started.
+    pub start_requests: u64,
+    /// The stop grace period of the last request. It overrides that of the definition.
+    pub grace: Option<Millis>,
+    /// Whether replaced containers get new anonymous volumes.
+    pub renew_volumes: bool,
+}
+
+impl ServiceRecord {
+    /// Whether it should have containers, running or stopped.
+    #[must_use]
+    pub fn wants_containers(&self) -> bool {
+        self.replicas != 0 && matches!(self.desired_state, DesiredState::Run | DesiredState::Stop)
+    }
+
+    /// The template with this hash, or the current one.
+    #[must_use]
+    pub fn template_of(&self, hash: TemplateHash) -> &Template {
+        let previous = self.previous.as_deref().filter(|template| template.hash == hash);
+        previous.unwrap_or(&self.template)
+    }
+
+    /// The update settings of the rollout in progress.
+    #[must_use]
+    pub fn update_spec<'a>(&self, deploy: &'a DeploySpec) -> &'a UpdateSpec {
+        match self.rollout.stage {
+            Stage::RollingBack => &deploy.rollback,
+            Stage::Done | Stage::Progressing | Stage::Canary | Stage::Paused => &deploy.update,
+        }
+    }
+}
+
+/// One version of a service's definition and image, from which containers are created, like a pod template.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Template {
+    /// The service's normalized Compose definition, as JSON.
+    pub definition: Arc<str>,
+    /// A hash of the definition, its configs and its secrets.
+    pub base_hash: TemplateHash,
+    /// `base_hash`, or a new one if the user forced new containers.
+    pub hash: TemplateHash,
+    /// The image that the containers must run, if it was known at the deployment. It is the digest of its registry,
+    /// which is the same on all nodes and for all architectures, or else the image id.
+    pub image: Option<ImageId>,
+    /// The networks, volumes, configs and secrets that the definition refers to, as JSON. `None`: they are still those
+    /// of the deployment.
+    pub old_resource_definitions: Option<Arc<str>>,
+}
+
+impl Template {
+    /// Whether both templates create the same containers.
+    #[must_use]
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.hash == other.hash && self.image == other.image
+    }
+}
+
+/// The rollout of a template.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rollout {
+    /// The rollout's stage.
+    pub stage: Stage,
+    /// The last template that failed, with the reason, until another one is applied.
+    pub last_failure: Option<(TemplateHash, Arc<str>)>,
+}
+
+/// The stage of a rollout.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Stage {
+    /// Complete: all replicas are updated and were healthy.
+    #[default]
+    Done,
+    /// Replicas are being updated, one group after the other.
+    Progressing,
+    /// Only `x-fizz.update.canary` replicas are updated, until a user promotes or aborts the rollout.
+    Canary,
+    /// No replica is updated until a user resumes or aborts the rollout.
+    Paused,
+    /// Replicas return to the previous template.
+    RollingBack,
+}
+
+/// The desired state of a service's containers, which users set with `fizz up`, `stop`, `rm` and `down`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DesiredState {
+    /// Run the containers.
+    Run,
+    /// Keep the containers, stopped.
+    Stop,
+    /// Remove the containers and keep the definition.
+    RemoveContainers {
+        /// Whether anonymous volumes are removed, too.
+        volumes: bool,
+    },
+    /// Remove the containers, then this record.
+    DeleteService {
+        /// Whether anonymous volumes are removed, too.
+        volumes: bool,
+    },
+}

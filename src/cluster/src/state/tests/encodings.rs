@@ -1,0 +1,416 @@
+//! The bytes of rows and messages, and the errors for invalid ones.
+
+use fizz_model::{
+    AccessRole, BlobDigest, ContentHash, Millis, NodeState, PublicKey, ScheduledTime, SecretScope,
+    SecretVersion, TokenId,
+};
+
+use super::*;
+use crate::state::{
+    Admission, Availability, CertificateId, CertificateInfo, CertificateRecord, CodecError,
+    DeploymentRecord, DesiredState, EncodingVersion, GrantRecord, MeshRecord, MountedSecret,
+    NodeRecord, NodeSettings, NodeUpgrade, OrderAttempt, OrderFailure, OrderProblem, Removal,
+    RevisionKey, RevisionRecord, Rollout, ServiceRecord, Stage, Template, UpgradeRecord,
+    UpgradeStage, WRITE_BYTES_MAX, codec_error::VERSION, decode_dot,
+};
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn write(change: Change) -> Write {
+    let writer = WriterId(0x0102);
+    let dot = Dot { writer, sequence: 3 };
+    let stamp = super::super::Stamp { wall: WallTime(1_000), count: 1, writer };
+    let past = [Dot { writer: WriterId(9), sequence: 4 }].into_iter().collect();
+    Write { dot, stamp, past, change }
+}
+
+fn node() -> NodeRecord {
+    NodeRecord {
+        name: "one".parse().unwrap(),
+        state: NodeState::Alive,
+        state_since: WallTime(5),
+        address: Some(([10, 0, 0, 1], 7780).into()),
+        writer: WriterId(0x0102),
+        incarnation: 300,
+        admission: Some(Admission {
+            admitted_by: NodeId(8),
+            admitted_at: WallTime(4),
+            token: Some((TokenId(9), 2)),
+        }),
+        age_recipient: "age1".to_owned(),
+        key_epoch: 1,
+        version: "0.1.0".to_owned(),
+        labels: BTreeMap::from([("zone".to_owned(), "b".to_owned())]),
+        settings: NodeSettings { labels: BTreeMap::new(), availability: Availability::Cordoned },
+        local_resources: ["shop_data".to_owned()].into(),
+        cpus: 2,
+        memory_bytes: 1 << 30,
+        architecture: "x86_64".to_owned(),
+        kernel: "6".to_owned(),
+        runtime: None,
+        mesh: Some(MeshRecord {
+            key: PublicKey([7; 32]),
+            endpoints: vec![([10, 0, 0, 1], 7781).into()],
+            observed_endpoints: BTreeMap::from([(NodeId(8), ([192, 0, 2, 8], 7781).into())]),
+            peers_without_direct_path: [NodeId(9)].into(),
+            degraded: true,
+            ingress_degraded: Some("EPERM".to_owned()),
+            claims: BTreeMap::from([("10.100.4.0/24".parse().unwrap(), WallTime(6))]),
+        }),
+    }
+}
+
+fn service() -> ServiceRecord {
+    ServiceRecord {
+        template: template(2),
+        previous: Some(Arc::new(template(1))),
+        rollout: Rollout {
+            stage: Stage::Paused,
+            last_failure: Some((TemplateHash(2), "no".into())),
+        },
+        target_nodes: BTreeMap::from([(fizz_model::Slot(2), NodeId(1))]),
+        cron_start_time: Some(ScheduledTime(8)),
+        completed_job_slots: [fizz_model::Slot(1)].into(),
+        replicas: 3,
+        desired_state: DesiredState::RemoveContainers { volumes: true },
+        restart_requests: 1,
+        start_requests: 2,
+        grace: Some(Millis(7)),
+        renew_volumes: false,
+    }
+}
+
+fn template(hash: u128) -> Template {
+    Template {
+        definition: "{}".into(),
+        base_hash: TemplateHash(1),
+        hash: TemplateHash(hash),
+        image: None,
+        old_resource_definitions: None,
+    }
+}
+
+fn revision() -> Change {
+    let key = RevisionKey { project: "shop".parse().unwrap(), version: 4, content: ContentHash(6) };
+    let services = BTreeMap::from([("web".parse().unwrap(), template(2))]);
+    let record = RevisionRecord {
+        created: WallTime(7),
+        created_by: NodeId(3),
+        returns_to: Some(2),
+        model: "{}".into(),
+        services,
+    };
+    Change::Revision(key, Some(Arc::new(record)))
+}
+
+fn deployment() -> DeploymentRecord {
+    let removal = Removal { volumes: true, images: vec!["web".to_owned()], grace: None };
+    DeploymentRecord {
+        version: 1,
+        model: "{}".into(),
+        working_dir: "/srv".to_owned(),
+        files: vec!["compose.yaml".to_owned()],
+        updated: WallTime(8),
+        overlay: true,
+        removal: Some(removal),
+    }
+}
+
+fn upgrade() -> UpgradeRecord {
+    UpgradeRecord {
+        started: WallTime(5),
+        binary: BlobDigest([7; 32]),
+        bytes: 300,
+        version: "0.3.0".to_owned(),
+        signature: Some("s".to_owned()),
+        stage: UpgradeStage::Paused,
+        nodes: vec![
+            (NodeId(1), NodeUpgrade::Failed("no".into())),
+            (NodeId(2), NodeUpgrade::Upgrading),
+        ],
+    }
+}
+
+fn grant() -> GrantRecord {
+    GrantRecord {
+        token: TokenId(7),
+        verifier: [9; 32],
+        role: AccessRole::Deploy,
+        projects: "shop-*".parse().unwrap(),
+        trusted: true,
+        created: WallTime(5),
+        created_by: NodeId(3),
+        expires: WallTime(300),
+    }
+}
+
+fn certificate() -> CertificateRecord {
+    let issued = CertificateInfo {
+        names: vec!["a.b".parse().unwrap()],
+        issuer: "ca".to_owned(),
+        not_before: WallTime(1),
+        not_after: WallTime(9),
+        renew_at: WallTime(6),
+    };
+    let attempt = OrderAttempt { node: NodeId(3), started: WallTime(7), tls_alpn: None };
+    let (problem, detail) = (OrderProblem::PortClosed, "no".to_owned());
+    let failure = OrderFailure { problem, detail, count: 2, retry_at: WallTime(8) };
+    CertificateRecord { issued: Some(issued), attempt: Some(attempt), failure: Some(failure) }
+}
+
+fn volume() -> crate::state::VolumeRecord {
+    let last_move = crate::state::VolumeMove {
+        from: NodeId(1),
+        to: NodeId(2),
+        started: WallTime(3),
+        stopped: Some(WallTime(4)),
+        phase: crate::state::MovePhase::Failed("no".into()),
+        progress: crate::state::CopyProgress { pass: 5, sent_bytes: 6, total_bytes: 7 },
+        services: vec![ServiceKey { project: "p".parse().unwrap(), service: "s".parse().unwrap() }],
+    };
+    crate::state::VolumeRecord {
+        group: vec!["v".to_owned()],
+        last_move: Some(last_move),
+        standby: [(NodeId(3), Some(WallTime(8)))].into(),
+        ..crate::state::VolumeRecord::new(NodeId(1), WallTime(9))
+    }
+}
+
+fn data() -> Change {
+    use crate::state::{
+        BackupRepository, BackupStatus, DataCondition, DataIdentity, DataKey, DataKind, DataLoss,
+        DataRecord,
+    };
+    let record = DataRecord {
+        project: "p".parse().unwrap(),
+        services: ["s".parse().unwrap()].into(),
+        kind: DataKind::AnonymousVolume { slot: fizz_model::Slot(2), target: "/d".to_owned() },
+        identity: Some(DataIdentity::MountPoint("/".to_owned())),
+        is_used: true,
+        condition: DataCondition::Lost(DataLoss::Replaced),
+        since: WallTime(9),
+        backup: BackupStatus {
+            repository: Some(BackupRepository { location: "/r".to_owned(), id: "1".to_owned() }),
+            last_success: Some(WallTime(3)),
+            last_verified: None,
+            failure: Some((WallTime(4), "no".into())),
+        },
+    };
+    Change::Data(DataKey { name: "v".to_owned(), node: NodeId(1) }, Some(Arc::new(record)))
+}
+
+/// Writes of all collections, with all kinds of keys, and removals.
+fn sample_writes() -> Vec<Write> {
+    let key = ServiceKey { project: "shop".parse().unwrap(), service: "web".parse().unwrap() };
+    let registry = SecretPath::Registry("docker.io".to_owned());
+    let sealed = Arc::new(SealedSecret { ciphertext: vec![1, 2], fingerprint: [9; 16] });
+    let named = SecretPath::External(SecretScope::Service(key.clone()), "db".parse().unwrap());
+    let project_secret = MountedSecret::Project("shop".parse().unwrap(), "key".to_owned());
+    let managed = CertificateId::managed(&"a.b".parse().unwrap());
+    [
+        Change::Node(NodeId(1), Some(Arc::new(node()))),
+        Change::Service(key, Some(Arc::new(service()))),
+        Change::Deployment("shop".parse().unwrap(), Some(Arc::new(deployment()))),
+        Change::Secret(registry, Some(sealed.clone())),
+        change(Key::Container(2), Some(4)),
+        change(Key::Address(2), Some(1)),
+        change(Key::Secret(1), None),
+        revision(),
+        Change::Upgrade(Some(Arc::new(upgrade()))),
+        Change::Secret(named, Some(sealed)),
+        Change::Secret(SecretPath::PastVersion(project_secret, SecretVersion(7)), None),
+        Change::Grant("ci".parse().unwrap(), Some(Arc::new(grant()))),
+        Change::Certificate(managed.clone(), Some(Arc::new(certificate()))),
+        Change::Secret(SecretPath::Certificate(managed), None),
+        Change::Secret(SecretPath::AcmeAccount, None),
+        Change::Volume("v".to_owned(), Some(Arc::new(volume()))),
+        data(),
+    ]
+    .map(write)
+    .into()
+}
+
+#[test]
+fn a_write_has_the_same_bytes_in_every_release() {
+    let golden = [
+        "010001820203e8070101090401036f6e65010501000a000001e43c8202ac02010804010902046167\
+         65310105302e312e3001047a6f6e6501620001010973686f705f6461746102808080800406783836\
+         5f363401360001070707070707070707070707070707070707070707070707070707070707070701\
+         000a000001e53c010800c0000208e53c0109010105455045524d010a6404001806",
+        "01010473686f7003776562820203e8070101090401027b7d0102000001027b7d0101000003010202\
+         6e6f010201010801010302010102010700",
+        "01020473686f70820203e807010109040101027b7d042f737276010c636f6d706f73652e79616d6c\
+         08010101010377656200",
+        "010409646f636b65722e696f820203e8070101090401020102090909090909090909090909090909\
+         09",
+        "010502820203e8070101090401070473686f7003776562040a73686f702d7765622d310300000005\
+         736c6565700001040201076265636175736501010100000000000001037463705000903f01\
+         01036e65740831302e302e302e32",
+        "0106000a64000202820203e8070101090401",
+        "01030473686f70046b657931820203e8070101090400",
+        "01090473686f700406820203e807010109040107030102027b7d0103776562027b7d01020000",
+        "02010a820203e8070101090401050707070707070707070707070707070707070707070707070707\
+         070707070707ac0205302e332e300101730102010302\
+         6e6f0201",
+        "030e0b020473686f7003776562026462820203e8070101090401020102090909090909090909090909\
+         09090909",
+        "030c0c000473686f70036b657907820203e8070101090400",
+        "03040d026369820203e8070101090401070909090909090909090909090909090909090909090909\
+         090909090909090909010106\
+         73686f702d2a0503ac0201",
+        "05060f0003612e62820203e8070101090401010103612e6202636101090601030700010202\
+         6e6f0208",
+        "0506100003612e62820203e8070101090400",
+        "050111820203e8070101090400",
+        "0603120176820203e80701010904010100090009000101760100010102030104040\
+         26e6f0506070101700173010301080000",
+        "070413017601820203e807010109040101700101730302022f640101012f01050901022f72013101\
+         03000104026e6f",
+    ];
+    let bytes: Vec<String> =
+        sample_writes().iter().map(|write| hex(&encode_write(write).unwrap())).collect();
+    assert_eq!(bytes, golden);
+}
+
+#[test]
+fn rows_vectors_and_inventories_have_the_same_bytes_in_every_release() {
+    let mut state = ClusterState::new(WriterId(1));
+    let mut updates = vec![state.write(change(Key::Address(1), Some(1)), WallTime(300))];
+    let peer_write = write(change(Key::Address(1), None));
+    let peer_vector = [peer_write.dot].into_iter().collect();
+    updates.extend(state.apply(peer_write, WallTime(300)).update());
+    assert_eq!(
+        hex(&state.content_hash().unwrap()),
+        "0c4f04bafdf4756638502abe520e07caf26eabbff8bfe125a6abee2bbf3dabb1"
+    );
+    updates.push(state.write(change(Key::Address(1), None), WallTime(301)));
+    updates.push(state.join(&peer_vector));
+    updates.push(state.join(&[Dot { writer: WriterId(9), sequence: 4 }].into_iter().collect()));
+    updates.push(state.collect_tombstones(&BTreeMap::new()));
+    updates.push(state.take_new_writer_id(WriterId(2)));
+    let rows = updates.iter().flat_map(|update| encode_rows(update).unwrap());
+    let to_line = |row: super::super::Row| {
+        format!("{} {}", hex(&row.key), row.value.map_or("-".to_owned(), |value| hex(&value)))
+    };
+    let lines: Vec<String> = rows.map(to_line).collect();
+    let golden = [
+        "0101 01ac0200",
+        "010506000a640001010101 01ac02000001",
+        "010201 0101",
+        "010506000a64000101820203 01e8070101090400",
+        "0101 01ad0200",
+        "010506000a640001010102 01ad020002090482020300",
+        "010506000a640001010101 -",
+        "010506000a64000101820203 -",
+        "010201 0102",
+        "0103820203 01",
+        "01028202 0103",
+        "0103820203 -",
+        "010209 0104",
+        "010506000a640001010102 -",
+        "01040501 0102",
+        "01040509 0104",
+        "0104058202 0103",
+        "0100 0102",
+    ];
+    assert_eq!(lines, golden);
+    assert_eq!(hex(&encode_vector(state.version_vector()).unwrap()), "010301020904820203");
+    let _ = state.write(change(Key::Address(1), Some(1)), WallTime(400));
+    assert_eq!(
+        hex(&encode_inventory(&state.inventory()).unwrap()),
+        "01040102020109048202030102010101050301020904820203"
+    );
+}
+
+#[test]
+fn sent_writes_round_trip() {
+    for write in sample_writes() {
+        assert_eq!(decode_write(&encode_write(&write).unwrap()), Ok(write));
+    }
+}
+
+#[test]
+fn a_newer_format_is_refused_with_a_hint() {
+    let error = decode_row(&mut ClusterState::default(), &[9, 0], &[VERSION]).unwrap_err();
+    assert!(error.to_string().contains("upgrade fizz"), "{error}");
+    let newer = EncodingVersion::NEWEST.0 + 1;
+    assert_eq!(decode_write(&[newer, 0]), Err(CodecError::Version(newer)));
+}
+
+#[test]
+fn too_long_writes_are_neither_decoded_nor_sent() {
+    let too_long = vec![VERSION; WRITE_BYTES_MAX + 1];
+    assert!(matches!(decode_write(&too_long), Err(CodecError::TooLong { .. })));
+    let sealed = SealedSecret { ciphertext: too_long, fingerprint: [0; 16] };
+    let too_long_write = write(Change::Secret(path(0), Some(Arc::new(sealed))));
+    assert!(matches!(encode_write(&too_long_write), Err(CodecError::TooLong { .. })));
+}
+
+#[test]
+fn writes_with_invalid_dots_or_pasts_are_refused() {
+    let valid = write(change(Key::Secret(1), None));
+    let past_with_writer = [Dot { sequence: 1, ..valid.dot }].into_iter().collect();
+    let too_low = Dot { sequence: 0, ..valid.dot };
+    let too_high = Dot { sequence: u64::MAX, ..valid.dot };
+    for invalid in [
+        Write { past: past_with_writer, ..valid.clone() },
+        Write { dot: too_low, ..valid.clone() },
+        Write { dot: too_high, ..valid.clone() },
+    ] {
+        assert!(matches!(
+            decode_write(&encode_write(&invalid).unwrap()),
+            Err(CodecError::Damaged(_))
+        ));
+    }
+    let mut with_extra_byte = encode_write(&valid).unwrap();
+    with_extra_byte.push(0);
+    assert!(decode_write(&with_extra_byte).is_err());
+    assert!(decode_vector(&[VERSION, 2, 5, 1, 4, 1]).is_err(), "it is not sorted");
+    assert!(decode_vector(&[VERSION, 2, 4, 1, 4, 1]).is_err(), "a writer has two entries");
+}
+
+proptest! {
+    #[test]
+    fn damaged_rows_are_refused_and_never_panic(
+        key in prop::collection::vec(any::<u8>(), 0..40),
+        value in prop::collection::vec(any::<u8>(), 0..80),
+    ) {
+        let key: Vec<u8> = [VERSION].into_iter().chain(key).collect();
+        let value: Vec<u8> = [VERSION].into_iter().chain(value).collect();
+        let mut state = ClusterState::default();
+        if decode_row(&mut state, &key, &value).is_err() {
+            prop_assert_eq!(state, ClusterState::default());
+        }
+    }
+
+    #[test]
+    fn arbitrary_bytes_are_refused_or_round_trip(
+        bytes in prop::collection::vec(any::<u8>(), 0..120),
+        changed_bytes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
+        length in any::<prop::sample::Index>(),
+    ) {
+        let random: Vec<u8> = [VERSION].into_iter().chain(bytes).collect();
+        let mut messages = vec![random];
+        for write in sample_writes() {
+            let mut message = encode_write(&write).unwrap();
+            for (index, byte) in &changed_bytes {
+                let index = index.index(message.len());
+                message[index] = *byte;
+            }
+            messages.push(message[..=length.index(message.len())].to_vec());
+            messages.push(message);
+        }
+        for message in messages {
+            let _ = (decode_vector(&message), decode_inventory(&message), decode_dot(&message));
+            if let Ok(write) = decode_write(&message) {
+                let encoded = encode_write(&write).unwrap();
+                prop_assert_eq!(decode_write(&encoded), Ok(write.clone()));
+                let mut state = ClusterState::new(WriterId(1));
+                let _ = state.apply(write, WallTime(1));
+                let _ = state.write(change(Key::Secret(0), None), WallTime(1));
+            }
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! HTTP routes: which service gets which requests, and which of its replicas. Replicas are chosen by the same rules as
+//! for published ports.
+
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    sync::Arc,
+};
+
+use fizz_model::{
+    HostName, NodeId, ProjectName, ServiceKey, TemplateHash,
+    registry::is_proxy_image,
+    spec::{ContainerSpec, HttpRoute, NetworkMode, PortSpec, ProjectSpec, Protocol, ServiceSpec},
+};
+
+use super::{
+    TopologyView,
+    pool::{Backend, Pool, PoolBuilder, Replica},
+};
+use crate::state::{ClusterState, ContainerRecord};
+
+/// A route of a deployed service.
+#[derive(Clone, Debug, PartialEq)]
+pub struct DeployedRoute<'a> {
+    /// The service's key.
+    pub service: ServiceKey,
+    /// The service's spec.
+    pub spec: &'a ServiceSpec,
+    /// The route.
+    pub route: &'a HttpRoute,
+    /// The service that gets the route's requests instead, as it has a route for the same ones.
+    pub shadowed_by: Option<ServiceKey>,
+}
+
+/// The routes (`x-fizz.http` in Compose files) of all deployed services, by their hosts and paths. Of several routes
+/// for the same requests, one that a user has written wins over one derived from the labels of a proxy such as Traefik,
+/// and else that of the first service.
+#[must_use]
+pub fn deployed_routes(
+    projects: &BTreeMap<ProjectName, Arc<ProjectSpec>>,
+) -> Vec<DeployedRoute<'_>> {
+    let mut by_host: BTreeMap<Option<&HostName>, Vec<DeployedRoute<'_>>> = BTreeMap::new();
+    for (project, spec) in services(projects) {
+        for route in &spec.x_fizz.http {
+            let service = ServiceKey { project: project.clone(), service: spec.name.clone() };
+            let deployed = DeployedRoute { service, spec, route, shadowed_by: None };
+            by_host.entry(route.host.as_ref()).or_default().push(deployed);
+        }
+    }
+    let mut all = vec![];
+    for mut routes in by_host.into_values() {
+        routes.sort_by_key(|deployed| (&deployed.route.path, deployed.route.source.is_some()));
+        let first_of_host = all.len();
+        for mut deployed in routes {
+            let is_winner = |earlier: &&DeployedRoute<'_>| {
+                earlier.shadowed_by.is_none() && earlier.route.conflicts_with(deployed.route)
+            };
+            let winner = all[first_of_host..].iter().find(is_winner);
+            deployed.shadowed_by = winner.map(|winner| winner.service.clone());
+            all.push(deployed);
+        }
+    }
+    all
+}
+
+/// The deployed service that publishes the TCP port of an address, or is a proxy that listens there in the host's
+/// network. Fizz's proxy leaves such a port to the service.
+#[must_use]
+pub fn port_publisher(
+    projects: &BTreeMap<ProjectName, Arc<ProjectSpec>>,
+    address: SocketAddr,
+) -> Option<ServiceKey> {
+    let has_port = |container: &ContainerSpec| {
+        let is_host_proxy =
+            container.network == NetworkMode::Host && is_proxy_image(&container.image);
+        (is_host_proxy && [80, 443].contains(&address.port()))
+            || container.ports.iter().any(|port| may_listen_at(port, address))
+    };
+    let (project, spec) = services(projects).find(|(_, spec)| has_port(&spec.container))?;
+    Some(ServiceKey { project: project.clone(), service: spec.name.clone() })
+}
+
+/// Whether a published port may be at this address.
+fn may_listen_at(port: &PortSpec, address: SocketAddr) -> bool {
+    let overlaps = |host_ip: IpAddr| {
+        host_ip.is_unspecified() || address.ip().is_unspecified() || host_ip == address.ip()
+    };
+    port.protocol == Protocol::Tcp
+        && port.range().is_some_and(|(first, last)| (first..=last).contains(&address.port()))
+        && port.host_ip.is_none_or(overlaps)
+}
+
+fn services(
+    projects: &BTreeMap<ProjectName, Arc<ProjectSpec>>,
+) -> impl Iterator<Item = (&ProjectName, &ServiceSpec)> {
+    projects
+        .iter()
+        .flat_map(|(name, project)| project.services.values().map(move |spec| (name, &**spec)))
+}
+
+/// The specs of services with routes, by the hash of their container template, for versions that differ from the
+/// deployed spec, as during a rollout.
+pub type TemplateSpecs = BTreeMap<(ServiceKey, TemplateHash), Arc<ServiceSpec>>;
+
+/// The running replicas of all services, as the proxy of one node reaches them.
+pub struct HttpBackends<'a> {
+    me: NodeId,
+    state: &'a ClusterState,
+    templates: &'a TemplateSpecs,
+    mesh: Option<&'a TopologyView<'a>>,
+    replicas: BTreeMap<&'a ServiceKey, Vec<&'a ContainerRecord>>,
+}
+
+impl<'a> HttpBackends<'a> {
+    /// The replicas for node `me`. Without the WireGuard mesh between the nodes it reaches only its own containers.
+    #[must_use]
+    pub fn new(
+        me: NodeId,
+        state: &'a ClusterState,
+        templates: &'a TemplateSpecs,
+        mesh: Option<&'a TopologyView<'a>>,
+    ) -> Self {
+        let mut replicas: BTreeMap<_, Vec<&ContainerRecord>> = BTreeMap::new();
+        for container in state.containers() {
+            if container.state.is_up() && container.one_off.is_none() {
+                replicas.entry(&container.service).or_default().push(container);
+            }
+        }
+        Self { me, state, templates, mesh, replicas }
+    }
+
+    /// The backends of a route.
+    #[must_use]
+    pub fn pool(&self, deployed: &DeployedRoute<'_>) -> Pool {
+        let service = self.state.services().get(&deployed.service).map(AsRef::as_ref);
+        let mut builder = PoolBuilder::default();
+        for &container in self.replicas.get(&deployed.service).into_iter().flatten() {
+            let template = self.templates.get(&(deployed.service.clone(), container.template_hash));
+            let spec = template.map_or(deployed.spec, AsRef::as_ref);
+            let Some(address) = self.address(container, spec) else { continue };
+            // A replica of another version listens at the port that the route had in that version.
+            let own_route = template.and_then(|spec| {
+                spec.x_fizz.http.iter().find(|route| route.conflicts_with(deployed.route))
+            });
+            let (node, port) = (container.node, own_route.unwrap_or(deployed.route).port);
+            let is_reachable = self.mesh.is_none_or(|mesh| mesh.reaches(node));
+            let replica = Replica { container, service, spec: Some(deployed.spec), is_reachable };
+            builder.add(
+                replica,
+                Backend { container: container.id, address, port, node, ipv6: false },
+            );
+        }
+        builder.build()
+    }
+
+    /// The address at which this node reaches the network namespace of a container.
+    fn address(&self, container: &ContainerRecord, spec: &ServiceSpec) -> Option<Ipv4Addr> {
+        match &spec.container.network {
+            NetworkMode::Host => (container.node == self.me).then_some(Ipv4Addr::LOCALHOST),
+            NetworkMode::Service(name) => {
+                let key = ServiceKey {
+                    project: container.service.project.clone(),
+                    service: name.clone(),
+                };
+                let owners =
+                    self.replicas.get(&key)?.iter().filter(|owner| owner.node == container.node);
+                self.own_address(owners.min_by_key(|owner| owner.slot)?)
+            }
+            NetworkMode::Networks(_)
+            | NetworkMode::Bridge
+            | NetworkMode::Named(_)
+            | NetworkMode::Container(_)
+            | NetworkMode::None => self.own_address(container),
+        }
+    }
+
+    /// The address of a container in the mesh, or in a network of this node's runtime.
+    fn own_address(&self, container: &ContainerRecord) -> Option<Ipv4Addr> {
+        let in_mesh = self.mesh.and_then(|mesh| mesh.addresses().get(&container.id)).copied();
+        let mut local = container.addresses.values().filter(|_| container.node == self.me);
+        in_mesh.or_else(|| local.find_map(|address| address.parse().ok()))
+    }
+}

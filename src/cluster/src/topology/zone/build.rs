@@ -1,0 +1,280 @@
+//! Builds the cluster's DNS zone, `fizz.internal` ("the domain"), from the nodes, services and containers.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, btree_map},
+    net::IpAddr,
+    sync::Arc,
+};
+
+use fizz_model::{ServiceKey, ServiceName};
+
+use super::{
+    Addresses, DOMAIN, DnsName, NetworkName, Replica, Service, Zone, ZoneInputs,
+    index::{
+        ContainerEntry, HostEntry, NameEntry, NameTarget, NetworkIndex, Owner, ReadyReplica,
+        ServiceEntry,
+    },
+    name::fits_into_dns,
+};
+
+/// The zone while it is built.
+struct Builder<'a> {
+    zone: Zone,
+    network_indexes: BTreeMap<&'a NetworkName, NetworkIndex>,
+    services: BTreeMap<&'a ServiceKey, usize>,
+}
+
+pub(super) fn build(inputs: &ZoneInputs) -> Zone {
+    let zone = Zone {
+        me: inputs.me,
+        order: inputs.order,
+        ranges: inputs.ranges.clone(),
+        replicas: Vec::with_capacity(inputs.replicas.len()),
+        services: vec![],
+        hosts: vec![],
+        names: BTreeMap::new(),
+        nodes: BTreeMap::new(),
+        aliases: vec![],
+        containers: BTreeMap::new(),
+        address_owners: inputs
+            .local_query_sources
+            .iter()
+            .map(|address| (address.to_canonical(), Owner::ThisNode))
+            .collect(),
+        overlong_names: BTreeSet::new(),
+    };
+    let mut builder = Builder { zone, network_indexes: BTreeMap::new(), services: BTreeMap::new() };
+    builder.add_hosts(inputs);
+    let networks = builder.number_networks(inputs);
+    builder.add_services(inputs, networks);
+    builder.add_replicas(inputs);
+    builder.zone
+}
+
+impl<'a> Builder<'a> {
+    fn add_hosts(&mut self, inputs: &ZoneInputs) {
+        for host in &inputs.hosts {
+            let index = self.zone.hosts.len();
+            let name = host.name.as_str().to_ascii_lowercase();
+            let fqdn = self.fqdn(&name);
+            if fqdn.is_some() {
+                self.zone.nodes.insert(name.into(), index);
+            }
+            let addresses: BTreeSet<IpAddr> =
+                host.addresses.iter().map(IpAddr::to_canonical).collect();
+            self.zone
+                .address_owners
+                .extend(addresses.iter().map(|address| (*address, Owner::Node(index))));
+            self.zone.hosts.push(HostEntry { fqdn, addresses });
+        }
+    }
+
+    /// Assigns indexes to the networks and the services. Returns the networks of each service.
+    fn number_networks(&mut self, inputs: &'a ZoneInputs) -> Vec<BTreeSet<NetworkIndex>> {
+        let mut networks: Vec<BTreeSet<NetworkIndex>> = vec![];
+        let declared =
+            inputs.services.iter().map(|service| (&service.key, service.networks.keys().collect()));
+        let actual =
+            inputs.replicas.iter().map(|replica| (&replica.key, replica.networks.keys().collect()));
+        for (key, names) in declared.chain(actual) {
+            let names: Vec<&NetworkName> = names;
+            let next_index = self.services.len();
+            let index = *self.services.entry(key).or_insert(next_index);
+            if index == next_index {
+                self.zone.services.push(ServiceEntry::default());
+                networks.push(BTreeSet::new());
+            }
+            for name in names {
+                let next_index = self.network_indexes.len();
+                networks[index].insert(*self.network_indexes.entry(name).or_insert(next_index));
+            }
+        }
+        self.zone.aliases.resize_with(self.network_indexes.len(), BTreeMap::new);
+        networks
+    }
+
+    fn add_services(&mut self, inputs: &'a ZoneInputs, networks: Vec<BTreeSet<NetworkIndex>>) {
+        let services = std::mem::take(&mut self.services);
+        for (key, index) in &services {
+            let name = name_in_domain(key);
+            if self.fqdn(&name).is_some() {
+                self.insert_name(&name, &networks[*index], NameTarget::Service(*index));
+            }
+        }
+        self.services = services;
+        for service in &inputs.services {
+            let Some(index) = self.services.get(&service.key).copied() else { continue };
+            self.add_aliases(service, index);
+            self.set_client_settings(service, index);
+            for port in &service.ports {
+                let port_number = Some(port.number.to_string());
+                for label in [port_number, port.name.clone()].into_iter().flatten() {
+                    let name =
+                        format!("_{label}._{}.{}", port.protocol, name_in_domain(&service.key));
+                    let name = name.to_ascii_lowercase();
+                    let target = NameTarget::Port { service: index, number: port.number };
+                    if self.fqdn(&name).is_some() {
+                        self.insert_name(&name, &networks[index], target);
+                    }
+                }
+            }
+        }
+    }
+
+    fn add_aliases(&mut self, service: &Service, index: usize) {
+        for (network, names) in &service.networks {
+            let Some(network) = self.network_indexes.get(network).copied() else { continue };
+            for name in names {
+                let name = name.to_ascii_lowercase().into_boxed_str();
+                if self.fqdn(&name).is_some() {
+                    self.zone.aliases[network].entry(name).or_default().push(index);
+                }
+            }
+        }
+    }
+
+    /// Sets the links, upstream resolvers and search domains of a service, which are for its own containers only.
+    fn set_client_settings(&mut self, service: &Service, index: usize) {
+        let resolve_link = |(name, to): &(String, ServiceName)| {
+            let key = ServiceKey { project: service.key.project.clone(), service: to.clone() };
+            let target = self.services.get(&key).copied()?;
+            Some((name.to_ascii_lowercase().into_boxed_str(), target))
+        };
+        let links = service.links.iter().filter_map(resolve_link).collect();
+        let resolvers = service.resolvers.as_slice();
+        let entry = &mut self.zone.services[index];
+        entry.links = links;
+        entry.resolvers = (!resolvers.is_empty()).then(|| resolvers.into());
+        entry.search_domains =
+            service.search_domains.iter().map(|text| DnsName::from_text(text)).collect();
+    }
+
+    fn add_replicas(&mut self, inputs: &ZoneInputs) {
+        let is_available = |replica: &&Replica| replica.healthy && replica.reachable;
+        let available = inputs.replicas.iter().filter(is_available);
+        let available_services: BTreeSet<&ServiceKey> =
+            available.filter_map(|replica| replica.slot.and(Some(&replica.key))).collect();
+        for replica in &inputs.replicas {
+            let index = self.zone.replicas.len();
+            let network_address = |(name, addresses): (&NetworkName, &Addresses)| {
+                Some((self.network_indexes.get(name).copied()?, *addresses))
+            };
+            let addresses: Vec<(NetworkIndex, Addresses)> =
+                replica.networks.iter().filter_map(network_address).collect();
+            for address in addresses.iter().flat_map(|entry| entry.1.iter()) {
+                self.set_owner(address, index);
+            }
+            // Programs such as nginx exit if a name has no address when they start.
+            let is_fallback = replica.starting && !available_services.contains(&replica.key);
+            let ready = (replica.healthy || is_fallback) && replica.reachable;
+            let networks: BTreeSet<NetworkIndex> = addresses.iter().map(|entry| entry.0).collect();
+            let internal_only =
+                replica.networks.keys().all(|network| inputs.internal_networks.contains(network));
+            let service = self.services.get(&replica.key).copied();
+            let mut fqdn = None;
+            // The slot is the replica's number. Containers of `fizz run` have none.
+            if let Some(slot) = replica.slot {
+                let name = format!("{slot}.{}", name_in_domain(&replica.key));
+                fqdn = self.fqdn(&name);
+                if fqdn.is_some() {
+                    self.insert_name(&name, &networks, NameTarget::Replicas(vec![index]));
+                }
+                for (network, addresses) in addresses.iter().filter(|_| ready) {
+                    let Some(service) = service else { break };
+                    let ready_replicas = &mut self.zone.services[service].ready;
+                    let ready_replica = ReadyReplica {
+                        replica: index,
+                        node: replica.node,
+                        addresses: addresses.published(),
+                    };
+                    ready_replicas.entry(*network).or_default().push(ready_replica);
+                }
+            }
+            let name = replica.name.as_str().to_ascii_lowercase();
+            let reverse = fqdn.clone().unwrap_or_else(|| name.as_str().into());
+            if self.fqdn(&name).is_some() {
+                self.zone.containers.entry(name.into()).or_default().push(index);
+            }
+            let project = replica.key.project.as_str().into();
+            let node = replica.node;
+            let container_entry = ContainerEntry {
+                node,
+                project,
+                service,
+                addresses,
+                internal_only,
+                ready,
+                fqdn,
+                reverse,
+            };
+            self.zone.replicas.push(container_entry);
+        }
+    }
+
+    /// Makes a container the owner of an address. If the address has another owner already, it is disputed.
+    fn set_owner(&mut self, address: IpAddr, container: usize) {
+        match self.zone.address_owners.entry(address) {
+            btree_map::Entry::Vacant(entry) => {
+                entry.insert(Owner::Container(container));
+            }
+            btree_map::Entry::Occupied(mut entry) => {
+                if *entry.get() != Owner::Container(container) {
+                    entry.insert(Owner::Disputed);
+                }
+            }
+        }
+    }
+
+    /// Inserts a name, and the names between it and the domain. Containers on these networks may resolve them.
+    fn insert_name(&mut self, name: &str, networks: &BTreeSet<NetworkIndex>, target: NameTarget) {
+        match self.zone.names.get_mut(name) {
+            None => {
+                let entry = NameEntry { networks: networks.clone(), target };
+                self.zone.names.insert(name.into(), entry);
+            }
+            Some(entry) => {
+                entry.networks.extend(networks);
+                match (&mut entry.target, target) {
+                    (NameTarget::Replicas(replicas), NameTarget::Replicas(new_replicas)) => {
+                        replicas.extend(new_replicas)
+                    }
+                    (existing @ NameTarget::EmptyNonTerminal, target) => *existing = target,
+                    // If names differ only by case, the first one wins.
+                    (
+                        NameTarget::Service(_) | NameTarget::Replicas(_) | NameTarget::Port { .. },
+                        _,
+                    ) => {}
+                }
+            }
+        }
+        let mut suffix = name;
+        while let Some((_, parent)) = suffix.split_once('.') {
+            if let Some(entry) = self.zone.names.get_mut(parent) {
+                // The names above it have these networks already, too.
+                if networks.is_subset(&entry.networks) {
+                    return;
+                }
+                entry.networks.extend(networks);
+            } else {
+                let entry =
+                    NameEntry { networks: networks.clone(), target: NameTarget::EmptyNonTerminal };
+                self.zone.names.insert(parent.into(), entry);
+            }
+            suffix = parent;
+        }
+    }
+
+    /// The full name in the domain. `None` if it is too long for DNS; the zone records such names.
+    fn fqdn(&mut self, prefix: &str) -> Option<Arc<str>> {
+        if fits_into_dns(prefix) {
+            return Some(format!("{prefix}.{DOMAIN}").into());
+        }
+        self.zone.overlong_names.insert(prefix.to_owned());
+        None
+    }
+}
+
+/// The name of a service in the domain, without the domain.
+fn name_in_domain(key: &ServiceKey) -> String {
+    format!("{}.{}", key.service, key.project).to_ascii_lowercase()
+}

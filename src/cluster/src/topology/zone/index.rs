@@ -1,0 +1,113 @@
+//! The data of the cluster's DNS zone, `fizz.internal` ("the domain"), indexed by names and addresses.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+};
+
+use fizz_model::NodeId;
+use ipnet::IpNet;
+
+use super::{
+    inputs::{AddressOrder, Addresses},
+    name::DnsName,
+};
+
+/// The DNS zone of a cluster, as one node serves it.
+#[derive(Debug)]
+pub struct Zone {
+    pub(super) me: NodeId,
+    pub(super) order: AddressOrder,
+    pub(super) ranges: Vec<IpNet>,
+    pub(super) replicas: Vec<ContainerEntry>,
+    pub(super) services: Vec<ServiceEntry>,
+    pub(super) hosts: Vec<HostEntry>,
+    /// The names in the domain, without the domain. Nodes are in a map of their own, as a node and a project may have the same
+    /// name.
+    pub(super) names: BTreeMap<Box<str>, NameEntry>,
+    pub(super) nodes: BTreeMap<Box<str>, usize>,
+    /// The services by alias, for each network.
+    pub(super) aliases: Vec<BTreeMap<Box<str>, Vec<usize>>>,
+    pub(super) containers: BTreeMap<Box<str>, Vec<usize>>,
+    pub(super) address_owners: BTreeMap<IpAddr, Owner>,
+    pub(super) overlong_names: BTreeSet<String>,
+}
+
+/// The index of a network in a zone.
+pub(super) type NetworkIndex = usize;
+
+/// A container.
+#[derive(Debug)]
+pub(super) struct ContainerEntry {
+    pub(super) node: NodeId,
+    pub(super) project: Box<str>,
+    pub(super) service: Option<usize>,
+    /// The addresses on each network.
+    pub(super) addresses: Vec<(NetworkIndex, Addresses)>,
+    /// Whether all its networks are `internal: true`, without external connectivity.
+    pub(super) internal_only: bool,
+    /// Whether others find it: it is reachable, and healthy or a starting replica of a service without healthy ones.
+    pub(super) ready: bool,
+    /// Its full name in the domain.
+    pub(super) fqdn: Option<Arc<str>>,
+    /// The name in the PTR records of its addresses.
+    pub(super) reverse: Arc<str>,
+}
+
+/// A service.
+#[derive(Debug, Default)]
+pub(super) struct ServiceEntry {
+    /// The ready replicas on each network.
+    pub(super) ready: BTreeMap<NetworkIndex, Vec<ReadyReplica>>,
+    /// The services by the names of Compose's `links`, which its own containers can resolve.
+    pub(super) links: BTreeMap<Box<str>, usize>,
+    pub(super) resolvers: Option<Arc<[IpAddr]>>,
+    pub(super) search_domains: Vec<DnsName>,
+}
+
+/// A ready replica with all that an answer needs. It is stored with the service, as looking up each replica would take longer.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReadyReplica {
+    pub(super) replica: usize,
+    pub(super) node: NodeId,
+    pub(super) addresses: Addresses,
+}
+
+#[derive(Debug)]
+pub(super) struct HostEntry {
+    pub(super) fqdn: Option<Arc<str>>,
+    pub(super) addresses: BTreeSet<IpAddr>,
+}
+
+/// A name in the domain.
+#[derive(Debug)]
+pub(super) struct NameEntry {
+    /// A container may resolve the name if it is on one of these networks.
+    pub(super) networks: BTreeSet<NetworkIndex>,
+    pub(super) target: NameTarget,
+}
+
+#[derive(Debug)]
+pub(super) enum NameTarget {
+    /// The name has no records, but names below it exist (RFC 8020).
+    EmptyNonTerminal,
+    Service(usize),
+    /// There are several while one replaces another.
+    Replicas(Vec<usize>),
+    Port {
+        service: usize,
+        number: u16,
+    },
+}
+
+/// The owner of an address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Owner {
+    Container(usize),
+    Node(usize),
+    /// This node, by an address without a name.
+    ThisNode,
+    /// Several containers have this address in the replicated state. None of them gets answers until that is resolved.
+    Disputed,
+}

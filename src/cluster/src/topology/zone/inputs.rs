@@ -1,0 +1,131 @@
+//! The inputs of the cluster's DNS zone: services, containers and nodes.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    sync::Arc,
+};
+
+use fizz_model::{ContainerName, NodeId, NodeName, ServiceKey, ServiceName, Slot};
+use ipnet::IpNet;
+
+/// The full name of a network, such as `shop_default`. It is the same in all projects.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct NetworkName(pub Arc<str>);
+
+/// The inputs of a node's zone.
+#[derive(Clone, Debug)]
+pub struct ZoneInputs {
+    /// The node whose zone it is.
+    pub me: NodeId,
+    /// Further source addresses of this node's own queries, beside its addresses in `hosts` and loopback addresses: its
+    /// containers' gateways.
+    pub local_query_sources: BTreeSet<IpAddr>,
+    /// The address ranges of the cluster. Reverse queries for them are never forwarded.
+    pub ranges: Vec<IpNet>,
+    /// The order of a service's addresses in answers.
+    pub order: AddressOrder,
+    /// The internal networks. A client that is only on these gets no answers from outside the cluster, as DNS could carry
+    /// data out.
+    pub internal_networks: BTreeSet<NetworkName>,
+    /// The nodes of the cluster.
+    pub hosts: Vec<Host>,
+    /// The deployed services, even those without a running container.
+    pub services: Vec<Service>,
+    /// The containers that have an address.
+    pub replicas: Vec<Replica>,
+}
+
+/// The order of a service's addresses in answers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum AddressOrder {
+    /// The addresses are rotated, so that each is first equally often.
+    #[default]
+    Rotated,
+    /// Addresses on the client's node come before the others. Both groups are rotated.
+    NearestFirst,
+}
+
+/// A node of the cluster.
+#[derive(Clone, Debug)]
+pub struct Host {
+    /// The node's id.
+    pub id: NodeId,
+    /// The node's name.
+    pub name: NodeName,
+    /// The node's addresses in the WireGuard mesh between the nodes.
+    pub addresses: BTreeSet<IpAddr>,
+}
+
+/// A deployed service.
+#[derive(Clone, Debug)]
+pub struct Service {
+    /// The service's key.
+    pub key: ServiceKey,
+    /// The service's networks, with its aliases on each.
+    pub networks: BTreeMap<NetworkName, BTreeSet<String>>,
+    /// The service's links: aliases that only its own containers can resolve, and the services of its project behind them.
+    pub links: Vec<(String, ServiceName)>,
+    /// The upstream resolvers for the service's containers; the host's resolvers if empty.
+    pub resolvers: Vec<IpAddr>,
+    /// The search domains of the service's containers, in addition to the host's.
+    pub search_domains: Vec<String>,
+    /// The published and exposed ports.
+    pub ports: Vec<ServicePort>,
+}
+
+/// A port with SRV records.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ServicePort {
+    /// The port's name, by which it also has an SRV record.
+    pub name: Option<String>,
+    /// The port's number in the container.
+    pub number: u16,
+    /// `tcp`, `udp` or `sctp`, as in the names of SRV records.
+    pub protocol: &'static str,
+}
+
+/// A container.
+#[derive(Clone, Debug)]
+pub struct Replica {
+    /// The service that it belongs to.
+    pub key: ServiceKey,
+    /// The replica's number, as in `web-1`. `None` for a container of `fizz run`, which the service's names do not
+    /// include.
+    pub slot: Option<Slot>,
+    /// The container's name in the runtime.
+    pub name: ContainerName,
+    /// The node that it runs on.
+    pub node: NodeId,
+    /// The container's networks, with its addresses on each.
+    pub networks: BTreeMap<NetworkName, Addresses>,
+    /// Whether it is healthy, or has no health check.
+    pub healthy: bool,
+    /// Whether it runs, and its health check has no result yet.
+    pub starting: bool,
+    /// Whether its node can be reached.
+    pub reachable: bool,
+}
+
+/// A container's addresses on a network.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Addresses {
+    /// The IPv4 address in the overlay.
+    pub v4: Option<Ipv4Addr>,
+    /// The address in the cluster's IPv6 prefix.
+    pub v6: Option<Ipv6Addr>,
+    /// Whether the IPv6 address has AAAA records: the container answers there, and the network has IPv6.
+    pub publish_aaaa: bool,
+}
+
+impl Addresses {
+    /// The IPv4 and the IPv6 address.
+    pub(super) fn iter(self) -> impl Iterator<Item = IpAddr> {
+        [self.v4.map(IpAddr::V4), self.v6.map(IpAddr::V6)].into_iter().flatten()
+    }
+
+    /// The addresses that have A and AAAA records.
+    pub(super) fn published(self) -> Self {
+        Self { v6: self.v6.filter(|_| self.publish_aaaa), ..self }
+    }
+}

@@ -1,0 +1,171 @@
+//! Checks the names in namespaces that all projects share: volumes, networks, built images and the hosts of HTTP routes
+//! (`http` in a service's `x-fizz` settings). Only an access token (a *grant*) with `--trusted` may use those of
+//! another project.
+//!
+//! The default name of a volume or network is `PROJECT_KEY`. Both parts can contain `_`, so `shop_a_data` can be the
+//! volume `a_data` of `shop`, or `data` of `shop_a`.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
+
+use fizz_model::{
+    HostName, ProjectName, registry,
+    spec::{MountKind, ProjectSpec},
+};
+
+use crate::{
+    problem::Problems,
+    tree::{Path, Position},
+};
+
+/// The kinds of resources whose names all projects share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum ResourceKind {
+    Volume,
+    Network,
+    Image,
+}
+
+impl fmt::Display for ResourceKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Volume => "volume",
+            Self::Network => "network",
+            Self::Image => "image",
+        })
+    }
+}
+
+/// The project that owns each volume, network and built image, and the projects that have routes for each host.
+#[derive(Clone, Debug, Default)]
+pub struct ResourceOwners {
+    resources: BTreeMap<(ResourceKind, String), ProjectName>,
+    /// Projects of trusted users can share a host.
+    hosts: BTreeSet<(HostName, ProjectName)>,
+}
+
+impl ResourceOwners {
+    /// Collects the resources that these projects create.
+    pub fn of<'a>(projects: impl IntoIterator<Item = &'a ProjectSpec>) -> Self {
+        let mut owners = Self::default();
+        for project in projects {
+            let names = resource_names(project).filter(|name| name.is_created);
+            for ResourceName { kind, name, .. } in names {
+                owners.resources.entry((kind, name)).or_insert_with(|| project.name.clone());
+            }
+            let routes = project.services.values().flat_map(|service| &service.x_fizz.http);
+            owners.hosts.extend(
+                routes.filter_map(|route| Some((route.host.clone()?, project.name.clone()))),
+            );
+        }
+        owners
+    }
+
+    /// Adds a volume that still has the data of a removed project.
+    pub fn add_volume(&mut self, name: &str, project: &ProjectName) {
+        self.resources
+            .entry((ResourceKind::Volume, name.to_owned()))
+            .or_insert_with(|| project.clone());
+    }
+}
+
+/// The name of a resource that a project uses.
+struct ResourceName {
+    kind: ResourceKind,
+    name: String,
+    path: Path,
+    /// Whether the project creates the resource.
+    is_created: bool,
+}
+
+/// The names of all volumes, networks and images that a project uses.
+fn resource_names(project: &ProjectSpec) -> impl Iterator<Item = ResourceName> + '_ {
+    let path = |section: &str, key: &str| Path::default().key(section).key(key);
+    let volumes = project.volumes.iter().map(move |(key, volume)| ResourceName {
+        kind: ResourceKind::Volume,
+        name: volume.name.clone(),
+        path: path("volumes", key),
+        is_created: !volume.external,
+    });
+    let networks = project.networks.iter().map(move |(key, network)| ResourceName {
+        kind: ResourceKind::Network,
+        name: network.name.clone(),
+        path: path("networks", key),
+        is_created: !network.external,
+    });
+    let service_images = project.services.values().map(move |service| ResourceName {
+        kind: ResourceKind::Image,
+        name: with_tag(&service.container.image),
+        path: path("services", service.name.as_str()).key("image"),
+        is_created: service.has_build,
+    });
+    let mounted_images = project.services.values().flat_map(move |service| {
+        let images = service.container.mounts.iter().filter_map(|mount| match &mount.kind {
+            MountKind::Image { image, .. } => Some(image),
+            MountKind::Volume { .. } | MountKind::Bind(_) | MountKind::Tmpfs { .. } => None,
+        });
+        images.map(move |image| ResourceName {
+            kind: ResourceKind::Image,
+            name: with_tag(image),
+            path: path("services", service.name.as_str()).key("volumes"),
+            is_created: false,
+        })
+    });
+    volumes.chain(networks).chain(service_images).chain(mounted_images)
+}
+
+/// The normalised name of an image, with its tag.
+fn with_tag(image: &str) -> String {
+    let name = image.split_once('@').map_or(image, |(name, _)| name);
+    let (_, tag) = registry::split_tag(name);
+    format!("{}:{tag}", registry::familiar_name(name))
+}
+
+/// Reports each volume, network, built image and host of another project that a project uses.
+#[must_use]
+pub fn check_shared(project: &ProjectSpec, owners: &ResourceOwners) -> Problems {
+    let mut problems = Problems::default();
+    for ResourceName { kind, name, path, .. } in resource_names(project) {
+        let key = (kind, name);
+        let Some(owner) = owners.resources.get(&key).filter(|owner| **owner != project.name) else {
+            continue;
+        };
+        let name = &key.1;
+        problems.error(
+            Position::default(),
+            path,
+            format!(
+                "leaves the project: {kind} `{name}` belongs to project `{owner}`; use another name, or ask for a grant \
+                 with `--trusted`"
+            ),
+        );
+    }
+    check_hosts(project, owners, &mut problems);
+    problems
+}
+
+/// Reports each route that can take requests that are meant for another project.
+fn check_hosts(project: &ProjectSpec, owners: &ResourceOwners, problems: &mut Problems) {
+    let owner_of = |host: &HostName| {
+        let mut others = owners.hosts.iter().filter(|(_, owner)| *owner != project.name);
+        others.find(|(other, _)| other.covers(host.as_str()) || host.covers(other.as_str()))
+    };
+    for service in project.services.values() {
+        let path =
+            Path::default().key("services").key(service.name.as_str()).key("x-fizz").key("http");
+        for (index, route) in service.x_fizz.http.iter().enumerate() {
+            let reason = match route.host.as_ref().map(owner_of) {
+                None => "a route without a host takes requests for all hosts; name one".to_owned(),
+                Some(Some((host, owner))) => {
+                    format!("project `{owner}` has routes for `{host}`; use another host")
+                }
+                Some(None) => continue,
+            };
+            let message =
+                format!("leaves the project: {reason}, or ask for a grant with `--trusted`");
+            problems.error(Position::default(), path.index(index), message);
+        }
+    }
+}

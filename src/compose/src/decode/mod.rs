@@ -1,0 +1,164 @@
+//! Decodes a canonical tree into typed specs. Every value is checked and converted here, once.
+//!
+//! The canonical tree is what `fizz config` prints, without short syntax and variables. The same functions run on the
+//! command line, where the tree has positions, and in the daemon, where it comes from JSON. The meaning of values
+//! follows the Compose specification and, where that is silent, `docker compose`.
+
+mod base64;
+mod container;
+mod contents;
+pub(super) mod cursor;
+mod deploy;
+mod health;
+mod image;
+pub(super) mod declared_names;
+mod limits;
+mod mount;
+mod network;
+mod resource;
+mod service;
+pub(super) mod text;
+
+use std::{cell::RefCell, collections::BTreeMap, mem, sync::Arc};
+
+pub(super) use contents::CONTENT_BASE64;
+pub use contents::{
+    CONTENT_BYTES_MAX, SECRET_VERSION, inline_config_contents, inline_seccomp_profiles,
+    secret_values,
+};
+
+use fizz_model::{
+    ProjectName, ServiceName,
+    spec::{ProjectSpec, ServiceSpec},
+};
+
+use super::{problem::Problems, tree::Node, x_fizz};
+use cursor::Cursor;
+use declared_names::{DeclaredNames, DecodeMode, parse_service};
+
+/// Decodes a canonical tree and reports every problem; `None` if any of them is an error.
+pub fn project(root: &Node, problems: &mut Problems) -> Option<ProjectSpec> {
+    decode_with_problems(root, problems, DecodeMode::Complete)
+}
+
+/// Reports the invalid values of a project that already has errors.
+pub(super) fn check_partial(root: &Node, problems: &mut Problems) {
+    decode_with_problems(root, problems, DecodeMode::Partial);
+}
+
+/// Decodes a stored deployment. References to removed services are allowed, and so are image names that earlier
+/// releases accepted.
+pub fn stored_project(root: &Node, problems: &mut Problems) -> Option<ProjectSpec> {
+    decode_with_problems(root, problems, DecodeMode::Stored)
+}
+
+fn decode_with_problems(
+    root: &Node,
+    problems: &mut Problems,
+    mode: DecodeMode,
+) -> Option<ProjectSpec> {
+    let had_errors = problems.has_errors();
+    let shared_problems = RefCell::new(mem::take(problems));
+    let spec = decode(&Cursor::root(root, &shared_problems), mode);
+    *problems = shared_problems.into_inner();
+    spec.filter(|_| had_errors || !problems.has_errors())
+}
+
+fn decode(root: &Cursor<'_>, mode: DecodeMode) -> Option<ProjectSpec> {
+    let name = root.key("name");
+    if !name.is_set() {
+        name.error("the project has no name");
+    }
+    let name: ProjectName = name.name()?;
+    let names = DeclaredNames::of(root, &name, mode);
+    let service = |(key, cursor): (&str, Cursor<'_>)| {
+        let name = parse_service(key, &cursor)?;
+        Some((name.clone(), Arc::new(service::decode(&cursor, &names, name))))
+    };
+    let services: BTreeMap<ServiceName, Arc<ServiceSpec>> =
+        root.key("services").entries().into_iter().filter_map(service).collect();
+    if mode == DecodeMode::Complete {
+        check_pre_deploy(root, &services);
+        check_init_containers(root, &services);
+        x_fizz::http::check_project(root, &services);
+    }
+    Some(ProjectSpec {
+        networks: resource::decode_each(root, "networks", |cursor, key| {
+            resource::network(cursor, &name, key)
+        }),
+        volumes: resource::decode_each(root, "volumes", |cursor, key| {
+            resource::volume(cursor, &names, key)
+        }),
+        configs: resource::decode_each(root, "configs", |cursor, key| {
+            resource::config(cursor, &name, key)
+        }),
+        secrets: resource::decode_each(root, "secrets", |cursor, key| {
+            resource::secret(cursor, &name, key)
+        }),
+        x_fizz: x_fizz::project(&root.key("x-fizz")),
+        services,
+        name,
+    })
+}
+
+/// Checks the jobs of `x-fizz.pre_deploy`, which run before each version of a service is rolled out: they must
+/// complete, and must not depend on the service that waits for them.
+fn check_pre_deploy(root: &Cursor<'_>, services: &BTreeMap<ServiceName, Arc<ServiceSpec>>) {
+    for (name, spec) in services {
+        let Some((job_name, job)) =
+            spec.x_fizz.pre_deploy.as_ref().and_then(|service| services.get_key_value(service))
+        else {
+            continue;
+        };
+        let message = if !job.deploy.mode.is_job() || job.x_fizz.cron.is_some() {
+            format!("`{job_name}` is no job that completes; give it `x-fizz.job`")
+        } else if let Some(cycle) = dependency_path(services, job_name, name) {
+            format!("`{job_name}` waits for this service itself ({cycle}); take one of these out")
+        } else {
+            continue;
+        };
+        let cursor = root.key("services");
+        cursor.key(name.as_str()).key("x-fizz").key("pre_deploy").error(message);
+    }
+}
+
+/// Checks that no other service has the name of an init container, the job for a `pre_start` step.
+fn check_init_containers(root: &Cursor<'_>, services: &BTreeMap<ServiceName, Arc<ServiceSpec>>) {
+    for service in services.values() {
+        let others = service.init_containers.iter().filter_map(|service| services.get(service));
+        for other in others.filter(|other| other.init_container_of() != Some(service.name.as_str()))
+        {
+            root.key("services").key(other.name.as_str()).error(format!(
+                "an init container of `{}` is called so; choose another name",
+                service.name
+            ));
+        }
+    }
+}
+
+/// The dependency path from one service to another, such as `a -> b -> c`. `None` if there is none.
+fn dependency_path(
+    services: &BTreeMap<ServiceName, Arc<ServiceSpec>>,
+    from: &ServiceName,
+    to: &ServiceName,
+) -> Option<String> {
+    let mut predecessors: BTreeMap<&ServiceName, &ServiceName> = BTreeMap::new();
+    let mut pending = vec![from];
+    while let Some(name) = pending.pop() {
+        for next in services.get(name).into_iter().flat_map(|service| service.depends_on.keys()) {
+            if next != from && !predecessors.contains_key(next) {
+                predecessors.insert(next, name);
+                pending.push(next);
+            }
+        }
+    }
+    let mut path = vec![to];
+    while let Some(predecessor) = path.last().and_then(|name| predecessors.get(name)) {
+        path.push(predecessor);
+    }
+    let names: Vec<&str> = path.iter().rev().map(|name| name.as_str()).collect();
+    (1 < names.len()).then(|| names.join(" -> "))
+}
+
+#[cfg(test)]
+mod tests;

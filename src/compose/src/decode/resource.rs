@@ -1,0 +1,108 @@
+//! Decodes the networks, volumes, configs and secrets of a project.
+
+use std::collections::BTreeMap;
+
+use fizz_model::{
+    ProjectName,
+    spec::{ConfigSpec, IpamPool, IpamSpec, NetworkSpec, SecretSpec, VolumeSpec},
+};
+
+use super::{
+    base64,
+    contents::{CONTENT_BASE64, SECRET_VERSION},
+    cursor::Cursor,
+    declared_names::DeclaredNames,
+    text,
+};
+use crate::x_fizz;
+
+/// Decodes every resource of a top-level section.
+pub(super) fn decode_each<T>(
+    root: &Cursor<'_>,
+    section: &str,
+    decode: impl Fn(&Cursor<'_>, &str) -> T,
+) -> BTreeMap<String, T> {
+    root.key(section)
+        .entries()
+        .iter()
+        .map(|(key, cursor)| ((*key).to_owned(), decode(cursor, key)))
+        .collect()
+}
+
+/// The name of a resource in the container runtime.
+fn name(cursor: &Cursor<'_>, project: &ProjectName, key: &str) -> String {
+    let default_name =
+        || if is_external(cursor) { key.to_owned() } else { format!("{project}_{key}") };
+    cursor.key("name").string().unwrap_or_else(default_name)
+}
+
+fn is_external(cursor: &Cursor<'_>) -> bool {
+    cursor.key("external").flag().unwrap_or(false)
+}
+
+pub(super) fn network(cursor: &Cursor<'_>, project: &ProjectName, key: &str) -> NetworkSpec {
+    NetworkSpec {
+        name: name(cursor, project, key),
+        external: is_external(cursor),
+        driver: cursor.key("driver").string(),
+        driver_options: cursor.key("driver_opts").pairs(),
+        internal: cursor.key("internal").flag().unwrap_or(false),
+        attachable: cursor.key("attachable").flag().unwrap_or(false),
+        enable_ipv4: cursor.key("enable_ipv4").flag(),
+        enable_ipv6: cursor.key("enable_ipv6").flag(),
+        ipam: ipam(&cursor.key("ipam")),
+        labels: cursor.key("labels").pairs(),
+    }
+}
+
+fn ipam(cursor: &Cursor<'_>) -> IpamSpec {
+    let cidr = |cursor: &Cursor<'_>| {
+        let parse_network = |text: &str| text::is_network(text).then(|| text.to_owned());
+        cursor.parse("a network such as `10.1.0.0/24`", parse_network)
+    };
+    let parse_address = |text: &str| text::address(text).map(|_| text.to_owned());
+    let pool = |cursor: &Cursor<'_>| IpamPool {
+        subnet: cidr(&cursor.key("subnet")),
+        gateway: cursor.key("gateway").parse("an IP address", parse_address),
+        ip_range: cidr(&cursor.key("ip_range")),
+        reserved: cursor.key("aux_addresses").pairs(),
+    };
+    IpamSpec {
+        driver: cursor.key("driver").string(),
+        pools: cursor.key("config").items().iter().map(pool).collect(),
+        options: cursor.key("options").pairs(),
+    }
+}
+
+pub(super) fn volume(cursor: &Cursor<'_>, names: &DeclaredNames<'_>, key: &str) -> VolumeSpec {
+    VolumeSpec {
+        name: name(cursor, names.project, key),
+        x_fizz: x_fizz::volume::decode(cursor, names),
+        external: is_external(cursor),
+        driver: cursor.key("driver").string(),
+        driver_options: cursor.key("driver_opts").pairs(),
+        labels: cursor.key("labels").pairs(),
+    }
+}
+
+pub(super) fn config(cursor: &Cursor<'_>, project: &ProjectName, key: &str) -> ConfigSpec {
+    let bytes = cursor.key(CONTENT_BASE64).parse("base64", base64::decode);
+    let text = cursor.key("content").text().map(|text| text.as_bytes().to_vec());
+    let content = bytes.or(text);
+    if content.is_none() && !is_external(cursor) {
+        cursor.error(
+            "has no content; `file` and `environment` are read where `fizz up` runs, and travel as \
+             `content`",
+        );
+    }
+    ConfigSpec { name: name(cursor, project, key), content, labels: cursor.key("labels").pairs() }
+}
+
+pub(super) fn secret(cursor: &Cursor<'_>, project: &ProjectName, key: &str) -> SecretSpec {
+    SecretSpec {
+        name: name(cursor, project, key),
+        external: is_external(cursor),
+        version: cursor.key(SECRET_VERSION).name(),
+        labels: cursor.key("labels").pairs(),
+    }
+}

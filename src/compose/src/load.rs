@@ -1,0 +1,260 @@
+//! Loads a project: from a request to a canonical model, which is one merged YAML tree without variables and short
+//! syntax, as `fizz config` prints it.
+//!
+//! Loading is a pure function of the request and the files. The request has the environment variables and the working
+//! directory.
+
+use std::path::PathBuf;
+
+use super::{
+    check::check_partly_loaded,
+    consistency, decode,
+    files::Files,
+    interpolate::Environment,
+    normalise,
+    problem::Problems,
+    project::{self, Project},
+    proxy_labels,
+    reader::{File, Folder, Reader, Scope},
+    request::LoadRequest,
+    select::ServiceSelection,
+    transform,
+    tree::{self, Entry, Node, Position},
+    tree_query, variables,
+};
+
+/// A loaded project.
+#[derive(Clone, Debug)]
+pub struct LoadedProject {
+    /// The canonical model, with only the selected services.
+    pub model: Node,
+    /// The project's name.
+    pub name: String,
+    /// The project's directory.
+    pub folder: PathBuf,
+    /// The Compose files, without those that they include.
+    pub files: Vec<PathBuf>,
+    /// The variables that the Compose files can refer to.
+    pub environment: Environment,
+    /// The variables for the contents of configs and secrets: those of `environment`, and those of included projects.
+    pub content_variables: Environment,
+    /// The services without an active profile.
+    pub inactive_services: Vec<String>,
+    /// The active profiles.
+    pub profiles: Vec<String>,
+    /// The warnings of loading.
+    pub problems: Problems,
+}
+
+/// Loads a project. The error has every problem of the project.
+pub fn load(request: &LoadRequest, files: &dyn Files) -> Result<LoadedProject, Problems> {
+    let (loaded, problems) = try_load(request, files);
+    require_no_errors(loaded, problems)
+}
+
+/// Loads a project that [`check()`](super::check()) checks next. If loading finds errors, this also reports those that
+/// the check would find, so that the user sees all of them at once.
+pub fn load_to_check(request: &LoadRequest, files: &dyn Files) -> Result<LoadedProject, Problems> {
+    let (mut loaded, mut problems) = try_load(request, files);
+    let is_canonical = request.options.produces_canonical_model();
+    if let Some(loaded) = loaded.as_mut().filter(|_| is_canonical && problems.has_errors()) {
+        let (model, variables) = (&mut loaded.model, &loaded.content_variables);
+        let mut unreadable = problems.empty_for_same_files();
+        decode::inline_config_contents(model, files, variables, &mut unreadable);
+        decode::secret_values(model, files, variables, &mut unreadable);
+        let mut check_problems = problems.empty_for_same_files();
+        check_problems.add_as_warnings(&unreadable);
+        decode::inline_seccomp_profiles(model, files, &mut check_problems);
+        check_partly_loaded(model, &request.scale, &mut check_problems);
+        problems.add_unless_reported(check_problems);
+    }
+    require_no_errors(loaded, problems)
+}
+
+/// The project, unless it is unreadable, and its problems.
+fn try_load(request: &LoadRequest, files: &dyn Files) -> (Option<LoadedProject>, Problems) {
+    let mut reader = Reader::new(files, &request.options, &request.working_dir);
+    let loaded = load_with(request, &mut reader);
+    (loaded, reader.problems)
+}
+
+fn require_no_errors(
+    loaded: Option<LoadedProject>,
+    problems: Problems,
+) -> Result<LoadedProject, Problems> {
+    match loaded {
+        Some(loaded) if !problems.has_errors() => Ok(LoadedProject { problems, ..loaded }),
+        Some(_) | None => Err(problems),
+    }
+}
+
+fn load_with(request: &LoadRequest, reader: &mut Reader<'_>) -> Option<LoadedProject> {
+    let mut project = project::find(request, reader)?;
+    let files = read_files(&project, reader)?;
+    let documents = files.iter().flat_map(|file| &file.documents);
+    let name = project::name(request, &project, documents, &mut reader.problems);
+    // A missing name is an error, but the rest is checked nevertheless.
+    let name = name.unwrap_or_else(|| "project".into());
+    project.environment.insert("COMPOSE_PROJECT_NAME".into(), name.clone());
+    let model = merged_model(files, &name, &project, request, reader)?;
+    let profiles = active_profiles(request, &project.environment);
+    let mut content_variables = project.environment.clone();
+    content_variables.append(&mut reader.content_variables);
+    let mut loaded = LoadedProject {
+        content_variables,
+        inactive_services: Vec::new(),
+        model,
+        name,
+        folder: project.folder,
+        files: project.files,
+        environment: project.environment,
+        profiles,
+        problems: Problems::default(),
+    };
+    if request.options.interpolate {
+        select_services(&mut loaded, request, reader);
+    }
+    Some(loaded)
+}
+
+/// Reads and parses all files, so that the syntax errors of all of them are reported.
+fn read_files(project: &Project, reader: &mut Reader<'_>) -> Option<Vec<File>> {
+    let mut files = Vec::with_capacity(project.files.len());
+    for path in &project.files {
+        files.push(reader.read_file(path.clone(), Position::default(), &tree::Path::default()));
+    }
+    files.into_iter().collect()
+}
+
+/// The merged model of all files, with all services.
+fn merged_model(
+    files: Vec<File>,
+    name: &str,
+    project: &Project,
+    request: &LoadRequest,
+    reader: &mut Reader<'_>,
+) -> Option<Node> {
+    let base = project.folder.to_string_lossy().into_owned();
+    let folder = Folder { path: project.folder.clone(), prefix: base.clone() };
+    let scope = Scope { folder: &folder, environment: &project.environment, include_chain: &[] };
+    let start = files.first().map_or_else(Position::default, |file| file.start);
+    let mut model = reader.merge_files(files, scope);
+    reader.report_deferred_warnings(&model);
+    transform::split_commands(&mut model, !request.options.interpolate, &mut reader.problems);
+    let root = model.as_map_mut()?;
+    if root.is_empty() {
+        if !reader.problems.has_errors() {
+            let message = "empty compose file: it has no `services:`; write one";
+            reader.error(start, tree::Path::default(), message);
+        }
+        return None;
+    }
+    let position = root.get("name").map_or_else(Position::default, |entry| entry.node.position);
+    root.insert(
+        "name".into(),
+        Entry { key_position: position, node: Node::string(name, position) },
+    );
+    if request.options.resolve_paths {
+        reader.resolve_paths(&mut model, &base, &project.environment);
+    }
+    if request.options.normalise {
+        let environment = request.options.interpolate.then_some(&project.environment);
+        normalise::normalise(&mut model, name, environment);
+    }
+    Some(model)
+}
+
+/// The active profiles: those of the request, else those of `COMPOSE_PROFILES`.
+fn active_profiles(request: &LoadRequest, environment: &Environment) -> Vec<String> {
+    if !request.profiles.is_empty() {
+        return request.profiles.clone();
+    }
+    let listed = environment.get("COMPOSE_PROFILES").map(String::as_str).unwrap_or_default();
+    listed.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect()
+}
+
+/// Selects the services, checks them, reads their `env_file`s and `label_file`s, and derives HTTP routes from their
+/// labels for other proxies, such as Traefik.
+fn select_services(loaded: &mut LoadedProject, request: &LoadRequest, reader: &mut Reader<'_>) {
+    let options = &request.options;
+    let model = &mut loaded.model;
+    let selection = ServiceSelection {
+        profiles: loaded.profiles.clone(),
+        services: request.services.clone(),
+        all_resources: options.all_resources,
+    };
+    // `COMPOSE_PROFILES` may be meant for another project, so its profiles are not checked.
+    if !request.profiles.is_empty() && !reader.problems.is_partly_loaded() {
+        selection.check_profiles(model, &mut reader.problems);
+    }
+    let mut active = selection.by_profile(model);
+    let names = tree_query::section(model, "services").map(|(name, _)| name.to_owned());
+    loaded.inactive_services = names.filter(|name| !active.contains(name)).collect();
+    if options.check_consistency && !reader.problems.is_partly_loaded() {
+        let mut check_problems = reader.problems.empty_for_same_files();
+        consistency::check(model, &active, &mut check_problems);
+        reader.problems.add_unless_reported(check_problems);
+    }
+    // This includes active services that are not selected below: their missing files are errors, too.
+    variables::read_service_files(reader, model, &loaded.environment, |name| active.contains(name));
+    let selected = match options.all_services {
+        true => active.clone(),
+        false => selection.selected_services(model, &mut reader.problems),
+    };
+    variables::read_service_files(reader, model, &loaded.environment, |name| {
+        selected.contains(name)
+    });
+    // A route can depend on the labels of any service, so this is done while all of them are in the model.
+    if options.produces_canonical_model()
+        && options.resolve_environment
+        && !reader.problems.has_errors()
+    {
+        active.extend(selected.iter().cloned());
+        proxy_labels::derive_routes(model, &active, &selected, &mut reader.problems);
+    }
+    if !options.all_services {
+        selection.apply(model, &selected);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::files::MemoryFiles;
+
+    #[test]
+    fn services_without_an_active_profile_are_inactive() {
+        let text = "services: {web: {image: a}, debug: {image: a, profiles: [debug]}}";
+        let files = MemoryFiles([("/p/compose.yaml".into(), text.into())].into());
+        let inactive_services = |profiles: &[&str]| {
+            let profiles = profiles.iter().map(|profile| (*profile).to_owned()).collect();
+            let working_dir = "/p".into();
+            let request = LoadRequest { working_dir, profiles, ..LoadRequest::default() };
+            load(&request, &files).unwrap().inactive_services
+        };
+        assert_eq!(inactive_services(&[]), ["debug"]);
+        assert!(inactive_services(&["debug"]).is_empty());
+    }
+
+    #[test]
+    fn unset_variables_are_reported_only_for_extended_services() {
+        let compose_file = "services:\n  web:\n    image: a\n    labels: {own: $GONE}\n    extends: {file: variants.yaml, \
+                   service: plain}\n";
+        let variants_file = "services:\n  plain: {labels: {theirs: '$GONE $USED'}}\n  proxied: {labels: {rule: $PROXY}}\n  \
+                        other: {labels: {theirs: $USED}}\n";
+        let files = MemoryFiles(
+            [
+                ("/p/compose.yaml".into(), compose_file.into()),
+                ("/p/variants.yaml".into(), variants_file.into()),
+            ]
+            .into(),
+        );
+        let request = LoadRequest { working_dir: "/p".into(), ..LoadRequest::default() };
+        let problems = load(&request, &files).unwrap().problems;
+        let variable_name = |line: &str| line.split('"').nth(1).unwrap().to_owned();
+        assert_eq!(
+            problems.to_string().lines().map(variable_name).collect::<Vec<_>>(),
+            ["GONE", "USED"]
+        );
+    }
+}

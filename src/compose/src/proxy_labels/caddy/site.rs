@@ -1,0 +1,255 @@
+//! Reads the directives of a Caddy site into routes of Fizz's own HTTP proxy.
+//!
+//! Caddy runs directives in an order of its own, and matches paths without regard to case. So a directive that is not
+//! understood can affect any request of the site, and then the whole site gets no routes.
+
+use fizz_model::spec::{BackendProtocol, HeaderEdits, HttpRoute, PathMatch, ThirdPartyProxy};
+
+use super::directive::{Directive, first_word};
+use crate::{
+    proxy_labels::label::{Label, Unsupported, Warnings},
+    x_fizz::http::values::{self, PROTOCOLS},
+};
+
+/// Prefixes of the options of `reverse_proxy` that only tune the balancing.
+const TUNING: [&str; 6] =
+    ["fail_duration", "flush_interval", "health_", "lb_", "max_fails", "stream_"];
+
+/// The routes of a site, without their hosts, each with its `reverse_proxy`. A site can have blocks in several services.
+pub(super) fn routes<'a>(
+    blocks: &[&Directive<'a>],
+    warnings: &mut Warnings<'a>,
+) -> Result<Vec<(Label<'a>, HttpRoute)>, Unsupported<'a>> {
+    let mut shared = HttpRoute { source: Some(ThirdPartyProxy::Caddy), ..HttpRoute::new(None, 0) };
+    let mut handlers = Vec::new();
+    for block in blocks {
+        for directive in block.children() {
+            match directive.name {
+                "basic_auth" | "basicauth" => add_users(directive, &mut shared)?,
+                "header" => add_response_headers(directive, &mut shared.response_headers, warnings),
+                "encode" | "log" => {
+                    warnings.ignore(directive.label, "Fizz's proxy does not have this directive")
+                }
+                "tls" if directive.children().all(|option| option.name != "client_auth") => {
+                    warnings.ignore(
+                        directive.label,
+                        "`fizz cert` manages the certificates of all hosts",
+                    );
+                }
+                name if name.starts_with('@') => {}
+                _ => handlers.push((*block, directive)),
+            }
+        }
+    }
+    let mut routes = Vec::new();
+    for (block, handler) in handlers {
+        let (matcher, arguments) = handler.split_matcher();
+        let (proxy, upstreams, stripped) = match handler.name {
+            "reverse_proxy" => (handler, arguments, None),
+            "handle" | "handle_path" | "route" if arguments.is_empty() => inner_proxy(handler)?,
+            _ => return Err(unknown(handler)),
+        };
+        let route = reverse_proxy(proxy, upstreams, shared.clone(), warnings)?;
+        let paths = paths(block, matcher).ok_or_else(|| {
+            handler
+                .label
+                .unsupported("routes match only hosts, and paths with at most a `*` at their end")
+        })?;
+        for path in paths {
+            let prefix = if handler.name == "handle_path" { Some(path.as_str()) } else { stripped };
+            let strip = prefix.and_then(values::prefix_to_strip);
+            routes.push((proxy.label, HttpRoute { path, strip, ..route.clone() }));
+        }
+    }
+    Ok(routes)
+}
+
+fn unknown<'a>(directive: &Directive<'a>) -> Unsupported<'a> {
+    let name = directive.name;
+    directive.label.unsupported(format!(
+        "`{name}` may restrict access to the site, and Fizz does not understand it here"
+    ))
+}
+
+/// The one `reverse_proxy` in a block, its upstreams, and the prefix of a `uri strip_prefix` beside it.
+fn inner_proxy<'a, 'b>(
+    block: &'b Directive<'a>,
+) -> Result<(&'b Directive<'a>, &'a str, Option<&'a str>), Unsupported<'a>> {
+    let (mut proxy, mut stripped) = (None, None);
+    for directive in block.children() {
+        let (matcher, arguments) = directive.split_matcher();
+        match (directive.name, matcher, first_word(arguments)) {
+            ("reverse_proxy", None, _) if proxy.is_none() => proxy = Some((directive, arguments)),
+            ("uri", None, ("strip_prefix", prefix))
+                if block.name != "handle_path"
+                    && stripped.is_none()
+                    && values::check_path(prefix).is_ok() =>
+            {
+                stripped = Some(prefix);
+            }
+            _ => return Err(unknown(directive)),
+        }
+    }
+    let (proxy, upstreams) = proxy.ok_or_else(|| unknown(block))?;
+    Ok((proxy, upstreams, stripped))
+}
+
+/// The paths of a matcher. `None` if it matches by anything else.
+fn paths(site: &Directive<'_>, matcher: Option<&str>) -> Option<Vec<PathMatch>> {
+    let patterns = match matcher {
+        None => "/*",
+        Some(name) if name.starts_with('@') => {
+            let mut definitions = site.children().filter(|directive| directive.name == name);
+            let definition = definitions.next().filter(|_| definitions.next().is_none())?;
+            match (first_word(definition.value), &definition.children().collect::<Vec<_>>()[..]) {
+                (("path", patterns), []) => patterns,
+                (("", _), [only]) if only.name == "path" => only.value,
+                _ => return None,
+            }
+        }
+        Some(pattern) => pattern,
+    };
+    let path = |pattern: &str| {
+        let path = pattern.strip_suffix('*').map_or_else(
+            || PathMatch::Exact(pattern.to_owned()),
+            |prefix| PathMatch::Prefix(prefix.to_owned()),
+        );
+        values::check_path(path.as_str()).ok().map(|()| values::normalise_path(path))
+    };
+    patterns.split_whitespace().map(path).collect()
+}
+
+/// Completes a route with the upstreams and the options of a `reverse_proxy`.
+fn reverse_proxy<'a>(
+    proxy: &Directive<'a>,
+    upstreams: &str,
+    mut route: HttpRoute,
+    warnings: &mut Warnings<'a>,
+) -> Result<HttpRoute, Unsupported<'a>> {
+    (route.protocol, route.port) =
+        parse_upstreams(upstreams, proxy.label.service).ok_or_else(|| {
+            proxy.label.unsupported("it leads elsewhere than to `{{upstreams}}` of this service")
+        })?;
+    for option in proxy.children() {
+        match option.name {
+            "header_up" => {
+                let (name, value) = first_word(option.value);
+                let is_set_by_proxy =
+                    ["host", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto"]
+                        .contains(&name.to_ascii_lowercase().as_str());
+                // If another header were left as the client has sent it, the service could trust a forged value.
+                match edit_header(&mut route.request_headers, name, value) {
+                    Some(()) => {}
+                    None if is_set_by_proxy => {
+                        warnings.ignore(option.label, "the proxy sets this header itself")
+                    }
+                    None => {
+                        return Err(option
+                            .label
+                            .unsupported("routes set headers only to fixed values"));
+                    }
+                }
+            }
+            "header_down" => add_response_headers(option, &mut route.response_headers, warnings),
+            "transport" if option.value == "http" => {
+                for setting in option.children() {
+                    match setting.name {
+                        "tls" | "tls_insecure_skip_verify" => {
+                            route.protocol = BackendProtocol::Https
+                        }
+                        "versions" if setting.value.contains("h2c") => {
+                            route.protocol = BackendProtocol::H2c
+                        }
+                        _ => warnings.ignore(setting.label, "routes do not have this setting"),
+                    }
+                }
+            }
+            name if TUNING.iter().any(|prefix| name.starts_with(prefix)) => {
+                warnings.ignore(
+                    option.label,
+                    "Fizz balances requests in its own way, over the healthy replicas",
+                );
+            }
+            _ => return Err(unknown(option)),
+        }
+    }
+    Ok(route)
+}
+
+/// Parses `{{upstreams [SCHEME] [PORT]}}`, or `[SCHEME://]SERVICE[:PORT]` with the service's own name.
+fn parse_upstreams(text: &str, service: &str) -> Option<(BackendProtocol, u16)> {
+    let words: Vec<&str> = match text.strip_prefix("{{") {
+        Some(template) => template
+            .strip_suffix("}}")?
+            .trim()
+            .strip_prefix("upstreams")?
+            .split_whitespace()
+            .collect(),
+        None => {
+            let (scheme, address) = text.split_once("://").unwrap_or(("http", text));
+            let (host, port) =
+                address.split_once(':').map_or((address, None), |(host, port)| (host, Some(port)));
+            (host == service).then(|| [scheme].into_iter().chain(port).collect())?
+        }
+    };
+    let (mut protocol, mut port) = (BackendProtocol::Http, None);
+    for word in words.iter().map(|word| word.trim_matches('"')) {
+        match PROTOCOLS.iter().find(|(name, _)| *name == word) {
+            Some((_, named)) => protocol = *named,
+            None => port = Some(word.parse().ok().filter(|port| *port != 0)?),
+        }
+    }
+    Some((protocol, port.unwrap_or(if protocol == BackendProtocol::Https { 443 } else { 80 })))
+}
+
+/// Adds the users of a `basic_auth` for the whole site.
+fn add_users<'a>(directive: &Directive<'a>, route: &mut HttpRoute) -> Result<(), Unsupported<'a>> {
+    let is_for_site = matches!(directive.split_matcher(), (None, "" | "bcrypt"));
+    if !is_for_site || !route.basic_auth.is_empty() || directive.children().next().is_none() {
+        return Err(unknown(directive));
+    }
+    for user in directive.children() {
+        let parsed = values::parse_user(&format!("{}:{}", user.name, user.value));
+        let (name, hash) = parsed
+            .map_err(|rule| user.label.unsupported(format!("the user is invalid ({rule})")))?;
+        route.basic_auth.insert(name, hash);
+    }
+    Ok(())
+}
+
+/// Adds the changes of `header` or `header_down`: the one in its arguments, and those in its block.
+fn add_response_headers<'a>(
+    directive: &Directive<'a>,
+    edits: &mut HeaderEdits,
+    warnings: &mut Warnings<'a>,
+) {
+    let (matcher, arguments) = directive.split_matcher();
+    let inline = Some((directive.label, first_word(arguments))).filter(|_| !arguments.is_empty());
+    let in_block = directive.children().map(|field| (field.label, (field.name, field.value)));
+    for (label, (name, value)) in inline.into_iter().chain(in_block) {
+        if matcher.is_some() || edit_header(edits, name, value).is_none() {
+            warnings.ignore(
+                label,
+                "routes only remove headers and set them to fixed values, for all their paths",
+            );
+        }
+    }
+}
+
+/// Adds `NAME VALUE` or `-NAME`. `None` for other operations, and for values with placeholders.
+fn edit_header(edits: &mut HeaderEdits, name: &str, value: &str) -> Option<()> {
+    let quoted = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));
+    let (name, value) = match name.strip_prefix('-') {
+        Some(name) => (name, None),
+        None => (
+            name,
+            Some(quoted.or(Some(value).filter(|value| !value.is_empty() && !value.contains(' ')))?),
+        ),
+    };
+    let name = name.to_ascii_lowercase();
+    let is_plain =
+        !name.contains(['+', '*']) && value.is_none_or(|value| !value.contains(['{', '"', '`']));
+    values::check_header(&name, value).ok().filter(|()| is_plain)?;
+    edits.insert(name, value.map(str::to_owned));
+    Some(())
+}

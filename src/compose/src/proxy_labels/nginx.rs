@@ -1,0 +1,193 @@
+//! Reads the variables of nginx-proxy and its ACME companion into [`Claim`]s: what nginx-proxy would do with which
+//! requests. These become routes of Fizz's own HTTP proxy.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fizz_model::{
+    HostName,
+    spec::{BackendProtocol, HttpRoute, PathMatch, ThirdPartyProxy},
+};
+
+use super::{
+    claim::{Action, Claim, Findings, Requests, Scheme},
+    label::{Label, Service, Unsupported, Warnings},
+};
+use crate::{tree::Node, x_fizz::http::values};
+
+const LABEL_PREFIX: &str = "com.github.nginx-proxy.nginx-proxy.";
+
+/// Variables that list the hosts that get a certificate.
+const CERTIFICATE_HOSTS: [&str; 2] = ["ACME_HOST", "LETSENCRYPT_HOST"];
+
+/// Variables that have no effect in Fizz, with the reason.
+const IGNORED: [(&str, &str); 6] = [
+    ("CERT_NAME", "`fizz cert add` stores your own certificates"),
+    ("LETSENCRYPT_EMAIL", "`fizz cert account` sets the address for all hosts"),
+    ("LETSENCRYPT_KEYSIZE", "Fizz chooses the keys of certificates"),
+    ("LETSENCRYPT_TEST", "`fizz cert account` sets the authority for all hosts"),
+    ("SERVER_TOKENS", "it is a setting of nginx"),
+    ("SSL_POLICY", "all hosts have the same versions of TLS"),
+];
+
+/// The variables of a service that have a value, by name.
+type Variables<'a> = BTreeMap<&'a str, Label<'a>>;
+
+pub(super) fn has_variables(service: Service<'_>) -> bool {
+    service.variables().any(|variable| {
+        ["VIRTUAL_HOST", "VIRTUAL_HOST_MULTIPORTS"].contains(&variable.name)
+            && !variable.value.is_empty()
+    })
+}
+
+/// Reads the variables of the `labelled` services.
+pub(super) fn read<'a>(
+    services: &[Service<'a>],
+    labelled: &[Service<'a>],
+    findings: &mut Findings<'a>,
+) {
+    let variables = services.iter().flat_map(|service| service.variables());
+    let lists = variables.filter(|variable| CERTIFICATE_HOSTS.contains(&variable.name));
+    let certified: BTreeSet<HostName> =
+        lists.flat_map(Label::list).filter_map(|host| host.parse().ok()).collect();
+    let mounts = services.iter().flat_map(|service| service.items("volumes"));
+    let mut targets = mounts.filter_map(|mount| mount.get("target").and_then(Node::as_text));
+    let has_password_files = targets.any(|target| target.starts_with("/etc/nginx/htpasswd"));
+    for service in labelled {
+        read_service(*service, &certified, has_password_files, findings);
+    }
+}
+
+fn read_service<'a>(
+    service: Service<'a>,
+    certified: &BTreeSet<HostName>,
+    has_password_files: bool,
+    findings: &mut Findings<'a>,
+) {
+    let variables = service.variables().filter(|variable| !variable.value.is_empty());
+    let variables: Variables<'a> = variables.map(|variable| (variable.name, variable)).collect();
+    let route = match variables.get("VIRTUAL_HOST") {
+        Some(hosts) if has_password_files => Err(hosts.unsupported(
+            "the files in `/etc/nginx/htpasswd` may restrict access, and Fizz does not read them",
+        )),
+        _ => check_access(service, &variables)
+            .and_then(|()| route(service, &variables, &mut findings.warnings)),
+    };
+    // All routes of a service come from these variables, so there is none that could bypass a refused one.
+    let (label, route) = match route {
+        Ok(route) => route,
+        Err(unsupported) => return findings.warnings.refuse(unsupported),
+    };
+    for host in label.list() {
+        let Ok(host) = host.parse::<HostName>() else {
+            findings.warnings.refuse(
+                label.unsupported(format!("`{host}` is not a host name or `*.` and a domain")),
+            );
+            continue;
+        };
+        let schemes = schemes(&variables, certified.contains(&host));
+        let requests = Requests { host: Some(host), path: route.path.clone() };
+        for &scheme in schemes {
+            // nginx prefers the same route as Fizz does, so all have the same priority.
+            let (requests, action) = (requests.clone(), Action::Forward(Box::new(route.clone())));
+            findings.add(Claim {
+                label,
+                service: service.name,
+                requests,
+                scheme,
+                priority: 0,
+                action,
+            });
+        }
+    }
+    for (name, reason) in IGNORED {
+        variables
+            .get(name)
+            .into_iter()
+            .for_each(|variable| findings.warnings.ignore(*variable, reason));
+    }
+    for label in service.labels().filter(|label| label.name.starts_with(LABEL_PREFIX)) {
+        findings.warnings.ignore(label, "it is a setting of nginx");
+    }
+}
+
+/// Checks that nginx-proxy serves the service to everyone, on the usual ports.
+fn check_access<'a>(
+    service: Service<'a>,
+    variables: &Variables<'a>,
+) -> Result<(), Unsupported<'a>> {
+    let usual = [
+        ("NETWORK_ACCESS", "external"),
+        ("EXTERNAL_HTTP_PORT", "80"),
+        ("EXTERNAL_HTTPS_PORT", "443"),
+    ];
+    let mut unusual =
+        usual.iter().filter_map(|(name, usual)| variables.get(name).filter(|v| v.value != *usual));
+    let verifies_clients = |label: &Label<'_>| {
+        label.name.strip_prefix(LABEL_PREFIX) == Some("ssl_verify_client") && label.value != "off"
+    };
+    match unusual.next().copied().or_else(|| service.labels().find(verifies_clients)) {
+        Some(label) => {
+            Err(label.unsupported("it may restrict access, and routes are open to everyone"))
+        }
+        None => Ok(()),
+    }
+}
+
+/// `VIRTUAL_HOST`, and the route for each of its hosts.
+fn route<'a>(
+    service: Service<'a>,
+    variables: &Variables<'a>,
+    warnings: &mut Warnings<'a>,
+) -> Result<(Label<'a>, HttpRoute), Unsupported<'a>> {
+    if let Some(variable) = variables.get("VIRTUAL_HOST_MULTIPORTS") {
+        return Err(variable.unsupported("Fizz reads only `VIRTUAL_HOST`"));
+    }
+    let hosts = variables["VIRTUAL_HOST"];
+    let mut route =
+        HttpRoute { source: Some(ThirdPartyProxy::NginxProxy), ..HttpRoute::new(None, 80) };
+    if let Some(path) = variables.get("VIRTUAL_PATH") {
+        values::check_path(path.value).map_err(|_| path.unsupported("it is not a plain path"))?;
+        route.path = values::normalise_path(PathMatch::Prefix(path.value.to_owned()));
+    }
+    match variables.get("VIRTUAL_DEST").filter(|dest| dest.value != route.path.as_str()) {
+        Some(dest) if dest.value == "/" => {
+            route.strip = values::prefix_to_strip(route.path.as_str())
+        }
+        Some(dest) => return Err(dest.unsupported("a route can remove a prefix, but not add one")),
+        None => {}
+    }
+    if let Some(protocol) = variables.get("VIRTUAL_PROTO") {
+        route.protocol = match protocol.value {
+            "http" => BackendProtocol::Http,
+            "https" => BackendProtocol::Https,
+            "grpc" => BackendProtocol::H2c,
+            other => {
+                return Err(protocol.unsupported(format!("Fizz's proxy does not speak `{other}`")));
+            }
+        };
+    }
+    if let Some(hsts) = variables.get("HSTS").filter(|hsts| hsts.value != "off") {
+        let name = "strict-transport-security";
+        values::check_header(name, Some(hsts.value))
+            .map_err(|_| hsts.unsupported("it is not a header's value"))?;
+        route.response_headers.insert(name.to_owned(), Some(hsts.value.to_owned()));
+    }
+    let declared: Vec<u16> = values::container_ports(service.node).into_iter().collect();
+    match (variables.get("VIRTUAL_PORT"), &declared[..]) {
+        (Some(port), _) => route.port = port.port()?,
+        (None, [port]) => route.port = *port,
+        (None, []) => warnings.guess_port(hosts, route.port, "VIRTUAL_PORT"),
+        (None, _) => {}
+    }
+    Ok((hosts, route))
+}
+
+/// The schemes by which a host's requests are forwarded. nginx-proxy serves HTTPS if it has a certificate.
+fn schemes(variables: &Variables<'_>, is_certified: bool) -> &'static [Scheme] {
+    match variables.get("HTTPS_METHOD").map(|method| method.value) {
+        Some("nohttps") => &[Scheme::Http],
+        Some("noredirect") => &[Scheme::Https, Scheme::Http],
+        None if !is_certified && !variables.contains_key("CERT_NAME") => &[Scheme::Http],
+        Some(_) | None => &[Scheme::Https],
+    }
+}

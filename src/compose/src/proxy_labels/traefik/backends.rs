@@ -1,0 +1,131 @@
+//! Reads Traefik's services, which are called backends here: the Compose service and the port that a router leads to.
+
+use std::collections::BTreeMap;
+
+use fizz_model::spec::BackendProtocol;
+
+use super::objects::{self, Options};
+use crate::{
+    proxy_labels::label::{Label, Service, Unsupported, Warnings},
+    x_fizz::http::values::{self, PROTOCOLS},
+};
+
+/// Prefixes of the options that only tune the balancing.
+const HARMLESS: [&str; 7] = [
+    "loadbalancer.healthcheck",
+    "loadbalancer.passhostheader",
+    "loadbalancer.responseforwarding",
+    "loadbalancer.server.weight",
+    "loadbalancer.serverstransport",
+    "loadbalancer.sticky",
+    "loadbalancer.strategy",
+];
+
+/// A backend, and the Compose service whose labels define it.
+pub(super) struct Backend<'a> {
+    pub(super) service: Service<'a>,
+    options: Options<'a>,
+}
+
+/// The backends of a project: by name, and then by Compose service.
+pub(super) struct Backends<'a> {
+    by_name: BTreeMap<String, BTreeMap<&'a str, Backend<'a>>>,
+    /// The name of the backend of each Compose service that has only one.
+    defaults: BTreeMap<&'a str, String>,
+}
+
+impl<'a> Backends<'a> {
+    pub(super) fn of(project: &str, services: &[Service<'a>]) -> Self {
+        let mut backends = Self { by_name: BTreeMap::new(), defaults: BTreeMap::new() };
+        for &service in services.iter().filter(|service| service.is_active) {
+            let mut defined = objects::objects(service, "services");
+            if defined.is_empty() {
+                let name = format!("{}-{project}", service.name).replace(['_', '.'], "-");
+                defined.insert(name.to_ascii_lowercase(), Options::new());
+            }
+            let only_name = defined.keys().next().filter(|_| defined.len() == 1);
+            backends.defaults.extend(only_name.map(|name| (service.name, name.clone())));
+            for (name, options) in defined {
+                backends
+                    .by_name
+                    .entry(name)
+                    .or_default()
+                    .insert(service.name, Backend { service, options });
+            }
+        }
+        backends
+    }
+
+    /// The backend of the router with this rule.
+    pub(super) fn find(
+        &self,
+        router: &Options<'a>,
+        rule: Label<'a>,
+    ) -> Result<&Backend<'a>, Unsupported<'a>> {
+        let reference = router.get("service").filter(|label| !label.value.is_empty());
+        let name = match reference {
+            Some(label) => Some(objects::local_name(label.value)),
+            None => self.defaults.get(rule.service).cloned(),
+        };
+        let definitions = name.and_then(|name| self.by_name.get(&name));
+        let backend = definitions
+            .and_then(|by_service| by_service.get(rule.service).or(by_service.values().next()));
+        backend.ok_or_else(|| match reference {
+            Some(label) => label.unsupported(format!(
+                "`{}` is not defined in the labels of this project",
+                label.value
+            )),
+            None => rule.unsupported(
+                "the labels define several services, and the router names none of them",
+            ),
+        })
+    }
+}
+
+impl<'a> Backend<'a> {
+    /// The container's port and its protocol. `rule` is the label that is warned about if the port is a guess.
+    pub(super) fn endpoint(
+        &self,
+        rule: Label<'a>,
+        warnings: &mut Warnings<'a>,
+    ) -> Result<(u16, BackendProtocol), Unsupported<'a>> {
+        let (mut port, mut protocol) = (None, BackendProtocol::default());
+        for (option, label) in &self.options {
+            match option.as_str() {
+                "loadbalancer.server.port" => port = Some(label.port()?),
+                "loadbalancer.server.scheme" => {
+                    let known =
+                        PROTOCOLS.iter().find(|(name, _)| label.value.eq_ignore_ascii_case(name));
+                    protocol = known
+                        .ok_or_else(|| label.unsupported("it is not `http`, `https` or `h2c`"))?
+                        .1;
+                }
+                "loadbalancer.passhostheader" if label.is_true() => {}
+                _ if HARMLESS.iter().any(|prefix| option.starts_with(prefix)) => {
+                    warnings.ignore(
+                        *label,
+                        "Fizz balances requests in its own way, over the healthy replicas",
+                    );
+                }
+                _ => {
+                    return Err(label
+                        .unsupported("a route leads to one port of the service's own containers"));
+                }
+            }
+        }
+        let port = port.unwrap_or_else(|| {
+            // Traefik takes the lowest port.
+            let declared = values::container_ports(self.service.node);
+            let lowest = declared.first().copied().unwrap_or(80);
+            if declared.len() != 1 {
+                warnings.guess_port(
+                    rule,
+                    lowest,
+                    "traefik.http.services.NAME.loadbalancer.server.port",
+                );
+            }
+            lowest
+        });
+        Ok((port, protocol))
+    }
+}

@@ -1,0 +1,282 @@
+//! Decodes `x-fizz.http`, the HTTP routes of a service, and checks the routes of a project against each other.
+
+pub(crate) mod values;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use fizz_model::{
+    HostName, Millis, ServiceName,
+    spec::{HeaderEdits, HttpRoute, PathMatch, RouteTls, ServiceSpec, ThirdPartyProxy},
+};
+
+use crate::{
+    decode::{cursor::Cursor, text},
+    tree::Node,
+};
+use values::{PROTOCOLS, ROUTES_MAX, TLS_MODES};
+
+/// The keys of a route, in the order in which they are printed.
+pub(crate) const ROUTE_KEYS: [&str; 15] = [
+    "host",
+    "path",
+    "path_prefix",
+    "path_exact",
+    "port",
+    "protocol",
+    "tls",
+    "strip",
+    "timeout",
+    "proxy_protocol",
+    "basic_auth",
+    "request_headers",
+    "response_headers",
+    "certificate",
+    "from",
+];
+
+/// The port of a route without `port`, if its service declares none.
+const DEFAULT_PORT: u16 = 80;
+
+/// Looks up the service that a value names.
+type FindService<'a> = &'a dyn Fn(&Cursor<'_>) -> Option<ServiceName>;
+
+/// Decodes the routes of a service.
+pub(crate) fn routes(service: &Cursor<'_>, find_service: FindService<'_>) -> Vec<HttpRoute> {
+    let fizz_settings = service.key("x-fizz");
+    let cursor = fizz_settings.key("http");
+    let items = one_or_many(&cursor);
+    let Some(service) = service.node().filter(|_| !items.is_empty()) else { return Vec::new() };
+    if let Some(reason) = values::unroutable_reason(service) {
+        cursor.error(format!("{reason}; remove the routes"));
+    }
+    let ports: Vec<u16> = values::container_ports(service).into_iter().collect();
+    items.iter().filter_map(|item| route(item, &ports, find_service)).collect()
+}
+
+/// The services that the routes of a service name in `certificate.dns`. These *DNS hooks* are jobs that publish DNS
+/// records for ACME challenges.
+pub(crate) fn dns_hooks(service: &Node) -> impl Iterator<Item = &str> {
+    let http = service.get("x-fizz").and_then(|fizz_settings| fizz_settings.get("http"));
+    let routes =
+        http.into_iter().flat_map(|node| node.as_list().unwrap_or(std::slice::from_ref(node)));
+    routes.filter_map(|route| route.get("certificate")?.get("dns")?.as_text())
+}
+
+/// The items of a list, or a value that stands for a list of one.
+fn one_or_many<'a>(cursor: &'a Cursor<'_>) -> Vec<Cursor<'a>> {
+    match cursor.node().map(Node::as_list) {
+        None => Vec::new(),
+        Some(None) => vec![*cursor],
+        Some(Some(_)) => cursor.items(),
+    }
+}
+
+fn route(cursor: &Cursor<'_>, ports: &[u16], find_service: FindService<'_>) -> Option<HttpRoute> {
+    if cursor.node().and_then(Node::as_map).is_none() {
+        let (host, path) = short_syntax(cursor)?;
+        return Some(HttpRoute { path, ..HttpRoute::new(Some(host), port(cursor, ports)?) });
+    }
+    cursor.allow_only(&ROUTE_KEYS);
+    let (host, path, port) = (host(&cursor.key("host")), path(cursor), port(cursor, ports));
+    let has_host = cursor.key("host").is_set();
+    // A route for any host has no certificate of its own, so by default it does not send clients to HTTPS.
+    let default_tls = if has_host { RouteTls::Redirect } else { RouteTls::Optional };
+    let tls = tls(&cursor.key("tls")).unwrap_or(default_tls);
+    let sources = [ThirdPartyProxy::Traefik, ThirdPartyProxy::NginxProxy, ThirdPartyProxy::Caddy];
+    let parse_timeout = |text: &str| text::duration(text).filter(|timeout| *timeout != Millis(0));
+    let is_complete = host.is_some() == has_host && path.is_some() && port.is_some();
+    let path = path.unwrap_or_default();
+    let route = HttpRoute {
+        host,
+        tls,
+        port: port.unwrap_or(DEFAULT_PORT),
+        protocol: cursor.key("protocol").keyword(&PROTOCOLS).unwrap_or_default(),
+        strip: strip(&cursor.key("strip"), &path),
+        path,
+        timeout: cursor.key("timeout").parse("a duration above 0, such as `2m`", parse_timeout),
+        proxy_protocol: cursor.key("proxy_protocol").flag().unwrap_or(false),
+        basic_auth: users(&cursor.key("basic_auth")),
+        request_headers: header_edits(&cursor.key("request_headers")),
+        response_headers: header_edits(&cursor.key("response_headers")),
+        dns_hook: dns_hook(&cursor.key("certificate"), has_host, tls, find_service),
+        source: cursor.key("from").keyword(&sources.map(|source| (source.as_str(), source))),
+    };
+    is_complete.then_some(route)
+}
+
+/// `HOST` or `HOST/path`.
+fn short_syntax(cursor: &Cursor<'_>) -> Option<(HostName, PathMatch)> {
+    let text = if cursor.is_set() { cursor.text()? } else { "" };
+    let path_start = text.find('/').filter(|_| !text.contains("://"));
+    let (host, path) = path_start.map_or((text, "/"), |index| text.split_at(index));
+    if host.is_empty() {
+        cursor.error("names no host; write `HOST` or `HOST/path`, or `{path: /path}` for any host");
+        return None;
+    }
+    let host = host.parse::<HostName>().map_err(|error| cursor.error(error.to_string())).ok();
+    let path = checked_path(cursor, path).map(PathMatch::Segments).map(values::normalise_path);
+    host.zip(path)
+}
+
+/// An empty host is an error: a variable that is not set must not open a route to all hosts.
+fn host(cursor: &Cursor<'_>) -> Option<HostName> {
+    if cursor.text() == Some("") {
+        cursor.error("is empty; name a host, or remove the key for a route that takes any host");
+    }
+    cursor.name()
+}
+
+/// The paths of a route. `None` after an error.
+fn path(route: &Cursor<'_>) -> Option<PathMatch> {
+    let keys = ["path", "path_prefix", "path_exact"];
+    let kinds: [fn(String) -> PathMatch; 3] =
+        [PathMatch::Segments, PathMatch::Prefix, PathMatch::Exact];
+    let mut given = keys.into_iter().zip(kinds).filter(|(key, _)| route.key(key).is_set());
+    let Some((key, kind)) = given.next() else { return Some(PathMatch::default()) };
+    if let Some((other, _)) = given.next() {
+        route.key(other).error(format!("excludes `{key}`; write a route for each path"));
+    }
+    let cursor = route.key(key);
+    checked_path(&cursor, cursor.text()?).map(kind).map(values::normalise_path)
+}
+
+fn checked_path(cursor: &Cursor<'_>, path: &str) -> Option<String> {
+    let report = |rule| cursor.error(format!("`{path}` is not a path; {rule}"));
+    values::check_path(path).map_err(report).ok().map(|()| path.to_owned())
+}
+
+/// The port of a route: its own, else the only one that its service declares.
+fn port(route: &Cursor<'_>, declared: &[u16]) -> Option<u16> {
+    let cursor = route.key("port");
+    if cursor.node().is_some_and(|node| node.as_text() != Some("")) {
+        return cursor.integer(1, u16::MAX.into());
+    }
+    match declared {
+        [port] => Some(*port),
+        [] => {
+            route.warn(format!(
+                "names no port, and the service has none under `expose` or `ports`, so requests go to port \
+                 {DEFAULT_PORT}; add the container's port to the service, as in `expose: [{DEFAULT_PORT}]`"
+            ));
+            Some(DEFAULT_PORT)
+        }
+        [first, ..] => {
+            let ports: Vec<String> = declared.iter().map(u16::to_string).collect();
+            route.error(format!(
+                "names no port, and the service has several ({}); choose one, as in `{{host: HOST, port: {first}}}`",
+                ports.join(", ")
+            ));
+            None
+        }
+    }
+}
+
+/// Tools that read YAML 1.1 rewrite `off` as `false`, so booleans are accepted, too.
+fn tls(cursor: &Cursor<'_>) -> Option<RouteTls> {
+    match cursor.text()?.to_ascii_lowercase().as_str() {
+        "true" => Some(RouteTls::Redirect),
+        "false" => Some(RouteTls::Off),
+        _ => cursor.keyword(&TLS_MODES),
+    }
+}
+
+/// The prefix that the proxy removes from a request's path.
+fn strip(cursor: &Cursor<'_>, path: &PathMatch) -> Option<String> {
+    let text = cursor.text()?;
+    match text.to_ascii_lowercase().as_str() {
+        "true" => values::prefix_to_strip(path.as_str()),
+        "false" | "" => None,
+        _ => checked_path(cursor, text).filter(|prefix| prefix != "/"),
+    }
+}
+
+/// The users for HTTP basic authentication, with their password hashes. An empty line is an error: a variable that is
+/// not set must not open a route to everyone.
+fn users(cursor: &Cursor<'_>) -> BTreeMap<String, String> {
+    let mut users = BTreeMap::new();
+    for item in one_or_many(cursor) {
+        match values::parse_user(item.text().unwrap_or_default()) {
+            Ok((name, _)) if users.contains_key(&name) => {
+                item.error(format!("user `{name}` is named twice; keep one of the two"));
+            }
+            Ok((name, hash)) => drop(users.insert(name, hash)),
+            Err(rule) => item.error(format!("is not a user with the hash of a password; {rule}")),
+        }
+    }
+    users
+}
+
+fn header_edits(cursor: &Cursor<'_>) -> HeaderEdits {
+    let mut edits = HeaderEdits::new();
+    for (name, header) in cursor.entries() {
+        let (name, value) = (name.to_ascii_lowercase(), header.text().map(str::trim));
+        if let Err(rule) = values::check_header(&name, value) {
+            header.error(format!("is not a header that a route can change; {rule}"));
+        } else if edits.insert(name, value.map(str::to_owned)).is_some() {
+            header.error("is named twice, as case does not matter in headers; keep one of the two");
+        }
+    }
+    edits
+}
+
+fn dns_hook(
+    certificate: &Cursor<'_>,
+    has_host: bool,
+    tls: RouteTls,
+    find_service: FindService<'_>,
+) -> Option<ServiceName> {
+    let is_mapping = certificate.node()?.as_map().is_some();
+    certificate.allow_only(&["dns"]);
+    if !is_mapping || !certificate.key("dns").is_set() {
+        certificate.error(
+            "names no service that publishes DNS records; write `{dns: SERVICE}`, or add a certificate of your own \
+             with `fizz cert add`",
+        );
+    } else if !has_host || !tls.serves_https() {
+        certificate.error("only a route with a `host` and with HTTPS has a certificate; remove it");
+    }
+    find_service(&certificate.key("dns"))
+}
+
+/// Checks the number of a project's routes, and that no two of them are for the same requests.
+pub(crate) fn check_project(root: &Cursor<'_>, services: &BTreeMap<ServiceName, Arc<ServiceSpec>>) {
+    let section = root.key("services");
+    let count: usize = services.values().map(|spec| spec.x_fizz.http.len()).sum();
+    if ROUTES_MAX < count {
+        section.error(format!(
+            "has {count} HTTP routes, and a project may have {ROUTES_MAX}; use wildcards, or split the project"
+        ));
+        return;
+    }
+    let mut by_requests: BTreeMap<_, Vec<(&ServiceName, &HttpRoute)>> = BTreeMap::new();
+    for (name, spec) in services {
+        let service = section.key(name.as_str());
+        let fizz_settings = service.key("x-fizz");
+        let list = fizz_settings.key("http");
+        let (routes, items) = (&spec.x_fizz.http, one_or_many(&list));
+        for (index, route) in routes.iter().enumerate() {
+            let earlier = by_requests.entry((&route.host, &route.path)).or_default();
+            let Some((owner, other)) =
+                earlier.iter().find(|(_, other)| other.conflicts_with(route))
+            else {
+                earlier.push((name, route));
+                continue;
+            };
+            // Items with errors have no route, and then the indices differ.
+            let cursor = items.get(index).filter(|_| items.len() == routes.len()).unwrap_or(&list);
+            let message = format!(
+                "service `{owner}` already has a route for `{}{}`, and only one can get a request; remove one, or \
+                 change its host or path",
+                route.host.as_ref().map_or("", HostName::as_str),
+                route.path.as_str()
+            );
+            match route.source.or(other.source) {
+                Some(_) => cursor.warn(message),
+                None => cursor.error(message),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,63 @@
+//! Decodes `x-fizz` of a top-level volume: its backups, and its *standby copies*, periodic copies on other nodes with
+//! which its services continue if its node dies.
+
+use std::collections::BTreeSet;
+
+use fizz_model::{
+    Millis,
+    spec::{StandbyCopySpec, VolumeFizzSettings},
+};
+
+use super::{backup, keys::mapping_with_keys};
+use crate::decode::{cursor::Cursor, declared_names::DeclaredNames, text};
+
+/// The keys of a volume's `x-fizz`.
+const KEYS: [&str; 3] = ["backup", "disposable", "standby"];
+
+/// The maximum number of standby copies. Making each of them pauses the services.
+const COPIES_MAX: i64 = 4;
+
+/// The default and the shortest time between two standby copies.
+const INTERVAL_DEFAULT: Millis = Millis::from_secs(5 * 60);
+const INTERVAL_MIN: Millis = Millis::from_secs(5);
+
+/// Decodes `x-fizz` of a volume. No container depends on it, so a change replaces none.
+pub(crate) fn decode(volume: &Cursor<'_>, names: &DeclaredNames<'_>) -> VolumeFizzSettings {
+    let cursor = mapping_with_keys(&volume.key("x-fizz"), &KEYS);
+    VolumeFizzSettings {
+        backup: backup::decode(&cursor.key("backup"), names),
+        standby: standby(&cursor.key("standby")),
+        disposable: disposable(&cursor),
+    }
+}
+
+/// The paths in the container of a service's mounts that have `x-fizz.disposable`.
+pub(super) fn disposable_mounts(service: &Cursor<'_>) -> BTreeSet<String> {
+    let volumes = service.key("volumes");
+    let mounts = volumes.items().into_iter();
+    let marked = mounts.filter(|mount| disposable(&mount.key("x-fizz")));
+    marked.filter_map(|mount| mount.key("target").string()).collect()
+}
+
+/// `disposable` of a volume or a mount.
+fn disposable(settings: &Cursor<'_>) -> bool {
+    let cursor = settings.key("disposable");
+    let is_disposable = cursor.flag().unwrap_or(false);
+    let protection = ["backup", "standby"].into_iter().find(|key| settings.key(key).is_set());
+    if let Some(key) = protection.filter(|_| is_disposable) {
+        cursor.error(format!(
+            "cannot be combined with `{key}`, which protects the data; remove one of them"
+        ));
+    }
+    is_disposable
+}
+
+fn standby(cursor: &Cursor<'_>) -> Option<StandbyCopySpec> {
+    let cursor = mapping_with_keys(cursor, &["copies", "every"]);
+    cursor.node()?.as_map()?;
+    let every = cursor.key("every").parse("a duration of at least `5s`, such as `5m`", |text| {
+        text::duration(text).filter(|duration| INTERVAL_MIN <= *duration)
+    });
+    let copies = cursor.key("copies").integer(1, COPIES_MAX);
+    Some(StandbyCopySpec { copies: copies.unwrap_or(1), every: every.unwrap_or(INTERVAL_DEFAULT) })
+}

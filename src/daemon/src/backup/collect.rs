@@ -1,0 +1,240 @@
+//! Collects everything that users made in a cluster from its replicated state. A *deployment* is a deployed Compose
+//! project, and a *revision* is one of its versions. A service's *template* is the definition that its containers are
+//! created from. A *grant* holds the permissions of an API token.
+
+use std::collections::BTreeMap;
+
+use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+use fizz_cluster::{
+    secrets::{Vault, WrappingKeys, unwrap_secret},
+    state::{
+        Availability, ClusterState, DeploymentRecord, DesiredState, GrantRecord, MountedSecret,
+        NodeRecord, RevisionKey, RevisionRecord, SecretPath, ServiceRecord, Template,
+    },
+};
+use fizz_model::{ProjectName, WallTime};
+use fizz_wire::{
+    BACKUP_VERSION, Backup, JsonText, NodeAvailability, RegistryCredentials, SavedCertificate,
+    SavedGrant, SavedNode, SavedProject, SavedRevision, SavedSecret, SavedService, SavedTemplate,
+    SecretValue, ServiceIntent,
+};
+use zeroize::Zeroizing;
+
+/// Where and when a backup is made.
+pub(crate) struct Origin {
+    /// The cluster's name.
+    pub(crate) cluster: String,
+    /// The time of the backup.
+    pub(crate) now: WallTime,
+}
+
+/// Collects everything that users made in a cluster, with its secrets in plain text. Fails if a secret cannot be
+/// decrypted, as a backup without it would be incomplete. A stored secret has two layers of encryption: `keys` remove
+/// the outer one, and `vault` the inner one.
+pub(crate) fn collect(
+    state: &ClusterState,
+    keys: WrappingKeys<'_>,
+    vault: &Vault,
+    origin: Origin,
+) -> Result<Backup, String> {
+    let (mut registries, mut certificates, mut acme_account) = (vec![], vec![], None);
+    let mut secrets = SecretValues::new();
+    for (path, sealed) in state.secrets().iter() {
+        let open_secret = |description: String| {
+            let opened = unwrap_secret(keys, sealed).and_then(|sealed| vault.open(path, &sealed));
+            opened.map_err(|error| format!("{description} can't be saved: {error}"))
+        };
+        match path {
+            SecretPath::Project(..) | SecretPath::External(..) | SecretPath::PastVersion(..) => {
+                let Some(secret) = path.mounted_secret() else { continue };
+                let value = SecretValue(open_secret(describe(&secret))?);
+                let current_path = secret.current_path();
+                let (current, earlier) = secrets.entry(secret).or_default();
+                if path == &current_path {
+                    *current = Some(value);
+                } else {
+                    earlier.push(value);
+                }
+            }
+            SecretPath::Registry(host) => {
+                let description = format!("the login to `{host}`");
+                let login = parse_login(&open_secret(description.clone())?);
+                registries.push(login.map_err(|error| format!("{description}: {error}"))?);
+            }
+            SecretPath::Certificate(key) => {
+                let pem = SecretValue(open_secret(format!("the certificate `{}`", key.name))?);
+                certificates.push(SavedCertificate {
+                    name: key.name.to_string(),
+                    kind: key.kind.into(),
+                    pem,
+                });
+            }
+            SecretPath::AcmeAccount => {
+                acme_account = Some(SecretValue(open_secret("the ACME account".to_owned())?))
+            }
+            // A new cluster creates its own keys and join tokens, and starts without `fizz secret lock`.
+            SecretPath::JoinToken(_) | SecretPath::ClusterKey(..) | SecretPath::Lock(_) => {}
+        }
+    }
+    let (external_secrets, mut project_secrets) = by_owner(secrets);
+    let deployments = state.deployments().iter();
+    let projects = deployments.filter(|(_, deployment)| deployment.removal.is_none());
+    let projects = projects.map(|(name, deployment)| {
+        let secrets = project_secrets.remove(name).unwrap_or_default();
+        (name.to_string(), saved_project(state, name, deployment, secrets))
+    });
+    let projects = projects.collect();
+    let grants = state.grants().iter();
+    let nodes = state.nodes().iter().filter(|(id, _)| !state.has_left(**id));
+    Ok(Backup {
+        fizz_backup: BACKUP_VERSION,
+        fizz: env!("CARGO_PKG_VERSION").to_owned(),
+        created_ms: origin.now.0,
+        cluster: origin.cluster,
+        secrets_key: SecretValue(Zeroizing::new(vault.identity().as_bytes().to_vec())),
+        nodes: nodes.map(|(id, record)| (id.to_string(), saved_node(record))).collect(),
+        registries,
+        secrets: external_secrets,
+        projects,
+        grants: grants.map(|(name, record)| (name.to_string(), saved_grant(record))).collect(),
+        certificates,
+        acme_account,
+        data: super::data::collect(state),
+    })
+}
+
+/// The current and the earlier values of each secret.
+type SecretValues = BTreeMap<MountedSecret, (Option<SecretValue>, Vec<SecretValue>)>;
+
+/// Separates the external secrets (`fizz secret`) from those that projects define in their Compose files.
+fn by_owner(secrets: SecretValues) -> (Vec<SavedSecret>, BTreeMap<ProjectName, ProjectSecrets>) {
+    let mut external_secrets = vec![];
+    let mut project_secrets: BTreeMap<ProjectName, ProjectSecrets> = BTreeMap::new();
+    for (secret, (value, earlier)) in secrets {
+        match secret {
+            MountedSecret::External(scope, name) => {
+                let Some(value) = value else { continue };
+                let (name, scope) = (name.to_string(), scope.to_string());
+                external_secrets.push(SavedSecret { name, scope, value, earlier });
+            }
+            MountedSecret::Project(project, key) => {
+                let saved = project_secrets.entry(project).or_default();
+                if !earlier.is_empty() {
+                    saved.earlier.insert(key.clone(), earlier);
+                }
+                saved.current.extend(value.map(|value| (key, value)));
+            }
+        }
+    }
+    (external_secrets, project_secrets)
+}
+
+/// The values of a project's secrets, by their keys in the Compose file.
+#[derive(Default)]
+struct ProjectSecrets {
+    current: BTreeMap<String, SecretValue>,
+    earlier: BTreeMap<String, Vec<SecretValue>>,
+}
+
+/// The secret's description for errors.
+fn describe(secret: &MountedSecret) -> String {
+    match secret {
+        MountedSecret::Project(project, key) => format!("the secret `{key}` of `{project}`"),
+        MountedSecret::External(_, name) => format!("the secret `{name}`"),
+    }
+}
+
+fn saved_grant(record: &GrantRecord) -> SavedGrant {
+    SavedGrant {
+        token: record.token.to_string(),
+        verifier: BASE64.encode(record.verifier),
+        role: record.role.into(),
+        projects: record.projects.patterns().map(ToString::to_string).collect(),
+        trusted: record.trusted,
+        created_ms: record.created.0,
+        by: record.created_by.to_string(),
+        expires_ms: record.expires.0,
+    }
+}
+
+fn parse_login(json: &[u8]) -> Result<RegistryCredentials, String> {
+    serde_json::from_slice(json).map_err(|error| error.to_string())
+}
+
+fn saved_node(record: &NodeRecord) -> SavedNode {
+    SavedNode {
+        name: record.name.to_string(),
+        labels: record.settings.labels.clone(),
+        availability: match record.settings.availability {
+            Availability::Schedulable => NodeAvailability::Open,
+            Availability::Cordoned => NodeAvailability::Cordoned,
+            Availability::Draining => NodeAvailability::Draining,
+        },
+    }
+}
+
+fn saved_project(
+    state: &ClusterState,
+    name: &ProjectName,
+    deployment: &DeploymentRecord,
+    secrets: ProjectSecrets,
+) -> SavedProject {
+    let services = state.services_of(name).filter_map(|(key, record)| {
+        let desired_state = match record.desired_state {
+            DesiredState::Run => ServiceIntent::Run,
+            DesiredState::Stop => ServiceIntent::Stop,
+            DesiredState::RemoveContainers { .. } => ServiceIntent::Remove,
+            DesiredState::DeleteService { .. } => return None,
+        };
+        Some((key.service.to_string(), saved_service(record, desired_state)))
+    });
+    SavedProject {
+        version: deployment.version,
+        updated_ms: deployment.updated.0,
+        working_dir: deployment.working_dir.clone(),
+        files: deployment.files.clone(),
+        overlay: deployment.overlay,
+        model: JsonText(deployment.model.clone()),
+        services: services.collect(),
+        secrets: secrets.current,
+        earlier_secrets: secrets.earlier,
+        history: state
+            .revisions_of(name)
+            .map(|(key, record)| saved_revision(key, record))
+            .collect(),
+    }
+}
+
+fn saved_service(record: &ServiceRecord, desired_state: ServiceIntent) -> SavedService {
+    SavedService {
+        intent: desired_state,
+        replicas: record.replicas,
+        cron: record.cron_start_time.is_some(),
+        template: saved_template(&record.template),
+    }
+}
+
+fn saved_revision(key: &RevisionKey, record: &RevisionRecord) -> SavedRevision {
+    let services = record.services.iter();
+    SavedRevision {
+        version: key.version,
+        content: key.content.to_string(),
+        at_ms: record.created.0,
+        by: record.created_by.to_string(),
+        returns_to: record.returns_to,
+        model: JsonText(record.model.clone()),
+        services: services
+            .map(|(name, template)| (name.to_string(), saved_template(template)))
+            .collect(),
+    }
+}
+
+fn saved_template(template: &Template) -> SavedTemplate {
+    SavedTemplate {
+        definition: JsonText(template.definition.clone()),
+        image: template.image.as_ref().map(ToString::to_string),
+        base_revision: template.base_hash.to_string(),
+        revision: template.hash.to_string(),
+        resources: template.old_resource_definitions.clone().map(JsonText),
+    }
+}

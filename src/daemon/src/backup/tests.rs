@@ -1,0 +1,348 @@
+//! Tests that a restored state has everything that users made, and no observations of machines or containers.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use fizz_certificates::challenge_certificate;
+use fizz_cluster::{
+    gossip::{Epoch, Key, Keyring},
+    secrets::{LockKeys, Vault, WrappingKeys, rewrap},
+    state::{
+        Availability, BackupRepository, CertificateId, Change, ClusterState, DataCondition,
+        DataKey, DataKind, DataLoss, DataRecord, DeploymentRecord, DesiredState, EncodingVersion,
+        GrantRecord, MountedSecret, NodeRecord, Removal, RevisionKey, RevisionRecord, Rollout,
+        SecretPath, ServiceRecord, Stage, Template, WriterId, decode_row, encode_rows,
+    },
+};
+use fizz_model::{
+    AccessRole, ContentHash, ImageId, NodeId, NodeState, ScheduledTime, SecretScope, ServiceKey,
+    Slot, TemplateHash, TokenId, WallTime,
+};
+use fizz_wire::{Backup, JsonText};
+
+use super::*;
+
+const NOW: WallTime = WallTime(1_800_000_000_000);
+
+fn template(revision: u128) -> Template {
+    Template {
+        definition: format!(r#"{{"image":"web:{revision}","cpus":0.30}}"#).into(),
+        base_hash: TemplateHash(revision),
+        hash: TemplateHash(revision + 100),
+        image: Some(ImageId("web@sha256:1".into())),
+        old_resource_definitions: Some(r#"{"volumes":{"data":{"name":"x"}}}"#.into()),
+    }
+}
+
+fn service(desired_state: DesiredState) -> ServiceRecord {
+    ServiceRecord {
+        template: template(2),
+        previous: Some(Arc::new(template(1))),
+        rollout: Rollout { stage: Stage::Paused, last_failure: None },
+        target_nodes: BTreeMap::from([(Slot(1), NodeId(1))]),
+        cron_start_time: None,
+        completed_job_slots: [Slot(1)].into(),
+        replicas: 3,
+        desired_state,
+        restart_requests: 4,
+        start_requests: 5,
+        grace: None,
+        renew_volumes: true,
+    }
+}
+
+fn node(name: &str, writer: u64, label: &str) -> Arc<NodeRecord> {
+    let mut node = NodeRecord::without_machine_facts(name.parse().unwrap(), NodeState::Alive, NOW);
+    node.writer = WriterId(writer);
+    node.version = EncodingVersion::NEWEST.advertised_version("0.3.0");
+    node.settings.labels = [("disk".to_owned(), label.to_owned())].into();
+    Arc::new(node)
+}
+
+fn grant() -> GrantRecord {
+    GrantRecord {
+        token: TokenId(7),
+        verifier: [9; 32],
+        role: AccessRole::Deploy,
+        projects: "shop,shop-*".parse().unwrap(),
+        trusted: true,
+        created: WallTime(5),
+        created_by: NodeId(2),
+        expires: WallTime(300),
+    }
+}
+
+fn revision(version: u64) -> Change {
+    let key = RevisionKey {
+        project: "shop".parse().unwrap(),
+        version,
+        content: ContentHash(version.into()),
+    };
+    let record = RevisionRecord {
+        created: WallTime(version),
+        created_by: NodeId(1 + u128::from(version % 2)),
+        returns_to: (version == 3).then_some(1),
+        model: r#"{"name":"shop"}"#.into(),
+        services: [("web".parse().unwrap(), template(version.into()))].into(),
+    };
+    Change::Revision(key, Some(Arc::new(record)))
+}
+
+/// A cluster of two nodes, with a project of three versions and one that is being removed.
+fn cluster(vault: &Vault) -> ClusterState {
+    let (shop, old) = ("shop".parse().unwrap(), "old".parse().unwrap());
+    let deployment = DeploymentRecord {
+        version: 3,
+        model: r#"{"name":"shop","secrets":{"password":{}}}"#.into(),
+        working_dir: "/srv".into(),
+        files: vec!["/srv/compose.yaml".into()],
+        updated: WallTime(7),
+        overlay: true,
+        removal: None,
+    };
+    let removed = DeploymentRecord { removal: Some(Removal::default()), ..deployment.clone() };
+    let key = |name: &str| ServiceKey {
+        project: "shop".parse().unwrap(),
+        service: name.parse().unwrap(),
+    };
+    let scheduled =
+        ServiceRecord { cron_start_time: Some(ScheduledTime(1)), ..service(DesiredState::Run) };
+    let secret = |path: SecretPath, value: &[u8]| {
+        let sealed = vault.seal(&path, value).unwrap();
+        Change::Secret(path, Some(Arc::new(sealed)))
+    };
+    let external_secret = MountedSecret::External(SecretScope::Cluster, "smtp".parse().unwrap());
+    let earlier = vault.seal(&external_secret.current_path(), b"battery").unwrap();
+    // This value is wrapped by one of the cluster's keys.
+    let keys = Keyring::new(Epoch(1), Key::new([1; 32]));
+    let keys = WrappingKeys { cluster: &keys, locks: &LockKeys::default() };
+    let earlier = rewrap(keys, None, earlier);
+    let login = br#"{"registry":"https://index.docker.io/v1/","username":"me","password":"p","identity_token":""}"#;
+    let host = "shop.example.com".parse().unwrap();
+    let mut changes = vec![
+        Change::Node(NodeId(1), Some(node("kitchen", 1, "ssd"))),
+        Change::Node(NodeId(2), Some(node("cellar", 2, "hdd"))),
+        Change::Deployment(old, Some(Arc::new(removed))),
+        Change::Deployment(shop, Some(Arc::new(deployment))),
+        Change::Service(key("web"), Some(Arc::new(service(DesiredState::Stop)))),
+        Change::Service(key("report"), Some(Arc::new(scheduled))),
+        Change::Service(
+            key("gone"),
+            Some(Arc::new(service(DesiredState::DeleteService { volumes: false }))),
+        ),
+        secret(
+            SecretPath::Project("shop".parse().unwrap(), "password".into()),
+            b"\xffcorrect horse",
+        ),
+        secret(SecretPath::Registry("docker.io".into()), login),
+        secret(SecretPath::JoinToken(fizz_model::TokenId(1)), b"token"),
+        secret(external_secret.current_path(), b"staple"),
+        Change::Secret(
+            SecretPath::PastVersion(external_secret, earlier.version()),
+            Some(Arc::new(earlier)),
+        ),
+        Change::Grant("ci".parse().unwrap(), Some(Arc::new(grant()))),
+        secret(SecretPath::AcmeAccount, b"{}"),
+        secret(
+            SecretPath::Certificate(CertificateId::managed(&host)),
+            challenge_certificate(&host, &[0; 32]).unwrap().as_bytes(),
+        ),
+    ];
+    changes.extend((1..=3).map(revision));
+    let mut state = ClusterState::new(WriterId(1));
+    drop(state.write_batch(changes, NOW));
+    state
+}
+
+fn create_backup(state: &ClusterState, vault: &Vault) -> Backup {
+    let origin = Origin { cluster: "home".into(), now: NOW };
+    let keys = Keyring::new(Epoch(1), Key::new([1; 32]));
+    let keys = WrappingKeys { cluster: &keys, locks: &LockKeys::default() };
+    let json = serde_json::to_vec_pretty(&collect(state, keys, vault, origin).unwrap()).unwrap();
+    Backup::read(&json).unwrap()
+}
+
+/// The state of a new cluster from a backup, as the restoring node loads it.
+fn restore_state(backup: &Backup, vault: &Vault, id: u128, name: &str) -> ClusterState {
+    let restorer = RestoringNode {
+        id: NodeId(id),
+        name: name.parse().unwrap(),
+        writer: WriterId(9),
+        now: NOW,
+    };
+    // The database has the last row of each key.
+    let mut rows = BTreeMap::new();
+    for update in restore(backup, vault, &restorer).unwrap() {
+        rows.extend(encode_rows(&update).unwrap().into_iter().map(|row| (row.key, row.value)));
+    }
+    let mut state = ClusterState::new(WriterId(9));
+    for (key, value) in rows {
+        if let Some(value) = value {
+            decode_row(&mut state, &key, &value).unwrap();
+        }
+    }
+    state
+}
+
+#[test]
+fn a_restored_cluster_has_the_same_projects_secrets_and_versions() {
+    let vault = Vault::new(&Vault::new_identity(), "home").unwrap();
+    let original = cluster(&vault);
+    let backup = create_backup(&original, &vault);
+    let restored = restore_state(&backup, &vault, 50, "kitchen");
+    let project = "shop".parse().unwrap();
+    assert_eq!(restored.deployments().get(&project), original.deployments().get(&project));
+    assert_eq!(
+        restored.deployments().iter().count(),
+        1,
+        "a project that is being removed is not restored"
+    );
+    let path = SecretPath::Project(project.clone(), "password".into());
+    let (original_secret, restored_secret) =
+        (original.secrets().get(&path).unwrap(), restored.secrets().get(&path).unwrap());
+    assert_eq!(*vault.open(&path, restored_secret).unwrap(), b"\xffcorrect horse");
+    assert_eq!(
+        restored_secret.fingerprint, original_secret.fingerprint,
+        "otherwise `fizz up` would treat it as changed"
+    );
+    assert_eq!(restored.secrets().iter().count(), 6, "tokens are not restored");
+    let (_, certificate) = restored.certificates().iter().next().unwrap();
+    assert_eq!(certificate.issued.as_ref().unwrap().names[0].as_str(), "shop.example.com");
+    let earlier =
+        restored.secrets().iter().find(|(path, _)| matches!(path, SecretPath::PastVersion(..)));
+    let (path, sealed) = earlier.unwrap();
+    assert!(
+        original.secrets().get(path).is_some(),
+        "versions of projects refer to it by this path"
+    );
+    assert_eq!(*vault.open(path, sealed).unwrap(), b"battery");
+    let ci = restored.grants().get(&"ci".parse().unwrap());
+    assert_eq!(ci.map(AsRef::as_ref), Some(&grant()), "machines keep their access");
+    let history = |state: &ClusterState| -> Vec<_> {
+        state
+            .revisions_of(&project)
+            .map(|(key, record)| (key.clone(), record.services.clone()))
+            .collect()
+    };
+    assert_eq!(history(&restored), history(&original));
+    // The restoring node's earlier id is its new one.
+    let author_ids: Vec<u128> =
+        restored.revisions_of(&project).map(|(_, record)| record.created_by.0).collect();
+    assert_eq!(author_ids, [2, 50, 2]);
+    // A backup of the restored cluster is the same.
+    let second_backup = create_backup(&restored, &vault);
+    let text = |backup: &Backup| serde_json::to_string(&backup.projects["shop"].services).unwrap();
+    assert_eq!(text(&second_backup), text(&backup));
+}
+
+#[test]
+fn restored_services_start_without_containers_and_rollout_history() {
+    let vault = Vault::new(&Vault::new_identity(), "home").unwrap();
+    let restored = restore_state(&create_backup(&cluster(&vault), &vault), &vault, 50, "attic");
+    let services: Vec<_> = restored.services().iter().collect();
+    let [(_, report), (_, web)] = services.as_slice() else { panic!("{services:?}") };
+    let new_service = ServiceRecord {
+        previous: None,
+        rollout: Rollout { stage: Stage::Progressing, last_failure: None },
+        target_nodes: BTreeMap::new(),
+        completed_job_slots: <_>::default(),
+        restart_requests: 0,
+        start_requests: 1,
+        renew_volumes: false,
+        ..service(DesiredState::Stop)
+    };
+    assert_eq!(***web, new_service);
+    assert_eq!(
+        (report.cron_start_time, report.rollout.stage),
+        (Some(ScheduledTime::from_time(NOW)), Stage::Done)
+    );
+    assert_eq!(restored.containers().count(), 0);
+}
+
+#[test]
+fn the_founder_keeps_its_labels_and_the_other_nodes_may_join() {
+    let vault = Vault::new(&Vault::new_identity(), "home").unwrap();
+    let backup = create_backup(&cluster(&vault), &vault);
+    // The restoring node is recognised by its name on another machine, and by its id under another name.
+    for (id, name, label) in [(50, "kitchen", "ssd"), (2, "attic", "hdd")] {
+        let restored = restore_state(&backup, &vault, id, name);
+        let restorer = restored.nodes().get(&NodeId(id)).unwrap();
+        assert_eq!(
+            (restorer.name.as_str(), restorer.settings.labels["disk"].as_str()),
+            (name, label)
+        );
+        assert!(restorer.is_member() && !restorer.is_placeholder_from_backup());
+        let others = restored.nodes().iter().filter(|(_, node)| node.is_placeholder_from_backup());
+        let others: Vec<_> = others
+            .map(|(id, node)| (*id, restored.has_left(*id), node.settings.availability))
+            .collect();
+        let other_id = if id == 2 { 1 } else { 2 };
+        assert_eq!(others, [(NodeId(other_id), true, Availability::Schedulable)]);
+    }
+}
+
+#[test]
+fn an_invalid_value_is_named_in_the_error() {
+    let vault = Vault::new(&Vault::new_identity(), "home").unwrap();
+    let mut backup = create_backup(&cluster(&vault), &vault);
+    backup.projects.get_mut("shop").unwrap().history[0].content = "x".into();
+    let restorer =
+        RestoringNode { id: NodeId(1), name: "a".parse().unwrap(), writer: WriterId(9), now: NOW };
+    let error = restore(&backup, &vault, &restorer).unwrap_err();
+    assert!(error.starts_with("history: `x` can't be a revision"), "{error}");
+}
+
+#[test]
+fn all_used_data_is_lost_in_a_restored_cluster() {
+    let vault = Vault::new(&Vault::new_identity(), "home").unwrap();
+    let mut state = cluster(&vault);
+    let mut used = DataRecord::new("shop".parse().unwrap(), DataKind::Volume, NOW);
+    let unused = used.clone();
+    used.is_used = true;
+    used.backup.repository = Some(BackupRepository { location: "/r".into(), id: "1".into() });
+    let released = DataRecord { condition: DataCondition::Released, ..used.clone() };
+    // Node 3 has been removed.
+    let records =
+        [("a", 1, &used), ("b", 2, &used), ("c", 3, &used), ("d", 1, &unused), ("e", 1, &released)];
+    let changes = records.map(|(name, node, record)| {
+        Change::Data(
+            DataKey { name: name.into(), node: NodeId(node) },
+            Some(Arc::new(record.clone())),
+        )
+    });
+    drop(state.write_batch(changes.into(), NOW));
+    let backup = create_backup(&state, &vault);
+    // On another machine with the name of node 1, and on node 1 itself.
+    for (id, loss) in [(50, DataLoss::NodeRemoved), (1, DataLoss::Missing)] {
+        let restored = restore_state(&backup, &vault, id, "kitchen");
+        let losses: Vec<_> = restored
+            .all_data()
+            .map(|(key, _)| (key.name.as_str(), restored.data_loss(key)))
+            .collect();
+        let removed = Some(DataLoss::NodeRemoved);
+        assert_eq!(losses, [("a", Some(loss)), ("b", removed), ("c", removed)]);
+        assert_eq!(restored.node_name(NodeId(1)), "kitchen");
+        assert_eq!(restored.data("b", NodeId(2)).unwrap().backup, used.backup);
+    }
+}
+
+#[test]
+fn a_backup_of_version_3_holds_the_data_that_has_backups() {
+    let vault = Vault::new(&Vault::new_identity(), "home").unwrap();
+    let mut backup = create_backup(&cluster(&vault), &vault);
+    (backup.fizz_backup, backup.data) = (3, None);
+    let shop = backup.projects.get_mut("shop").unwrap();
+    let model = r#"{"volumes": {"data": {"name": "shop_data", "x-fizz": {"backup": {}}}, "tmp": {"name": "t"}}}"#;
+    let mounts = r#"{"volumes": [{"type": "volume", "source": "data"}, {"type": "volume", "source": "tmp"},
+        {"type": "bind", "source": "/srv//files", "x-fizz": {"backup": {}}}, {"type": "bind", "source": "/etc"}]}"#;
+    shop.model = JsonText(model.into());
+    shop.services.get_mut("web").unwrap().template.definition = JsonText(mounts.into());
+    let json = serde_json::to_value(&backup).unwrap();
+    assert!(json.get("data").is_none());
+    let restored =
+        restore_state(&Backup::read(json.to_string().as_bytes()).unwrap(), &vault, 50, "attic");
+    let lost = restored.all_data().filter(|(key, _)| restored.data_loss(key).is_some());
+    assert_eq!(
+        lost.map(|(key, _)| key.name.as_str()).collect::<Vec<_>>(),
+        ["/srv/files", "shop_data"]
+    );
+}

@@ -1,0 +1,119 @@
+//! Runs the user's job that publishes the TXT record of a DNS-01 challenge (RFC 8555, section 8.4).
+//!
+//! The job runs as with `fizz run JOB present NAME VALUE`, and afterwards with `cleanup`. These are the arguments of
+//! the `exec` provider of the ACME client lego, so that its scripts work unchanged.
+
+use std::{sync::Arc, time::Duration};
+
+use fizz_cluster::state::ContainerRecord;
+use fizz_model::{ContainerId, HostName, NodeId, ServiceKey};
+use fizz_node::{NodeView, Refusal, Request, Response, RunRequest};
+use fizz_runtime::LogsRequest;
+use futures_util::StreamExt;
+use serde_json::{Value, json};
+use tokio::time::timeout;
+use tracing::warn;
+
+use super::context::CertificateContext;
+
+/// How long one run may take, including the wait until the record is on all name servers.
+const RUN_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// How many of the last lines of a failed run are quoted, and how long the runtime may take for them.
+const QUOTED_LINES: u64 = 3;
+const LOGS_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Why a run did not succeed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HookError {
+    /// The job can run only on another node, which has its image or its data.
+    #[error("it can run only on node {0}")]
+    Elsewhere(NodeId),
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// The TXT record of a challenge, and the job that manages it.
+pub(super) struct DnsRecord {
+    job: ServiceKey,
+    /// The record's name, with a final dot.
+    name: String,
+    value: String,
+}
+
+impl DnsRecord {
+    pub(super) fn new(job: &ServiceKey, host: &HostName, value: String) -> Self {
+        let name = format!("_acme-challenge.{}.", host.wildcard_domain().unwrap_or(host.as_str()));
+        Self { job: job.clone(), name, value }
+    }
+
+    /// Publishes the record.
+    pub(super) async fn present(&self, context: &CertificateContext) -> Result<(), HookError> {
+        self.run(context, "present").await
+    }
+
+    /// Removes the record.
+    pub(super) async fn clean_up(&self, context: &CertificateContext) {
+        if let Err(error) = self.run(context, "cleanup").await {
+            warn!(%error, record = self.name, "the DNS record of a challenge was not removed");
+        }
+    }
+
+    async fn run(&self, context: &CertificateContext, verb: &str) -> Result<(), HookError> {
+        let failed =
+            |why: &dyn std::fmt::Display| HookError::Failed(format!("{}: {why}", self.job));
+        let request =
+            self.request(&context.view(), verb).ok_or_else(|| failed(&"it is not deployed"))?;
+        let container = match context.daemon.ask_local_node(Request::Run(Box::new(request))).await {
+            Ok(Response::Recorded(container)) => container,
+            Ok(_) => return Err(failed(&"the node did not tell the container's id")),
+            Err(Refusal::Elsewhere(node)) => return Err(HookError::Elsewhere(node)),
+            Err(error) => return Err(failed(&error)),
+        };
+        let result = wait_for_success(context, container).await;
+        let removal = Request::Remove { container, force: true, volumes: true };
+        if let Err(error) = context.daemon.ask_local_node(removal).await {
+            warn!(%error, %container, "the container of a job for DNS records was not removed");
+        }
+        result.map_err(|why| failed(&why))
+    }
+
+    fn request(&self, view: &NodeView, verb: &str) -> Option<RunRequest> {
+        let mut definition: Value =
+            view.state.services().get(&self.job)?.template.definition.parse().ok()?;
+        let keys = definition.as_object_mut()?;
+        keys.retain(|key, _| !["container_name", "ports"].contains(&key.as_str()));
+        keys.insert("command".to_owned(), json!([verb, self.name, self.value]));
+        let ServiceKey { project, service } = self.job.clone();
+        let (name, no_deps, remove, waits_for_attach) = (None, false, false, false);
+        Some(RunRequest { project, service, name, definition, no_deps, remove, waits_for_attach })
+    }
+}
+
+/// Waits until a container has ended. The error says how it failed.
+async fn wait_for_success(context: &CertificateContext, id: ContainerId) -> Result<(), String> {
+    let has_ended = |view: &Arc<NodeView>| {
+        view.state.container(id).is_none_or(|container| container.state.has_ended())
+    };
+    if timeout(RUN_TIMEOUT, context.views.clone().wait_for(has_ended)).await.is_err() {
+        return Err(format!("it did not end within {} s", RUN_TIMEOUT.as_secs()));
+    }
+    let container =
+        context.view().state.container(id).cloned().ok_or("its container was removed")?;
+    match container.exit_code {
+        Some(0) => Ok(()),
+        Some(status) => {
+            Err(format!("it ended with status {status}: {}", last_lines(context, &container).await))
+        }
+        None => Err(container.reason.as_deref().unwrap_or("it did not start").to_owned()),
+    }
+}
+
+async fn last_lines(context: &CertificateContext, container: &ContainerRecord) -> String {
+    let Some(runtime_id) = &container.runtime_id else { return String::new() };
+    let request = LogsRequest { follow: false, tail: Some(QUOTED_LINES), since: None, until: None };
+    let lines =
+        timeout(LOGS_TIMEOUT, context.runtime.logs(runtime_id, request).collect::<Vec<_>>()).await;
+    let lines = lines.unwrap_or_default().into_iter().flatten();
+    lines.map(|line| String::from_utf8_lossy(&line.line).into_owned()).collect::<Vec<_>>().join(" ")
+}

@@ -1,0 +1,59 @@
+//! Maintains a managed certificate (one that the cluster orders) between orders: follows the authority's suggested
+//! renewal time (ARI, RFC 9773), and removes the certificate once it is unused and expired.
+
+use std::sync::Arc;
+
+use fizz_cluster::state::{CertificateId, CertificateInfo, CertificateRecord};
+use fizz_model::WallTime;
+use fizz_node::{CertificateRequest, CertificateSource, Issuer, ORDER_TIME_MAX};
+use rand_core::{OsRng, RngCore};
+use tracing::debug;
+
+use super::context::CertificateContext;
+
+/// Checks a certificate once. `source`: where its host gets a certificate from, if any route has that host.
+pub(super) async fn run(
+    context: Arc<CertificateContext>,
+    key: CertificateId,
+    record: Arc<CertificateRecord>,
+    source: Option<CertificateSource>,
+) {
+    let request = match (source, &record.issued) {
+        (Some(CertificateSource::Ordered(Issuer::Acme { .. })), Some(issued)) => {
+            suggested_renewal(&context, &key, issued).await
+        }
+        (Some(CertificateSource::Ordered(_)), _) => None,
+        (_, _) => is_removable(&record, context.clock.now().wall)
+            .then(|| CertificateRequest::Remove(key.clone())),
+    };
+    if let Some(request) = request
+        && let Err(error) = context.request(request).await
+    {
+        debug!(%error, host = %key.name, "a certificate is left as it is until its next check");
+    }
+}
+
+/// Whether a record can be removed: it has no valid certificate, no running backoff and no order in progress.
+fn is_removable(record: &CertificateRecord, now: WallTime) -> bool {
+    record.issued.as_ref().is_none_or(|issued| issued.not_after <= now)
+        && record.failure.as_ref().is_none_or(|failure| failure.retry_at <= now)
+        && record.attempt.is_none_or(|attempt| attempt.started + ORDER_TIME_MAX <= now)
+}
+
+/// Asks the authority when to renew a certificate. Returns a request if the planned time is outside its window.
+async fn suggested_renewal(
+    context: &CertificateContext,
+    key: &CertificateId,
+    issued: &CertificateInfo,
+) -> Option<CertificateRequest> {
+    let (account, bundle) = (context.stored_account().ok()??, context.stored_bundle(key).ok()??);
+    let (start, end) = account.connect().await.ok()?.renewal_window(&bundle.pem).await?;
+    // A random time spreads the load on the authority.
+    let renew_at = WallTime(start.0 + OsRng.next_u64() % (end.0 - start.0));
+    let request = CertificateRequest::Reschedule {
+        host: key.name.clone(),
+        not_after: issued.not_after,
+        renew_at,
+    };
+    (!(start..=end).contains(&issued.renew_at)).then_some(request)
+}

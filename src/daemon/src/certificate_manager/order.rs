@@ -1,0 +1,209 @@
+//! Carries out one order of a certificate: claims it, answers the authority's challenge, and records the result.
+//!
+//! A *claim* is a lease on the order, stored in the certificate's record. A node *hands over* its claim if the job for
+//! DNS records can run only on another node.
+
+use std::{sync::Arc, time::Duration};
+
+use fizz_certificates::{
+    self as certificates, Bundle,
+    acme::{Account, ChallengeKind, Order},
+};
+use fizz_cluster::state::{CertificateId, OrderAttempt, OrderError, OrderProblem, SecretPath};
+use fizz_model::{HostName, Millis, NodeId, ServiceKey};
+use fizz_node::{CertificateRequest, Issuer, ORDER_TIME_MAX};
+use tokio::time::{sleep, timeout};
+use tracing::{debug, warn};
+
+use super::{
+    context::CertificateContext,
+    dns_hook::{DnsRecord, HookError},
+};
+
+/// How long an order may take. It ends well before its claim does.
+const ORDER_TIMEOUT: Duration = Duration::from_millis(ORDER_TIME_MAX.0 - 30_000);
+
+/// The pause after this node's state machine has refused a write, as it does while its disk is full or its secrets are
+/// locked (`fizz secret lock`).
+const REFUSAL_PAUSE: Duration = Duration::from_secs(10);
+
+/// Why an order ended without a certificate.
+enum Abort {
+    Failed(OrderError),
+    /// The job for DNS records can run only on this other node.
+    Elsewhere(NodeId),
+}
+
+impl From<OrderError> for Abort {
+    fn from(error: OrderError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// An order in progress.
+struct OrderJob {
+    context: Arc<CertificateContext>,
+    key: CertificateId,
+    /// The DNS record that must be removed afterwards.
+    dns_record: Option<DnsRecord>,
+}
+
+/// Claims the order of a host's certificate, and carries it out unless another node's claim wins.
+pub(super) async fn run(context: Arc<CertificateContext>, host: HostName, issuer: Issuer) {
+    let mut job = OrderJob { context, key: CertificateId::managed(&host), dns_record: None };
+    let was_handed_over = job.own_attempt().is_some();
+    if let Err(error) = job.context.request(CertificateRequest::Claim(host.clone())).await {
+        debug!(%error, %host, "the order of a certificate is not claimed");
+        return sleep(REFUSAL_PAUSE).await;
+    }
+    if !job.confirm().await {
+        return;
+    }
+    let directory = job.directory();
+    let timed_out =
+        |_| OrderError::other(format!("it took longer than {} s", ORDER_TIMEOUT.as_secs())).into();
+    let result = timeout(ORDER_TIMEOUT, job.obtain(&issuer)).await.map_err(timed_out).flatten();
+    let request = match result
+        .and_then(|bundle| Ok(job.issued(bundle, job.directory() != directory)?))
+    {
+        Ok(request) => request,
+        Err(Abort::Elsewhere(node)) if !was_handed_over => CertificateRequest::HandOver(host, node),
+        Err(Abort::Elsewhere(node)) => {
+            let why = format!("the job can run only on {}", job.context.view().name_of(node));
+            CertificateRequest::Failed(host, OrderError::new(OrderProblem::DnsRecord, why))
+        }
+        Err(Abort::Failed(error)) => CertificateRequest::Failed(host, error),
+    };
+    job.record(request).await;
+    if let Some(record) = &job.dns_record {
+        record.clean_up(&job.context).await;
+    }
+}
+
+impl OrderJob {
+    /// The claim in the certificate's record, if it is this node's.
+    fn own_attempt(&self) -> Option<OrderAttempt> {
+        let view = self.context.view();
+        view.state.certificates().get(&self.key)?.attempt.filter(|attempt| attempt.node == view.me)
+    }
+
+    /// The URL of the ACME directory of the account's authority.
+    fn directory(&self) -> Option<String> {
+        self.context.stored_account().ok().flatten().map(|account| account.directory)
+    }
+
+    /// Waits until the proxies of all nodes know of this node's claim, and so can answer its challenge. Returns whether
+    /// this node still has the claim. If several nodes claim at once, the same claim wins on all nodes.
+    async fn confirm(&self) -> bool {
+        let Some(attempt) = self.own_attempt() else { return false };
+        self.context.daemon.confirm_order(&self.key.name, attempt).await;
+        self.own_attempt().is_some()
+    }
+
+    async fn obtain(&mut self, issuer: &Issuer) -> Result<Bundle, Abort> {
+        let host = self.key.name.clone();
+        let dns_hook = match issuer {
+            Issuer::Acme { dns_hook } => dns_hook,
+            Issuer::Authority(key) => {
+                let authority = self.context.stored_bundle(key).map_err(OrderError::other)?;
+                let authority =
+                    authority.ok_or_else(|| OrderError::other("the authority was removed"))?;
+                let issued = certificates::issue(&authority, &host, self.context.clock.now().wall);
+                return Ok(issued.map_err(OrderError::other)?);
+            }
+        };
+        let account = self.context.stored_account().map_err(OrderError::other)?;
+        let account = account.ok_or_else(|| OrderError::other("the account was removed"))?;
+        if account.has_public_authority() && !host.is_public() {
+            return Err(OrderError::new(
+                OrderProblem::NameRefused,
+                "it is no name of the public DNS",
+            )
+            .into());
+        }
+        match dns_hook {
+            Some(hook) => self.prove_by_dns(&account, hook).await,
+            None => Ok(self.prove_by_proxy(&account).await?),
+        }
+    }
+
+    async fn begin(&self, account: &Account, kind: ChallengeKind) -> Result<Order, OrderError> {
+        let current = self.context.stored_bundle(&self.key).ok().flatten();
+        let chain = current.as_ref().map(|bundle| bundle.pem.as_str());
+        Order::begin(account, &self.key.name, kind, chain, self.context.clock.now().wall).await
+    }
+
+    /// Orders with HTTP-01. If port 80 does not lead to a proxy, orders again with TLS-ALPN-01.
+    async fn prove_by_proxy(&self, account: &Account) -> Result<Bundle, OrderError> {
+        let by_http = match self.begin(account, ChallengeKind::Http).await?.finish().await {
+            Err(error)
+                if [OrderProblem::PortClosed, OrderProblem::WrongServer]
+                    .contains(&error.problem) =>
+            {
+                error
+            }
+            result => return result,
+        };
+        let mut order = self.begin(account, ChallengeKind::TlsAlpn).await?;
+        if let Some(challenge) = order.challenge().await.map_err(|_| by_http.clone())? {
+            let request =
+                CertificateRequest::PresentChallenge(self.key.name.clone(), challenge.digest);
+            self.context.request(request).await.map_err(OrderError::other)?;
+            self.confirm().await;
+        }
+        // An answer of another server tells more than a closed port.
+        order.finish().await.map_err(|by_tls| {
+            if by_tls.problem == OrderProblem::PortClosed { by_http } else { by_tls }
+        })
+    }
+
+    async fn prove_by_dns(
+        &mut self,
+        account: &Account,
+        hook: &ServiceKey,
+    ) -> Result<Bundle, Abort> {
+        let mut order = self.begin(account, ChallengeKind::Dns).await?;
+        if let Some(challenge) = order.challenge().await? {
+            let record =
+                self.dns_record.insert(DnsRecord::new(hook, &self.key.name, challenge.dns_value));
+            match record.present(&self.context).await {
+                Ok(()) => {}
+                Err(HookError::Elsewhere(node)) => {
+                    self.dns_record = None;
+                    return Err(Abort::Elsewhere(node));
+                }
+                Err(HookError::Failed(why)) => {
+                    return Err(OrderError::new(OrderProblem::DnsRecord, why).into());
+                }
+            }
+        }
+        Ok(order.finish().await?)
+    }
+
+    /// The request that stores a new certificate, sealed (encrypted). It `is_outdated` if the user has chosen another
+    /// authority meanwhile.
+    fn issued(&self, bundle: Bundle, is_outdated: bool) -> Result<CertificateRequest, OrderError> {
+        let path = SecretPath::Certificate(self.key.clone());
+        let sealed =
+            self.context.vault.seal(&path, bundle.pem.as_bytes()).map_err(OrderError::other)?;
+        let mut info = bundle.info;
+        // If this node's clock is far ahead, a new certificate must not be due at once, again and again.
+        let lifetime = Millis(info.not_after.0.saturating_sub(info.not_before.0));
+        let now = self.context.clock.now().wall;
+        info.renew_at =
+            if is_outdated { now } else { info.renew_at.max(now + Millis(lifetime.0 / 3)) };
+        Ok(CertificateRequest::Issued(self.key.name.clone(), info, sealed))
+    }
+
+    /// Records the result. Retries as long as this node has the claim, because another order would count against the
+    /// authority's rate limits.
+    async fn record(&self, request: CertificateRequest) {
+        while let Err(error) = self.context.request(request.clone()).await {
+            if self.own_attempt().is_none() {
+                return;
+            }
+            warn!(%error, host = %self.key.name, "the result of an order is not stored yet");
+            sleep(REFUSAL_PAUSE).await;
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The settings of the HTTP proxy.
+
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+
+use ipnet::IpNet;
+
+use super::{error::ConfigError, file::HttpFile};
+use crate::args::DaemonArgs;
+
+/// The HTTP proxy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HttpSettings {
+    /// Whether this node serves HTTP routes.
+    pub enabled: bool,
+    /// The address for HTTP.
+    pub listen: SocketAddr,
+    /// The address for HTTPS.
+    pub listen_tls: SocketAddr,
+    /// The port at which clients reach `listen_tls`, which redirects name.
+    pub redirect_port: u16,
+    /// The proxies in front of this one, whose `X-Forwarded-*` headers are believed.
+    pub trusted_proxies: Vec<IpNet>,
+}
+
+impl HttpSettings {
+    pub(super) fn new(file: HttpFile, args: &DaemonArgs) -> Result<Self, ConfigError> {
+        let any = |port| SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
+        let trusted_proxies = args.http_trusted_proxies.clone().or(file.trusted_proxies);
+        let settings = Self {
+            enabled: args.http_enabled.or(file.enabled).unwrap_or(true),
+            listen: args.http_listen.or(file.listen).unwrap_or(any(80)),
+            listen_tls: args.http_listen_tls.or(file.listen_tls).unwrap_or(any(443)),
+            redirect_port: args.http_redirect_port.or(file.redirect_port).unwrap_or(443),
+            trusted_proxies: parse_ranges(&trusted_proxies.unwrap_or_default())?,
+        };
+        let (port, tls_port) = (settings.listen.port(), settings.listen_tls.port());
+        if [port, tls_port, settings.redirect_port].contains(&0) || port == tls_port {
+            let message = "`http.listen` and `http.listen_tls` need two different ports, and no port of `http` may be 0";
+            return Err(ConfigError::Invalid(message.to_owned()));
+        }
+        Ok(settings)
+    }
+}
+
+/// Parses addresses and ranges with commas between them.
+fn parse_ranges(list: &str) -> Result<Vec<IpNet>, ConfigError> {
+    let parse = |text: &str| {
+        let range = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+        range.map_err(|_| {
+            ConfigError::Invalid(format!(
+                "`http.trusted_proxies`: `{text}` is no address or range; write them like `10.0.0.0/8, 192.0.2.7`"
+            ))
+        })
+    };
+    list.split(',').map(str::trim).filter(|text| !text.is_empty()).map(parse).collect()
+}

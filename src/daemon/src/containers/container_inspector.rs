@@ -1,0 +1,287 @@
+//! Inspects containers, the health checks of their images, and this node's *inventory*: the volumes, bind-mounted
+//! paths, built images and devices that it has. The node *advertises* these in its replicated record, so that services
+//! are placed where their data is.
+//!
+//! A *template* is one version of a service's definition and image.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use fizz_cluster::state::Template;
+use fizz_model::{
+    ImageId, NodeId, ObservedContainer, ProjectName, RuntimeId, RuntimeState, is_path,
+    spec::{HealthSpec, ProjectSpec, is_node_local_volume},
+};
+use fizz_node::{NodeInventory, NodeView, Observation};
+use fizz_runtime::{Runtime, RuntimeError, VolumeInfo, is_anonymous_volume, labels};
+use fizz_scheduler::{NodeDevices, TakenPortOrName, local_image_key};
+use futures_util::{StreamExt, stream};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
+
+use super::{devices::DeviceDiscovery, sandbox, taken_ports_and_names};
+use crate::{
+    config::Config,
+    data::data_paths::{self, PathStatus},
+};
+
+/// The number of images whose health checks are cached. The cache never expires, as an image's id is the hash of its
+/// content.
+const HEALTH_CHECK_CACHE_MAX: usize = 1024;
+
+/// The number of concurrent queries for built images, the time limit of all of them together, and how long an answer is
+/// cached. There may be thousands of images, so a runtime that does not answer for all of them in time has not failed.
+const IMAGE_QUERIES_MAX: usize = 8;
+const IMAGES_TIMEOUT: Duration = Duration::from_secs(2);
+const IMAGE_QUERY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Inspects containers and the inventory.
+pub(crate) struct ContainerInspector {
+    runtime: Arc<dyn Runtime>,
+    view: watch::Receiver<Arc<NodeView>>,
+    devices: DeviceDiscovery,
+    /// The last status of the advertised paths. It is kept because the node no longer advertises those on network file
+    /// systems.
+    path_status: Mutex<PathStatus>,
+    /// When the runtime was last asked for each locally built image, and its last answer: whether it has the image.
+    image_presence: Mutex<BTreeMap<ImageId, (Instant, Option<bool>)>>,
+    /// A cache of the images' health checks.
+    image_health: Mutex<BTreeMap<ImageId, Option<HealthSpec>>>,
+}
+
+impl ContainerInspector {
+    pub(crate) fn new(
+        config: &Config,
+        runtime: Arc<dyn Runtime>,
+        view: watch::Receiver<Arc<NodeView>>,
+    ) -> Self {
+        let (path_status, image_presence, image_health) =
+            (Mutex::default(), Mutex::default(), Mutex::default());
+        let devices = DeviceDiscovery::new(config.devices.clone());
+        Self { runtime, view, devices, path_status, image_presence, image_health }
+    }
+
+    /// Inspects one container.
+    pub(crate) async fn inspect(&self, id: &RuntimeId) -> Result<Observation, RuntimeError> {
+        let Some(container) = self.runtime.observe(id).await? else {
+            return Ok(Observation::default());
+        };
+        if matches!(container.state, RuntimeState::Exited { .. })
+            && self.has_overlay_address(&container)
+        {
+            // This must happen before the node learns that the container has exited, as its published ports then
+            // forward no more packets of the container.
+            sandbox::reset_connections(&*self.runtime, container.container).await;
+        }
+        let image_health = self.image_health_check(&container.image).await?;
+        Ok(Observation { container: Some(Box::new(container)), image_health })
+    }
+
+    fn has_overlay_address(&self, container: &ObservedContainer) -> bool {
+        let view = self.view.borrow();
+        view.state
+            .ip_allocations()
+            .any(|ip_allocation| ip_allocation.container == container.container)
+    }
+
+    /// Inspects all containers of a node.
+    pub(crate) async fn inspect_all(
+        &self,
+        node: NodeId,
+    ) -> Result<(Vec<ObservedContainer>, BTreeMap<ImageId, HealthSpec>), RuntimeError> {
+        let containers = self.runtime.list_containers(node).await?;
+        let mut health = BTreeMap::new();
+        for container in &containers {
+            if let Some(spec) = self.image_health_check(&container.image).await? {
+                health.insert(container.image.clone(), spec);
+            }
+        }
+        Ok((containers, health))
+    }
+
+    /// The inventory: volumes, and those of the services' paths and images that are here.
+    pub(crate) async fn inventory(&self) -> Result<NodeInventory, RuntimeError> {
+        let inventory = self.runtime_inventory().await?;
+        Ok(self.with_paths_and_images(inventory).await)
+    }
+
+    /// Adds paths and images to the result of [`Self::runtime_inventory`]. If the disks or the runtime do not answer in
+    /// time, the last answer stays valid.
+    pub(crate) async fn with_paths_and_images(
+        &self,
+        mut inventory: NodeInventory,
+    ) -> NodeInventory {
+        let view = self.view.borrow().clone();
+        let me = view.state.nodes().get(&view.me);
+        let advertised: BTreeSet<String> =
+            me.into_iter().flat_map(|node| &node.local_resources).cloned().collect();
+        let images = locally_built_images(&view);
+        let (missing, path_status) =
+            tokio::join!(self.missing_images(&images), self.update_path_status(&advertised));
+        let image_presence = self.image_presence.lock().unwrap_or_else(PoisonError::into_inner);
+        for image in &images {
+            let Some(resource) = local_image_key(image) else { continue };
+            let was_present = image_presence.get(image).and_then(|entry| entry.1);
+            if missing.contains(image) {
+                inventory.missing.insert(resource);
+            } else if was_present.unwrap_or_else(|| advertised.contains(&resource)) {
+                inventory.images.insert(resource);
+            }
+        }
+        inventory.missing.extend(path_status.missing.into_iter().flatten());
+        inventory.network_mounts = path_status.network_paths;
+        inventory
+    }
+
+    /// Checks the advertised paths, and returns their status.
+    async fn update_path_status(&self, advertised: &BTreeSet<String>) -> PathStatus {
+        let known_network_paths = {
+            let path_status = self.path_status.lock().unwrap_or_else(PoisonError::into_inner);
+            path_status.network_paths.clone()
+        };
+        let paths = advertised.iter().filter(|text| is_path(text)).cloned().collect();
+        let new_status = data_paths::inspect(paths, &known_network_paths).await;
+        let mut path_status = self.path_status.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(new_status) = new_status {
+            let missing = new_status.missing.or_else(|| path_status.missing.take());
+            *path_status = PathStatus { missing, ..new_status };
+        }
+        path_status.clone()
+    }
+
+    /// Asks the runtime for images, and first for those with the oldest answer. Returns the images that it does not
+    /// have.
+    async fn missing_images(&self, images: &BTreeSet<ImageId>) -> BTreeSet<ImageId> {
+        let mut due: Vec<(Option<Instant>, ImageId)> = {
+            let mut image_presence =
+                self.image_presence.lock().unwrap_or_else(PoisonError::into_inner);
+            image_presence.retain(|image, _| images.contains(image));
+            images
+                .iter()
+                .map(|image| (image_presence.get(image).map(|entry| entry.0), image.clone()))
+                .collect()
+        };
+        due.retain(|(at, _)| at.is_none_or(|instant| IMAGE_QUERY_INTERVAL <= instant.elapsed()));
+        due.sort();
+        let missing = Mutex::new(BTreeSet::new());
+        let queries = stream::iter(due).for_each_concurrent(IMAGE_QUERIES_MAX, |(_, image)| {
+            let missing = &missing;
+            async move {
+                self.record_image_query(&image, None);
+                match self.runtime.image(&image.0).await {
+                    Ok(found) => {
+                        self.record_image_query(&image, Some(found.is_some()));
+                        if found.is_none() {
+                            missing.lock().unwrap_or_else(PoisonError::into_inner).insert(image);
+                        }
+                    }
+                    Err(error) => {
+                        tracing::debug!(%image, %error, "the runtime did not say whether it has the image");
+                    }
+                }
+            }
+        });
+        if timeout(IMAGES_TIMEOUT, queries).await.is_err() {
+            tracing::debug!("the runtime has not told of all images in time");
+        }
+        missing.into_inner().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records that the runtime is asked for an image, or its answer.
+    fn record_image_query(&self, image: &ImageId, is_present: Option<bool>) {
+        let mut image_presence = self.image_presence.lock().unwrap_or_else(PoisonError::into_inner);
+        let previous = image_presence.get(image).and_then(|entry| entry.1);
+        image_presence.insert(image.clone(), (Instant::now(), is_present.or(previous)));
+    }
+
+    /// The container names and host ports that services need, but that programs other than Fizz have taken on this
+    /// machine. `planned` is a project that is about to be deployed, whose needs count, too.
+    pub(crate) async fn taken_ports_and_names(
+        &self,
+        planned: Option<&ProjectSpec>,
+    ) -> Result<BTreeSet<TakenPortOrName>, RuntimeError> {
+        let view = self.view.borrow().clone();
+        taken_ports_and_names::inspect(self.runtime.as_ref(), &view, planned).await
+    }
+
+    /// The devices and the generic resources of this machine.
+    pub(crate) async fn devices(&self) -> Result<NodeDevices, RuntimeError> {
+        self.devices.discover(&*self.runtime).await
+    }
+
+    /// The volumes whose data is only on this machine, its devices, and the names and ports that other programs use.
+    pub(crate) async fn runtime_inventory(&self) -> Result<NodeInventory, RuntimeError> {
+        let volumes = self.runtime.volumes(None).await?;
+        let local = volumes
+            .into_iter()
+            .filter(|volume| is_node_local_volume(Some(&volume.driver), &volume.options));
+        let (project_volumes, external_volumes): (Vec<VolumeInfo>, Vec<VolumeInfo>) =
+            local.partition(is_of_a_project);
+        let names = |volumes: Vec<VolumeInfo>| {
+            volumes.into_iter().map(|volume| volume.name).collect::<BTreeSet<_>>()
+        };
+        let taken_ports_and_names = self.taken_ports_and_names(None).await?;
+        Ok(NodeInventory {
+            project_volumes: names(project_volumes),
+            external_volumes: names(external_volumes),
+            taken_ports_and_names,
+            devices: self.devices().await?,
+            ..NodeInventory::default()
+        })
+    }
+
+    /// An image's own health check. `None` if it has none, or if the image was removed although a container uses it.
+    async fn image_health_check(
+        &self,
+        image: &ImageId,
+    ) -> Result<Option<HealthSpec>, RuntimeError> {
+        let cached =
+            self.image_health.lock().unwrap_or_else(PoisonError::into_inner).get(image).cloned();
+        if let Some(cached) = cached {
+            return Ok(cached);
+        }
+        let health = match self.runtime.image(&image.0).await {
+            Ok(found) => found.and_then(|image| image.health),
+            Err(error) if error.is_unavailable() => return Err(error),
+            Err(error) => {
+                tracing::debug!(%image, %error, "the image's health check is not known");
+                return Ok(None);
+            }
+        };
+        let mut cache = self.image_health.lock().unwrap_or_else(PoisonError::into_inner);
+        if HEALTH_CHECK_CACHE_MAX <= cache.len() {
+            cache.clear();
+        }
+        cache.insert(image.clone(), health.clone());
+        Ok(health)
+    }
+}
+
+/// Whether Fizz, Docker Compose or Swarm has created a named volume for a project. A project of that name then has its
+/// data on this node.
+fn is_of_a_project(volume: &VolumeInfo) -> bool {
+    labels::project_of(&volume.labels).is_some() && !is_anonymous_volume(&volume.name)
+}
+
+/// The images that services run or have run, of all projects that build images or never pull them.
+fn locally_built_images(view: &NodeView) -> BTreeSet<ImageId> {
+    let needs_local_images = |project: &ProjectName| {
+        view.projects.get(project).is_some_and(|project| {
+            project.services.values().any(|service| service.needs_local_image())
+        })
+    };
+    let services = view.state.services().iter().filter(|(key, _)| needs_local_images(&key.project));
+    let templates = services.flat_map(|(_, service)| {
+        let previous: Option<&Template> = service.previous.as_deref();
+        previous.into_iter().chain([&service.template])
+    });
+    let versions =
+        view.state.revisions().iter().filter(|(key, _)| needs_local_images(&key.project));
+    let versions = versions.flat_map(|(_, revision)| revision.services.values());
+    templates.chain(versions).filter_map(|template| template.image.clone()).collect()
+}

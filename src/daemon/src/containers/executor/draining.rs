@@ -1,0 +1,87 @@
+//! Connection draining: before a container stops, its endpoints are withdrawn and its open connections get time to end.
+
+use std::{path::Path, sync::Arc, time::Duration};
+
+use fizz_cluster::state::{ContainerRecord, DesiredState};
+use fizz_model::{ContainerId, Millis};
+use fizz_network::{Namespace, sockets};
+use fizz_node::NodeView;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{debug, info};
+
+use super::ExecutorState;
+use crate::tasks;
+
+/// The interval between two counts of the container's connections.
+const COUNT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How many counts in a row must find no connection. The first packet of a client that was routed here just before the
+/// withdrawal may still be in transit.
+const IDLE_COUNTS_MIN: u32 = 3;
+
+impl ExecutorState {
+    /// Waits until no node routes clients to a container, and then, for at most `drain`, until it has no connections.
+    /// Returns at once when the container's service should no longer run.
+    pub(super) async fn drain(&self, container: ContainerId, drain: Millis) {
+        tokio::select! {
+            () = self.drain_connections(container, drain) => {}
+            () = self.until_service_stops(container) => {}
+        }
+    }
+
+    async fn drain_connections(&self, container: ContainerId, drain: Millis) {
+        self.context.member_context.withdraw_endpoint(container).await;
+        // Without another replica, new clients are refused while this one drains, so it stops at once.
+        if !self.has_other_serving_replica(container) {
+            return;
+        }
+        let Ok(namespace) = self.network_namespace_path(container).await else { return };
+        let start = Instant::now();
+        let until_idle = async {
+            let mut idle_counts = 0;
+            while idle_counts < IDLE_COUNTS_MIN {
+                sleep(COUNT_INTERVAL).await;
+                idle_counts =
+                    if self.has_connections(&namespace).await { 0 } else { idle_counts + 1 };
+            }
+        };
+        match timeout(Duration::from_millis(drain.0), until_idle).await {
+            Ok(()) => {
+                debug!(%container, after = ?start.elapsed(), "no client is connected any more")
+            }
+            Err(_) => {
+                info!(%container, after = %drain, "the container is stopped with clients still connected")
+            }
+        }
+    }
+
+    /// Resolves when the container's service should no longer run.
+    async fn until_service_stops(&self, container: ContainerId) {
+        let is_stopped = |view: &Arc<NodeView>| {
+            let service = view.state.container(container).map(|container| &container.service);
+            let record = service.and_then(|service| view.state.services().get(service));
+            record.is_none_or(|record| record.desired_state != DesiredState::Run)
+        };
+        // An error means that the daemon stops.
+        let _ = self.context.view.clone().wait_for(is_stopped).await;
+    }
+
+    /// Whether another container of the service takes new connections.
+    fn has_other_serving_replica(&self, container: ContainerId) -> bool {
+        let view = self.context.view.borrow();
+        let Some(record) = view.state.container(container) else { return false };
+        let mut replicas =
+            view.state.containers().filter(|replica| replica.service == record.service);
+        let is_serving =
+            |replica: &ContainerRecord| replica.one_off.is_none() && view.is_serving(replica);
+        replicas.any(|replica| replica.id != container && is_serving(replica))
+    }
+
+    async fn has_connections(&self, namespace: &Path) -> bool {
+        let namespace = namespace.to_owned();
+        let count =
+            tasks::blocking(move || sockets::count_incoming(&Namespace::open(&namespace)?)).await;
+        // A container without a network has no connections.
+        matches!(count, Ok(Ok(count)) if count != 0)
+    }
+}

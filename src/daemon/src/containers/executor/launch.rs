@@ -1,0 +1,448 @@
+//! Creates and starts containers. Each step is idempotent, so that a repeated launch continues an earlier attempt.
+//!
+//! A *launch* is the instruction of this node's state machine to create or start one container, with its spec, name,
+//! image and address in the *mesh*, the WireGuard overlay network between the nodes. A *view* is a snapshot of that
+//! state machine's state.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use fizz_cluster::state::DesiredState;
+use fizz_model::{
+    ContainerName, Millis, ObservedContainer, RuntimeId,
+    spec::{ContainerSpec, HookSpec, MountKind, NetworkMode},
+};
+use fizz_node::{Activity, Event, Failure, Launch, NodeView};
+use fizz_runtime::{ExecRequest, RuntimeError, RuntimeState, labels};
+use tokio::time::timeout;
+use tracing::{debug, warn};
+
+use super::{
+    ExecutorState,
+    failure::{permanent_failure, runtime_failure},
+    request,
+};
+use crate::{containers::commands, host::port_holders, tasks};
+
+/// The part of a failed hook's output that is reported, in characters.
+const HOOK_OUTPUT_CHARS_MAX: usize = 200;
+
+/// The time limit of all pre-stop hooks, if the container sets no grace period.
+const PRE_STOP_MAX: Duration = Duration::from_secs(10);
+
+impl ExecutorState {
+    /// Creates and starts a container: networks, volumes, image, files, container, start, hooks. `id` is set once the
+    /// container exists.
+    pub(super) async fn launch(
+        self: &Arc<Self>,
+        launch: &Launch,
+        id: &mut Option<RuntimeId>,
+    ) -> Result<(), Failure> {
+        if let Some(existing) = id.clone() {
+            let observed =
+                self.context.runtime.observe(&existing).await.map_err(runtime_failure)?;
+            if observed.is_some() {
+                return self.start_if_requested(launch, &existing).await;
+            }
+        }
+        let image = tokio::select! {
+            image = self.ensure_images(launch) => image?,
+            () = self.until_removed(launch) => return Ok(()),
+        };
+        // A runtime mounts the volumes when it creates a container, as it copies the image's files into them.
+        self.probe_nfs_and_cifs_servers(launch).await?;
+        let created = {
+            let _permit = self.worker_permits.acquire().await;
+            if !should_exist(&self.context.view.borrow(), launch) {
+                return Ok(());
+            }
+            self.report_activity(launch, Activity::Creating).await;
+            self.create(launch, image).await?
+        };
+        *id = Some(created.clone());
+        self.start_if_requested(launch, &created).await
+    }
+
+    /// Starts an existing container: files, name, start, hooks.
+    pub(super) async fn start(&self, launch: &Launch, id: &RuntimeId) -> Result<(), Failure> {
+        let servers_reachable = self.probe_nfs_and_cifs_servers(launch).await;
+        let was_running = {
+            let _permit = self.worker_permits.acquire().await;
+            if !should_run(&self.context.view.borrow(), launch) {
+                return Ok(());
+            }
+            self.report_activity(launch, Activity::Starting).await;
+            let observed = self.context.runtime.observe(id).await.map_err(runtime_failure)?;
+            let is_running = observed
+                .as_ref()
+                .is_some_and(|container| matches!(container.state, RuntimeState::Running { .. }));
+            if !is_running {
+                servers_reachable?;
+                self.refuse_second_writer(launch).await?;
+                self.verify_data(launch).await?;
+                let lacks_network = |container: &ObservedContainer| {
+                    container.lacks_network(&launch.project, &launch.spec)
+                };
+                if launch.address.is_none() && observed.as_ref().is_some_and(lacks_network) {
+                    self.connect(launch, id).await?;
+                }
+                self.write_files(launch).await?;
+                self.claim_name(launch, id).await?;
+                self.attach_to_mesh(launch).await?;
+                if let Err(error) = self.context.runtime.start(id).await {
+                    return Err(with_port_users(launch, runtime_failure(error)).await);
+                }
+            }
+            is_running
+        };
+        if was_running {
+            debug!(container = %launch.name, "the container runs already");
+            return Ok(());
+        }
+        tokio::select! {
+            result = self.run_post_start_hooks(id, &launch.spec) => result,
+            () = self.until_stopped_or_updated(launch) => Ok(()),
+        }
+    }
+
+    /// Connects a container to the runtime's networks, if it was disconnected from any.
+    pub(super) async fn connect(&self, launch: &Launch, id: &RuntimeId) -> Result<(), Failure> {
+        self.ensure_networks(launch).await?;
+        let request = request::container_request(self.context.node, launch, vec![])?;
+        self.context.runtime.connect(id, &request).await.map_err(runtime_failure)
+    }
+
+    /// Runs the container's pre-stop hooks. The container is stopped even if one fails.
+    pub(super) async fn run_pre_stop_hooks(
+        &self,
+        id: &RuntimeId,
+        hooks: &[HookSpec],
+        grace: Option<Millis>,
+    ) {
+        let time_limit = grace.map_or(PRE_STOP_MAX, |millis| Duration::from_millis(millis.0));
+        let run_hooks = async {
+            for hook in hooks {
+                if let Err(failure) = self.run_hook(id, "pre_stop", hook).await {
+                    warn!(container = %id, reason = %failure.reason, "stopping it anyway");
+                }
+            }
+        };
+        if timeout(time_limit, run_hooks).await.is_err() {
+            warn!(container = %id, "its pre_stop hooks took too long; stopping it anyway");
+        }
+    }
+
+    async fn start_if_requested(&self, launch: &Launch, id: &RuntimeId) -> Result<(), Failure> {
+        if launch.no_start { Ok(()) } else { self.start(launch, id).await }
+    }
+
+    async fn create(&self, launch: &Launch, image: Option<String>) -> Result<RuntimeId, Failure> {
+        self.verify_data(launch).await?;
+        self.ensure_networks(launch).await?;
+        self.ensure_volumes(launch).await?;
+        let files = self.write_files(launch).await?;
+        let mut request = request::container_request(self.context.node, launch, files)?;
+        let options = &mut request.spec.security.options;
+        self.files.write_seccomp_profile(launch.container, options).await?;
+        if let Some(image) = image {
+            request.spec.image = image;
+        }
+        self.set_network_namespace(launch, &mut request).await?;
+        if launch.has_temporary_name {
+            request.name = temporary_name(launch)?;
+        }
+        let replaced = match &launch.replaced_container {
+            Some(replaced) => Some(replaced.clone()),
+            None => self.adopted_container(launch).await?,
+        };
+        if let Some(replaced) = &replaced
+            && launch.keep_volumes
+        {
+            match self.context.runtime.inspect(replaced).await {
+                Ok(inspection) => request::inherit_volumes(&mut request, &inspection),
+                Err(RuntimeError::NotFound { .. }) => {}
+                Err(error) => return Err(runtime_failure(error)),
+            }
+        }
+        for (target, volume) in self.kept_anonymous_volumes(launch) {
+            request::inherit_volume(&mut request, &volume, &target);
+        }
+        let _devices_guard = self.assign_devices(launch, &mut request).await?;
+        // The runtime would create a volume that was removed while the network was prepared.
+        self.verify_data(launch).await?;
+        self.context.runtime.create(&request).await.map_err(runtime_failure)
+    }
+
+    /// Gives a container its final name. A replacement is created with a temporary name. If the replaced container
+    /// still has the final name, as in a `start-first` update, it is renamed first.
+    async fn claim_name(&self, launch: &Launch, id: &RuntimeId) -> Result<(), Failure> {
+        let runtime = &self.context.runtime;
+        let observed = runtime.observe(id).await.map_err(runtime_failure)?;
+        if observed.is_none_or(|container| container.name == launch.name.as_str()) {
+            return Ok(());
+        }
+        match (runtime.rename(id, &launch.name).await, &launch.replaced_container) {
+            (Err(RuntimeError::Conflict(_)), Some(replaced)) => {
+                let old_name = format!("{}-{}", launch.name, short_id(&replaced.0));
+                let old_name =
+                    old_name.parse().map_err(|error| permanent_failure(format!("{error}")))?;
+                match runtime.rename(replaced, &old_name).await {
+                    // A conflict means that an earlier attempt has renamed the replaced container already.
+                    Ok(()) | Err(RuntimeError::Conflict(_)) => {}
+                    Err(error) => return Err(runtime_failure(error)),
+                }
+                runtime.rename(id, &launch.name).await.map_err(rename_failure)
+            }
+            (result, _) => result.map_err(rename_failure),
+        }
+    }
+
+    async fn ensure_networks(&self, launch: &Launch) -> Result<(), Failure> {
+        let NetworkMode::Networks(networks) = &launch.spec.network else { return Ok(()) };
+        if launch.address.is_some() {
+            return Ok(());
+        }
+        for key in networks.keys() {
+            let spec = request::find_network(launch, key)?;
+            let _guard = self.resource_locks.lock(format!("network {}", spec.name)).await;
+            let labels = self.labels(launch, key);
+            self.context.runtime.ensure_network(spec, &labels).await.map_err(runtime_failure)?;
+        }
+        Ok(())
+    }
+
+    async fn ensure_volumes(&self, launch: &Launch) -> Result<(), Failure> {
+        let mut has_volumes = false;
+        for mount in &launch.spec.mounts {
+            let MountKind::Volume { name: Some(key), .. } = &mount.kind else { continue };
+            let spec = request::find_volume(launch, key)?;
+            let _guard = self.resource_locks.lock(format!("volume {}", spec.name)).await;
+            let mut labels = self.labels(launch, key);
+            labels.insert(labels::VOLUME_ID.to_owned(), launch.container.to_string());
+            self.context.runtime.ensure_volume(spec, &labels).await.map_err(runtime_failure)?;
+            has_volumes = true;
+        }
+        if has_volumes {
+            self.report_inventory().await;
+        }
+        Ok(())
+    }
+
+    fn labels(&self, launch: &Launch, key: &str) -> BTreeMap<String, String> {
+        let label = |name: &str, value: String| (name.to_owned(), value);
+        BTreeMap::from([
+            label(labels::NODE, self.context.node.to_string()),
+            label(labels::PROJECT, launch.service.project.to_string()),
+            label(labels::RESOURCE, key.to_owned()),
+        ])
+    }
+
+    pub(super) async fn write_files(
+        &self,
+        launch: &Launch,
+    ) -> Result<Vec<fizz_runtime::MountedFile>, Failure> {
+        let view = self.context.view.borrow().clone();
+        self.files.write(launch, &view, &self.context.vault).await
+    }
+
+    async fn run_post_start_hooks(
+        &self,
+        id: &RuntimeId,
+        spec: &ContainerSpec,
+    ) -> Result<(), Failure> {
+        for hook in &spec.post_start {
+            self.run_hook(id, "post_start", hook).await?;
+        }
+        Ok(())
+    }
+
+    async fn run_hook(&self, id: &RuntimeId, kind: &str, hook: &HookSpec) -> Result<(), Failure> {
+        let environment = hook.environment.iter().map(|(name, value)| match value {
+            Some(value) => format!("{name}={value}"),
+            None => name.clone(),
+        });
+        let request = ExecRequest {
+            command: hook.command.clone(),
+            user: hook.user.clone(),
+            working_dir: hook.working_dir.clone(),
+            environment: environment.collect(),
+            privileged: hook.privileged,
+            ..ExecRequest::default()
+        };
+        let runtime = self.context.runtime.as_ref();
+        let result = commands::run(runtime, id, request).await.map_err(runtime_failure)?;
+        if result.status == Some(0) {
+            return Ok(());
+        }
+        let output: String = result.output.trim().chars().take(HOOK_OUTPUT_CHARS_MAX).collect();
+        let status =
+            result.status.map_or_else(|| "no status".to_owned(), |status| status.to_string());
+        let command = hook.command.join(" ");
+        Err(permanent_failure(format!(
+            "{kind} hook `{command}` ended with status {status}: {output}"
+        )))
+    }
+
+    /// Resolves when the service is removed, so that a launch that still waits for its image is cancelled.
+    async fn until_removed(&self, launch: &Launch) {
+        self.until(|view| !should_exist(view, launch)).await;
+    }
+
+    /// Resolves when the service is stopped or gets another template (container definition). The node neither stops nor
+    /// replaces a container during its launch, so a hook that never ends would hold back both.
+    async fn until_stopped_or_updated(&self, launch: &Launch) {
+        let template = |view: &NodeView| {
+            view.state.services().get(&launch.service).map(|service| service.template.hash)
+        };
+        let before = template(&self.context.view.borrow());
+        self.until(|view| {
+            !should_run(view, launch) || (!launch.one_off && template(view) != before)
+        })
+        .await;
+    }
+
+    async fn until(&self, condition: impl Fn(&NodeView) -> bool + Send + Sync) {
+        let mut view = self.context.view.clone();
+        // An error means that the daemon stops.
+        if view.wait_for(|view| condition(view)).await.is_err() {
+            std::future::pending().await
+        }
+    }
+
+    pub(super) async fn report_activity(&self, launch: &Launch, activity: Activity) {
+        self.send_event(Event::OperationProgressed(launch.container, activity)).await;
+    }
+}
+
+/// Whether the container should still exist. The service's desired state may have changed since the node
+/// requested the launch.
+fn should_exist(view: &NodeView, launch: &Launch) -> bool {
+    match view.state.services().get(&launch.service).map(|service| service.desired_state) {
+        Some(DesiredState::Run | DesiredState::Stop) => true,
+        Some(DesiredState::RemoveContainers { .. }) => launch.one_off,
+        Some(DesiredState::DeleteService { .. }) | None => false,
+    }
+}
+
+/// Whether the container should still run.
+fn should_run(view: &NodeView, launch: &Launch) -> bool {
+    let desired_state =
+        view.state.services().get(&launch.service).map(|service| service.desired_state);
+    desired_state == Some(DesiredState::Run) || (launch.one_off && should_exist(view, launch))
+}
+
+/// Adds the programs that use the container's host ports to a failure. Runtimes only report that a port is in use.
+async fn with_port_users(launch: &Launch, failure: Failure) -> Failure {
+    let ports = launch.spec.host_ports(launch.address.is_some());
+    let ports: Vec<_> = ports.map(|(spec, port)| (spec.protocol, spec.host_ip, port)).collect();
+    let find_programs = move || -> Vec<String> {
+        let listeners = port_holders::Listeners::read();
+        let describe_program = |(protocol, address, port)| {
+            let program = listeners.port_holder(protocol, address, port, false)?;
+            Some(format!("; port {port} of this node is taken by {program}"))
+        };
+        ports.into_iter().filter_map(describe_program).collect()
+    };
+    let programs = tasks::blocking(find_programs).await.unwrap_or_default().concat();
+    Failure { reason: format!("{}{programs}", failure.reason).into(), ..failure }
+}
+
+/// The failure for a name that the container could not get. It is transient if another container of the service has the
+/// name, as that one is being removed.
+fn rename_failure(error: RuntimeError) -> Failure {
+    let is_conflict = matches!(error, RuntimeError::Conflict(_));
+    let failure = runtime_failure(error);
+    Failure { is_transient: is_conflict || failure.is_transient, ..failure }
+}
+
+/// The name of a replacement container until it gets its final name. It depends only on the launch, so that a repeated
+/// launch finds the container.
+fn temporary_name(launch: &Launch) -> Result<ContainerName, Failure> {
+    let name = format!("{}-{}", launch.name, launch.container.short());
+    name.parse().map_err(|error| permanent_failure(format!("{error}")))
+}
+
+/// The first 12 characters of a container's id, as Docker shows it.
+fn short_id(id: &str) -> &str {
+    id.get(..12).unwrap_or(id)
+}
+
+#[cfg(test)]
+mod tests {
+    use fizz_cluster::state::{ClusterState, EncodingVersion, NodeRecord, WriterId};
+    use fizz_model::{MonotonicTime, NodeId, NodeState, WallTime};
+    use fizz_node::{
+        DeployRequest, DownRequest, Effect, Node, Now, Request, RequestId, ServiceVerb,
+    };
+    use serde_json::json;
+
+    use super::*;
+
+    const NOW: Now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
+
+    /// A node that has requested a launch, which the executor has not carried out yet.
+    fn node_with_pending_launch() -> (Node, Launch) {
+        let name = "here".parse().unwrap();
+        let record = NodeRecord {
+            writer: WriterId(1),
+            version: EncodingVersion::NEWEST.advertised_version("0"),
+            cpus: 1,
+            memory_bytes: 1 << 30,
+            ..NodeRecord::without_machine_facts(name, NodeState::Alive, WallTime(0))
+        };
+        let mut node = Node::new(NodeId(1), record, ClusterState::new(WriterId(1)), 1);
+        let model = json!({"name": "shop", "services": {"web": {"image": "web"}},
+            "networks": {"default": {"name": "shop_default"}}});
+        let up = Request::Deploy(Box::new(DeployRequest { model, ..DeployRequest::default() }));
+        let events = [
+            Event::RuntimeFound("docker 28".into()),
+            Event::ContainersListed(vec![], BTreeMap::new()),
+            Event::Requested(RequestId(1), up),
+        ];
+        // The node may leave decoding and reconciling to later steps.
+        let ticks = std::iter::repeat_with(|| Event::Tick).take(10);
+        for event in events.into_iter().chain(ticks) {
+            for effect in node.handle(event, NOW) {
+                if let Effect::Launch(launch) = effect {
+                    return (node, *launch);
+                }
+            }
+        }
+        panic!("the node requested no launch");
+    }
+
+    /// Whether a pending container is still created, and whether it is started, after this request.
+    fn is_created_and_started_after(request: Request, one_off: bool) -> (bool, bool) {
+        let (mut node, launch) = node_with_pending_launch();
+        let launch = Launch { one_off, ..launch };
+        let before = node.view();
+        assert!(should_exist(&before, &launch) && should_run(&before, &launch));
+        drop(node.handle(Event::Requested(RequestId(2), request), NOW));
+        let after = node.view();
+        (should_exist(&after, &launch), should_run(&after, &launch))
+    }
+
+    #[test]
+    fn down_cancels_a_pending_launch() {
+        for one_off in [false, true] {
+            let down = Request::Down(DownRequest {
+                project: "shop".parse().unwrap(),
+                services: vec![],
+                volumes: false,
+                images: None,
+                grace: None,
+            });
+            assert_eq!(is_created_and_started_after(down, one_off), (false, false));
+        }
+    }
+
+    #[test]
+    fn stop_and_rm_cancel_the_start_of_a_replica_but_not_of_a_one_off_container() {
+        let request = |verb| Request::Services("shop".parse().unwrap(), vec![], verb);
+        let stop = || request(ServiceVerb::Stop(None));
+        let remove = || request(ServiceVerb::Remove { force: true, volumes: false });
+        assert_eq!(is_created_and_started_after(stop(), false), (true, false));
+        assert_eq!(is_created_and_started_after(remove(), false), (false, false));
+        assert_eq!(is_created_and_started_after(stop(), true), (true, true));
+        assert_eq!(is_created_and_started_after(remove(), true), (true, true));
+    }
+}

@@ -1,0 +1,316 @@
+//! The executor: carries out the node's effects on the container runtime and the disk.
+//!
+//! It makes no decisions and keeps no state. Every step is idempotent, so that a restarted daemon can repeat it. Each
+//! operation on a container ends in exactly one [`Event::OperationFinished`], unless the daemon stops.
+//!
+//! The *node* is the pure state machine that decides, and an *effect* is an action that it requests. The *view* is a
+//! read-only snapshot of the node's state.
+
+mod cleanup;
+mod cluster_image;
+mod compose;
+mod data;
+mod devices;
+mod draining;
+mod failure;
+mod files;
+mod launch;
+mod login;
+mod network_volumes;
+mod pull;
+mod request;
+mod sandbox;
+mod shared_pulls;
+mod start_check;
+
+use std::{collections::BTreeMap, num::NonZero, path::PathBuf, sync::Arc};
+
+use fizz_api::EventLog;
+use fizz_model::{ContainerId, Millis, NodeId, RuntimeId, spec::HookSpec};
+use fizz_node::{Effect, Event, Failure, NodeView, Observation};
+use fizz_runtime::{KeyedLocks, Runtime, RuntimeError};
+use tokio::sync::{Semaphore, mpsc, watch};
+
+use super::{container_inspector::ContainerInspector, pull_times::PullTimes};
+use crate::{
+    clock::Clock, members::MemberContext, mesh::MeshController, shared_vault::SharedVault,
+    tasks::Tasks,
+};
+use failure::{permanent_failure, runtime_failure};
+use files::MountFiles;
+use shared_pulls::SharedPulls;
+
+/// The largest number of concurrent operations. Most of them wait for images or for containers to stop.
+const OPERATIONS_MAX: usize = 512;
+
+/// How many containers are created, started or removed at the same time, for each core and at most. Each of these
+/// operations loads the runtime, which must not slow down the running containers.
+const WORKERS_PER_CORE: usize = 4;
+const WORKERS_MAX: usize = 32;
+
+/// The dependencies of the executor.
+pub(crate) struct ExecutorContext {
+    /// This node.
+    pub(crate) node: NodeId,
+    /// The runtime.
+    pub(crate) runtime: Arc<dyn Runtime>,
+    /// The WireGuard mesh between the nodes, if this node is in one.
+    pub(crate) mesh: Option<MeshController>,
+    /// Sends requests to other members (the cluster's nodes).
+    pub(crate) member_context: MemberContext,
+    /// Inspects containers.
+    pub(crate) inspector: Arc<ContainerInspector>,
+    /// Decrypts secrets.
+    pub(crate) vault: Arc<SharedVault>,
+    /// The node's latest view, which has the encrypted secrets.
+    pub(crate) view: watch::Receiver<Arc<NodeView>>,
+    /// This node's own Docker credential helpers, by registry.
+    pub(crate) credential_helpers: BTreeMap<String, String>,
+    /// Remembers when images were pulled.
+    pub(crate) pull_times: Arc<PullTimes>,
+    /// Receives the events of pulls and removals.
+    pub(crate) log: Arc<EventLog>,
+    /// Sends events to the node.
+    pub(crate) events: mpsc::Sender<Event>,
+    /// The daemon's clock.
+    pub(crate) clock: Clock,
+    /// The directory where configs are written.
+    pub(crate) data_dir: PathBuf,
+    /// The directory where secrets are written.
+    pub(crate) run_dir: PathBuf,
+}
+
+/// Carries out effects. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Executor(Arc<ExecutorState>);
+
+struct ExecutorState {
+    context: ExecutorContext,
+    files: MountFiles,
+    pulls: SharedPulls,
+    /// Each container has one operation at a time.
+    container_locks: KeyedLocks<ContainerId>,
+    /// Each network and volume has one operation at a time.
+    resource_locks: KeyedLocks<String>,
+    /// Limits how many containers are created, started or removed at the same time.
+    worker_permits: Semaphore,
+    tasks: Tasks,
+}
+
+/// An operation on a container.
+enum Operation {
+    Launch(Box<fizz_node::Launch>),
+    Start(Box<fizz_node::Launch>),
+    Reconnect(Box<fizz_node::Launch>),
+    Stop { id: RuntimeId, hooks: Vec<HookSpec>, grace: Option<Millis>, drain: Option<Millis> },
+    Remove { id: Option<RuntimeId>, volumes: bool },
+}
+
+impl Executor {
+    pub(crate) fn new(context: ExecutorContext, tasks: &Tasks) -> Self {
+        let files = MountFiles::new(&context.data_dir, &context.run_dir);
+        Self(Arc::new(ExecutorState {
+            context,
+            files,
+            pulls: SharedPulls::default(),
+            container_locks: KeyedLocks::default(),
+            resource_locks: KeyedLocks::default(),
+            worker_permits: Semaphore::new(worker_count()),
+            tasks: tasks.group(OPERATIONS_MAX),
+        }))
+    }
+
+    /// Starts to carry out an effect. The result is sent to the node as an event. Effects that need no runtime are
+    /// ignored, as the event loop handles them.
+    pub(crate) fn execute(&self, effect: Effect) {
+        match effect {
+            Effect::Launch(launch) => {
+                self.spawn_operation(launch.container, Operation::Launch(launch))
+            }
+            Effect::Start(launch) => {
+                self.spawn_operation(launch.container, Operation::Start(launch))
+            }
+            Effect::ReconnectNetworks(launch) => {
+                self.spawn_operation(launch.container, Operation::Reconnect(launch))
+            }
+            Effect::Stop { container, runtime_id: id, hooks, grace, drain } => {
+                self.spawn_operation(container, Operation::Stop { id, hooks, grace, drain });
+            }
+            Effect::Signal { container, runtime_id: id, signal } => {
+                let inner = Arc::clone(&self.0);
+                self.0.tasks.spawn("signal", async move {
+                    // This does not wait for the container's lock, as a stop that hangs holds it.
+                    if let Err(error) = inner.context.runtime.kill(&id, &signal).await {
+                        tracing::warn!(%container, signal, %error, "the signal was not sent");
+                    }
+                    if let Ok(observation) = inner.context.inspector.inspect(&id).await {
+                        inner.send_event(Event::ContainerObserved(container, observation)).await;
+                    }
+                });
+            }
+            Effect::Remove { container, runtime_id: id, volumes } => {
+                self.spawn_operation(container, Operation::Remove { id, volumes });
+            }
+            Effect::TearDown { project, volumes, images } => {
+                let inner = Arc::clone(&self.0);
+                self.0.tasks.spawn("tear down", async move {
+                    let result = inner.tear_down(&project, volumes, &images).await;
+                    inner.send_event(Event::TornDown(project, result)).await;
+                });
+            }
+            Effect::ReattachOverlay { container, address } => {
+                let inner = Arc::clone(&self.0);
+                self.0.tasks.spawn("reattach", async move {
+                    let _guard = inner.container_locks.lock(container).await;
+                    match inner.reattach(container, address).await {
+                        Ok(()) => tracing::debug!(%container, %address, "the container is attached to the mesh again"),
+                        Err(error) => tracing::warn!(%container, %error, "the container did not get its new address"),
+                    }
+                });
+            }
+            Effect::Inspect(container, id) => {
+                let inner = Arc::clone(&self.0);
+                self.0.tasks.spawn("inspect", async move {
+                    // If the runtime does not answer, the task that follows its events (`observer`) reports that.
+                    if let Ok(observation) = inner.context.inspector.inspect(&id).await {
+                        inner.send_event(Event::ContainerObserved(container, observation)).await;
+                    }
+                });
+            }
+            Effect::Persist(_)
+            | Effect::Reply(..)
+            | Effect::Notify(_)
+            | Effect::Probe { .. }
+            | Effect::Send { .. }
+            | Effect::Fetch(_)
+            | Effect::UnwrapKey(..)
+            | Effect::WrapKey(..)
+            | Effect::RotateKey
+            | Effect::FetchLockKey(_)
+            | Effect::SetSecretsKey(_)
+            | Effect::LeftCluster => {}
+        }
+    }
+
+    fn spawn_operation(&self, container: ContainerId, operation: Operation) {
+        let inner = Arc::clone(&self.0);
+        self.0.tasks.spawn("operation", async move {
+            let _guard = inner.container_locks.lock(container).await;
+            let (result, observation) = inner.run_operation(container, operation).await;
+            inner.send_event(Event::OperationFinished(container, result, observation)).await;
+        });
+    }
+}
+
+impl ExecutorState {
+    async fn run_operation(
+        self: &Arc<Self>,
+        container: ContainerId,
+        operation: Operation,
+    ) -> (Result<(), Failure>, Option<Observation>) {
+        let runtime = &self.context.runtime;
+        let (id, result) = match operation {
+            Operation::Launch(launch) => {
+                let mut id = launch.runtime_id.clone();
+                let result = self.launch(&launch, &mut id).await;
+                (id, result)
+            }
+            Operation::Start(launch) => {
+                let result = match &launch.runtime_id {
+                    Some(id) => self.start(&launch, id).await,
+                    None => Err(permanent_failure("it is not in the runtime yet")),
+                };
+                (launch.runtime_id.clone(), result)
+            }
+            Operation::Reconnect(launch) => {
+                let result = match &launch.runtime_id {
+                    Some(id) => self.connect(&launch, id).await,
+                    None => Err(permanent_failure("it is not in the runtime yet")),
+                };
+                (launch.runtime_id.clone(), result)
+            }
+            Operation::Stop { id, hooks, grace, drain } => {
+                if let Some(drain) = drain {
+                    self.drain(container, drain).await;
+                }
+                self.run_pre_stop_hooks(&id, &hooks, grace).await;
+                let result = runtime
+                    .stop(&id, grace)
+                    .await
+                    .or_else(ignore_not_found)
+                    .map_err(runtime_failure);
+                self.report_data_of(container).await;
+                (Some(id), result)
+            }
+            Operation::Remove { id, volumes } => {
+                self.report_data_of(container).await;
+                let result = self.remove_container(container, id, volumes).await;
+                let observation = result.is_ok().then(Observation::default);
+                return (result, observation);
+            }
+        };
+        if result.as_ref().is_err_and(|error| !error.is_transient) {
+            // Another program may use the container's name or port. Then the container must move to another node.
+            self.report_inventory().await;
+        }
+        let observation = match id {
+            Some(id) => self.context.inspector.inspect(&id).await.ok(),
+            None => None,
+        };
+        (result, observation)
+    }
+
+    async fn remove_container(
+        &self,
+        container: ContainerId,
+        id: Option<RuntimeId>,
+        volumes: bool,
+    ) -> Result<(), Failure> {
+        let _permit = self.worker_permits.acquire().await;
+        let runtime = &self.context.runtime;
+        let id = match id {
+            Some(id) => Some(id),
+            None => {
+                let containers =
+                    runtime.list_containers(self.context.node).await.map_err(runtime_failure)?;
+                containers
+                    .into_iter()
+                    .find(|observed| observed.container == container)
+                    .map(|observed| observed.runtime_id)
+            }
+        };
+        if let Some(id) = id {
+            let removal = match volumes {
+                true => self.remove_with_volumes(container, &id).await,
+                false => runtime.remove(&id, false).await,
+            };
+            removal.or_else(ignore_not_found).map_err(runtime_failure)?;
+        }
+        self.release_network_namespace(container).await?;
+        self.files.remove(container).await
+    }
+
+    /// Reports this machine's inventory to the node: volumes, images, and the ports and names that other programs use.
+    async fn report_inventory(&self) {
+        // The observer reports a runtime that does not answer.
+        if let Ok(inventory) = self.context.inspector.inventory().await {
+            self.send_event(Event::NodeInventory(inventory)).await;
+        }
+    }
+
+    async fn send_event(&self, event: Event) {
+        // When the daemon stops, events are no longer received.
+        let _ = self.context.events.send(event).await;
+    }
+}
+
+/// How many containers are created, started or removed at the same time.
+fn worker_count() -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+    (cores * WORKERS_PER_CORE).min(WORKERS_MAX)
+}
+
+/// Treats an object that does not exist as removed.
+fn ignore_not_found(error: RuntimeError) -> Result<(), RuntimeError> {
+    if matches!(error, RuntimeError::NotFound { .. }) { Ok(()) } else { Err(error) }
+}

@@ -1,0 +1,249 @@
+//! Image pulls: decides whether to pull, and reports the progress. Containers that wait for the same image share one
+//! pull.
+//!
+//! The *deployed* image is the digest or id that the service is pinned to. Its tag may refer to another image by now.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use fizz_api::PullTimes as _;
+use fizz_model::{
+    BlobDigest, ClusterImage, ImageId,
+    spec::{MountKind, PullPolicy},
+};
+use fizz_node::{Activity, Failure, Launch};
+use fizz_registry::engine_name;
+use fizz_runtime::Progress;
+use fizz_wire as wire;
+use futures_util::FutureExt;
+use tokio::{sync::mpsc, time::Instant};
+use tracing::{info, warn};
+
+use super::{
+    ExecutorState,
+    failure::{permanent_failure, pull_failure, runtime_failure},
+    login::Login,
+};
+
+/// The number of queued progress updates of the runtime.
+const PROGRESS_QUEUE_MAX: usize = 64;
+
+/// The shortest interval between progress events of a layer. A change of its status is reported at once.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Where an image is pulled from.
+#[derive(Clone, Copy)]
+enum Source {
+    /// The registry in its name.
+    Registry,
+    /// The image stores of the cluster's nodes, by this digest.
+    Cluster(BlobDigest),
+}
+
+impl ExecutorState {
+    /// Makes sure that the images of the container to create (`launch`) are present. Returns another reference for the
+    /// container's image if the specified one refers to a different image now.
+    pub(super) async fn ensure_images(
+        self: &Arc<Self>,
+        launch: &Launch,
+    ) -> Result<Option<String>, Failure> {
+        for mount in &launch.spec.mounts {
+            if let MountKind::Image { image, .. } = &mount.kind
+                && self.find_image(image).await?.is_none()
+            {
+                self.pull(launch, image).await?;
+            }
+        }
+        let reference = &launch.spec.image;
+        if let Some(image) = launch.image.as_ref().and_then(ClusterImage::from_image_id) {
+            let name = engine_name(reference, image.digest, launch.spec.platform.as_deref());
+            if self.find_image(&name).await?.is_none() {
+                self.pull_from(launch, &name, Source::Cluster(image.digest)).await?;
+            }
+            return Ok(Some(name));
+        }
+        if let Some(deployed) = &launch.image {
+            let current = self.find_image(reference).await?;
+            if let Some((name, id)) = self.find_deployed_image(&deployed.0).await? {
+                return Ok((current != Some(id)).then_some(name));
+            }
+            if self.pull_by_digest(launch, &deployed.0, current.is_some()).await? {
+                return Ok(Some(deployed.to_string()));
+            }
+            if launch.requires_exact_image {
+                return Err(permanent_failure(format!(
+                    "the image that was built as `{reference}` is not on this node: build and deploy it again with \
+                     `fizz up --build`"
+                )));
+            }
+            warn!(image = reference, %deployed, "the image that was deployed cannot be had; taking what has its name");
+        }
+        if self.must_pull(launch).await? {
+            self.pull(launch, reference).await?;
+        }
+        Ok(None)
+    }
+
+    /// Pulls exactly the deployed image. Returns false if that is impossible: the pull policy forbids it, the image is
+    /// known only by its local id, or the pull fails and the node has another image to use (`has_fallback`).
+    async fn pull_by_digest(
+        self: &Arc<Self>,
+        launch: &Launch,
+        deployed: &str,
+        has_fallback: bool,
+    ) -> Result<bool, Failure> {
+        let may_pull = match launch.pull {
+            PullPolicy::Always | PullPolicy::Missing | PullPolicy::OlderThanSeconds(_) => true,
+            PullPolicy::Never | PullPolicy::Build => false,
+        };
+        if !may_pull || !deployed.contains('@') {
+            return Ok(false);
+        }
+        match self.pull(launch, deployed).await {
+            Ok(_) => Ok(true),
+            Err(failure) if has_fallback => {
+                warn!(image = deployed, reason = %failure.reason, "the image cannot be fetched");
+                Ok(false)
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Finds the deployed image by its full reference or by its digest alone, and returns the one that was found.
+    /// Docker's containerd image store removes the reference `app@sha256:...` when `app` refers to another image, but
+    /// keeps the image.
+    async fn find_deployed_image(
+        &self,
+        deployed: &str,
+    ) -> Result<Option<(String, ImageId)>, Failure> {
+        let digest = deployed.split_once('@').map(|(_, digest)| digest);
+        for name in [Some(deployed), digest].into_iter().flatten() {
+            if let Some(id) = self.find_image(name).await? {
+                return Ok(Some((name.to_owned(), id)));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn find_image(&self, reference: &str) -> Result<Option<ImageId>, Failure> {
+        let image = self.context.runtime.image(reference).await.map_err(runtime_failure)?;
+        Ok(image.map(|image| image.id))
+    }
+
+    async fn must_pull(&self, launch: &Launch) -> Result<bool, Failure> {
+        let reference = &launch.spec.image;
+        let is_present = self.find_image(reference).await?.is_some();
+        match launch.pull {
+            PullPolicy::Always => Ok(true),
+            PullPolicy::Missing => Ok(!is_present),
+            PullPolicy::Never | PullPolicy::Build if is_present => Ok(false),
+            PullPolicy::Never => Err(permanent_failure(format!(
+                "image `{reference}` is not on this node and `pull_policy: never` forbids to fetch it"
+            ))),
+            PullPolicy::Build => Err(permanent_failure(format!(
+                "image `{reference}` is not on this node: build it with `fizz build`"
+            ))),
+            PullPolicy::OlderThanSeconds(seconds) => {
+                let last_pull = self.context.pull_times.last_pull(reference).await;
+                let now = self.context.clock.now().wall.0;
+                let is_recent =
+                    |time_ms: u64| now.saturating_sub(time_ms) < seconds.saturating_mul(1000);
+                Ok(!is_present || !last_pull.is_some_and(|time| is_recent(time.0)))
+            }
+        }
+    }
+
+    async fn pull(self: &Arc<Self>, launch: &Launch, image: &str) -> Result<ImageId, Failure> {
+        self.pull_from(launch, image, Source::Registry).await
+    }
+
+    /// Pulls an image, or waits for a pull of it that is in progress.
+    async fn pull_from(
+        self: &Arc<Self>,
+        launch: &Launch,
+        image: &str,
+        source: Source,
+    ) -> Result<ImageId, Failure> {
+        self.report_activity(launch, Activity::Pulling).await;
+        let (image, platform) = (image.to_owned(), launch.spec.platform.clone());
+        let (key, inner) = ((image.clone(), platform.clone()), Arc::clone(self));
+        self.pulls.join(key, move || inner.run_pull(image, platform, source).boxed()).await
+    }
+
+    async fn run_pull(
+        self: Arc<Self>,
+        image: String,
+        platform: Option<String>,
+        source: Source,
+    ) -> Result<ImageId, Failure> {
+        info!(image, "pulling");
+        let (sender, progress) = mpsc::channel(PROGRESS_QUEUE_MAX);
+        let platform = platform.as_deref();
+        let pull = match source {
+            Source::Registry => self.pull_from_registry(&image, platform, sender).boxed(),
+            Source::Cluster(digest) => {
+                self.import_cluster_image(digest, &image, platform, sender).boxed()
+            }
+        };
+        let (result, ()) = futures_util::join!(pull, self.forward_progress(&image, progress));
+        let last_progress = match &result {
+            Ok(id) => wire::Progress {
+                status: "pulled".to_owned(),
+                image: Some(id.to_string()),
+                ..wire::Progress::default()
+            },
+            Err(failure) => {
+                let status = format!("failed: {}", failure.reason);
+                wire::Progress { status, ..wire::Progress::default() }
+            }
+        };
+        let reason = result.as_ref().err().map(|failure| failure.reason.to_string());
+        self.report_progress(&image, last_progress, reason);
+        result
+    }
+
+    async fn pull_from_registry(
+        &self,
+        image: &str,
+        platform: Option<&str>,
+        progress: mpsc::Sender<Progress>,
+    ) -> Result<ImageId, Failure> {
+        let login = self.login(image).await?;
+        let credentials = login.as_ref().map(Login::credentials);
+        let pulled = self.context.runtime.pull(image, platform, credentials, progress).await;
+        let id = pulled.map_err(|error| {
+            let now = self.context.clock.now().wall;
+            let hint = login.as_ref().and_then(|login| login.expiry_hint(&error, now));
+            pull_failure(&error, hint)
+        })?;
+        self.context.pull_times.record_pull(image).await;
+        Ok(id)
+    }
+
+    /// Reports the runtime's progress until the pull ends, but not more often than [`PROGRESS_INTERVAL`] allows.
+    async fn forward_progress(&self, image: &str, mut updates: mpsc::Receiver<Progress>) {
+        // The last reported status of each layer.
+        let mut reported: BTreeMap<Option<String>, (String, Instant)> = BTreeMap::new();
+        while let Some(progress) = updates.recv().await {
+            let last = reported.get(&progress.layer);
+            let is_due = last.is_none_or(|(status, reported_at)| {
+                *status != progress.status || PROGRESS_INTERVAL <= reported_at.elapsed()
+            });
+            if is_due {
+                reported.insert(progress.layer.clone(), (progress.status.clone(), Instant::now()));
+                self.report_progress(image, progress.into(), None);
+            }
+        }
+    }
+
+    fn report_progress(&self, image: &str, progress: wire::Progress, reason: Option<String>) {
+        self.context.log.append(wire::Event {
+            at_ms: self.context.clock.now().wall.0,
+            kind: wire::EventKind::ImageProgress,
+            name: Some(image.to_owned()),
+            state: Some(progress.status.clone()),
+            progress: Some(progress),
+            reason,
+            ..wire::Event::default()
+        });
+    }
+}

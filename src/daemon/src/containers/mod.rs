@@ -1,0 +1,14 @@
+//! This node's containers: carries out what the node decides, and reports what the runtime observes.
+
+pub(crate) mod commands;
+pub(crate) mod container_inspector;
+pub(crate) mod container_runtime;
+pub(crate) mod devices;
+pub(crate) mod executor;
+pub(crate) mod file_servers;
+pub(crate) mod observer;
+pub(crate) mod pauses;
+pub(crate) mod prober;
+pub mod pull_times;
+pub(crate) mod sandbox;
+pub(crate) mod taken_ports_and_names;

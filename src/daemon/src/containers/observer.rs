@@ -1,0 +1,219 @@
+//! Observes the container runtime: lists all containers once, follows the events, and lists all again after an outage.
+//!
+//! It also sends a short request every ten seconds, to detect a runtime that hangs.
+
+use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
+
+use fizz_model::{ContainerId, NodeId, RuntimeId};
+use fizz_node::{Event, NodeInventory};
+use fizz_runtime::{Runtime, RuntimeError, RuntimeEvent};
+use futures_util::{StreamExt, stream::BoxStream};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, sleep, sleep_until, timeout},
+};
+use tracing::{debug, info, warn};
+
+use super::container_inspector::ContainerInspector;
+
+/// Events of a container within this time cause a single inspection.
+const DEBOUNCE: Duration = Duration::from_millis(15);
+
+/// How often to check whether the runtime still answers.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How long the runtime may take to answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// After this time all containers are listed a second time, to catch changes made before the event stream was live.
+const SECOND_LIST_DELAY: Duration = Duration::from_secs(2);
+
+/// The maximum number of attempts to list containers while they keep changing.
+const LIST_ATTEMPTS_MAX: u32 = 4;
+
+/// The shortest and the longest delay before the next attempt to reach the runtime. It doubles with each attempt.
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(3);
+
+/// Reports the containers of the runtime to the node, the state machine that makes all decisions.
+pub(crate) struct Observer {
+    /// The node whose containers to observe.
+    pub(crate) node: NodeId,
+    /// The runtime.
+    pub(crate) runtime: Arc<dyn Runtime>,
+    /// Inspects containers and the node's inventory: its volumes, images and devices.
+    pub(crate) inspector: Arc<ContainerInspector>,
+    /// Where events for the node are sent.
+    pub(crate) events: mpsc::Sender<Event>,
+}
+
+/// Why the observer lost a connection.
+enum Disconnected {
+    /// The runtime does not answer, for this reason.
+    Runtime(String),
+    /// The node has stopped.
+    Node,
+}
+
+impl From<RuntimeError> for Disconnected {
+    fn from(error: RuntimeError) -> Self {
+        Self::Runtime(error.to_string())
+    }
+}
+
+impl Observer {
+    /// Follows the runtime until the node stops.
+    pub(crate) async fn run(self) {
+        let mut retry_delay = RETRY_DELAY_MIN;
+        let mut last_reason = None;
+        loop {
+            let mut has_connected = false;
+            match self.follow(&mut has_connected).await {
+                Disconnected::Node => return,
+                Disconnected::Runtime(why) => {
+                    if has_connected {
+                        (retry_delay, last_reason) = (RETRY_DELAY_MIN, None);
+                    }
+                    if last_reason.as_ref() != Some(&why) {
+                        warn!(
+                            why,
+                            "the container runtime does not answer; containers keep running, and this node waits"
+                        );
+                        if self.send(Event::RuntimeLost(why.as_str().into())).await.is_err() {
+                            return;
+                        }
+                        last_reason = Some(why);
+                    }
+                }
+            }
+            sleep(retry_delay).await;
+            retry_delay = (retry_delay * 2).min(RETRY_DELAY_MAX);
+        }
+    }
+
+    async fn follow(&self, has_connected: &mut bool) -> Disconnected {
+        let Err(disconnected) = self.follow_events(has_connected).await;
+        disconnected
+    }
+
+    async fn follow_events(
+        &self,
+        has_connected: &mut bool,
+    ) -> Result<std::convert::Infallible, Disconnected> {
+        let runtime = self.query_version().await?;
+        let inventory = self.query_inventory().await?;
+        let mut stream = self.runtime.events(self.node);
+        let mut pending = BTreeMap::new();
+        // A runtime counts as available only once it has listed its containers.
+        let listed = self.list_containers(&mut stream, &mut pending).await?;
+        self.report_runtime(&runtime, inventory).await?;
+        self.send(listed).await?;
+        info!(%runtime, "the container runtime answers");
+        *has_connected = true;
+        let mut second_list_at = Some(Instant::now() + SECOND_LIST_DELAY);
+        let mut next_check = Instant::now() + CHECK_INTERVAL;
+        let mut due = Instant::now() + DEBOUNCE;
+        loop {
+            tokio::select! {
+                event = stream.next() => {
+                    if pending.is_empty() {
+                        due = Instant::now() + DEBOUNCE;
+                    }
+                    record_event(&mut pending, event)?;
+                }
+                () = sleep_until(due), if !pending.is_empty() => {
+                    for (container, id) in std::mem::take(&mut pending) {
+                        let observation = self.inspector.inspect(&id).await?;
+                        self.send(Event::ContainerObserved(container, observation)).await?;
+                    }
+                }
+                () = sleep_until(second_list_at.unwrap_or(next_check)) => {
+                    if second_list_at.take().is_some() {
+                        let listed = self.list_containers(&mut stream, &mut pending).await?;
+                        self.send(listed).await?;
+                    } else {
+                        self.report_runtime(&runtime, self.query_inventory().await?).await?;
+                        next_check = Instant::now() + CHECK_INTERVAL;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Asks for the runtime's name and version. Once for each connection is enough, as upgrading the runtime closes its
+    /// event stream. Podman starts several programs to answer, which takes long on a busy machine.
+    async fn query_version(&self) -> Result<Arc<str>, Disconnected> {
+        let info =
+            timeout(ANSWER_TIMEOUT, self.runtime.info()).await.map_err(|_| timeout_error())??;
+        // Without a runtime the version is empty, which leaves a trailing space.
+        Ok(format!("{} {}", info.name, info.version).trim_end().into())
+    }
+
+    /// Asks for the node's volumes, images, devices and taken ports, as there are no events for these.
+    async fn query_inventory(&self) -> Result<NodeInventory, Disconnected> {
+        let inventory = timeout(ANSWER_TIMEOUT, self.inspector.runtime_inventory())
+            .await
+            .map_err(|_| timeout_error())??;
+        Ok(self.inspector.with_paths_and_images(inventory).await)
+    }
+
+    /// Reports the runtime and the inventory to the node.
+    async fn report_runtime(
+        &self,
+        runtime: &Arc<str>,
+        inventory: NodeInventory,
+    ) -> Result<(), Disconnected> {
+        self.send(Event::RuntimeFound(runtime.clone())).await?;
+        self.send(Event::NodeInventory(inventory)).await
+    }
+
+    /// Lists all containers. Repeats it if there were changes meanwhile, which the list may or may not have.
+    async fn list_containers(
+        &self,
+        stream: &mut BoxStream<'static, Result<RuntimeEvent, RuntimeError>>,
+        pending: &mut BTreeMap<ContainerId, RuntimeId>,
+    ) -> Result<Event, Disconnected> {
+        for _ in 0..LIST_ATTEMPTS_MAX {
+            let mut changed = false;
+            let mut inspection =
+                pin!(timeout(ANSWER_TIMEOUT, self.inspector.inspect_all(self.node)));
+            let (listed, image_health_checks) = loop {
+                tokio::select! {
+                    answer = &mut inspection => break answer.map_err(|_| timeout_error())??,
+                    event = stream.next() => {
+                        changed = true;
+                        record_event(pending, event)?;
+                    }
+                }
+            };
+            if !changed {
+                debug!(containers = listed.len(), "the containers were listed");
+                return Ok(Event::ContainersListed(listed, image_health_checks));
+            }
+        }
+        // Containers change all the time. Later events correct this list.
+        let (listed, image_health_checks) = self.inspector.inspect_all(self.node).await?;
+        Ok(Event::ContainersListed(listed, image_health_checks))
+    }
+
+    async fn send(&self, event: Event) -> Result<(), Disconnected> {
+        self.events.send(event).await.map_err(|_| Disconnected::Node)
+    }
+}
+
+fn record_event(
+    pending: &mut BTreeMap<ContainerId, RuntimeId>,
+    event: Option<Result<RuntimeEvent, RuntimeError>>,
+) -> Result<(), Disconnected> {
+    let ended = || Disconnected::Runtime("the container runtime ended the connection".to_owned());
+    let event = event.ok_or_else(ended)??;
+    pending.insert(event.container, event.runtime_id);
+    Ok(())
+}
+
+fn timeout_error() -> Disconnected {
+    Disconnected::Runtime(format!(
+        "the container runtime gave no answer for {} s",
+        ANSWER_TIMEOUT.as_secs()
+    ))
+}

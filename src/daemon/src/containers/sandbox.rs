@@ -1,0 +1,41 @@
+//! The network namespaces of the containers in the WireGuard mesh, as seen from the host.
+
+use std::path::PathBuf;
+
+use fizz_model::ContainerId;
+use fizz_network::{Namespace, NetworkError, sockets};
+use fizz_runtime::{Runtime, RuntimeError};
+use tracing::debug;
+
+/// The name of the namespace that Fizz creates for a container, if the container has no pause container.
+pub(crate) fn namespace_name(container: ContainerId) -> String {
+    format!("fizz-{container}")
+}
+
+/// The path of a container's namespace: that of its pause container, or the one that Fizz has created.
+pub(crate) async fn namespace_path(
+    runtime: &dyn Runtime,
+    container: ContainerId,
+) -> Result<PathBuf, RuntimeError> {
+    let pause = runtime.find_pause_container(container).await?;
+    Ok(pause
+        .map_or_else(|| Namespace::path_of(&namespace_name(container)), |pause| pause.namespace))
+}
+
+/// Resets the connections that a container has left open when it ended. Without a reset, their clients would wait for
+/// data that will never arrive.
+pub(crate) async fn reset_connections(runtime: &dyn Runtime, container: ContainerId) {
+    let Ok(path) = namespace_path(runtime, container).await else { return };
+    let reset: Result<usize, NetworkError> = async {
+        let namespace = Namespace::open(&path)?;
+        sockets::reset_leftover_connections(&namespace).await
+    }
+    .await;
+    match reset {
+        Ok(0) => {}
+        Ok(count) => debug!(%container, count, "connections of a container that ended are reset"),
+        Err(why) => {
+            debug!(%container, %why, "clients of a container that has ended may wait for its answers")
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! Checks the bind-mounted paths that this node advertises to the cluster as holding containers' data: whether they are
+//! missing, or on a network file system.
+
+use std::{
+    collections::BTreeSet,
+    io,
+    path::{Path, PathBuf},
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
+
+use tokio::{sync::Semaphore, time::timeout};
+use tracing::warn;
+
+use crate::tasks;
+
+/// How long the disks may take to answer. Without this limit, a hanging disk would look like a hanging runtime.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The types of network file systems, which other machines may have mounted, too (proc_pid_mountinfo(5)).
+const NETWORK_FILE_SYSTEMS: [&str; 16] = [
+    "beegfs",
+    "ceph",
+    "cifs",
+    "fuse.ceph-fuse",
+    "fuse.cephfs",
+    "fuse.glusterfs",
+    "fuse.juicefs",
+    "fuse.moosefs",
+    "fuse.mfs",
+    "fuse.s3fs",
+    "fuse.sshfs",
+    "gfs2",
+    "lustre",
+    "nfs",
+    "nfs4",
+    "smb3",
+];
+
+/// The type of a file system that is mounted on first access (autofs(5)).
+const AUTOMOUNT: &str = "autofs";
+
+/// Allows one check at a time in the whole process, so that a hanging disk blocks one thread, and not all of those that
+/// database commits need.
+static CHECK_PERMIT: Semaphore = Semaphore::const_new(1);
+
+/// Whether the last check timed out. Then the next one does not wait for it.
+static HAS_TIMED_OUT: AtomicBool = AtomicBool::new(false);
+
+/// The status of the advertised paths.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PathStatus {
+    /// The missing paths. `None` if the disks do not answer, and then the earlier result stays valid.
+    pub(crate) missing: Option<BTreeSet<String>>,
+    /// The paths on network file systems, and where each of these is mounted.
+    pub(crate) network_paths: BTreeSet<String>,
+}
+
+/// Checks paths. `known_network_paths` is the result of the last check. Returns `None` if the mounts cannot be read.
+pub(crate) async fn inspect(
+    paths: BTreeSet<String>,
+    known_network_paths: &BTreeSet<String>,
+) -> Option<PathStatus> {
+    let located = locate(paths, known_network_paths).await;
+    let (network_paths, local_paths) =
+        located.inspect_err(|why| warn!(%why, "what is mounted here is not known")).ok()?;
+    Some(PathStatus { missing: find_missing(local_paths).await, network_paths })
+}
+
+/// Returns the mount points and paths of network file systems, and the paths on local disks.
+pub(crate) async fn locate(
+    paths: BTreeSet<String>,
+    known_network_paths: &BTreeSet<String>,
+) -> io::Result<(BTreeSet<String>, Vec<String>)> {
+    // The kernel answers this without asking a disk or a server.
+    let mounts = tasks::blocking(|| std::fs::read_to_string("/proc/self/mountinfo")).await;
+    Ok(partition_paths(paths, known_network_paths, &mounts.map_err(io::Error::other)??))
+}
+
+/// Returns the missing ones of the paths, or `None` if the disks do not answer in time.
+async fn find_missing(paths: Vec<String>) -> Option<BTreeSet<String>> {
+    let check = async {
+        let permit = match HAS_TIMED_OUT.load(Ordering::SeqCst) {
+            true => CHECK_PERMIT.try_acquire().ok()?,
+            false => CHECK_PERMIT.acquire().await.ok()?,
+        };
+        let check = tasks::blocking(move || -> BTreeSet<String> {
+            // The thread holds the permit until the disk has answered, even after the timeout.
+            let _permit = permit;
+            paths.into_iter().filter(|path| is_missing(path)).collect()
+        });
+        check.await.ok()
+    };
+    let missing = timeout(ANSWER_TIMEOUT, check).await.ok().flatten();
+    HAS_TIMED_OUT.store(missing.is_none(), Ordering::SeqCst);
+    if missing.is_none() {
+        warn!("a disk with containers' data does not answer");
+    }
+    missing
+}
+
+fn is_missing(path: &str) -> bool {
+    std::fs::symlink_metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+}
+
+/// Does the work of [`locate`] with the text of `/proc/self/mountinfo`.
+fn partition_paths(
+    paths: BTreeSet<String>,
+    known_network_paths: &BTreeSet<String>,
+    mountinfo: &str,
+) -> (BTreeSet<String>, Vec<String>) {
+    let mounts: Vec<(PathBuf, &str)> = mountinfo.lines().filter_map(parse_mount).collect();
+    let fs_type_at = |path: &str| {
+        let mounts_above =
+            mounts.iter().filter(|(mount_point, _)| Path::new(path).starts_with(mount_point));
+        // Of two mounts at the same mount point, the later one hides the other.
+        mounts_above.max_by_key(|(mount_point, _)| mount_point.as_os_str().len()).map(|pair| pair.1)
+    };
+    let mount_points = mounts.iter().filter(|(_, fs_type)| is_network_file_system(fs_type));
+    let mount_points = mount_points.filter_map(|(mount_point, _)| mount_point.to_str());
+    // The root is left out, as local disks may be mounted below it.
+    let mount_points = mount_points.filter(|mount_point| {
+        *mount_point != "/" && fs_type_at(mount_point).is_some_and(is_network_file_system)
+    });
+    let (mut network_paths, mut local_paths): (BTreeSet<String>, _) =
+        (mount_points.map(str::to_owned).collect(), vec![]);
+    for path in paths.into_iter().chain(known_network_paths.iter().cloned()) {
+        match fs_type_at(&path) {
+            // Not checked, as an unreachable server would block the thread.
+            Some(fs_type) if is_network_file_system(fs_type) => {
+                network_paths.insert(path);
+            }
+            // Not checked either, as the check alone would mount it.
+            Some(AUTOMOUNT) if known_network_paths.contains(&path) => {
+                network_paths.insert(path);
+            }
+            Some(AUTOMOUNT) => {}
+            Some(_) | None => local_paths.push(path),
+        }
+    }
+    (network_paths, local_paths)
+}
+
+/// Whether other machines may have mounted a file system of this type, too.
+fn is_network_file_system(fs_type: &str) -> bool {
+    NETWORK_FILE_SYSTEMS.contains(&fs_type)
+}
+
+/// Parses a line of proc_pid_mountinfo(5): the mount point, and the type of the file system.
+fn parse_mount(line: &str) -> Option<(PathBuf, &str)> {
+    let (mount, file_system) = line.split_once(" - ")?;
+    let mount_point = mount.split(' ').nth(4)?.replace("\\040", " ");
+    Some((mount_point.into(), file_system.split(' ').next()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::persistence::disk::tests::Scratch;
+
+    #[test]
+    fn a_path_is_local_missing_or_on_the_network() {
+        let scratch = Scratch::new();
+        let existing_path = scratch.0.display().to_string();
+        let missing_path = format!("{existing_path}/gone");
+        let mounts = "\
+22 1 8:1 / / rw - ext4 /dev/sda1 rw
+23 22 0:40 / /mnt/my\\040data rw,relatime shared:1 - nfs4 10.0.0.9:/data rw
+24 22 0:41 / /mnt/my\\040data/local rw - xfs /dev/sdb rw";
+        let paths = ["/mnt/my data/db", "/mnt/my data/local/db", "/mnt/my database"];
+        let paths =
+            paths.map(str::to_owned).into_iter().chain([existing_path, missing_path.clone()]);
+        let (network_paths, local_paths) =
+            partition_paths(paths.collect(), &BTreeSet::new(), mounts);
+        assert_eq!(network_paths, ["/mnt/my data", "/mnt/my data/db"].map(str::to_owned).into());
+        let expected =
+            ["/mnt/my data/local/db".to_owned(), "/mnt/my database".to_owned(), missing_path];
+        let missing: BTreeSet<String> =
+            local_paths.into_iter().filter(|path| is_missing(path)).collect();
+        assert_eq!(missing, expected.into());
+    }
+
+    #[test]
+    fn a_network_path_stays_so_while_its_automount_is_idle() {
+        let mounts = "\
+22 1 8:1 / / rw - ext4 /dev/sda1 rw
+23 22 0:40 / /fizz-test/auto rw - autofs systemd-1 rw";
+        let paths = ["/fizz-test/auto/db", "/fizz-test/auto/new"].map(str::to_owned);
+        let known_network_paths = ["/fizz-test/auto", "/fizz-test/auto/db"].map(str::to_owned);
+        let known_network_paths = BTreeSet::from(known_network_paths);
+        assert_eq!(
+            partition_paths(paths.into(), &known_network_paths, mounts),
+            (known_network_paths.clone(), vec![])
+        );
+    }
+}

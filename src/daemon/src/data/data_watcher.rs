@@ -1,0 +1,273 @@
+//! Looks at the volumes and paths that this node has records of, and reports what it finds to the node's state machine.
+//! It also is the last check before a container starts on such data, and before a copy of it counts.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
+
+use fizz_cluster::state::{DataCondition, DataFinding, DataIdentity, DataKey, DataRecord};
+use fizz_model::{ContainerId, RuntimeId, WallTime, is_path};
+use fizz_node::{
+    AnonymousMounts, DataReport, DataSurvey, Event, NodeView, RuntimeStatus, describe_loss,
+};
+use fizz_runtime::{
+    Runtime, RuntimeError, VolumeInfo, anonymous_mounts, is_anonymous_volume, labels,
+};
+use fizz_storage::probe::{probe_path, probe_volume};
+use tokio::{
+    sync::{Mutex, Semaphore, mpsc, watch},
+    time::{Instant, sleep, timeout},
+};
+use tracing::debug;
+
+use super::data_paths;
+use crate::tasks;
+
+/// How often all data is looked at.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How soon a change of the records or containers, and the first write to new data, are noticed.
+const CHANGE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a disk, or the runtime, may take to answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Looks at this node's data.
+pub(crate) struct DataWatcher {
+    runtime: Arc<dyn Runtime>,
+    view: watch::Receiver<Arc<NodeView>>,
+    events: mpsc::Sender<Event>,
+    /// Locked from the first look until the report is sent, so that an older finding never follows a newer one.
+    memory: Mutex<Memory>,
+}
+
+#[derive(Default)]
+struct Memory {
+    /// The volumes in the runtime's last list.
+    volumes: BTreeMap<String, VolumeInfo>,
+    /// The anonymous volumes of containers. They never change.
+    anonymous_mounts: AnonymousMounts,
+    /// One permit for each name, so that a disk that hangs blocks one thread, and delays one report.
+    permits: BTreeMap<String, Arc<Semaphore>>,
+}
+
+/// What makes a new report due when it changes: the records, and which containers exist and run.
+type Situation = (Vec<(String, WallTime)>, Vec<(ContainerId, bool)>);
+
+type Records = Vec<(String, Arc<DataRecord>)>;
+
+impl DataWatcher {
+    pub(crate) fn new(
+        runtime: Arc<dyn Runtime>,
+        view: watch::Receiver<Arc<NodeView>>,
+        events: mpsc::Sender<Event>,
+    ) -> Self {
+        Self { runtime, view, events, memory: Mutex::default() }
+    }
+
+    /// Reports until the daemon stops.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut last_report: Option<(Instant, Situation)> = None;
+        loop {
+            sleep(CHANGE_INTERVAL).await;
+            let view = self.view();
+            if view.runtime != RuntimeStatus::Up {
+                last_report = None;
+                continue;
+            }
+            let situation = situation(&view);
+            let is_current = last_report
+                .as_ref()
+                .is_some_and(|(time, last)| time.elapsed() < REPORT_INTERVAL && *last == situation);
+            if is_current && !self.has_new_content(&view).await {
+                continue;
+            }
+            last_report = Some((Instant::now(), situation));
+            if let Err(why) = self.report(&view, own_records(&view, |_, _| true), true).await {
+                debug!(why, "cannot look at this node's data");
+            }
+        }
+    }
+
+    /// Looks at the selected data now, and reports it. Fails unless all of it that was used is what its record names.
+    pub(crate) async fn verify(
+        &self,
+        is_selected: impl Fn(&str, &DataRecord) -> bool + Send,
+    ) -> Result<(), String> {
+        let view = self.view();
+        let records = own_records(&view, |name, record| {
+            record.condition != DataCondition::Released && is_selected(name, record)
+        });
+        if records.is_empty() {
+            return Ok(());
+        }
+        let findings = self.report(&view, records.clone(), false).await?;
+        for (name, record) in records.into_iter().filter(|(_, record)| record.is_needed()) {
+            let loss = match findings.get(&name) {
+                Some(Ok(finding)) => record.mismatch(finding),
+                Some(Err(error)) => return Err(format!("cannot read {name}: {error}")),
+                None => None,
+            };
+            if let Some(loss) = loss {
+                return Err(describe_loss(
+                    &view.state,
+                    &DataKey { name, node: view.me },
+                    &record,
+                    loss,
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn view(&self) -> Arc<NodeView> {
+        Arc::clone(&self.view.borrow())
+    }
+
+    /// Whether data that was empty so far has content. The runtime is not asked.
+    async fn has_new_content(&self, view: &NodeView) -> bool {
+        let unused = own_records(view, |_, record| {
+            !record.is_used && record.condition != DataCondition::Released
+        });
+        if unused.is_empty() {
+            return false;
+        }
+        let findings = self.memory.lock().await.look_at(&unused).await;
+        findings.values().any(|finding| matches!(finding, Ok(DataFinding::Filled(_))))
+    }
+
+    async fn report(
+        &self,
+        view: &NodeView,
+        records: Records,
+        with_survey: bool,
+    ) -> Result<BTreeMap<String, io::Result<DataFinding>>, String> {
+        let mut memory = self.memory.lock().await;
+        let listed = async {
+            let volumes = self.runtime.volumes(None).await?;
+            memory.volumes =
+                volumes.into_iter().map(|volume| (volume.name.clone(), volume)).collect();
+            match with_survey {
+                true => self.survey(view, &mut memory).await.map(Some),
+                false => Ok(None),
+            }
+        };
+        let survey = timeout(ANSWER_TIMEOUT, listed).await;
+        let survey = survey.map_err(|_| "the container runtime does not list its volumes")?;
+        let survey = survey.map_err(|error| error.to_string())?;
+        let findings = memory.look_at(&records).await;
+        let reported = records.into_iter().filter_map(|(name, record)| {
+            let finding = findings.get(&name)?.as_ref().ok()?.clone();
+            Some((name, (record.since, finding)))
+        });
+        let report = DataReport { findings: reported.collect(), survey };
+        // When the daemon stops, events are no longer received.
+        drop(self.events.send(Event::DataReported(Box::new(report))).await);
+        Ok(findings)
+    }
+
+    /// Finds the data that may have no record yet.
+    async fn survey(
+        &self,
+        view: &NodeView,
+        memory: &mut Memory,
+    ) -> Result<DataSurvey, RuntimeError> {
+        let containers = view.state.containers().filter(|container| container.node == view.me);
+        let containers: BTreeMap<ContainerId, RuntimeId> = containers
+            .filter_map(|container| Some((container.id, container.runtime_id.clone()?)))
+            .collect();
+        memory.anonymous_mounts.retain(|id, _| containers.contains_key(id));
+        memory.permits.retain(|name, _| view.state.data(name, view.me).is_some());
+        let has_anonymous = memory.volumes.keys().any(|name| is_anonymous_volume(name));
+        for (id, runtime_id) in containers.into_iter().filter(|_| has_anonymous) {
+            if memory.anonymous_mounts.contains_key(&id) {
+                continue;
+            }
+            match self.runtime.inspect(&runtime_id).await {
+                Ok(inspection) => {
+                    drop(memory.anonymous_mounts.insert(id, anonymous_mounts(&inspection)))
+                }
+                Err(error) if error.is_unavailable() => return Err(error),
+                Err(error) => {
+                    debug!(container = %id, %error, "cannot find a container's anonymous volumes")
+                }
+            }
+        }
+        let of_projects = memory.volumes.values().filter_map(|volume| {
+            // Copies and data that was set aside have no key in a Compose file.
+            volume
+                .labels
+                .get(labels::RESOURCE)
+                .filter(|_| volume.driver == "local" && volume.options.is_empty())?;
+            Some((volume.name.clone(), volume.labels.get(labels::PROJECT)?.parse().ok()?))
+        });
+        Ok(DataSurvey {
+            project_volumes: of_projects.collect(),
+            anonymous_mounts: memory.anonymous_mounts.clone(),
+        })
+    }
+}
+
+impl Memory {
+    /// The findings for these records. Data that cannot be judged is left out: a volume with a driver, and a path whose
+    /// automount is idle.
+    async fn look_at(&mut self, records: &Records) -> BTreeMap<String, io::Result<DataFinding>> {
+        let names = || records.iter().map(|(name, _)| name.clone());
+        let paths: BTreeSet<String> = names().filter(|name| is_path(name)).collect();
+        let locations = data_paths::locate(paths, &BTreeSet::new()).await;
+        let mut findings = BTreeMap::new();
+        for name in names() {
+            let finding = match (is_path(&name), &locations, self.volumes.get(&name).cloned()) {
+                (false, _, None) => Ok(Some(DataFinding::Missing)),
+                (false, _, Some(volume)) => {
+                    self.blocking(&name, move || Ok(probe_volume(&volume))).await
+                }
+                (true, Err(error), _) => Err(io::Error::other(error.to_string())),
+                (true, Ok((network_paths, _)), _) if network_paths.contains(&name) => {
+                    Ok(Some(DataFinding::Filled(DataIdentity::NetworkFileSystem)))
+                }
+                (true, Ok((_, local_paths)), _) if local_paths.contains(&name) => {
+                    let path = name.clone();
+                    self.blocking(&name, move || probe_path(Path::new(&path)).map(Some)).await
+                }
+                (true, Ok(_), _) => Ok(None),
+            };
+            findings.extend(finding.transpose().map(|finding| (name, finding)));
+        }
+        findings
+    }
+
+    async fn blocking(
+        &mut self,
+        name: &str,
+        probe: impl FnOnce() -> io::Result<Option<DataFinding>> + Send + 'static,
+    ) -> io::Result<Option<DataFinding>> {
+        let hangs = || io::Error::new(io::ErrorKind::TimedOut, "its disk does not answer");
+        let permits =
+            self.permits.entry(name.to_owned()).or_insert_with(|| Arc::new(Semaphore::new(1)));
+        let permit = Arc::clone(permits).try_acquire_owned().map_err(|_| hangs())?;
+        let probed = timeout(ANSWER_TIMEOUT, tasks::blocking(move || (probe(), permit).0)).await;
+        probed.map_err(|_| hangs())?.map_err(io::Error::other)?
+    }
+}
+
+fn own_records(view: &NodeView, is_selected: impl Fn(&str, &DataRecord) -> bool) -> Records {
+    let own = view
+        .state
+        .all_data()
+        .filter(|(key, record)| key.node == view.me && is_selected(&key.name, record));
+    own.map(|(key, record)| (key.name.clone(), Arc::clone(record))).collect()
+}
+
+fn situation(view: &NodeView) -> Situation {
+    let records =
+        own_records(view, |_, _| true).into_iter().map(|(name, record)| (name, record.since));
+    let containers = view.state.containers();
+    let created =
+        containers.filter(|container| container.node == view.me && container.runtime_id.is_some());
+    (records.collect(), created.map(|container| (container.id, container.state.is_up())).collect())
+}

@@ -1,0 +1,7 @@
+//! The data of this node's volumes: its checks, its copies on other nodes and its backups.
+
+pub(crate) mod data_paths;
+pub(crate) mod data_watcher;
+pub(crate) mod volume_backups;
+pub(crate) mod volume_manager;
+pub mod volume_pass;

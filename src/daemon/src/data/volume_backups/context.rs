@@ -1,0 +1,106 @@
+//! What backups and restores of volumes share: the daemon's components, and how a restic repository is opened.
+
+use std::{path::PathBuf, sync::Arc};
+
+use fizz_model::{
+    NodeId,
+    spec::{BackupRepository, SecretSpec},
+};
+use fizz_node::{BackupSource, ConfiguredBackup, NodeView, secret_of_container};
+use fizz_runtime::Runtime;
+use fizz_storage::restic::{Credentials, Restic, Snapshot};
+use fizz_wire as wire;
+use tokio::sync::watch;
+
+use super::{error::BackupError, repositories::KnownRepositories};
+use crate::{
+    clock::Clock, containers::pauses::Pauses, members::MemberContext, shared_vault::SharedVault,
+};
+
+pub(super) struct Context {
+    pub(super) node: NodeId,
+    pub(super) node_name: String,
+    pub(super) runtime: Arc<dyn Runtime>,
+    /// The volumes of this node, and requests to its state machine.
+    pub(super) daemon: MemberContext,
+    pub(super) views: watch::Receiver<Arc<NodeView>>,
+    pub(super) vault: Arc<SharedVault>,
+    pub(super) clock: Clock,
+    pub(super) pauses: Pauses,
+    pub(super) repositories: KnownRepositories,
+    /// For the files of a backup that is verified.
+    pub(super) verification_dir: PathBuf,
+    /// For restic's cache.
+    pub(super) cache_dir: PathBuf,
+    /// For files with credentials.
+    pub(super) run_dir: PathBuf,
+}
+
+impl Context {
+    pub(super) fn view(&self) -> Arc<NodeView> {
+        self.views.borrow().clone()
+    }
+
+    /// Opens the requested repository, or else the one in the source's `x-fizz.backup`.
+    pub(super) fn open(
+        &self,
+        source: &BackupSource,
+        requested: Option<(BackupRepository, Credentials)>,
+    ) -> Result<(Restic, BackupRepository), BackupError> {
+        let view = self.view();
+        let (repository, credentials) = match (requested, find_configured(&view, source)) {
+            (Some(requested), _) => requested,
+            (None, Some(backup)) => {
+                (backup.spec.repository.clone(), self.open_secrets(&view, &backup)?)
+            }
+            (None, None) => {
+                return Err(BackupError::Other(format!(
+                    "no deployment has `x-fizz.backup` for `{source}`; name a repository with `--repo`"
+                )));
+            }
+        };
+        Ok((Restic::new(&repository, &credentials, &self.cache_dir, &self.run_dir)?, repository))
+    }
+
+    /// Opens a backup's secrets with the rights of the services that mount its data.
+    fn open_secrets(
+        &self,
+        view: &NodeView,
+        backup: &ConfiguredBackup<'_>,
+    ) -> Result<Credentials, BackupError> {
+        let open = |key: &String| {
+            let secret = backup.project.secrets.get(key);
+            let secret = secret.ok_or_else(|| format!("the project has no secret `{key}`"))?;
+            // Rotating a secret redeploys only the projects that mount a secret, so the version in the deployed Compose
+            // model may be outdated.
+            let version = secret.version.filter(|_| !secret.external);
+            let secret = SecretSpec { version, ..secret.clone() };
+            let services = backup.source.services(backup.project);
+            let found =
+                services.map(|service| secret_of_container(&view.state, &service, key, &secret));
+            let found = found.reduce(Result::or);
+            let (path, sealed) = found.ok_or("no service of the project mounts it")??;
+            let opened =
+                view.unwrap_secret(sealed).and_then(|sealed| self.vault.open(&path, &sealed));
+            opened.map_err(|error| format!("the secret `{key}` can't be opened: {error}"))
+        };
+        let secrets = backup.spec.secrets.iter();
+        secrets.map(|(name, key)| Ok((*name, open(key).map_err(BackupError::Other)?))).collect()
+    }
+}
+
+pub(super) fn find_configured<'a>(
+    view: &'a NodeView,
+    source: &BackupSource,
+) -> Option<ConfiguredBackup<'a>> {
+    ConfiguredBackup::all(view).find(|backup| backup.source == *source)
+}
+
+pub(super) fn render(snapshot: &Snapshot) -> wire::VolumeSnapshot {
+    wire::VolumeSnapshot {
+        id: snapshot.id.clone(),
+        created_ms: snapshot.time.0,
+        node_name: snapshot.hostname.clone(),
+        path: snapshot.paths.first().cloned().unwrap_or_default(),
+    }
+}

@@ -1,0 +1,148 @@
+//! Finds a volume's or bind mount's data on this node, and the containers that use it.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+};
+
+use fizz_model::{NodeId, ObservedContainer, RuntimeState, WallTime, spec::bind_source};
+use fizz_node::BackupSource;
+use fizz_runtime::{Runtime, RuntimeError, VolumeInfo};
+use serde_json::Value;
+
+use super::error::BackupError;
+
+/// The data of a volume or bind mount.
+pub(super) struct Data {
+    /// Its path, without symbolic links.
+    pub(super) path: PathBuf,
+    /// The volume, if it is one.
+    pub(super) volume: Option<VolumeInfo>,
+}
+
+/// A container that mounts the data.
+pub(super) struct MountingContainer {
+    pub(super) container: ObservedContainer,
+    pub(super) can_write: bool,
+}
+
+impl Data {
+    /// `None` if this node does not have the volume or path.
+    pub(super) async fn find(
+        runtime: &dyn Runtime,
+        source: &BackupSource,
+    ) -> Result<Option<Self>, BackupError> {
+        let (path, volume) = match source {
+            BackupSource::Path(path) => (PathBuf::from(path), None),
+            BackupSource::Volume(name) => {
+                let mut volumes = runtime.volumes(None).await?.into_iter();
+                let Some(volume) = volumes.find(|volume| volume.name == *name) else {
+                    return Ok(None);
+                };
+                let path = volume_path(&volume.driver, &volume.options, &volume.mountpoint);
+                (path.ok_or_else(no_directory)?.into(), Some(volume))
+            }
+        };
+        match tokio::fs::canonicalize(&path).await {
+            Ok(path) => Ok(Some(Self { path, volume })),
+            Err(error) if error.kind() == io::ErrorKind::NotFound && volume.is_none() => Ok(None),
+            Err(error) => Err(BackupError::io("find", &path)(error)),
+        }
+    }
+
+    /// Whether it is a file without contents, or a directory without entries other than a file system's `lost+found`.
+    pub(super) async fn is_empty(&self) -> Result<bool, BackupError> {
+        let read = async {
+            let metadata = tokio::fs::metadata(&self.path).await?;
+            if !metadata.is_dir() {
+                return Ok(metadata.len() == 0);
+            }
+            let mut entries = tokio::fs::read_dir(&self.path).await?;
+            while let Some(entry) = entries.next_entry().await? {
+                if entry.file_name() != "lost+found" {
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        };
+        read.await.map_err(BackupError::io("read", &self.path))
+    }
+
+    /// The containers of a node that mount the data and run, or have ended after `since`. The runtime is asked, as
+    /// containers can have mounts that their service's current spec lacks.
+    pub(super) async fn users(
+        &self,
+        runtime: &dyn Runtime,
+        node: NodeId,
+        since: Option<WallTime>,
+    ) -> Result<Vec<MountingContainer>, BackupError> {
+        let volumes = runtime.volumes(None).await?;
+        let mut users = Vec::new();
+        for container in runtime.list_containers(node).await? {
+            let has_run = match container.state {
+                RuntimeState::Running { .. } => true,
+                RuntimeState::Exited { finished_at, .. } => since.is_some_and(|t| t <= finished_at),
+                RuntimeState::Created | RuntimeState::PartlyRemoved => false,
+            };
+            if !has_run {
+                continue;
+            }
+            let description = match runtime.inspect(&container.runtime_id).await {
+                Err(RuntimeError::NotFound { .. }) => continue,
+                description => description?,
+            };
+            let mut access = None;
+            for (source, is_writable) in mounts(&description) {
+                // A volume that binds a directory is mounted at its mount point.
+                let volume = volumes.iter().find(|volume| volume.mountpoint == source);
+                let device = volume.and_then(|v| volume_path(&v.driver, &v.options, source));
+                let path = tokio::fs::canonicalize(device.unwrap_or(source)).await;
+                if path.is_ok_and(|path| self.is_accessible_through(&path)) {
+                    access = access.max(Some(is_writable));
+                }
+            }
+            users.extend(access.map(|can_write| MountingContainer { container, can_write }));
+        }
+        Ok(users)
+    }
+
+    /// Whether a container that mounts this path uses the data. Mounts of `/` and of the runtime's directory do not
+    /// count, as monitoring agents have them.
+    fn is_accessible_through(&self, mounted: &Path) -> bool {
+        let is_in_runtime = self.volume.as_ref().is_some_and(|volume| volume.options.is_empty());
+        mounted.starts_with(&self.path)
+            || (self.path.starts_with(mounted) && mounted.parent().is_some() && !is_in_runtime)
+    }
+}
+
+/// The directory with a volume's data. `None` if the volume mounts a file system of its own.
+pub(super) fn volume_path<'a>(
+    driver: &str,
+    options: &'a BTreeMap<String, String>,
+    mountpoint: &'a str,
+) -> Option<&'a str> {
+    match options.get("device") {
+        _ if driver != "local" => None,
+        Some(_) => bind_source(options),
+        None => Some(mountpoint),
+    }
+}
+
+pub(super) fn no_directory() -> BackupError {
+    let why = "its driver or its options put the data elsewhere than in a directory of the node";
+    BackupError::Other(why.to_owned())
+}
+
+/// The source of each mount in a runtime's description of a container, and whether it is writable. Docker and Podman
+/// have `Mounts`, containerd has the OCI spec.
+fn mounts(description: &Value) -> Vec<(&str, bool)> {
+    let list =
+        |pointer| description.pointer(pointer).and_then(Value::as_array).into_iter().flatten();
+    let docker = list("/Mounts").filter_map(|m| Some((m["Source"].as_str()?, m["RW"] != false)));
+    let oci = list("/spec/mounts").filter_map(|mount| {
+        let mut options = mount["options"].as_array().into_iter().flatten();
+        Some((mount["source"].as_str()?, !options.any(|option| option == "ro")))
+    });
+    docker.chain(oci).filter(|(source, _)| source.starts_with('/')).collect()
+}

@@ -1,0 +1,45 @@
+//! Why a backup or a restore of a volume failed.
+
+use std::{io, path::Path};
+
+use fizz_runtime::RuntimeError;
+use fizz_storage::restic::ResticError;
+
+use crate::{containers::pauses::PauseError, persistence::disk::DiskError};
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum BackupError {
+    #[error(transparent)]
+    Restic(#[from] ResticError),
+    #[error(transparent)]
+    Runtime(#[from] RuntimeError),
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    #[error(transparent)]
+    Pause(#[from] PauseError),
+    #[error(transparent)]
+    Task(#[from] tokio::task::JoinError),
+    /// This container could write to the data while it was read.
+    #[error("container {0} started or was unpaused while the data was read")]
+    NotPaused(String),
+    /// A schedule would back up nothing in place of data.
+    #[error(
+        "the data is empty, and was not before; restore it with `fizz volume restore`, or accept that it is empty with \
+         `fizz volume reset`"
+    )]
+    Empty,
+    /// A schedule would back up something else in place of the data.
+    #[error("the data is lost; `fizz volume ls` says why")]
+    Lost,
+    /// Any other reason, in words for people.
+    #[error("{0}")]
+    Other(String),
+}
+
+impl BackupError {
+    /// Converts the error of an operation on a file.
+    pub(super) fn io(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+        let path = path.display().to_string();
+        move |error| Self::Other(format!("can't {operation} {path}: {error}"))
+    }
+}

@@ -1,0 +1,298 @@
+//! The persistent state of this node's configured backups of volumes. A *tick* is a time at which a cron schedule fires.
+//!
+//! The results are also in the data's replicated record, where other nodes see them and where they follow the data.
+//! The file has them until then, and while a member of an earlier release prevents that record.
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use fizz_api::{Metrics, metrics::BackupSample};
+use fizz_cluster::state::{BackupRepository, BackupStatus};
+use fizz_model::WallTime;
+use fizz_node::{BackupSource, ConfiguredBackup, NodeView};
+use serde::{Deserialize, Serialize};
+use tracing::warn;
+
+use super::repositories::Expectation;
+use crate::{persistence::disk, tasks};
+
+/// How long a verification lasts until a scheduled backup is verified again.
+const VERIFICATION_INTERVAL_MS: u64 = 30 * 24 * 60 * 60 * 1000;
+
+/// The longest reason for a failure that is stored.
+const REASON_CHARS_MAX: usize = 500;
+
+/// The backups of the data that this node has.
+pub(super) struct History {
+    file: PathBuf,
+    /// By the name of the volume, or the path.
+    entries: BTreeMap<String, Entry>,
+    saved: BTreeMap<String, Entry>,
+}
+
+/// The backups of one volume or path.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Entry {
+    project: String,
+    /// The schedule that `handled_until_ms` is for.
+    schedule: String,
+    /// Ticks up to this time cause no backup.
+    handled_until_ms: u64,
+    last_success_ms: Option<u64>,
+    has_failed: bool,
+    failure: Option<Failure>,
+    last_verified_ms: Option<u64>,
+    /// The location and the id of the repository.
+    repository: Option<(String, String)>,
+    /// Whether the data was not empty at the last backup.
+    pub(super) had_files: bool,
+    /// Whether the replicated record has got the latest results.
+    is_replicated: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Failure {
+    at_ms: u64,
+    step: Step,
+    reason: String,
+}
+
+/// The steps of a backup, in their order. A success clears the failure of its own step or of an earlier one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Step {
+    /// Trying the repository, without a backup.
+    Check,
+    Backup,
+    Verification,
+}
+
+impl Entry {
+    /// Which repository must be at the configured location.
+    pub(super) fn expectation(&self, location: &str) -> Expectation {
+        match &self.repository {
+            Some((known, id)) if known == location => Expectation::Id(id.clone()),
+            None if self.last_success_ms.is_some() => Expectation::Existing,
+            Some(_) | None => Expectation::Known,
+        }
+    }
+
+    /// Records the repository in use. Backups in another one no longer count, as a restore would not find them.
+    pub(super) fn set_repository(&mut self, location: &str, id: &str) {
+        let previous = self.repository.replace((location.to_owned(), id.to_owned()));
+        if previous.is_some_and(|(_, previous_id)| previous_id != id) {
+            (self.last_success_ms, self.last_verified_ms) = (None, None);
+        }
+        self.is_replicated = false;
+    }
+
+    /// Whether the last backup was made after a time, and was not empty.
+    pub(super) fn had_files_after(&self, time: WallTime) -> bool {
+        self.had_files && self.last_success_ms.is_some_and(|last| time.0 < last)
+    }
+
+    /// Whether the next backup must be verified. After a failed verification, every backup is.
+    pub(super) fn needs_verification(&self, is_scheduled: bool, now: WallTime) -> bool {
+        let is_recent = |time: u64| now.0.abs_diff(time) < VERIFICATION_INTERVAL_MS;
+        self.failure.as_ref().is_some_and(|failure| failure.step == Step::Verification)
+            || (is_scheduled && !self.last_verified_ms.is_some_and(is_recent))
+    }
+
+    /// Records the end of a step, with the reason if it has failed.
+    pub(super) fn record(&mut self, step: Step, reason: Option<&str>, now: WallTime) {
+        let pending = self.failure.as_ref().map(|failure| failure.step);
+        if let Some(reason) = reason {
+            let reason = reason.chars().take(REASON_CHARS_MAX).collect();
+            let step = pending.map_or(step, |pending| pending.max(step));
+            self.failure = Some(Failure { at_ms: now.0, step, reason });
+        } else {
+            self.failure.take_if(|failure| failure.step <= step);
+            match step {
+                Step::Check => {}
+                Step::Backup => self.last_success_ms = Some(now.0),
+                Step::Verification => self.last_verified_ms = Some(now.0),
+            }
+        }
+        (self.has_failed, self.is_replicated) = (self.failure.is_some(), false);
+    }
+
+    /// Records that a scheduled backup has handled all ticks until now.
+    pub(super) fn handle_ticks(&mut self, now: WallTime) {
+        self.handled_until_ms = now.0;
+    }
+
+    fn status(&self) -> BackupStatus {
+        let repository = self.repository.as_ref();
+        BackupStatus {
+            repository: repository.map(|(location, id)| BackupRepository {
+                location: location.clone(),
+                id: id.clone(),
+            }),
+            last_success: self.last_success_ms.map(WallTime),
+            last_verified: self.last_verified_ms.map(WallTime),
+            failure: self.failure.as_ref().map(|f| (WallTime(f.at_ms), f.reason.as_str().into())),
+        }
+    }
+
+    /// Takes the results from the replicated record, unless this entry has newer ones.
+    fn adopt(&mut self, status: &BackupStatus) {
+        let (own, none) = (self.status(), BackupStatus::default());
+        if own == *status || *status == none || (!self.is_replicated && own != none) {
+            return;
+        }
+        let repository = status.repository.as_ref();
+        self.repository = repository.map(|known| (known.location.clone(), known.id.clone()));
+        self.last_success_ms = status.last_success.map(|time| time.0);
+        self.last_verified_ms = status.last_verified.map(|time| time.0);
+        self.failure = status.failure.as_ref().map(|(time, reason)| Failure {
+            at_ms: time.0,
+            step: Step::Backup,
+            reason: reason.to_string(),
+        });
+        (self.has_failed, self.is_replicated) = (self.failure.is_some(), true);
+    }
+}
+
+impl History {
+    /// Reads the file. Without it, schedules begin now.
+    pub(super) fn load(file: PathBuf) -> Self {
+        let bytes = disk::read_optional(&file).ok().flatten().unwrap_or_default();
+        let entries = parse(&bytes);
+        Self { file, saved: entries.clone(), entries }
+    }
+
+    /// The entry of a volume or path, with the results of the nodes that had the data before.
+    pub(super) fn entry(&mut self, view: &NodeView, source: &BackupSource) -> &mut Entry {
+        let entry = self.entries.entry(source.to_string()).or_default();
+        if let Some(record) = source.record(view, view.me) {
+            entry.adopt(&record.backup);
+        }
+        entry
+    }
+
+    /// Updates the entries from the deployed projects, and returns the backup that has been due for longest.
+    pub(super) fn next_due(&mut self, view: &NodeView, now: WallTime) -> Option<BackupSource> {
+        let own = ConfiguredBackup::all(view).filter(|b| b.source.holders(view).contains(&view.me));
+        let (mut entries, mut due) = (BTreeMap::new(), Vec::new());
+        for backup in own {
+            let mut entry = self.entry(view, &backup.source).clone();
+            let schedule = format!("{:?}", backup.spec.schedule.as_ref().map(ToString::to_string));
+            // A new schedule has missed no tick, and the clock may have been set back.
+            if entry.schedule != schedule || now.0 < entry.handled_until_ms {
+                (entry.schedule, entry.handled_until_ms) = (schedule, now.0);
+            }
+            entry.project = backup.project.name.to_string();
+            if backup.is_due(WallTime(entry.handled_until_ms), now)
+                && !backup.source.is_moving(view)
+            {
+                due.push((entry.handled_until_ms, backup.source.clone()));
+            }
+            entries.insert(backup.source.to_string(), entry);
+        }
+        self.entries = entries;
+        due.into_iter().min().map(|(_, source)| source)
+    }
+
+    /// The results that the replicated records lack, by the names of these records.
+    pub(super) fn unreplicated(&mut self, view: &NodeView) -> Vec<(String, BackupStatus)> {
+        let mut results = Vec::new();
+        for (name, entry) in &mut self.entries {
+            let Ok(source) = name.parse::<BackupSource>() else { continue };
+            let Some(record) = source.record(view, view.me) else { continue };
+            entry.adopt(&record.backup);
+            entry.is_replicated = entry.status() == record.backup;
+            results
+                .extend((!entry.is_replicated).then(|| (source.record_name(view), entry.status())));
+        }
+        results
+    }
+
+    /// Updates the metrics, and the file if an entry has changed.
+    pub(super) async fn publish(&mut self, metrics: &Metrics) {
+        metrics.set_backups(self.entries.iter().map(|(volume, entry)| BackupSample {
+            project: &entry.project,
+            volume,
+            last_success: entry.last_success_ms.map(WallTime),
+            has_failed: entry.has_failed,
+        }));
+        if self.saved == self.entries {
+            return;
+        }
+        self.saved.clone_from(&self.entries);
+        let (file, bytes) = (self.file.clone(), serde_json::to_vec(&self.entries));
+        let write = move || disk::write_durably(&file, &bytes.unwrap_or_default(), 0o600);
+        if let Ok(Err(error)) = tasks::blocking(write).await {
+            warn!(%error, "after a restart, a scheduled backup may be repeated or missed");
+        }
+    }
+}
+
+fn parse(json: &[u8]) -> BTreeMap<String, Entry> {
+    let mut entries: BTreeMap<String, Entry> = serde_json::from_slice(json).unwrap_or_default();
+    // Release 0.2 stored no reason.
+    for entry in entries.values_mut().filter(|entry| entry.has_failed && entry.failure.is_none()) {
+        let reason = "the reason is in the daemon's log";
+        entry.record(Step::Backup, Some(reason), WallTime(entry.handled_until_ms));
+    }
+    entries
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn day(number: u64) -> WallTime {
+        WallTime(number * 24 * 60 * 60 * 1000)
+    }
+
+    #[test]
+    fn a_schedule_verifies_its_first_backup_and_then_one_each_month() {
+        let mut entry = Entry::default();
+        assert!(entry.needs_verification(true, day(100)));
+        assert!(!entry.needs_verification(false, day(100)));
+        entry.record(Step::Verification, None, day(100));
+        assert!(!entry.needs_verification(true, day(129)));
+        assert!(entry.needs_verification(true, day(130)));
+    }
+
+    #[test]
+    fn a_failure_stays_until_its_step_succeeds() {
+        let mut entry = Entry::default();
+        entry.record(Step::Verification, Some("damaged"), day(1));
+        entry.record(Step::Backup, Some("offline"), day(2));
+        for step in [Step::Check, Step::Backup] {
+            entry.record(step, None, day(3));
+            assert!(entry.has_failed && entry.needs_verification(false, day(3)));
+        }
+        entry.record(Step::Verification, None, day(3));
+        assert_eq!(entry.status().failure, None);
+    }
+
+    #[test]
+    fn a_node_that_gets_the_data_expects_the_same_repository() {
+        let (mut previous, mut next) = (Entry::default(), Entry::default());
+        previous.set_repository("/r", "a");
+        previous.record(Step::Backup, None, day(1));
+        next.adopt(&previous.status());
+        assert_eq!(next.expectation("/r"), Expectation::Id("a".to_owned()));
+        assert_eq!(next.expectation("/other"), Expectation::Known);
+        next.record(Step::Backup, Some("missing"), day(2));
+        next.adopt(&previous.status());
+        assert_eq!((next.has_failed, next.status().last_success), (true, Some(day(1))));
+        next.set_repository("/other", "b");
+        assert_eq!(next.status().last_success, None);
+    }
+
+    #[test]
+    fn the_results_of_release_0_2_are_kept() {
+        let json = br#"{"shop_data": {"project": "shop", "schedule": "None", "handled_until_ms": 9,
+            "last_success_ms": 5, "has_failed": true}}"#;
+        let entry = &parse(json)["shop_data"];
+        let status = entry.status();
+        assert_eq!(
+            (status.last_success, status.failure.unwrap().0),
+            (Some(WallTime(5)), WallTime(9))
+        );
+        assert_eq!(entry.expectation("/r"), Expectation::Existing);
+    }
+}

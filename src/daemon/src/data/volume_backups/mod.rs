@@ -1,0 +1,294 @@
+//! Backups of volumes and bind mounts: runs this node's schedules and the API's requests.
+//!
+//! One backup or restore runs at a time. [`fizz_node::ConfiguredBackup`] decides which backups are due, and
+//! [`fizz_storage::restic`] moves the data. The backup of the cluster's state is [`crate::backup`].
+
+mod attempt;
+mod context;
+mod create;
+mod data;
+mod error;
+mod history;
+mod repositories;
+mod restore;
+mod verify;
+
+use std::{sync::Arc, time::Duration};
+
+use fizz_api::{BackupAction, BackupJob, BackupOptions, EventLog, Metrics};
+use fizz_model::spec::BackupRepository;
+use fizz_node::{BackupSource, Request, RuntimeStatus, VolumeRequest};
+use fizz_storage::restic::Credentials;
+use fizz_wire::{self as wire, EventKind};
+use tokio::{
+    sync::{Mutex, mpsc},
+    time::{sleep, timeout},
+};
+use tracing::{debug, info, warn};
+
+use crate::{
+    config::Config,
+    containers::{executor::ExecutorContext, pauses::Pauses},
+    tasks::Tasks,
+    upgrade,
+};
+use attempt::Attempt;
+use context::{Context, find_configured, render};
+use error::BackupError;
+use history::{Entry, History};
+use repositories::KnownRepositories;
+
+/// How often schedules are checked, and containers that are left paused are unpaused.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How long the check of a repository waits for other backups and checks.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(40);
+
+/// The number of requests that are in progress or waiting, and the capacity of their queue.
+const JOBS_MAX: usize = 16;
+
+/// Runs backups and restores.
+struct VolumeBackups {
+    context: Context,
+    log: Arc<EventLog>,
+    metrics: Arc<Metrics>,
+    /// Locked during a backup or restore.
+    history: Mutex<History>,
+}
+
+/// Starts the tasks for backups, and returns the queue for the API's requests.
+pub(crate) fn start(
+    config: &Config,
+    shared: &ExecutorContext,
+    metrics: &Arc<Metrics>,
+    tasks: &Tasks,
+) -> mpsc::Sender<BackupJob> {
+    let runtime = Arc::clone(&shared.runtime);
+    let backups = Arc::new(VolumeBackups {
+        context: Context {
+            node: shared.node,
+            node_name: config.node.name.to_string(),
+            runtime: Arc::clone(&runtime),
+            daemon: shared.member_context.clone(),
+            views: shared.view.clone(),
+            vault: Arc::clone(&shared.vault),
+            clock: shared.clock,
+            pauses: Pauses { runtime, file: config.data_dir.join("paused-for-backup") },
+            repositories: KnownRepositories(config.data_dir.join("backup-repositories.json")),
+            verification_dir: config.data_dir.join("backup-verification"),
+            cache_dir: config.data_dir.join("restic-cache"),
+            run_dir: config.run_dir.join("restic"),
+        },
+        log: Arc::clone(&shared.log),
+        metrics: Arc::clone(metrics),
+        history: Mutex::new(History::load(config.data_dir.join("volume-backups.json"))),
+    });
+    // A killed daemon may have left an SSH key. Usually there is no such directory.
+    drop(std::fs::remove_dir_all(&backups.context.run_dir));
+    let (sender, mut jobs) = mpsc::channel(JOBS_MAX);
+    let (stopping, workers) = (tasks.stopping(), tasks.group(JOBS_MAX));
+    tasks.group(1).spawn_graceful("volume backups", async move {
+        let accept = async {
+            while let Some(job) = jobs.recv().await {
+                let backups = Arc::clone(&backups);
+                workers.spawn("volume backup", async move { backups.run_job(job).await });
+            }
+        };
+        let work = async { tokio::join!(accept, backups.follow_schedules()) };
+        stopping.run_until_cancelled(work).await;
+        // Once the lock is free, restic has been killed. A pause call may still be in flight, so the ids stay on disk
+        // and the next daemon unpauses them again.
+        let _history = backups.history.lock().await;
+        if let Err(error) = backups.context.pauses.unpause().await {
+            warn!(%error, "containers stay paused until the daemon starts again");
+        }
+    });
+    sender
+}
+
+impl VolumeBackups {
+    async fn follow_schedules(&self) {
+        // A killed daemon may have left the files of a verification.
+        let history = self.history.lock().await;
+        restore::remove_staging(&self.context.verification_dir).await;
+        drop(history);
+        loop {
+            self.check_schedules().await;
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    async fn check_schedules(&self) {
+        let mut history = self.history.lock().await;
+        if let Err(error) = self.context.pauses.release().await {
+            debug!(%error, "containers are still paused for a backup");
+        }
+        let view = self.context.view();
+        // A node that has just started may not know yet that its data is outdated.
+        let is_ready = view.runtime == RuntimeStatus::Up
+            && view.cluster.as_ref().is_none_or(|cluster| cluster.ready)
+            && !upgrade::is_trial();
+        let due = is_ready.then(|| history.next_due(&view, self.context.clock.now().wall));
+        if is_ready {
+            self.replicate(&mut history).await;
+        }
+        history.publish(&self.metrics).await;
+        if let Some(source) = due.flatten() {
+            // `create` publishes the result as an event.
+            drop(self.create(&mut history, &source, None, BackupOptions::default(), true).await);
+        }
+    }
+
+    /// Carries out a request. A reply can't be sent if the client has left, which is no error.
+    async fn run_job(&self, BackupJob { source, repository, options, action }: BackupJob) {
+        match action {
+            BackupAction::List(reply) => {
+                let list = async {
+                    let (restic, _) = self.context.open(&source, repository)?;
+                    Ok(restic.snapshots(source.as_str()).await?.iter().map(render).collect())
+                };
+                drop(reply.send(self.describe("list the backups of", &source, list.await)));
+            }
+            BackupAction::Create(reply) => {
+                let mut history = self.history.lock().await;
+                if !reply.is_closed() {
+                    let result = self.create(&mut history, &source, repository, options, false);
+                    drop(reply.send(result.await));
+                }
+            }
+            BackupAction::Check(reply) => drop(reply.send(self.check(&source, repository).await)),
+            BackupAction::Restore { from, snapshot, reply } => {
+                let _history = self.history.lock().await;
+                if reply.is_closed() {
+                    return;
+                }
+                let restore = async {
+                    let (restic, _) = self.context.open(&from, repository)?;
+                    let id = snapshot.as_deref();
+                    restore::restore(&self.context, &restic, &source, &from, id).await
+                };
+                let result = self.describe("restore", &source, restore.await);
+                let outcome = result.as_ref().map(|done| (&done.snapshot.id, &done.warnings));
+                self.report(EventKind::VolumeRestore, &source, outcome);
+                drop(reply.send(result));
+            }
+        }
+    }
+
+    async fn create(
+        &self,
+        history: &mut History,
+        source: &BackupSource,
+        requested: Option<(BackupRepository, Credentials)>,
+        options: BackupOptions,
+        is_scheduled: bool,
+    ) -> Result<wire::VolumeBackedUp, String> {
+        let (context, mut unrecorded) = (&self.context, Entry::default());
+        let entry = self.entry(history, source, requested.is_some()).unwrap_or(&mut unrecorded);
+        let attempt = Attempt { context, source, requested, options, is_scheduled, entry };
+        let result = self.describe("back up", source, attempt.back_up().await);
+        if is_scheduled {
+            history.entry(&context.view(), source).handle_ticks(context.clock.now().wall);
+        }
+        self.replicate(history).await;
+        history.publish(&self.metrics).await;
+        let notes = result.as_ref().map(|done| {
+            let created = done.is_new_repository.then(|| format!("created {}", done.repository));
+            let verified = done.is_verified.then(|| "verified".to_owned());
+            created
+                .into_iter()
+                .chain(done.repository_warning.clone())
+                .chain(verified)
+                .chain(done.warnings.clone())
+                .collect::<Vec<_>>()
+        });
+        let notes = notes.unwrap_or_default();
+        let outcome = result.as_ref().map(|done| (&done.snapshot, &notes));
+        self.report(EventKind::VolumeBackup, source, outcome);
+        result
+    }
+
+    async fn check(
+        &self,
+        source: &BackupSource,
+        requested: Option<(BackupRepository, Credentials)>,
+    ) -> Result<wire::VolumeBackupChecked, String> {
+        let Ok(mut history) = timeout(BUSY_TIMEOUT, self.history.lock()).await else {
+            let busy = BackupError::Other("the node is busy with another backup".to_owned());
+            return self.describe("try the repository of", source, Err(busy));
+        };
+        let (context, options, mut unrecorded) =
+            (&self.context, BackupOptions::default(), Entry::default());
+        let entry =
+            self.entry(&mut history, source, requested.is_some()).unwrap_or(&mut unrecorded);
+        let attempt = Attempt { context, source, requested, options, is_scheduled: false, entry };
+        let result = attempt.check().await;
+        self.replicate(&mut history).await;
+        history.publish(&self.metrics).await;
+        self.describe("back up", source, result)
+    }
+
+    /// The history of a source's backups. Only those to its configured repository have one.
+    fn entry<'a>(
+        &self,
+        history: &'a mut History,
+        source: &BackupSource,
+        has_own_repository: bool,
+    ) -> Option<&'a mut Entry> {
+        let view = self.context.view();
+        let is_configured = !has_own_repository && find_configured(&view, source).is_some();
+        is_configured.then(|| history.entry(&view, source))
+    }
+
+    /// Writes new results to the replicated state. A write that is refused is repeated at the next check of schedules.
+    async fn replicate(&self, history: &mut History) {
+        for (volume, status) in history.unreplicated(&self.context.view()) {
+            let request = Request::Volume(Box::new(VolumeRequest::BackupStatus { volume, status }));
+            if let Err(refusal) = self.context.daemon.ask_local_node(request).await {
+                debug!(%refusal, "the result of a backup is not replicated yet");
+            }
+        }
+    }
+
+    /// Puts an error into words that name the data and this node.
+    fn describe<T>(
+        &self,
+        verb: &str,
+        source: &BackupSource,
+        result: Result<T, BackupError>,
+    ) -> Result<T, String> {
+        let node = &self.context.node_name;
+        result.map_err(|error| format!("can't {verb} `{source}` on node `{node}`: {error}"))
+    }
+
+    /// Publishes the event for a snapshot with its warnings, or for an error.
+    fn report(
+        &self,
+        kind: EventKind,
+        source: &BackupSource,
+        outcome: Result<(&String, &Vec<String>), &String>,
+    ) {
+        let (state, reason) = match outcome {
+            Ok((snapshot, warnings)) => {
+                let reason = [&[format!("snapshot {snapshot}")], &warnings[..]].concat().join("; ");
+                info!(name = %source, reason, "{kind} succeeded");
+                ("succeeded", reason)
+            }
+            Err(reason) => {
+                warn!(name = %source, reason, "{kind} failed");
+                ("failed", reason.clone())
+            }
+        };
+        let view = self.context.view();
+        let project = view.projects.values().find(|p| source.services(p).next().is_some());
+        self.log.append(wire::Event {
+            at_ms: self.context.clock.now().wall.0,
+            kind,
+            project: project.map(|project| project.name.to_string()),
+            name: Some(source.to_string()),
+            state: Some(state.to_owned()),
+            reason: Some(reason),
+            ..wire::Event::default()
+        });
+    }
+}

@@ -1,0 +1,297 @@
+//! Restores a restic backup of a volume or bind mount.
+//!
+//! The snapshot is written and verified beside the data, at `NAME.before-TIME`. Then the two are exchanged in one step
+//! (renameat2(2)). So the present data is never changed or removed, wherever the restore fails.
+
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    path::{Component, Path, PathBuf},
+};
+
+use fizz_model::spec::VolumeSpec;
+use fizz_node::{BackupSource, Request, VolumeRequest, leftover_data_name};
+use fizz_runtime::{is_mount_point, labels};
+use fizz_storage::restic::{Restic, Snapshot, restored_files, written_files};
+use fizz_wire::VolumeRestored;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+
+use super::{
+    context::{Context, render},
+    data::{Data, no_directory, volume_path},
+    error::BackupError,
+};
+use crate::tasks;
+
+/// A restore in progress.
+struct Restore<'a> {
+    context: &'a Context,
+    restic: &'a Restic,
+    snapshot: &'a Snapshot,
+    target: &'a BackupSource,
+    /// `.before-TIME`.
+    suffix: String,
+}
+
+/// Restores the snapshot of `from` whose id begins with `id`, or the newest, to `target`.
+pub(super) async fn restore(
+    context: &Context,
+    restic: &Restic,
+    target: &BackupSource,
+    from: &BackupSource,
+    id: Option<&str>,
+) -> Result<VolumeRestored, BackupError> {
+    let snapshots = restic.snapshots(from.as_str()).await?;
+    let snapshot = select(&snapshots, from, id)?;
+    // The lock keeps the data from being sent to another node meanwhile, for a move or a periodic copy.
+    let _lock = context.daemon.volumes.lock(target.as_str()).await;
+    let suffix = leftover_data_name("", context.clock.now().wall);
+    let restore = Restore { context, restic, snapshot, target, suffix };
+    restore.refuse_if_in_use().await?;
+    let existing = Data::find(&*context.runtime, target).await?;
+    let previous = match target {
+        BackupSource::Path(path) => {
+            restore.to_path(existing.map_or_else(|| path.into(), |data| data.path)).await?
+        }
+        BackupSource::Volume(name) => restore.to_volume(name, existing, from == target).await?,
+    };
+    let warning = match restore.advertise().await {
+        Ok(names) => names.map(|names| {
+            format!("{names} started during the restore, and may use the previous data; restart it")
+        }),
+        Err(error) => Some(format!("its services may not use the restored data: {error}")),
+    };
+    // restic 0.14 does not report attributes that it fails to set.
+    let lacks_capability = restored_files::missing_capabilities().contains(&"CAP_SETFCAP");
+    let incomplete = lacks_capability.then(|| {
+        "file capabilities were not restored, as the daemon lacks CAP_SETFCAP; update its systemd unit".to_owned()
+    });
+    Ok(VolumeRestored {
+        snapshot: render(snapshot),
+        node_name: context.node_name.clone(),
+        previous,
+        warnings: warning.into_iter().chain(incomplete).collect(),
+    })
+}
+
+fn select<'a>(
+    snapshots: &'a [Snapshot],
+    from: &BackupSource,
+    id: Option<&str>,
+) -> Result<&'a Snapshot, BackupError> {
+    let mut matching =
+        snapshots.iter().rev().filter(|snapshot| id.is_none_or(|id| snapshot.id.starts_with(id)));
+    let why = match (matching.next(), id) {
+        (Some(_), Some(id)) if matching.next().is_some() => {
+            format!("several snapshots begin with `{id}`; give more digits")
+        }
+        (Some(snapshot), _) => return Ok(snapshot),
+        (None, Some(id)) => format!("`{from}` has no snapshot `{id}`; see `fizz volume backups`"),
+        (None, None) => format!("the repository has no backup of `{from}`"),
+    };
+    Err(BackupError::Other(why))
+}
+
+impl Restore<'_> {
+    /// Makes the node advertise to the cluster that it has the data, so that its services run here. Returns the running
+    /// containers that mount it.
+    async fn advertise(&self) -> Result<Option<String>, BackupError> {
+        let users = self.mounting_container_names().await?;
+        let request = Request::Volume(Box::new(VolumeRequest::Restored(self.target.to_string())));
+        let response = self.context.daemon.ask_local_node(request).await;
+        response.map_err(|refusal| BackupError::Other(refusal.to_string()))?;
+        Ok(users)
+    }
+
+    /// The names of the running containers that mount the target, if there are any.
+    async fn mounting_container_names(&self) -> Result<Option<String>, BackupError> {
+        let Context { runtime, node, .. } = self.context;
+        let Some(data) = Data::find(&**runtime, self.target).await? else { return Ok(None) };
+        let users = data.users(&**runtime, *node, None).await?;
+        let names: Vec<&str> = users.iter().map(|user| user.container.name.as_str()).collect();
+        Ok((!names.is_empty()).then(|| names.join(", ")))
+    }
+
+    async fn refuse_if_in_use(&self) -> Result<(), BackupError> {
+        self.mounting_container_names().await?.map_or(Ok(()), |names| {
+            Err(BackupError::Other(format!(
+                "it is in use by {names}; `fizz stop` the service first"
+            )))
+        })
+    }
+
+    /// Restores a file or directory. Returns the path of the previous data.
+    async fn to_path(&self, path: PathBuf) -> Result<Option<String>, BackupError> {
+        let is_mounted = is_mount_point(&path).map_err(BackupError::io("read", &path))?;
+        let Some(parent) = path.parent().filter(|_| !is_mounted) else {
+            return Err(BackupError::Other(format!(
+                "{} is a mount point, so its data can't be kept aside; restore to a directory below it with `--from`",
+                path.display()
+            )));
+        };
+        fs::create_dir_all(parent).map_err(BackupError::io("make", parent))?;
+        let aside = with_suffix(&path, &self.suffix);
+        let staging = with_suffix(&path, ".fizz-restoring");
+        let moved = async {
+            let staged = self.download(&staging, &path).await?;
+            self.refuse_if_in_use().await?;
+            if fs::symlink_metadata(&path).is_err() {
+                return rename(&staged, &path, RenameFlags::NOREPLACE).map(|()| None);
+            }
+            rename(&staged, &aside, RenameFlags::NOREPLACE)?;
+            if let Err(error) = rename(&aside, &path, RenameFlags::EXCHANGE) {
+                rename(&aside, &staged, RenameFlags::NOREPLACE)?;
+                return Err(error);
+            }
+            Ok(Some(aside.display().to_string()))
+        };
+        let result = moved.await;
+        remove_staging(&staging).await;
+        result
+    }
+
+    /// Restores a volume, and creates it if it is missing. Returns the volume or path with the previous data.
+    async fn to_volume(
+        &self,
+        name: &str,
+        existing: Option<Data>,
+        is_original: bool,
+    ) -> Result<Option<String>, BackupError> {
+        let runtime = &self.context.runtime;
+        let (spec, mut labels) = self.volume_definition(name, is_original);
+        let (driver, options) = match existing.as_ref().and_then(|data| data.volume.as_ref()) {
+            Some(volume) => (volume.driver.as_str(), &volume.options),
+            None => (spec.driver.as_deref().unwrap_or("local"), &spec.driver_options),
+        };
+        let device = volume_path(driver, options, "").ok_or_else(no_directory)?;
+        if !device.is_empty() {
+            let path = existing.as_ref().map_or_else(|| device.into(), |data| data.path.clone());
+            let previous = self.to_path(path).await?;
+            if existing.is_none() {
+                runtime.ensure_volume(&spec, &labels).await?;
+            }
+            return Ok(previous);
+        }
+        let aside = VolumeSpec { name: format!("{name}{}", self.suffix), ..VolumeSpec::default() };
+        if Data::find(&**runtime, &BackupSource::Volume(aside.name.clone())).await?.is_some() {
+            return Err(BackupError::Other(format!("volume {} exists; try again", aside.name)));
+        }
+        let key = labels.remove(labels::RESOURCE);
+        let aside_path = self.create_volume(&aside, &labels).await?;
+        labels.extend(key.map(|key| (labels::RESOURCE.to_owned(), key)));
+        let staging = with_suffix(&aside_path, ".fizz-restoring");
+        let exchanged = async {
+            let replaced = existing.as_ref().map_or(&aside_path, |data| &data.path);
+            let staged = self.download(&staging, replaced).await?;
+            if !fs::symlink_metadata(&staged).is_ok_and(|metadata| metadata.is_dir()) {
+                return Err(BackupError::Other(
+                    "the backup is a file; restore it to a path".into(),
+                ));
+            }
+            rename(&staged, &aside_path, RenameFlags::EXCHANGE)?;
+            self.refuse_if_in_use().await?;
+            // A missing volume is created last, as waiting services start once it exists.
+            let path = match existing {
+                Some(data) => data.path,
+                None => self.create_volume(&spec, &labels).await?,
+            };
+            rename(&aside_path, &path, RenameFlags::EXCHANGE)
+        };
+        let result = exchanged.await;
+        remove_staging(&staging).await;
+        let is_empty = fs::read_dir(&aside_path).is_ok_and(|mut files| files.next().is_none());
+        if result.is_ok() && !is_empty {
+            return Ok(Some(aside.name));
+        }
+        let removed = runtime.remove_volume(&aside.name).await;
+        result?;
+        Ok(removed.map(|()| None)?)
+    }
+
+    /// The spec and labels of a volume: those of its deployed project, or else the labels that it had at the backup.
+    fn volume_definition(
+        &self,
+        name: &str,
+        is_original: bool,
+    ) -> (VolumeSpec, BTreeMap<String, String>) {
+        let view = self.context.view();
+        let declared = view.projects.values().find_map(|project| {
+            let mut volumes = project.volumes.iter();
+            let (key, spec) = volumes.find(|(_, spec)| spec.name == name && !spec.external)?;
+            Some((spec.clone(), Some((project.name.as_str(), key.as_str()))))
+        });
+        let (spec, owner) = declared.unwrap_or_else(|| {
+            let label = |name| self.snapshot.label(name).filter(|_| is_original);
+            let spec = VolumeSpec { name: name.to_owned(), ..VolumeSpec::default() };
+            (spec, label(labels::PROJECT).zip(label(labels::RESOURCE)))
+        });
+        let node = self.context.node.to_string();
+        let labels = owner.into_iter().flat_map(|(project, key)| {
+            [(labels::NODE, node.as_str()), (labels::PROJECT, project), (labels::RESOURCE, key)]
+        });
+        (spec, labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+    }
+
+    /// Creates a volume, and returns the path of its data.
+    async fn create_volume(
+        &self,
+        spec: &VolumeSpec,
+        labels: &BTreeMap<String, String>,
+    ) -> Result<PathBuf, BackupError> {
+        let runtime = &*self.context.runtime;
+        runtime.ensure_volume(spec, labels).await?;
+        let data = Data::find(runtime, &BackupSource::Volume(spec.name.clone())).await?;
+        let removed = || BackupError::Other(format!("volume {} was removed meanwhile", spec.name));
+        Ok(data.ok_or_else(removed)?.path)
+    }
+
+    /// Writes the snapshot to a new directory, and returns the path of the data in it, which is to replace `replaced`.
+    async fn download(&self, staging: &Path, replaced: &Path) -> Result<PathBuf, BackupError> {
+        let not_ours = || BackupError::Other("the snapshot was not made by Fizz".to_owned());
+        let [path] = &self.snapshot.paths[..] else { return Err(not_ours()) };
+        let relative = Path::new(path).strip_prefix("/").map_err(|_| not_ours())?;
+        if !relative.components().all(|part| matches!(part, Component::Normal(_))) {
+            return Err(not_ours());
+        }
+        // A killed daemon may have left one.
+        remove_staging(staging).await;
+        tokio::fs::DirBuilder::new()
+            .mode(0o700)
+            .create(staging)
+            .await
+            .map_err(BackupError::io("make", staging))?;
+        self.restic.restore(&self.snapshot.id, staging).await?;
+        let root = fs::canonicalize(staging).map_err(BackupError::io("find", staging))?;
+        let staged = root.join(relative);
+        // A symbolic link in the snapshot must not lead to other files of the node.
+        if fs::canonicalize(&staged).ok().as_ref() != Some(&staged) {
+            return Err(not_ours());
+        }
+        let (from, to) = (replaced.to_owned(), staged.clone());
+        let labelled = tasks::blocking(move || restored_files::copy_label(&from, &to)).await?;
+        labelled.map_err(BackupError::io("set the SELinux labels in", staging))?;
+        let flushed = tasks::blocking(move || written_files::flush(&root)).await?;
+        flushed.map_err(BackupError::io("flush", staging))?;
+        Ok(staged)
+    }
+}
+
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut path = path.as_os_str().to_owned();
+    path.push(suffix);
+    path.into()
+}
+
+fn rename(from: &Path, to: &Path, flags: RenameFlags) -> Result<(), BackupError> {
+    let renamed = renameat_with(CWD, from, CWD, to, flags).map_err(io::Error::from);
+    renamed.map_err(BackupError::io("replace", to))
+}
+
+pub(super) async fn remove_staging(path: &Path) {
+    match tokio::fs::remove_dir_all(path).await {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            tracing::warn!(%error, path = %path.display(), "the files of a restore were not removed");
+        }
+        Ok(()) | Err(_) => {}
+    }
+}

@@ -1,0 +1,39 @@
+//! Verifies a backup by restoring it into a directory of the daemon, and reading all of it.
+
+use fizz_storage::restic::Restic;
+use nix::sys::statvfs::statvfs;
+
+use super::{context::Context, error::BackupError, restore::remove_staging};
+use crate::persistence::disk;
+
+/// One in this many bytes of the file system stay free, so that no service finds its disk full.
+const RESERVE_DIVISOR: u64 = 10;
+
+/// Verifies a snapshot whose files have this size. Returns a warning if it could only be read, and not restored.
+pub(super) async fn verify(
+    context: &Context,
+    restic: &Restic,
+    snapshot: &str,
+    bytes: u64,
+) -> Result<Option<String>, BackupError> {
+    let directory = &context.verification_dir;
+    remove_staging(directory).await;
+    disk::make_directory(directory, 0o700)?;
+    let verified = async {
+        let space = statvfs(directory).map_err(std::io::Error::from);
+        let space = space.map_err(BackupError::io("measure", directory))?;
+        let spare = space.blocks_available().saturating_sub(space.blocks() / RESERVE_DIVISOR);
+        if bytes <= spare.saturating_mul(space.fragment_size()) {
+            restic.restore(snapshot, directory).await?;
+            return Ok(None);
+        }
+        restic.read(snapshot).await?;
+        Ok(Some(format!(
+            "all of the backup was read, but it was not restored, as {} has too little space",
+            directory.display()
+        )))
+    };
+    let result = verified.await;
+    remove_staging(directory).await;
+    result
+}

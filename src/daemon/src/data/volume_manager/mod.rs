@@ -1,0 +1,240 @@
+//! Copies volumes and bind-mounted paths to other nodes, and puts received copies in place. This node's state machine
+//! decides on these tasks ([`NodeView::volume_tasks`]), and gets their results.
+//!
+//! The state machine *lists* the tasks that it wants in each view (snapshot of its state). A task is retried until it
+//! is *unlisted*: missing from the latest view.
+
+mod outgoing;
+mod standby;
+
+use std::{
+    collections::BTreeMap,
+    path::Path,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use fizz_api::DaemonHandle;
+use fizz_model::{Millis, NodeId, ServiceKey, WallTime};
+use fizz_node::{NodeView, Request, VolumeAction, VolumeRequest, VolumeTask, leftover_data_name};
+use fizz_runtime::Runtime;
+use fizz_storage::LockedVolume;
+use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
+use tokio::{
+    sync::{Semaphore, watch},
+    time::{Instant, sleep},
+};
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use crate::{clock::Clock, containers::pauses::Pauses, members::MemberContext, tasks::Tasks};
+
+/// The limits on concurrent pre-copies (rsync runs while the services still write) and on concurrent cleanups. Two
+/// steps of a move have no limit, as stopped services wait for them: the last rsync pass, and the installation, which
+/// renames the received copy into place.
+const COPIES_MAX: usize = 2;
+const CLEANUPS_MAX: usize = 1;
+
+/// The time after which a task that is still listed runs again.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// The longest retry delay for a standby copy, which is kept on another node for failover and refreshed periodically.
+/// An attempt may pause containers, so it is retried only after its refresh interval, `every`.
+const REFRESH_RETRY_DELAY_MAX: Duration = Duration::from_secs(10 * 60);
+
+/// Runs the tasks that the node lists.
+pub(crate) struct VolumeManager {
+    /// The volumes of this node, and requests to its state machine and to other nodes.
+    daemon: MemberContext,
+    views: watch::Receiver<Arc<NodeView>>,
+    clock: Clock,
+    copy_permits: Semaphore,
+    cleanup_permits: Semaphore,
+    runtime: Arc<dyn Runtime>,
+    pauses: Pauses,
+    /// When the node with each standby copy of a group last passed its check. A task ends with each new copy, and
+    /// these times outlast it.
+    holder_checks: Mutex<BTreeMap<(Vec<String>, NodeId), Instant>>,
+}
+
+/// A task with the fields of its [`VolumeAction::Refresh`].
+struct Refresh<'a> {
+    task: &'a VolumeTask,
+    to: NodeId,
+    previous: Option<WallTime>,
+    every: Millis,
+    services: &'a [ServiceKey],
+}
+
+impl VolumeManager {
+    pub(crate) fn new(
+        daemon: MemberContext,
+        backend: &DaemonHandle,
+        data_dir: &Path,
+        clock: Clock,
+    ) -> Self {
+        let runtime = Arc::clone(&backend.runtime);
+        Self {
+            daemon,
+            views: backend.view.clone(),
+            clock,
+            copy_permits: Semaphore::new(COPIES_MAX),
+            cleanup_permits: Semaphore::new(CLEANUPS_MAX),
+            pauses: Pauses {
+                runtime: Arc::clone(&runtime),
+                file: data_dir.join("paused-for-standby"),
+            },
+            runtime,
+            holder_checks: Mutex::default(),
+        }
+    }
+
+    /// Runs until the daemon stops, and leaves no container paused.
+    pub(crate) fn start(self, tasks: &Tasks) {
+        tasks.spawn_graceful("volumes", self.run(tasks.stopping()));
+    }
+
+    async fn run(self, stopping: CancellationToken) {
+        stopping.run_until_cancelled(self.run_tasks()).await;
+        // A pause call may still be in flight, so the ids stay on disk and the next daemon unpauses them again.
+        if let Err(error) = self.pauses.unpause().await {
+            warn!(%error, "containers are still paused for a standby copy");
+        }
+    }
+
+    async fn run_tasks(&self) {
+        self.unpause().await;
+        let mut views = self.views.clone();
+        // The listed tasks that run or have succeeded.
+        let mut known: BTreeMap<VolumeTask, CancellationToken> = BTreeMap::new();
+        let mut jobs = FuturesUnordered::new();
+        loop {
+            let listed = views.borrow_and_update().volume_tasks.clone();
+            known.retain(|task, unlisted| {
+                if !listed.contains(task) {
+                    unlisted.cancel();
+                }
+                !unlisted.is_cancelled()
+            });
+            for task in listed {
+                if !known.contains_key(&task) {
+                    let unlisted = known.entry(task.clone()).or_default().clone();
+                    jobs.push(self.run_task(task, unlisted).boxed());
+                }
+            }
+            tokio::select! {
+                changed = views.changed() => if changed.is_err() {
+                    return;
+                },
+                Some(()) = jobs.next() => {}
+            }
+        }
+    }
+
+    /// Runs a task until it is unlisted. `DiscardCopies` stays listed after its success, and so ends by itself.
+    async fn run_task(&self, task: VolumeTask, unlisted: CancellationToken) {
+        let delay = match &task.action {
+            VolumeAction::Refresh { every, .. } => {
+                Duration::from_millis(every.0).min(REFRESH_RETRY_DELAY_MAX)
+            }
+            VolumeAction::Precopy { .. }
+            | VolumeAction::LastPass { .. }
+            | VolumeAction::Install { .. }
+            | VolumeAction::SetAside { .. }
+            | VolumeAction::DiscardCopies { .. } => RETRY_DELAY,
+        };
+        while !unlisted.is_cancelled() {
+            let result = match self.attempt(&task, &unlisted).await {
+                Some(Ok(_)) if matches!(task.action, VolumeAction::DiscardCopies { .. }) => return,
+                Some(Ok(time)) => self.report_success(&task, time).await,
+                Some(Err(why)) => Err(why),
+                None => Ok(()),
+            };
+            if let Err(why) = result {
+                warn!(volumes = ?task.group, action = ?task.action, why, "a task with local data has failed");
+                drop(self.report(VolumeRequest::Finished(task.clone(), Err(why))).await);
+            }
+            unlisted.run_until_cancelled(sleep(delay)).await;
+        }
+    }
+
+    /// Reports that a task is done. A copy counts only if what was copied is still the recorded data: until then the
+    /// receiver keeps its previous copy.
+    async fn report_success(&self, task: &VolumeTask, time: WallTime) -> Result<(), String> {
+        if matches!(task.action, VolumeAction::LastPass { .. } | VolumeAction::Refresh { .. }) {
+            self.daemon
+                .data
+                .verify(|name, _| task.group.iter().any(|volume| volume == name))
+                .await?;
+        }
+        self.report(VolumeRequest::Finished(task.clone(), Ok(time))).await
+    }
+
+    /// One attempt of a task. `None` if the task was unlisted. That interrupts rsync, but no rename or removal.
+    async fn attempt(
+        &self,
+        task: &VolumeTask,
+        unlisted: &CancellationToken,
+    ) -> Option<Result<WallTime, String>> {
+        match task.action {
+            VolumeAction::Precopy { to, .. } => {
+                let _permit = unlisted.run_until_cancelled(self.copy_permits.acquire()).await?;
+                let copied = unlisted.run_until_cancelled(self.prepare_move(task, to)).await?;
+                Some(copied.map(|()| self.clock.now().wall))
+            }
+            VolumeAction::LastPass { to, .. } => {
+                unlisted.run_until_cancelled(self.last_pass(task, to)).await
+            }
+            VolumeAction::Refresh { to, previous, every, ref services } => {
+                self.refresh(&Refresh { task, to, previous, every, services }, unlisted).await
+            }
+            VolumeAction::Install { copy } => {
+                self.for_each_volume(task, |volume| async move { volume.install(copy).await }).await
+            }
+            VolumeAction::SetAside { since } => {
+                self.for_each_volume(task, |volume| async move {
+                    let kept = leftover_data_name(volume.name(), since);
+                    info!(
+                        volume = volume.name(),
+                        kept, "another node owns this data now: it is set aside"
+                    );
+                    volume.set_aside(&kept).await
+                })
+                .await
+            }
+            VolumeAction::DiscardCopies { .. } => {
+                let _permit = self.cleanup_permits.acquire().await;
+                self.for_each_volume(task, |volume| async move { volume.discard_copies().await })
+                    .await
+            }
+        }
+    }
+
+    /// Changes the files of each volume of a task, if the task is still listed once the volume is locked.
+    async fn for_each_volume<'a, Change: Future<Output = Result<(), String>>>(
+        &'a self,
+        task: &VolumeTask,
+        change: impl Fn(LockedVolume<'a>) -> Change,
+    ) -> Option<Result<WallTime, String>> {
+        for name in &task.volumes_with_files {
+            let volume = self.daemon.volumes.lock(name).await;
+            let view = self.view();
+            if !view.volume_tasks.contains(task) {
+                return None;
+            }
+            if let Err(why) = change(volume).await {
+                return Some(Err(self.daemon.prefix_with_node_name(view.me)(why)));
+            }
+        }
+        Some(Ok(self.clock.now().wall))
+    }
+
+    fn view(&self) -> Arc<NodeView> {
+        Arc::clone(&self.views.borrow())
+    }
+
+    async fn report(&self, request: VolumeRequest) -> Result<(), String> {
+        let response = self.daemon.ask_local_node(Request::Volume(Box::new(request))).await;
+        response.map(drop).map_err(|refusal| refusal.to_string())
+    }
+}

@@ -1,0 +1,148 @@
+//! Refreshes a *standby copy*: a periodic copy of a volume on another node, for failover. Pre-copy *passes* (runs of
+//! rsync) send most of the data while the containers run. The last pass runs while they are paused, so the copy is
+//! crash-consistent. Between two refreshes the *holder*, the node with the copy, is checked regularly.
+
+use std::{sync::PoisonError, time::Duration};
+
+use fizz_model::{Millis, RuntimeId, RuntimeState, ServiceKey, WallTime};
+use fizz_node::VolumeRequest;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use super::{Refresh, VolumeManager};
+use crate::data::volume_pass::PassKind;
+
+/// The longest time for which containers are paused.
+const PAUSE_MAX: Millis = Millis::from_secs(30);
+
+/// The time between two checks that a holder could start the services.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+impl VolumeManager {
+    /// Makes a new copy once it is due, and returns its time. `None` if `unlisted` is cancelled: the node no longer
+    /// wants the task.
+    pub(super) async fn refresh(
+        &self,
+        refresh: &Refresh<'_>,
+        unlisted: &CancellationToken,
+    ) -> Option<Result<WallTime, String>> {
+        let precopy = async {
+            self.wait_until_due(refresh).await;
+            let _permit = self.copy_permits.acquire().await;
+            let duration = self.precopy(refresh.task, refresh.to, PassKind::Changes).await?;
+            if PAUSE_MAX < duration {
+                return Err(format!(
+                    "a pass takes {duration}, and containers are paused for {PAUSE_MAX} at most"
+                ));
+            }
+            Ok(self.daemon.volumes.acquire_pause_mutex().await)
+        };
+        let _guard = match unlisted.run_until_cancelled(precopy).await? {
+            Ok(guard) => guard,
+            Err(why) => return Some(Err(why)),
+        };
+        let copied = self.copy_while_paused(refresh, unlisted).await;
+        self.unpause().await;
+        copied.transpose()
+    }
+
+    /// Waits until the next copy is due and the holder could start the services, and reports why it could not. A copy
+    /// is due at once if the last one was not verified, and after a failed check, as only a new copy clears the failure.
+    async fn wait_until_due(&self, refresh: &Refresh<'_>) {
+        let mut due = refresh.previous.map_or(WallTime::default(), |time| time + refresh.every);
+        loop {
+            let delay = match self.check_holder(refresh).await {
+                Ok(true) if self.clock.now().wall < due => {
+                    Millis(due.0.saturating_sub(self.clock.now().wall.0))
+                }
+                Ok(_) => return,
+                Err(failure) => {
+                    drop(self.report(*failure).await);
+                    due = WallTime::default();
+                    refresh.every
+                }
+            };
+            sleep(Duration::from_millis(delay.0).min(CHECK_INTERVAL)).await;
+        }
+    }
+
+    /// Checks that the holder could take over, unless that was just done. Returns false if its copy is not verified. The
+    /// error is the report for the node.
+    async fn check_holder(&self, refresh: &Refresh<'_>) -> Result<bool, Box<VolumeRequest>> {
+        let Refresh { task, to, services, .. } = *refresh;
+        let checks = || self.holder_checks.lock().unwrap_or_else(PoisonError::into_inner);
+        checks().retain(|_, passed| passed.elapsed() < CHECK_INTERVAL);
+        let key = (task.group.clone(), to);
+        if checks().contains_key(&key) {
+            return Ok(true);
+        }
+        let log =
+            |why: &String| warn!(volumes = ?task.group, %why, "a node cannot keep a standby copy");
+        let mut is_verified = true;
+        for volume in &task.volumes_with_files {
+            let checked = self.daemon.check_receiver(to, volume).await.inspect_err(log);
+            is_verified &=
+                checked.map_err(|why| VolumeRequest::Finished(task.clone(), Err(why)))?;
+        }
+        if let Some(volume) = task.group.first() {
+            let checked = self.daemon.check_services(to, volume, services).await.inspect_err(log);
+            checked.map_err(|why| VolumeRequest::UnsuitableHolder(task.clone(), why))?;
+        }
+        checks().insert(key, Instant::now());
+        Ok(is_verified)
+    }
+
+    async fn copy_while_paused(
+        &self,
+        &Refresh { task, to, services, .. }: &Refresh<'_>,
+        unlisted: &CancellationToken,
+    ) -> Result<Option<WallTime>, String> {
+        let is_running = |(_, state): &(RuntimeId, RuntimeState)| {
+            matches!(state, RuntimeState::Running { paused: false, .. })
+        };
+        let running = self.states_of(services).await?.into_iter().filter(is_running);
+        let running: Vec<RuntimeId> = running.map(|(id, _)| id).collect();
+        self.pauses.pause(&running).await.map_err(|error| error.to_string())?;
+        let copy = async {
+            let before = self.states_of(services).await?;
+            let time = self.last_pass(task, to).await?;
+            if before.iter().any(is_running) || self.states_of(services).await? != before {
+                return Err("a container has started during the last pass".to_owned());
+            }
+            Ok(time)
+        };
+        match timeout(Duration::from_millis(PAUSE_MAX.0), unlisted.run_until_cancelled(copy)).await
+        {
+            Ok(copied) => copied.transpose(),
+            Err(_) => Err(format!(
+                "the last pass takes longer than the {PAUSE_MAX} for which containers are paused"
+            )),
+        }
+    }
+
+    /// The containers of these services in the runtime, with their states.
+    async fn states_of(
+        &self,
+        services: &[ServiceKey],
+    ) -> Result<Vec<(RuntimeId, RuntimeState)>, String> {
+        let listed = self.runtime.list_containers(self.view().me).await;
+        let mut containers = listed.map_err(|error| error.to_string())?;
+        containers.retain(|c| {
+            services.iter().any(|key| key.project == c.project && key.service == c.service)
+        });
+        containers.sort_by(|a, b| a.runtime_id.cmp(&b.runtime_id));
+        Ok(containers
+            .into_iter()
+            .map(|container| (container.runtime_id, container.state))
+            .collect())
+    }
+
+    /// Unpauses what this or an earlier daemon has paused, until that succeeds.
+    pub(super) async fn unpause(&self) {
+        while let Err(error) = self.pauses.release().await {
+            warn!(%error, "containers are still paused for a standby copy");
+            sleep(Duration::from_secs(1)).await;
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! Collects the facts about this node's HTTP proxy that `fizz doctor` evaluates.
+
+use fizz_api::{self as api, Http};
+use fizz_cluster::topology::deployed_routes;
+use fizz_doctor::{CertificateProblem, HttpFacts};
+use fizz_model::WallTime;
+use fizz_node::NodeView;
+use fizz_wire::{Certificate, HttpListenerState};
+
+use crate::http::HttpController;
+
+pub(super) async fn facts(http: &HttpController, view: &NodeView, now: WallTime) -> HttpFacts {
+    let status = http.status().await;
+    let (listening, unbound): (Vec<_>, Vec<_>) = status
+        .listeners
+        .iter()
+        .partition(|listener| listener.state == HttpListenerState::Listening);
+    // If another proxy has all ports, it has the certificates, too.
+    let certificates = api::certificates(view, now).into_iter().filter(|_| !listening.is_empty());
+    let in_use = certificates.filter(|certificate| !certificate.services.is_empty());
+    let problem = |certificate: Certificate| {
+        Some(CertificateProblem {
+            host: certificate.name,
+            is_valid: certificate.not_after_ms.is_some_and(|end| now.0 < end),
+            detail: certificate.detail,
+            advice: certificate.advice?,
+        })
+    };
+    HttpFacts {
+        is_enabled: status.enabled,
+        routes: deployed_routes(&view.projects).len(),
+        error: status.error.clone(),
+        unbound: unbound.iter().map(|listener| listener.summary()).collect(),
+        certificates: in_use.filter_map(problem).collect(),
+    }
+}

@@ -1,0 +1,195 @@
+//! The facts that `fizz doctor` evaluates about the kernel, the clock, the machine's id, the file systems and the
+//! container runtime: bpf(2), adjtimex(2), machine-id(5), statvfs(3).
+
+use std::{
+    fs, io,
+    mem::size_of_val,
+    os::{
+        fd::{FromRawFd, OwnedFd},
+        unix::fs::MetadataExt,
+    },
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use fizz_doctor::{BpfFacts, FactResult, FileSystem, RuntimeFacts, RuntimeProbe};
+use fizz_runtime::{Runtime, RuntimeError};
+use nix::{
+    libc,
+    sys::{
+        statfs::{BPF_FS_MAGIC, statfs},
+        statvfs::{FsFlags, statvfs},
+    },
+};
+use sha2::{Digest, Sha256};
+use tokio::time::timeout;
+
+use crate::{
+    config::{Config, RuntimeKind},
+    host::privileges::{ONLY_ROOT, is_root},
+};
+
+/// How long the runtime may take to answer.
+const RUNTIME_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The default data directories of runtimes, for a runtime that does not answer.
+const DEFAULT_RUNTIME_ROOTS: [&str; 3] =
+    ["/var/lib/docker", "/var/lib/containers", "/var/lib/containerd"];
+
+/// A command and a map type of bpf(2).
+const BPF_MAP_CREATE: libc::c_long = 0;
+const BPF_MAP_TYPE_ARRAY: u32 = 2;
+
+/// The kernel's support for BPF. `ingress_degraded`: why this node's published ports do not use it.
+pub(super) fn bpf_facts(ingress_degraded: Option<String>) -> BpfFacts {
+    let kernel_release = nix::sys::utsname::uname().ok();
+    let kernel_release = kernel_release.map(|name| name.release().to_string_lossy().into_owned());
+    let lockdown = fs::read_to_string("/sys/kernel/security/lockdown").ok();
+    // `none [integrity] confidentiality`: the current mode is in brackets.
+    let lockdown = lockdown.and_then(|text| {
+        let (_, rest) = text.split_once('[')?;
+        Some(rest.split_once(']')?.0.to_owned())
+    });
+    let has_bpffs =
+        statfs("/sys/fs/bpf").is_ok_and(|mount| mount.filesystem_type() == BPF_FS_MAGIC);
+    BpfFacts {
+        map_creation: if is_root() { Ok(create_test_map()) } else { Err(ONLY_ROOT.to_owned()) },
+        kernel_release: kernel_release.unwrap_or_else(|| "unknown".to_owned()),
+        has_btf: Path::new("/sys/kernel/btf/vmlinux").exists(),
+        has_bpffs,
+        lockdown,
+        ingress_degraded,
+    }
+}
+
+/// Creates a BPF map with one entry, and closes it at once.
+fn create_test_map() -> Result<(), String> {
+    // map_type, key_size, value_size, max_entries: the first words of `union bpf_attr`.
+    let attributes: [u32; 4] = [BPF_MAP_TYPE_ARRAY, 4, 4, 1];
+    let (pointer, size) = (attributes.as_ptr(), size_of_val(&attributes));
+    // SAFETY: the kernel reads `size` bytes at `pointer`, which live until it returns, and writes none.
+    let result = unsafe { libc::syscall(libc::SYS_bpf, BPF_MAP_CREATE, pointer, size) };
+    match i32::try_from(result) {
+        Ok(descriptor) if 0 <= descriptor => {
+            // SAFETY: the descriptor was just created and has no other owner.
+            drop(unsafe { OwnedFd::from_raw_fd(descriptor) });
+            Ok(())
+        }
+        Ok(_) | Err(_) => Err(io::Error::last_os_error().to_string()),
+    }
+}
+
+/// Whether the kernel's clock is synchronised.
+pub(super) fn is_clock_synchronized() -> FactResult<bool> {
+    // SAFETY: the struct has only integers, for which zero is valid. `modes` is zero, so that nothing is changed.
+    let mut clock: libc::timex = unsafe { std::mem::zeroed() };
+    // SAFETY: the pointer is valid for writes until the call returns.
+    let state = unsafe { libc::adjtimex(&raw mut clock) };
+    if state < 0 {
+        return Err(io::Error::last_os_error().to_string());
+    }
+    Ok(clock.status & libc::STA_UNSYNC == 0)
+}
+
+/// A hash of this machine's id, as the id itself is confidential (machine-id(5)). `None` if the machine has no id.
+pub(super) fn machine_id_hash() -> FactResult<Option<String>> {
+    let text = match fs::read_to_string("/etc/machine-id") {
+        Ok(text) => text,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(error.to_string()),
+    };
+    let text = text.trim();
+    if text.is_empty() || text == "uninitialized" {
+        return Ok(None);
+    }
+    let digest = Sha256::digest(format!("fizz machine-id v1 {text}"));
+    Ok(Some(digest.iter().take(16).map(|byte| format!("{byte:02x}")).collect()))
+}
+
+/// The state of the runtime, and its data directory if the runtime tells it.
+pub(super) async fn runtime_facts(
+    config: &Config,
+    runtime: &dyn Runtime,
+) -> (RuntimeFacts, Option<PathBuf>) {
+    if config.runtime.kind == RuntimeKind::None {
+        return (RuntimeFacts { probe: Ok(RuntimeProbe::Disabled) }, None);
+    }
+    let (probe, root) = match timeout(RUNTIME_TIMEOUT, runtime.info()).await {
+        Ok(Ok(info)) => {
+            let root = Some(PathBuf::from(info.root)).filter(|path| path.is_absolute());
+            let (name, version) = (info.name.to_owned(), info.version);
+            (RuntimeProbe::Running { name, version, live_restore: info.live_restore }, root)
+        }
+        Ok(Err(error)) => (classify_error(&error), None),
+        Err(_) => {
+            let reason = format!("no answer in {} s", RUNTIME_TIMEOUT.as_secs());
+            (RuntimeProbe::Unresponsive(reason), None)
+        }
+    };
+    (RuntimeFacts { probe: Ok(probe) }, root)
+}
+
+fn classify_error(error: &RuntimeError) -> RuntimeProbe {
+    let message = error.to_string();
+    // The error has no variant for this, only the text of the operating system.
+    if message.to_ascii_lowercase().contains("permission denied") {
+        return RuntimeProbe::PermissionDenied(message);
+    }
+    match error {
+        RuntimeError::Absent(_) => RuntimeProbe::NotFound(message),
+        RuntimeError::Unreachable { .. } => RuntimeProbe::Unresponsive(message),
+        RuntimeError::Unsupported(_) => RuntimeProbe::Unsupported(message),
+        RuntimeError::NotFound { .. }
+        | RuntimeError::Conflict(_)
+        | RuntimeError::NoAddresses { .. }
+        | RuntimeError::Unauthorized { .. }
+        | RuntimeError::Failed { .. } => RuntimeProbe::Failing(message),
+    }
+}
+
+/// The file systems to which the daemon and the runtime write, each once. `runtime_root` is the runtime's data
+/// directory, if it is known.
+pub(crate) fn file_systems(
+    config: &Config,
+    runtime_root: &Option<PathBuf>,
+) -> Vec<FactResult<FileSystem>> {
+    let mut directories = vec![
+        ("the daemon's data", config.data_dir.clone(), Some("data_dir")),
+        ("sockets and secrets", config.run_dir.clone(), Some("run_dir")),
+    ];
+    let default_roots = DEFAULT_RUNTIME_ROOTS
+        .iter()
+        .map(PathBuf::from)
+        .filter(|path| runtime_root.is_none() && path.exists());
+    let runtime_roots = runtime_root.iter().cloned().chain(default_roots);
+    directories.extend(runtime_roots.map(|root| ("images and containers", root, None)));
+    let mut devices = vec![];
+    let mut file_systems = vec![];
+    for (contents, path, setting) in directories {
+        let Some(path) = path.ancestors().find(|ancestor| ancestor.exists()) else { continue };
+        let device = fs::metadata(path).map(|metadata| metadata.dev());
+        if device.as_ref().is_ok_and(|device| devices.contains(device)) {
+            continue;
+        }
+        devices.extend(device);
+        file_systems.push(read_file_system(contents, path, setting));
+    }
+    file_systems
+}
+
+fn read_file_system(
+    contents: &'static str,
+    path: &Path,
+    setting: Option<&'static str>,
+) -> FactResult<FileSystem> {
+    let stats = statvfs(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    let bytes = |blocks: libc::fsblkcnt_t| blocks.saturating_mul(stats.fragment_size());
+    Ok(FileSystem {
+        contents,
+        path: path.display().to_string(),
+        setting,
+        bytes: (bytes(stats.blocks_available()), bytes(stats.blocks())),
+        inodes: (stats.files_available(), stats.files()),
+        is_read_only: stats.flags().contains(FsFlags::ST_RDONLY),
+    })
+}

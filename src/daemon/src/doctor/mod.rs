@@ -1,0 +1,218 @@
+//! Collects the facts that [`doctor`] evaluates, from this machine and from the other members (the cluster's nodes).
+//!
+//! A running daemon collects them itself, with its own access to files, links and sockets. Without a daemon, the
+//! command `fizz doctor` runs the same code, but has no facts about other members. No check leaves a lasting change.
+
+mod data;
+mod backups;
+mod http;
+mod machine;
+mod network;
+mod peers;
+mod volumes;
+
+pub(super) use fizz_doctor::FileSystem;
+pub(super) use machine::file_systems;
+
+use std::sync::Arc;
+
+use fizz_api as api;
+use fizz_doctor::{self as doctor, FactResult, Facts, Finding, MeshMode};
+use fizz_model::NodeId;
+use fizz_node::Event;
+use fizz_runtime::Runtime;
+use fizz_wire as wire;
+use futures_util::future::BoxFuture;
+use rand_core::{OsRng, RngCore};
+use tokio::sync::mpsc;
+
+use super::{
+    args::DaemonArgs,
+    clock::Clock,
+    config::{Config, NetworkDriver},
+    http::HttpController,
+    members::{ClusterHandle, MemberContext},
+    mesh::MeshController,
+};
+use crate::host::port_holders;
+
+/// Examines a machine.
+pub struct Doctor {
+    config: Config,
+    runtime: Arc<dyn Runtime>,
+    /// The running daemon, if it examines its own machine.
+    daemon: Option<DaemonContext>,
+}
+
+/// What the checks use of a running daemon. `mesh` controls the WireGuard overlay network, if there is one.
+pub(super) struct DaemonContext {
+    me: NodeId,
+    admin: Arc<ClusterHandle>,
+    mesh: Option<MeshController>,
+    http: HttpController,
+    events: mpsc::Sender<Event>,
+    clock: Clock,
+    /// A random id of this run of the daemon.
+    run_id: String,
+}
+
+/// Examines this machine without a daemon, for the configuration that a daemon would have with these arguments.
+pub fn examine_without_daemon(
+    args: DaemonArgs,
+) -> BoxFuture<'static, Result<wire::Examination, String>> {
+    Box::pin(async move {
+        let config = Config::load(&args).map_err(|error| error.to_string())?;
+        Ok(Doctor::without_daemon(config).run_checks().await)
+    })
+}
+
+impl DaemonContext {
+    pub(super) fn new(me: NodeId, context: MemberContext, clock: Clock) -> Self {
+        let MemberContext { admin, events, mesh, http, .. } = context;
+        let run_id = format!("{:016x}", OsRng.next_u64());
+        Self { me, admin, mesh, http, events, clock, run_id }
+    }
+}
+
+impl Doctor {
+    /// Examines a machine from outside its daemon, if it has one.
+    #[must_use]
+    pub fn without_daemon(config: Config) -> Self {
+        let runtime = crate::containers::container_runtime::runtime(&config);
+        Self { config, runtime, daemon: None }
+    }
+
+    /// Examines the machine of this daemon.
+    pub(super) fn for_daemon(
+        config: Config,
+        runtime: Arc<dyn Runtime>,
+        daemon: DaemonContext,
+    ) -> Self {
+        Self { config, runtime, daemon: Some(daemon) }
+    }
+
+    async fn run_checks(&self) -> wire::Examination {
+        let (facts, daemon) = (self.collect_facts().await, self.daemon.as_ref());
+        wire::Examination {
+            node: daemon.map(|_| self.config.node.name.to_string()),
+            id: daemon.map(|daemon| daemon.me.to_string()),
+            by: if daemon.is_some() { wire::Examiner::Daemon } else { wire::Examiner::Command },
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            checks: doctor::examine(&facts).into_iter().map(wire_check).collect(),
+        }
+    }
+
+    async fn collect_facts(&self) -> Facts {
+        let config = &self.config;
+        let mesh = self.daemon.as_ref().and_then(|daemon| daemon.mesh.as_ref());
+        // These wait for different things, so they run concurrently.
+        let (peers, (runtime, runtime_root), dns, wireguard, file_servers) = tokio::join!(
+            self.peer_facts(),
+            machine::runtime_facts(config, &*self.runtime),
+            network::dns_facts(mesh),
+            network::wireguard_facts(config, self.mesh_mode()),
+            self.file_server_facts(),
+        );
+        let (mtu, range, forwarding) = tokio::join!(
+            network::mtu_facts(config),
+            network::range_facts(config),
+            network::forwarding_facts(mesh.is_some()),
+        );
+        let ingress_degraded = match mesh {
+            Some(mesh) => mesh.degraded().await,
+            None => None,
+        };
+        let ahead_ms = self.daemon.as_ref().and_then(DaemonContext::clock_error_ms);
+        Facts {
+            ports: port_holders::inspect(config, self.mesh_mode()),
+            peers,
+            mtu,
+            wireguard,
+            bpf: machine::bpf_facts(ingress_degraded),
+            clock: doctor::ClockFacts {
+                is_synchronized: machine::is_clock_synchronized(),
+                ahead_ms,
+            },
+            range,
+            identity: self.identity_facts(),
+            disks: machine::file_systems(config, &runtime_root),
+            runtime,
+            forwarding,
+            dns,
+            http: self.http_facts().await,
+            file_servers,
+            data: self
+                .daemon
+                .as_ref()
+                .map(|daemon| data::facts(&daemon.admin.view()))
+                .ok_or_else(|| "no daemon was asked about data".to_owned()),
+            backups: self.backup_facts(),
+        }
+    }
+
+    fn identity_facts(&self) -> doctor::IdentityFacts {
+        doctor::IdentityFacts {
+            machine_id_hash: machine::machine_id_hash(),
+            held_copy: crate::members::duplicate::held_copy(&self.config),
+            refused_copies: self.daemon.iter().flat_map(DaemonContext::refused_copies).collect(),
+        }
+    }
+
+    fn mesh_mode(&self) -> MeshMode {
+        match self.config.network.driver {
+            NetworkDriver::Bridge => MeshMode::Disabled,
+            NetworkDriver::Auto => MeshMode::Auto,
+            NetworkDriver::Wireguard => MeshMode::Kernel,
+            NetworkDriver::Userspace => MeshMode::Userspace,
+        }
+    }
+
+    async fn http_facts(&self) -> FactResult<doctor::HttpFacts> {
+        let daemon = self.daemon.as_ref().ok_or("no daemon was asked about routes")?;
+        Ok(http::facts(&daemon.http, &daemon.admin.view(), daemon.clock.now().wall).await)
+    }
+
+    async fn file_server_facts(&self) -> FactResult<Vec<doctor::FileServerFacts>> {
+        let daemon = self.daemon.as_ref().ok_or("no daemon was asked about volumes")?;
+        Ok(volumes::facts(&*self.runtime, &daemon.admin.view()).await)
+    }
+
+    fn backup_facts(&self) -> FactResult<doctor::BackupFacts> {
+        let daemon = self.daemon.as_ref().ok_or("no daemon was asked about backups")?;
+        backups::facts(&daemon.admin.view(), daemon.clock.now().wall)
+    }
+
+    async fn peer_facts(&self) -> FactResult<Vec<doctor::Peer>> {
+        match &self.daemon {
+            Some(daemon) => daemon.peer_facts().await,
+            None => Err("no daemon was asked about other members".to_owned()),
+        }
+    }
+}
+
+impl api::Doctor for Doctor {
+    fn examine(&self) -> BoxFuture<'_, wire::Examination> {
+        Box::pin(self.run_checks())
+    }
+
+    fn check_peer(&self, peer: NodeId) -> BoxFuture<'_, Result<wire::PeerCheck, String>> {
+        Box::pin(async move {
+            let daemon = self.daemon.as_ref().ok_or("no daemon knows of other members")?;
+            daemon.check_peer(&self.config, peer).await
+        })
+    }
+}
+
+fn wire_check(check: doctor::Check) -> wire::Check {
+    wire::Check {
+        check: check.name.into(),
+        state: check.severity.name().into(),
+        summary: check.summary,
+        findings: check.findings.into_iter().map(wire_finding).collect(),
+    }
+}
+
+fn wire_finding(finding: Finding) -> wire::Finding {
+    let Finding { severity, fault, seen, why, cure } = finding;
+    wire::Finding { state: severity.name().into(), fault, seen, why, cure }
+}

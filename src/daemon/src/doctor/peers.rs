@@ -1,0 +1,259 @@
+//! The checks of `fizz doctor` for the other members (the cluster's nodes): each gets a request by UDP datagram and by
+//! TCP stream, and answers with its observations of this node.
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
+
+use fizz_api as api;
+use fizz_doctor::{FactResult, MeshPath, Peer, PeerReport};
+use fizz_model::{Millis, MonotonicTime, NodeId, NodeState};
+use fizz_network::echo;
+use fizz_node::{ClusterView, Event, LastContact};
+use fizz_wire as wire;
+use futures_util::{StreamExt, stream};
+use tokio::time::{sleep, timeout};
+
+use super::{DaemonContext, machine};
+use crate::config::Config;
+
+/// The largest number of members that are checked at the same time.
+const CONCURRENT_CHECKS_MAX: usize = 32;
+
+/// How long to wait for the answer to a datagram before another is sent.
+const DATAGRAM_TIMEOUT: Duration = Duration::from_millis(1_000);
+
+/// How long to wait for a view (a snapshot of this node's state) that reflects the received datagrams. Views are
+/// published each second.
+const VIEW_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+/// How recent a datagram must be to count. This covers a whole check of a member by the times above.
+const DATAGRAM_AGE_MAX: Millis = Millis(3_500);
+
+/// How long a member may take to answer by stream. It waits for datagrams before it answers.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// How long a datagram from another address with a member's identity counts.
+const REPLAY_AGE_MAX: Millis = Millis(60_000);
+
+impl DaemonContext {
+    pub(super) fn clock_error_ms(&self) -> Option<i64> {
+        self.admin.view().cluster.as_ref()?.clock_error_ms
+    }
+
+    /// The names of nodes, with the addresses of their copies that were seen recently.
+    pub(super) fn refused_copies(&self) -> Vec<(String, IpAddr)> {
+        let (view, now) = (self.admin.view(), self.clock.now().monotonic);
+        let mut copies = vec![];
+        for (node, contact) in view.cluster.iter().flat_map(|cluster| &cluster.contacts) {
+            let recent = contact.duplicates.iter().filter(|(_, at)| now - **at <= REPLAY_AGE_MAX);
+            copies.extend(recent.map(|(address, _)| (view.name_of(*node), *address)));
+        }
+        copies
+    }
+
+    /// Checks all other members.
+    pub(super) async fn peer_facts(&self) -> FactResult<Vec<Peer>> {
+        let view = self.admin.view();
+        if view.cluster.is_none() {
+            return Err("this node is in no cluster".to_owned());
+        }
+        let state = &view.state;
+        let member_ids = state.nodes().iter().map(|(id, _)| *id);
+        let peer_ids = member_ids.filter(|id| *id != self.me && !state.has_left(*id));
+        let peer_ids: Vec<NodeId> = peer_ids.collect();
+        let mut peers: Vec<(NodeId, Peer)> = stream::iter(peer_ids)
+            .map(async |id| (id, self.examine_peer(id).await))
+            .buffer_unordered(CONCURRENT_CHECKS_MAX)
+            .collect()
+            .await;
+        self.add_handshake_ages(&mut peers).await;
+        peers.sort_by(|(_, a), (_, b)| a.name.cmp(&b.name));
+        Ok(peers.into_iter().map(|(_, peer)| peer).collect())
+    }
+
+    /// Adds the time since the last WireGuard handshake with each peer.
+    async fn add_handshake_ages(&self, peers: &mut [(NodeId, Peer)]) {
+        let Some(mesh_controller) = &self.mesh else { return };
+        let statuses = mesh_controller.peers().await.unwrap_or_default();
+        let (state, now) = (self.admin.view().state.clone(), self.clock.now().wall.0);
+        for (id, peer) in peers {
+            let mesh = state.nodes().get(id).and_then(|node| node.mesh.as_ref());
+            let status =
+                statuses.iter().find(|status| Some(status.key) == mesh.map(|mesh| mesh.key));
+            let handshake = status.and_then(|status| status.handshake);
+            if let Some(path) = &mut peer.path {
+                path.handshake_age = handshake.map(|time| Millis(now.saturating_sub(time.0)));
+            }
+        }
+    }
+
+    async fn examine_peer(&self, id: NodeId) -> Peer {
+        self.probe_by_datagram(id).await;
+        let address = self.address_of(id);
+        let (result, path, ()) = tokio::join!(
+            self.request_report(id, address),
+            self.mesh_path(id),
+            sleep(DATAGRAM_TIMEOUT)
+        );
+        self.probe_by_datagram(id).await;
+        self.next_view().await;
+        let view = self.admin.view();
+        let contact = contact_of(view.cluster.as_ref(), id);
+        let now = self.clock.now().monotonic;
+        let status = view.cluster.as_ref().and_then(|cluster| cluster.members.get(&id));
+        let name = view.state.nodes().get(&id).map(|node| node.name.to_string());
+        let run_id = result.as_ref().ok().map(|(run_id, _)| run_id.clone());
+        Peer {
+            name: name.unwrap_or_else(|| id.to_string()),
+            address,
+            state: status.map_or(NodeState::Joining, |status| status.state),
+            answers_udp: is_recent(contact.last_acked_ping, now),
+            udp_arrives_here: is_recent(contact.last_datagram, now),
+            report: result.map(|(_, report)| report),
+            path,
+            duplicates: self.find_duplicates(id, run_id, &contact, now).await,
+        }
+    }
+
+    /// Makes this node's state machine probe a member by datagram. If its queue is full, the probe is skipped, and the
+    /// next call repeats it.
+    async fn probe_by_datagram(&self, id: NodeId) {
+        drop(timeout(DATAGRAM_TIMEOUT, self.events.send(Event::ProbeMembers(vec![id]))).await);
+    }
+
+    /// Waits for the node's next view.
+    async fn next_view(&self) {
+        drop(timeout(VIEW_TIMEOUT, self.admin.next_view()).await);
+    }
+
+    fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
+        let view = self.admin.view();
+        let address = view.cluster.as_ref().and_then(|cluster| cluster.endpoints.get(&id).copied());
+        let address = address.or_else(|| view.state.nodes().get(&id)?.address);
+        self.admin.addresses_of(id, address).first().copied()
+    }
+
+    /// A member's answer by stream, and the id of its daemon's run.
+    async fn request_report(
+        &self,
+        id: NodeId,
+        address: Option<SocketAddr>,
+    ) -> FactResult<(String, PeerReport)> {
+        let result = timeout(REPORT_TIMEOUT, self.request_peer_check(id, address)).await;
+        let timeout_error = || Err(format!("no answer within {} s", REPORT_TIMEOUT.as_secs()));
+        let (peer_check, sent, received) = result.unwrap_or_else(|_| timeout_error())?;
+        // The clock's offset and the round-trip time as in NTP (RFC 5905, section 8).
+        let (request_offset, response_offset) =
+            (to_i64(peer_check.asked_ms) - sent, to_i64(peer_check.answers_ms) - received);
+        let processing_ms = peer_check.answers_ms.saturating_sub(peer_check.asked_ms);
+        let round_trip_ms =
+            u64::try_from(received - sent).unwrap_or(0).saturating_sub(processing_ms);
+        let report = PeerReport {
+            udp_arrives_there: peer_check
+                .heard_ms
+                .is_some_and(|age_ms| Millis(age_ms) <= DATAGRAM_AGE_MAX),
+            machine_id_hash: peer_check.machine,
+            overlay: peer_check.overlay.parse().map_err(|_| "its answer is not understood")?,
+            node_prefix: peer_check.node_prefix,
+            ahead_ms: i64::midpoint(request_offset, response_offset),
+            round_trip: Millis(round_trip_ms),
+        };
+        Ok((peer_check.run, report))
+    }
+
+    /// A member's observations of this node, and when this node sent the request and received the answer.
+    async fn request_peer_check(
+        &self,
+        id: NodeId,
+        address: Option<SocketAddr>,
+    ) -> Result<(wire::PeerCheck, i64, i64), String> {
+        let stream = self.admin.open_api_stream_at(id, address).await?;
+        let sent = to_i64(self.clock.now().wall.0);
+        let path = format!("/v1/nodes/{id}/sight?of={}", self.me);
+        let peer_check = api::get_from_member(stream, &path).await?;
+        Ok((peer_check, sent, to_i64(self.clock.now().wall.0)))
+    }
+
+    /// The path to a member through the WireGuard mesh. `None` unless both are in it.
+    async fn mesh_path(&self, id: NodeId) -> Option<MeshPath> {
+        let mesh_controller = self.mesh.as_ref()?;
+        let record = self.admin.view().state.nodes().get(&id).cloned()?;
+        let peer_mesh = record.mesh.as_ref()?;
+        let (own_address, _) = mesh_controller.address_and_mtu(self.me);
+        let (peer_address, device_mtu) = mesh_controller.address_and_mtu(id);
+        let measured_mtu = echo::path_mtu(own_address, peer_address, device_mtu).await;
+        if let Err(error) = &measured_mtu {
+            tracing::debug!(node = %id, %error, "no echo was sent through the mesh");
+        }
+        Some(MeshPath {
+            port: peer_mesh.endpoints.first().map_or(0, SocketAddr::port),
+            device_mtu,
+            handshake_age: None,
+            measured_mtu: measured_mtu.ok().flatten(),
+        })
+    }
+
+    /// The other addresses at which a different daemon has the member's key, as after a data directory was copied.
+    async fn find_duplicates(
+        &self,
+        id: NodeId,
+        run_id: Option<String>,
+        contact: &LastContact,
+        now: MonotonicTime,
+    ) -> Vec<SocketAddr> {
+        let Some(run_id) = run_id else { return vec![] };
+        let mut duplicates = vec![];
+        for (address, last_heard) in &contact.replay_sources {
+            if REPLAY_AGE_MAX < now - *last_heard {
+                continue;
+            }
+            let result = timeout(REPORT_TIMEOUT, self.request_peer_check(id, Some(*address))).await;
+            if let Ok(Ok((peer_check, ..))) = result
+                && peer_check.run != run_id
+            {
+                duplicates.push(*address);
+            }
+        }
+        duplicates
+    }
+
+    /// This node's observations of a member.
+    pub(super) async fn check_peer(
+        &self,
+        config: &Config,
+        peer: NodeId,
+    ) -> Result<wire::PeerCheck, String> {
+        let asked_ms = self.clock.now().wall.0;
+        self.probe_by_datagram(peer).await;
+        sleep(DATAGRAM_TIMEOUT).await;
+        self.probe_by_datagram(peer).await;
+        self.next_view().await;
+        let view = self.admin.view();
+        let cluster = view.cluster.as_ref().ok_or("this node is in no cluster")?;
+        let now = self.clock.now();
+        let last_heard = contact_of(Some(cluster), peer).last_datagram;
+        Ok(wire::PeerCheck {
+            run: self.run_id.clone(),
+            machine: machine::machine_id_hash().ok().flatten(),
+            overlay: config.network.overlay.to_string(),
+            node_prefix: config.network.node_prefix,
+            heard_ms: last_heard.map(|time| (now.monotonic - time).0),
+            asked_ms,
+            answers_ms: now.wall.0,
+        })
+    }
+}
+
+fn contact_of(cluster: Option<&ClusterView>, id: NodeId) -> LastContact {
+    cluster.and_then(|cluster| cluster.contacts.get(&id)).cloned().unwrap_or_default()
+}
+
+fn is_recent(time: Option<MonotonicTime>, now: MonotonicTime) -> bool {
+    time.is_some_and(|time| now - time <= DATAGRAM_AGE_MAX)
+}
+
+fn to_i64(millis: u64) -> i64 {
+    i64::try_from(millis).unwrap_or(i64::MAX)
+}

@@ -1,0 +1,413 @@
+//! The event loop: passes events to the node (the state machine that makes all decisions) and carries out the effects
+//! that it returns, after its writes are durable.
+//!
+//! All queued events are handled as one batch, and a commit includes all writes since the last one began. Only durable
+//! state becomes visible: first in the view (the snapshot of the node that other tasks read), then to the client, then
+//! to the executor. SWIM messages are sent without waiting for the disk. During an outage of the disk, no effect waits
+//! for it (see `commits`).
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    net::SocketAddr,
+    sync::Arc,
+    time::Duration,
+};
+
+use fizz_api::{EventLog, Metrics, PendingRequest};
+use fizz_model::{Millis, MonotonicTime, NodeName};
+use fizz_node::{Effect, Event, Node, NodeView, Refusal, RequestId, Response};
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    time::{Instant, sleep_until},
+};
+use tokio_util::sync::CancellationToken;
+use tracing::{error, warn};
+
+use super::{clock::Clock, event_log, members::MemberClient};
+use crate::{
+    containers::{
+        executor::Executor,
+        prober::{ProbeTarget, Prober},
+    },
+    host::systemd,
+    persistence::commits::{Commits, FailedWrite},
+};
+
+/// The largest number of events in one batch.
+const BATCH_MAX: usize = 256;
+
+/// How long one step handles events. The rest of the batch waits for the next step, so that datagrams and commits are
+/// handled in between.
+const STEP_TIME_MAX: Millis = Millis(10);
+
+/// The shortest time between two ticks, so that a node whose next tick is always due does not keep a CPU core busy.
+const TICK_INTERVAL: Millis = Millis(2);
+
+/// The shortest time between two views that differ only in the round-trip times to other members (the cluster's nodes).
+const VIEW_INTERVAL: Millis = Millis(1_000);
+
+/// Steps that take longer are logged, in milliseconds.
+const SLOW_STEP_MS: u64 = 250;
+
+/// The event loop, with the node and everything that it is connected to.
+pub(super) struct EventLoop {
+    /// The node.
+    pub(super) node: Node,
+    /// The node's name, for API events.
+    pub(super) name: NodeName,
+    /// Writes the node's updates to the disk, and holds the actions that wait for them.
+    pub(super) commits: Commits<DeferredAction>,
+    /// Sends to the other members, if the node is in a cluster.
+    pub(super) members: Option<MemberClient>,
+    /// Carries out effects on containers.
+    pub(super) executor: Executor,
+    /// Runs health checks.
+    pub(super) prober: Prober,
+    /// Publishes snapshots of the node.
+    pub(super) view: watch::Sender<Arc<NodeView>>,
+    /// The events for the API's clients.
+    pub(super) log: Arc<EventLog>,
+    /// The daemon's metrics.
+    pub(super) metrics: Arc<Metrics>,
+    /// The daemon's clock.
+    pub(super) clock: Clock,
+    /// Requests from the API.
+    pub(super) requests: mpsc::Receiver<PendingRequest>,
+    /// Events for the node.
+    pub(super) events: mpsc::Receiver<Event>,
+    /// Datagrams of other members.
+    pub(super) datagrams: mpsc::Receiver<(SocketAddr, Vec<u8>)>,
+    /// How often to notify systemd's watchdog, if it has one.
+    pub(super) watchdog: Option<Duration>,
+}
+
+/// An action that is deferred until the writes before it are durable.
+pub(super) enum DeferredAction {
+    /// Publish this view of the node.
+    PublishView(Arc<NodeView>),
+    /// Carry out this effect.
+    Effect(Effect),
+}
+
+/// Why the loop ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum StopReason {
+    /// The daemon was asked to stop.
+    Stopped,
+    /// The node must restart with the identity or cluster that is on disk now.
+    Restart,
+    /// The node has left its cluster.
+    LeftCluster,
+    /// A write failed. The node continues from the state on disk, as nothing newer was published.
+    WriteFailed(FailedWrite),
+}
+
+/// The requests that are not answered yet.
+#[derive(Default)]
+struct PendingReplies {
+    last_id: u64,
+    senders: BTreeMap<RequestId, oneshot::Sender<Result<Response, Refusal>>>,
+    /// Removals that wait for an attempt to write, during an outage of the disk.
+    removals: Vec<PendingRequest>,
+}
+
+impl PendingReplies {
+    /// Turns a request into an event, and stores its reply channel by the request's id. During an outage of the disk,
+    /// requests that change the state are refused at once, except for removals: these may need so little space that the
+    /// disk can still take them.
+    fn register(
+        &mut self,
+        pending: PendingRequest,
+        commits: &mut Commits<DeferredAction>,
+    ) -> Option<Event> {
+        let is_removal = pending.request.is_removal();
+        if is_removal && commits.outage_reason().is_some() && self.removals.len() < BATCH_MAX {
+            commits.retry_for_removal();
+            self.removals.push(pending);
+            return None;
+        }
+        let refusal = if is_removal { commits.outage_reason() } else { commits.read_only_reason() };
+        if let Some(why) = refusal.filter(|_| pending.request.is_mutation()) {
+            refuse(pending, why);
+            return None;
+        }
+        self.last_id += 1;
+        let id = RequestId(self.last_id);
+        self.senders.insert(id, pending.reply);
+        Some(Event::Requested(id, pending.request))
+    }
+
+    /// Takes the removals that waited for another attempt to write. If it succeeded, returns their events; otherwise
+    /// refuses them.
+    fn take_removals(&mut self, commits: &mut Commits<DeferredAction>) -> Vec<Event> {
+        let removals = std::mem::take(&mut self.removals);
+        if let Some(why) = commits.outage_reason() {
+            removals.into_iter().for_each(|pending| refuse(pending, why));
+            return vec![];
+        }
+        removals.into_iter().filter_map(|pending| self.register(pending, commits)).collect()
+    }
+}
+
+/// Refuses a request because of an outage of the disk. The client may have disconnected.
+fn refuse(pending: PendingRequest, why: &Arc<str>) {
+    drop(pending.reply.send(Err(Refusal::StorageUnavailable(Arc::clone(why)))));
+}
+
+impl EventLoop {
+    /// Runs until the daemon must stop or restart, or a write fails.
+    pub(super) async fn run(
+        mut self,
+        stop: CancellationToken,
+        restart: CancellationToken,
+    ) -> StopReason {
+        let mut replies = PendingReplies::default();
+        let (mut last_tick, mut last_view) = (MonotonicTime::default(), MonotonicTime::default());
+        let mut watchdog = self.watchdog.map(|interval| (interval, Instant::now()));
+        let mut batch = VecDeque::new();
+        loop {
+            let tick = self.node.next_wake().map(|at| at.max(last_tick + TICK_INTERVAL));
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => return StopReason::Stopped,
+                () = restart.cancelled() => return StopReason::Restart,
+                () = wait_for_watchdog(watchdog) => {
+                    systemd::alive();
+                    watchdog = watchdog.map(|(interval, _)| (interval, Instant::now() + interval));
+                    continue;
+                }
+                durable_seq = self.commits.wait_for_commit() => {
+                    let durable_seq = match durable_seq {
+                        Ok(durable_seq) => durable_seq,
+                        Err(failed) => return self.fail_pending(failed, replies),
+                    };
+                    batch.push_back(Event::Persisted(durable_seq));
+                    batch.extend(replies.take_removals(&mut self.commits));
+                    for action in self.commits.take_due(durable_seq) {
+                        if self.carry_out(action, &mut replies) == Some(StopReason::LeftCluster) {
+                            return StopReason::LeftCluster;
+                        }
+                    }
+                }
+                // Further events wait in the queues, which are bounded.
+                Some((from, datagram)) = self.datagrams.recv(), if batch.len() < BATCH_MAX => {
+                    batch.push_back(Event::Datagram(from, datagram));
+                }
+                Some(event) = self.events.recv(), if batch.len() < BATCH_MAX => {
+                    batch.push_back(event);
+                }
+                Some(pending) = self.requests.recv(), if batch.len() < BATCH_MAX => {
+                    batch.extend(replies.register(pending, &mut self.commits));
+                }
+                () = wait_until(self.clock, tick) => {}
+                () = std::future::ready(()), if !batch.is_empty() => {}
+            }
+            self.fill_batch(&mut batch, &mut replies);
+            let now = self.clock.now().monotonic;
+            if tick.is_some_and(|at| at <= now) && !batch.iter().any(is_tick) {
+                batch.push_back(Event::Tick);
+                last_tick = now;
+            }
+            if self.handle_batch(&mut batch, &mut last_view, &mut replies)
+                == Some(StopReason::LeftCluster)
+            {
+                return StopReason::LeftCluster;
+            }
+        }
+    }
+
+    /// Refuses all pending requests after a failed write. None of their writes was published.
+    fn fail_pending(&mut self, failed: FailedWrite, mut replies: PendingReplies) -> StopReason {
+        let refusal = Refusal::StorageUnavailable(Arc::clone(&failed.why));
+        for action in self.commits.take_all() {
+            if let DeferredAction::Effect(Effect::Reply(id, answer)) = action
+                && let Some(reply) = replies.senders.remove(&id)
+            {
+                drop(reply.send(answer.and(Err(refusal.clone()))));
+            }
+        }
+        // Requests that the node has not answered yet are refused, too.
+        for reply in replies.senders.into_values() {
+            drop(reply.send(Err(refusal.clone())));
+        }
+        replies.removals.into_iter().for_each(|pending| refuse(pending, &failed.why));
+        while let Ok(pending) = self.requests.try_recv() {
+            refuse(pending, &failed.why);
+        }
+        StopReason::WriteFailed(failed)
+    }
+
+    /// Fills the batch with queued events.
+    fn fill_batch(&mut self, batch: &mut VecDeque<Event>, replies: &mut PendingReplies) {
+        while batch.len() < BATCH_MAX {
+            let event = self.events.try_recv().ok();
+            let pending = self.requests.try_recv().ok();
+            let datagram = self.datagrams.try_recv().ok();
+            let datagram = datagram.map(|(from, datagram)| Event::Datagram(from, datagram));
+            if event.is_none() && pending.is_none() && datagram.is_none() {
+                return;
+            }
+            let request = pending.and_then(|pending| replies.register(pending, &mut self.commits));
+            batch.extend(event.into_iter().chain(request).chain(datagram));
+        }
+    }
+
+    /// Handles events of a batch for up to [`STEP_TIME_MAX`].
+    fn handle_batch(
+        &mut self,
+        batch: &mut VecDeque<Event>,
+        last_view: &mut MonotonicTime,
+        replies: &mut PendingReplies,
+    ) -> Option<StopReason> {
+        let start = self.clock.now().monotonic;
+        let event_count = batch.len();
+        let mut view_changed = *last_view + VIEW_INTERVAL <= start;
+        let mut deferred = vec![];
+        while let Some(event) = batch.pop_front() {
+            // Frequent events such as ticks and datagrams change the view only if they have effects.
+            view_changed |= !changes_view_by_effects_only(&event);
+            for effect in self.node.handle(event, self.clock.now()) {
+                if let Effect::Persist(updates) = effect {
+                    self.commits.persist(updates);
+                    view_changed = true;
+                } else if let Effect::Send { to, datagram, once_durable: false } = effect {
+                    self.send(to, &datagram);
+                } else if let Effect::Send { .. } = effect {
+                    // During an outage of the disk, datagrams that must wait for a commit are dropped. The other
+                    // members get the writes later, by anti-entropy.
+                    deferred
+                        .extend(Some(effect).filter(|_| self.commits.outage_reason().is_none()));
+                } else {
+                    view_changed = true;
+                    deferred.push(effect);
+                }
+            }
+            if STEP_TIME_MAX <= self.clock.now().monotonic - start {
+                break;
+            }
+        }
+        self.metrics.record_loop_iteration((event_count - batch.len()) as u64);
+        let mut actions = vec![];
+        if view_changed {
+            *last_view = start;
+            actions.push(DeferredAction::PublishView(Arc::new(self.node.view())));
+        }
+        actions.extend(deferred.into_iter().map(DeferredAction::Effect));
+        let mut stop_reason = None;
+        for action in actions {
+            if let Some(action) = self.commits.defer(action) {
+                stop_reason = stop_reason.or(self.carry_out(action, replies));
+            }
+        }
+        self.commits.start_commit();
+        let duration = self.clock.now().monotonic - start;
+        if SLOW_STEP_MS < duration.0 {
+            warn!(%duration, "a step took long");
+        }
+        stop_reason
+    }
+
+    fn send(&self, to: SocketAddr, datagram: &[u8]) {
+        if let Some(members) = &self.members {
+            members.send(to, datagram);
+        }
+    }
+
+    fn carry_out(
+        &self,
+        action: DeferredAction,
+        replies: &mut PendingReplies,
+    ) -> Option<StopReason> {
+        let effect = match action {
+            DeferredAction::PublishView(view) => {
+                self.view.send_replace(view);
+                return None;
+            }
+            DeferredAction::Effect(effect) => effect,
+        };
+        match effect {
+            Effect::Persist(_) => {}
+            Effect::Reply(id, answer) => match replies.senders.remove(&id) {
+                // The client may have disconnected.
+                Some(reply) => drop(reply.send(answer)),
+                None => error!(request = id.0, "an answer that nobody waits for"),
+            },
+            Effect::Notify(api_event) => {
+                event_log::publish(&self.log, &self.name, api_event, self.clock.now().wall);
+            }
+            Effect::Probe { container, runtime_id, address, test, timeout } => {
+                let target = ProbeTarget { container, runtime_id, address };
+                self.prober.start_probe(target, test, timeout);
+            }
+            Effect::Send { to, datagram, .. } => self.send(to, &datagram),
+            Effect::Fetch(fetch) => {
+                if let Some(members) = &self.members {
+                    members.fetch(fetch);
+                }
+            }
+            Effect::UnwrapKey(epoch, sealed) => {
+                if let Some(members) = &self.members {
+                    members.unwrap_key(epoch, sealed);
+                }
+            }
+            Effect::WrapKey(epoch, node, recipient) => {
+                if let Some(members) = &self.members {
+                    members.wrap_key(epoch, node, recipient);
+                }
+            }
+            Effect::RotateKey => self.members.iter().for_each(|members| members.rotate_key()),
+            Effect::FetchLockKey(lock) => {
+                if let Some(members) = &self.members {
+                    members.fetch_lock_key(lock);
+                }
+            }
+            Effect::SetSecretsKey(opened) => {
+                if let Some(members) = &self.members {
+                    members.open_vault(opened);
+                }
+            }
+            Effect::LeftCluster => return Some(StopReason::LeftCluster),
+            effect @ (Effect::Launch(_)
+            | Effect::Start(_)
+            | Effect::ReconnectNetworks(_)
+            | Effect::Stop { .. }
+            | Effect::Signal { .. }
+            | Effect::Remove { .. }
+            | Effect::TearDown { .. }
+            | Effect::ReattachOverlay { .. }
+            | Effect::Inspect(..)) => self.executor.execute(effect),
+        }
+        None
+    }
+}
+
+fn is_tick(event: &Event) -> bool {
+    matches!(event, Event::Tick)
+}
+
+/// Whether an event can change the view only through its effects.
+fn changes_view_by_effects_only(event: &Event) -> bool {
+    matches!(
+        event,
+        Event::Tick
+            | Event::RuntimeFound(_)
+            | Event::Datagram(..)
+            | Event::Persisted(_)
+            | Event::WritesFetched(..)
+            | Event::FetchEnded(..)
+    )
+}
+
+async fn wait_for_watchdog(watchdog: Option<(Duration, Instant)>) {
+    match watchdog {
+        Some((_, at)) => sleep_until(at).await,
+        None => std::future::pending().await,
+    }
+}
+
+async fn wait_until(clock: Clock, at: Option<MonotonicTime>) {
+    match at {
+        Some(at) => clock.sleep_until(at).await,
+        None => std::future::pending().await,
+    }
+}

@@ -1,0 +1,49 @@
+//! Determines the address at which the cluster's other nodes reach this node.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+use fizz_cluster::state::ClusterState;
+use fizz_model::NodeId;
+use fizz_network::host;
+
+use crate::config::ClusterSettings;
+
+/// The address at which other nodes reach this node, if it can be determined.
+pub(crate) fn advertised(
+    settings: &ClusterSettings,
+    state: &ClusterState,
+    me: NodeId,
+) -> Option<SocketAddr> {
+    let listen = settings.listen;
+    if let Some(address) = settings.advertise {
+        return Some(address);
+    }
+    if !listen.ip().is_unspecified() {
+        return Some(listen);
+    }
+    let recorded = state.nodes().get(&me).and_then(|node| node.address).map(|address| address.ip());
+    let ip = recorded.filter(|ip| is_local(*ip)).or_else(outbound_address)?;
+    Some(SocketAddr::new(ip, listen.port()))
+}
+
+/// Whether this machine has an address: only then can a socket be bound to it.
+fn is_local(ip: IpAddr) -> bool {
+    std::net::UdpSocket::bind(SocketAddr::new(ip, 0)).is_ok()
+}
+
+/// The source address of this machine's packets to the internet. Without a route there, the first address that other
+/// machines may reach. Sends nothing.
+fn outbound_address() -> Option<IpAddr> {
+    let source_address = |unspecified: IpAddr, to: IpAddr| {
+        let socket = std::net::UdpSocket::bind(SocketAddr::new(unspecified, 0)).ok()?;
+        socket.connect(SocketAddr::new(to, 9)).ok()?;
+        Some(socket.local_addr().ok()?.ip())
+    };
+    // Addresses reserved for documentation (RFC 5737, RFC 3849), which no host has.
+    let ipv4 = source_address(Ipv4Addr::UNSPECIFIED.into(), Ipv4Addr::new(192, 0, 2, 1).into());
+    let ipv6 = || {
+        let to = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1);
+        source_address(Ipv6Addr::UNSPECIFIED.into(), to.into())
+    };
+    ipv4.or_else(ipv6).or_else(|| host::external_addresses().next())
+}

@@ -1,0 +1,97 @@
+//! Reports on this node's HTTP proxy, for the API and for `fizz doctor`.
+//!
+//! The *doctor* is the diagnostics of `fizz doctor`.
+
+use std::{net::SocketAddr, sync::Arc};
+
+use fizz_api as api;
+use fizz_proxy::{DURATION_BOUNDS_MS, LogEntry, RouteStats};
+use fizz_wire as wire;
+use futures_util::{StreamExt, future::BoxFuture, stream::BoxStream};
+
+use super::{HttpController, ProxyState, listeners};
+use crate::tasks;
+
+impl api::Http for HttpController {
+    fn addresses(&self) -> Vec<SocketAddr> {
+        let settings = &self.0.settings;
+        if settings.enabled { vec![settings.listen, settings.listen_tls] } else { vec![] }
+    }
+
+    fn addresses_used_by_others(&self) -> BoxFuture<'_, Vec<wire::HttpListener>> {
+        let inner = Arc::clone(&self.0);
+        Box::pin(async move {
+            tasks::blocking(move || listeners::taken(&inner.settings)).await.unwrap_or_default()
+        })
+    }
+
+    fn status(&self) -> BoxFuture<'_, wire::HttpProxy> {
+        Box::pin(async move {
+            let ProxyState { process, listeners, error, .. } = self.0.state();
+            let mut status = wire::HttpProxy {
+                node: self.0.me.to_string(),
+                node_name: self.0.name.to_string(),
+                enabled: self.0.settings.enabled,
+                process,
+                listeners,
+                error,
+                ..wire::HttpProxy::default()
+            };
+            if process.is_some() {
+                match self.0.client.stats().await {
+                    Ok(stats) => {
+                        (status.connections, status.unrouted) = (stats.connections, stats.unrouted);
+                        status.routes = stats.routes.into_iter().map(traffic).collect();
+                    }
+                    Err(error) => status.error = Some(format!("it does not answer: {error}")),
+                }
+            }
+            status
+        })
+    }
+
+    fn log(
+        &self,
+        tail: usize,
+        follow: bool,
+    ) -> BoxFuture<'_, Option<BoxStream<'static, wire::HttpLogEntry>>> {
+        Box::pin(async move {
+            let node = self.0.name.to_string();
+            let entries = self.0.client.log(tail, follow).await.ok()?;
+            Some(entries.map(move |entry| log_entry(&node, entry)).boxed())
+        })
+    }
+}
+
+fn traffic(stats: RouteStats) -> wire::HttpTraffic {
+    let bounds = DURATION_BOUNDS_MS.iter().copied().map(Some).chain([None]);
+    let buckets = bounds.zip(stats.duration_buckets);
+    wire::HttpTraffic {
+        route: stats.name,
+        service: stats.service,
+        responses: stats.responses.to_vec(),
+        retries: stats.retries,
+        durations: buckets
+            .map(|(up_to_ms, requests)| wire::DurationBucket { up_to_ms, requests })
+            .collect(),
+        duration_sum_us: stats.duration_sum_us,
+    }
+}
+
+fn log_entry(node: &str, entry: LogEntry) -> wire::HttpLogEntry {
+    let request = wire::HttpRequest {
+        at_ms: entry.time_ms,
+        client: entry.client.to_string(),
+        scheme: entry.scheme.into(),
+        version: entry.version,
+        method: entry.method,
+        host: entry.host,
+        path: entry.path,
+        status: entry.status,
+        duration_us: entry.duration_us,
+        service: entry.service,
+        backend: entry.backend.map(|address| address.to_string()),
+        error: entry.error,
+    };
+    wire::HttpLogEntry { node: node.to_owned(), request: Some(request), warning: None }
+}

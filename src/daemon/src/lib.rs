@@ -1,0 +1,352 @@
+//! `fizz daemon`: the event loop around a [`Node`](fizz_node::Node), the state machine that makes all decisions.
+//!
+//! The [event loop](event_loop) is connected by bounded queues to the API, to the [observer] that follows the container
+//! runtime, and to the [executor] and the [prober], which carry out what the node decides. Containers keep running when
+//! the daemon stops or is killed: the next daemon finds them by their labels.
+//!
+//! Signals: SIGTERM and SIGINT stop the daemon. SIGHUP only logs a warning: the configuration is read at the start, and
+//! a restart does not affect containers.
+
+pub mod args;
+mod backup;
+mod certificate_manager;
+pub mod clock;
+mod components;
+pub mod config;
+mod containers;
+mod data;
+pub mod doctor;
+mod error;
+mod event_log;
+mod event_loop;
+mod host;
+mod http;
+pub mod identity;
+mod images;
+mod listeners;
+mod members;
+mod mesh;
+mod persistence;
+mod shared_vault;
+pub mod store;
+pub mod stream;
+pub mod tasks;
+mod upgrade;
+
+use std::{io::Write as _, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
+
+use fizz_api::{self as api, Limits, RemoteClient};
+use fizz_cluster::{access::Authority, state::ClusterState};
+use nix::sys::prctl::set_dumpable;
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    sync::mpsc,
+};
+use tracing::{info, warn};
+
+use args::DaemonArgs;
+use clock::Clock;
+use components::{Components, assemble};
+use config::Config;
+pub use containers::pull_times;
+use data::volume_manager::VolumeManager;
+pub use data::volume_pass;
+pub use error::DaemonError;
+use event_loop::StopReason;
+pub use host::host_info;
+use listeners::api_listener::{CertificateSource, Certificates};
+pub use listeners::socket;
+use listeners::socket::ApiSocket;
+use members::MemberContext;
+use persistence::commits::FailedWrite;
+use persistence::data_directory::DataDirectory;
+use persistence::disk::DirectoryLock;
+use tasks::Tasks;
+use upgrade::binaries::BinaryStore;
+use upgrade::{Candidate, PendingCandidate, TrialResult, Upgrader};
+
+/// The threads that run tasks, and the threads for blocking work: commits and small files.
+const WORKER_THREADS: usize = 2;
+const BLOCKING_THREADS_MAX: usize = 8;
+
+/// Tasks that last as long as the daemon.
+const LASTING_TASKS_MAX: usize = 32;
+
+/// The capacity of the API's queue of streams from other members (the cluster's nodes).
+const STREAMS_QUEUED_MAX: usize = 16;
+
+/// The capacity of the API's queue of remote clients.
+const CLIENTS_QUEUED_MAX: usize = 16;
+
+/// How long the daemon's tasks may take to end.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Runs the daemon until it is asked to stop.
+#[must_use]
+pub fn run(args: &DaemonArgs) -> ExitCode {
+    exit_code_of("daemon", if args.check { check(args) } else { start(args) })
+}
+
+/// Removes what a stopped daemon has left: network interfaces, firewall rules, eBPF programs and the HTTP proxy.
+#[must_use]
+pub fn reset(args: &DaemonArgs) -> ExitCode {
+    exit_code_of("reset", if args.check { check(args) } else { remove_kernel_state(args) })
+}
+
+fn exit_code_of(command: &str, result: Result<(), DaemonError>) -> ExitCode {
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            // Standard error may be closed, and then the error cannot be reported.
+            let _ = writeln!(std::io::stderr(), "fizz {command}: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn check(args: &DaemonArgs) -> Result<(), DaemonError> {
+    Config::load(args)?;
+    Ok(writeln!(std::io::stdout(), "the configuration is valid")?)
+}
+
+fn start(args: &DaemonArgs) -> Result<(), DaemonError> {
+    let config = Config::load(args)?;
+    BinaryStore::at(&config.data_dir).exec_chosen();
+    let flush = host::logging::start(&config.logging);
+    // A core dump would contain the cluster's keys and secrets. `LimitCORE=0` does not prevent one that is piped to a
+    // program (core(5)).
+    if let Err(error) = set_dumpable(false) {
+        warn!(%error, "a core dump of this process would contain the cluster's secrets");
+    }
+    host::systemd::load_stored_sockets();
+    let async_runtime = async_runtime()?;
+    let new_binary = async_runtime.block_on(run_and_upgrade(&config));
+    // Without a timeout, a thread that waits for a hanging disk would keep the process from ending.
+    async_runtime.shutdown_timeout(STOP_TIMEOUT);
+    let Some(binary) = new_binary? else { return Ok(()) };
+    drop(flush);
+    Err(upgrade::binaries::exec_binary(&binary).into())
+}
+
+fn remove_kernel_state(args: &DaemonArgs) -> Result<(), DaemonError> {
+    let config = Config::load(args)?;
+    let _flush = host::logging::start(&config.logging);
+    // Without a data directory, no daemon runs, and the lock must not create the directory.
+    let data_dir = Some(&config.data_dir).filter(|path| path.exists());
+    let _lock = data_dir.map(|path| DirectoryLock::acquire(path)).transpose()?;
+    let async_runtime = async_runtime()?;
+    async_runtime.block_on(http::stop_proxy(&config))?;
+    Ok(async_runtime.block_on(mesh::remove_mesh(&config))?)
+}
+
+fn async_runtime() -> Result<tokio::runtime::Runtime, std::io::Error> {
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(WORKER_THREADS)
+        .max_blocking_threads(BLOCKING_THREADS_MAX)
+        .thread_name("fizz")
+        .enable_all()
+        .build()
+}
+
+/// Runs the node until the daemon must stop. Stops the node for an upgrade, and tests the new binary in a *trial*: a
+/// run as a child process. If the binary is ready, returns its path: it must replace this process.
+async fn run_and_upgrade(config: &Config) -> Result<Option<PathBuf>, DaemonError> {
+    let (clock, binaries) = (Clock::start(), BinaryStore::at(&config.data_dir));
+    persistence::disk::make_directory(&config.data_dir, 0o700)?;
+    while let Some(Candidate { binary, started }) = run_node(config, clock).await? {
+        // Recorded before the trial, in case this process dies during it.
+        binaries.record_failure(started, "the daemon ended while it tried the program");
+        let path = binaries.path(binary);
+        let why = match upgrade::run_trial(&path, config).await? {
+            TrialResult::Ready => match binaries.choose(binary) {
+                Ok(()) => return Ok(Some(path)),
+                Err(why) => why,
+            },
+            TrialResult::Failed(why) => why,
+            TrialResult::Stopped => return Ok(None),
+        };
+        warn!(why, "the daemon continues with the program that it had before");
+        binaries.record_failure(started, &why);
+    }
+    Ok(None)
+}
+
+/// Runs one incarnation (a run from start to stop) of the node after the other: the node restarts when it joins or
+/// leaves a cluster. Returns the binary to test in a trial, or `None` if the daemon must stop.
+async fn run_node(config: &Config, clock: Clock) -> Result<Option<Candidate>, DaemonError> {
+    let _lock = DirectoryLock::acquire(&config.data_dir)?;
+    let mut socket = listeners::socket::listen(&config.api)?;
+    let (mut outage, pending_candidate) = (None, PendingCandidate::default());
+    loop {
+        let (data, state) = DataDirectory::open(config)?;
+        // After a failed write, and in the trial of an upgrade, this machine was the node a moment ago.
+        let hold = match outage.is_none() && !upgrade::is_trial() {
+            true => members::duplicate::find(config, &data, &state).await,
+            false => None,
+        };
+        let stop_reason = match hold {
+            Some(hold) => run_hold(config, hold, &socket).await?,
+            None => {
+                let (disk, outage) = ((data, state), outage.take());
+                run_incarnation(config, clock, disk, &mut socket, &pending_candidate, outage)
+                    .await?
+            }
+        };
+        match stop_reason {
+            StopReason::Restart => match pending_candidate.take() {
+                Some(candidate) => return Ok(Some(candidate)),
+                None => info!("the node restarts"),
+            },
+            StopReason::WriteFailed(failed) => {
+                warn!(why = %failed.why, "the node continues from what is on the disk; changes are refused until the disk takes writes again");
+                outage = Some(failed);
+            }
+            StopReason::Stopped | StopReason::LeftCluster => break,
+        }
+    }
+    info!("fizz has stopped; containers keep running");
+    Ok(None)
+}
+
+/// Keeps a daemon from running its node, because another machine does.
+async fn run_hold(
+    config: &Config,
+    hold: duplicate::Hold,
+    socket: &ApiSocket,
+) -> Result<StopReason, DaemonError> {
+    let tasks = Tasks::new(LASTING_TASKS_MAX);
+    listen_for_signals(&tasks)?;
+    let doctor = Arc::new(doctor::Doctor::without_daemon(config.clone()));
+    hold.run(config, socket, doctor, &tasks).await;
+    let is_stopping = tasks.stopping().is_cancelled();
+    tasks.stop(STOP_TIMEOUT).await;
+    Ok(if is_stopping { StopReason::Stopped } else { StopReason::Restart })
+}
+
+/// Runs one incarnation of the node. If it stops for a trial, it puts the binary into `pending_candidate`. `outage` is
+/// the write that failed in the previous incarnation, if there was one.
+async fn run_incarnation(
+    config: &Config,
+    clock: Clock,
+    (data, state): (DataDirectory, ClusterState),
+    socket: &mut ApiSocket,
+    pending_candidate: &PendingCandidate,
+    outage: Option<FailedWrite>,
+) -> Result<StopReason, DaemonError> {
+    let me = data.identity.id();
+    let tasks = Tasks::new(LASTING_TASKS_MAX);
+    let Components {
+        mut event_loop,
+        backend,
+        observer,
+        context,
+        listener,
+        http_loop,
+        certificate_manager,
+    } = assemble(config, &data, state, clock, &tasks).await?;
+    let (MemberContext { admin, events, mesh, .. }, view) = (context.clone(), backend.view.clone());
+    event_loop.commits.set_outage(outage);
+    tasks.spawn("observer", observer.run());
+    if !upgrade::is_trial() {
+        let (binaries, candidate) = (BinaryStore::at(&config.data_dir), pending_candidate.clone());
+        VolumeManager::new(context.clone(), &backend, &config.data_dir, clock).start(&tasks);
+        tasks.spawn("upgrade", Upgrader { context, view: view.clone(), binaries, candidate }.run());
+        tasks.spawn("certificates", certificate_manager.run());
+        tasks.spawn("duplicates", members::duplicate::watch(config.clone(), Arc::clone(&admin)));
+    }
+    tasks.spawn("http", http_loop.run(view.clone()));
+    if let Some(mesh) = mesh.clone() {
+        tasks.spawn_graceful("mesh", mesh.run(view, events, tasks.clone(), tasks.stopping()));
+    }
+    let (stream_sender, member_streams) = mpsc::channel(STREAMS_QUEUED_MAX);
+    if let Some(listener) = listener {
+        listener.start(&stream_sender, &tasks);
+    }
+    if let Some(address) = config.metrics.listen {
+        tasks.spawn("metrics", listeners::metrics_listener::run(address, backend.clone()));
+    }
+    let remote_clients = accept_remote_clients(config, &backend.authority, clock, &tasks);
+    let (listener, shutdown) = (Arc::clone(&socket.listener), tasks.stopping().cancelled_owned());
+    let api =
+        api::serve(listener, member_streams, remote_clients, backend, Limits::default(), shutdown);
+    tasks.spawn_graceful("api", api);
+    listen_for_signals(&tasks)?;
+    info!(
+        node = %me,
+        name = %config.node.name,
+        cluster = data.store.cluster_name()?,
+        runtime = ?config.runtime.kind,
+        socket = %config.api.socket.display(),
+        version = env!("CARGO_PKG_VERSION"),
+        "fizz runs"
+    );
+    host::systemd::ready(&format!("node {}", config.node.name));
+    let stop_reason = event_loop.run(tasks.stopping(), admin.restart_requested()).await;
+    if stop_reason == StopReason::Stopped {
+        host::systemd::stopping();
+        socket.remove_file();
+    }
+    tasks.stop(STOP_TIMEOUT).await;
+    match stop_reason {
+        StopReason::LeftCluster => {
+            data.store.remove()?;
+            identity::write_vault(&config.data_dir, None)?;
+            identity::remove_mesh_key(&config.data_dir)?;
+            if let Some(mesh) = mesh {
+                mesh.close().await;
+            }
+            Ok(StopReason::Restart)
+        }
+        stop_reason @ (StopReason::Stopped | StopReason::Restart | StopReason::WriteFailed(_)) => {
+            Ok(stop_reason)
+        }
+    }
+}
+
+/// Accepts clients of the API from other machines, if the configuration has an address for them (`api.listen`).
+fn accept_remote_clients(
+    config: &Config,
+    authority: &Arc<Authority>,
+    clock: Clock,
+    tasks: &Tasks,
+) -> mpsc::Receiver<RemoteClient> {
+    let (client_sender, remote_clients) = mpsc::channel(CLIENTS_QUEUED_MAX);
+    if let Some(address) = config.api.listen {
+        let source = match &config.api.tls {
+            Some(files) => CertificateSource::Files(files.clone()),
+            None => {
+                let advertised = config.cluster.advertise.map(|address| address.ip());
+                let name = config.node.name.clone();
+                CertificateSource::Authority(Arc::clone(authority), name, advertised)
+            }
+        };
+        let certificates = Certificates::new(source, clock);
+        tasks.spawn(
+            "api.listen",
+            listeners::api_listener::run(address, certificates, client_sender),
+        );
+    }
+    remote_clients
+}
+
+/// Stops the daemon on SIGTERM and SIGINT.
+fn listen_for_signals(tasks: &Tasks) -> Result<(), std::io::Error> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut hang_up = signal(SignalKind::hangup())?;
+    let stop = tasks.stopping();
+    tasks.spawn("signals", async move {
+        loop {
+            tokio::select! {
+                _ = terminate.recv() => break,
+                _ = interrupt.recv() => break,
+                _ = hang_up.recv() => warn!(
+                    "SIGHUP does nothing: restart fizz to read its configuration again; containers keep running"
+                ),
+            }
+        }
+        info!("stopping");
+        stop.cancel();
+    });
+    Ok(())
+}

@@ -1,0 +1,15 @@
+//! The TCP listener for scrapes of Prometheus (`metrics.listen`).
+
+use std::net::SocketAddr;
+
+use fizz_api::{self as api, DaemonHandle};
+use tracing::info;
+
+use super::tcp_listener;
+
+/// Serves the metrics until the future is dropped.
+pub(crate) async fn run(address: SocketAddr, backend: DaemonHandle) {
+    let listener = tcp_listener::listen(address, "metrics.listen").await;
+    info!(%address, "metrics are served");
+    api::serve_metrics(listener, backend).await;
+}

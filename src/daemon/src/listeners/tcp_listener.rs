@@ -1,0 +1,46 @@
+//! TCP listeners for optional services of a node, such as the metrics.
+//!
+//! A node also works without them. So a port that is in use is not an error at the start, but is tried again, and so is
+//! an address that this machine does not have yet, such as the node's address in the WireGuard mesh.
+
+use std::{io, net::SocketAddr, time::Duration};
+
+use fizz_doctor::Holder;
+use tokio::{net::TcpListener, time::sleep};
+use tracing::warn;
+
+use crate::host::port_holders;
+
+/// How long to wait before the next attempt to listen.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Listens at an address as soon as that is possible. `setting` is the configuration key of the address, for the log.
+pub(crate) async fn listen(address: SocketAddr, setting: &'static str) -> TcpListener {
+    let mut last_error = None;
+    loop {
+        let error = match TcpListener::bind(address).await {
+            Ok(listener) => return listener,
+            Err(error) => error,
+        };
+        // Logged once, not for each attempt.
+        if last_error != Some(error.kind()) {
+            warn!(
+                %address,
+                why = reason(address, &error),
+                "can't listen at `{setting}`; trying again. It must be a free port and an address of this machine"
+            );
+            last_error = Some(error.kind());
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Why listening failed, with the name of the program that uses the port, if there is one.
+fn reason(address: SocketAddr, error: &io::Error) -> String {
+    if error.kind() == io::ErrorKind::AddrInUse
+        && let Ok(Holder::Other(program)) = port_holders::holder("TCP", address)
+    {
+        return format!("the port is taken by {program}");
+    }
+    error.to_string()
+}

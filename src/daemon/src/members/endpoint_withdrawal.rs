@@ -1,0 +1,58 @@
+//! Withdraws a container's endpoints before it stops: the node asks all others to stop routing clients to it.
+//!
+//! A *member* is a node of the cluster.
+
+use fizz_model::ContainerId;
+use fizz_node::NodeView;
+use serde::{Deserialize, Serialize};
+use tracing::warn;
+
+use super::{
+    confirmation::{confirm, is_in_time},
+    context::MemberContext,
+    sync::receive,
+};
+use crate::stream::{Purpose, SecureStream};
+
+/// Requests the withdrawal of this container's endpoints.
+#[derive(Serialize, Deserialize)]
+struct WithdrawalRequest(u128);
+
+impl MemberContext {
+    /// Waits until neither this node nor any other node that is not dead routes clients to a container.
+    pub(crate) async fn withdraw_endpoint(&self, container: ContainerId) {
+        let withdrawn = self.until_withdrawn(container);
+        let missing = match self.mesh {
+            Some(_) => {
+                self.confirm_with_all(
+                    Purpose::WithdrawEndpoint,
+                    &WithdrawalRequest(container.0),
+                    withdrawn,
+                )
+                .await
+            }
+            // Without a WireGuard mesh, no other node reaches the container.
+            None => usize::from(!is_in_time(withdrawn).await),
+        };
+        if missing != 0 {
+            warn!(%container, missing, "the container is stopped although some nodes may still route clients to it");
+        }
+    }
+
+    /// Resolves when neither the mesh nor the HTTP proxy of this node routes clients to a container.
+    async fn until_withdrawn(&self, container: ContainerId) {
+        if let Some(mesh) = &self.mesh {
+            mesh.withdraw_endpoint(container).await;
+        }
+        let has_no_endpoint = |view: &NodeView| {
+            view.state.container(container).is_none_or(|container| !container.may_receive_traffic())
+        };
+        self.http.wait_until_applied(has_no_endpoint).await;
+    }
+}
+
+/// Serves another node that is about to stop a container.
+pub(super) async fn serve(context: &MemberContext, mut stream: SecureStream) -> Result<(), String> {
+    let WithdrawalRequest(container) = receive(&mut stream).await?;
+    confirm(&mut stream, context.until_withdrawn(ContainerId(container))).await
+}

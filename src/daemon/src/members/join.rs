@@ -1,0 +1,216 @@
+//! Joins a cluster: the side of the joining node, and the side of its *introducer*, the member (a node already in the
+//! cluster) that it contacts.
+//!
+//! The joining node introduces itself to a member. That member admits it by a write to the replicated state, so that
+//! all members know it, and only then sends it the cluster's keys and the whole state. The joining node stores all of
+//! that in one step, and restarts as a member.
+
+use std::net::SocketAddr;
+
+use fizz_cluster::{
+    gossip::{ClusterSecret, Fetched, JoinRequest, JoinResponse, Key, SyncStep, Token, Welcome},
+    state::{Admission, ApplyOutcome, ClusterState, StateUpdate, WriterId},
+};
+use fizz_model::{ClusterId, NodeName, WallTime};
+use fizz_node::{AdmitNodeRequest, Request};
+use rand_core::{OsRng, RngCore};
+
+use super::{ClusterHandle, context::MemberContext, sync};
+use crate::{
+    store::{Credentials, Store},
+    stream::{self, Credential, Peer, Preamble, Purpose, SecureStream},
+};
+
+/// The largest difference between the clocks of the joining node and its introducer. Smaller differences are reported
+/// by the members' own checks.
+const CLOCK_DIFFERENCE_MS_MAX: u64 = 10_000;
+
+/// The secret that a joining node knows.
+pub(super) enum JoinCredential {
+    /// A token.
+    Token(Token),
+    /// The cluster's secret.
+    Secret(ClusterSecret),
+}
+
+/// Admits a joining node, and sends it the keys and the state. `preamble` is the stream's unencrypted header, which
+/// names the token or secret that the node has.
+pub(super) async fn introduce(
+    context: &MemberContext,
+    mut stream: SecureStream,
+    peer: &Peer,
+    preamble: &Preamble,
+) -> Result<(), String> {
+    let join_request: JoinRequest = sync::receive(&mut stream).await?;
+    let peer_address = stream.peer_address().map_err(|error| error.to_string())?;
+    let address = if join_request.address.ip().is_unspecified() {
+        SocketAddr::new(peer_address.ip(), join_request.address.port())
+    } else {
+        join_request.address
+    };
+    match admit(context, peer, preamble, &join_request, address).await {
+        Ok(()) => {}
+        Err(why) => return sync::send(&mut stream, &JoinResponse::Refused(why)).await,
+    }
+    let admin = &context.admin;
+    let credentials = admin.credentials().ok_or("this node is in no cluster")?;
+    let (id, name) = (credentials.id.0, credentials.name.clone());
+    let secrets_key_file = admin.stored_vault().map_err(|error| error.to_string())?;
+    let welcome = Welcome::new(id, name, &admin.keys(), &secrets_key_file);
+    sync::send(&mut stream, &JoinResponse::Welcome(welcome)).await?;
+    // This snapshot includes the write that admitted the node, as that request was answered.
+    let state = admin.state();
+    sync::send_state(&mut stream, peer.id, &state, &Default::default(), true).await?;
+    // The node confirms that it has stored everything.
+    sync::receive::<()>(&mut stream).await
+}
+
+async fn admit(
+    context: &MemberContext,
+    peer: &Peer,
+    preamble: &Preamble,
+    join_request: &JoinRequest,
+    address: SocketAddr,
+) -> Result<(), String> {
+    let admin = &context.admin;
+    let now = admin.clock().now().wall;
+    let token = match preamble.credential {
+        Credential::Token(fields) => {
+            let clock_difference = now.0.abs_diff(join_request.clock);
+            if fields.is_expired(now) {
+                let skew = if CLOCK_DIFFERENCE_MS_MAX < clock_difference {
+                    describe_clock_difference(clock_difference)
+                } else {
+                    String::new()
+                };
+                return Err(format!(
+                    "the token has expired: get a new one from `fizz token create`{skew}"
+                ));
+            }
+            admin.check_token(&fields)?;
+            Some((fields.id, fields.uses))
+        }
+        Credential::Secret { .. } => None,
+        Credential::Member { .. } => return Err("a member need not join".to_owned()),
+    };
+    let clock_difference = now.0.abs_diff(join_request.clock);
+    if CLOCK_DIFFERENCE_MS_MAX < clock_difference {
+        return Err(format!(
+            "the clocks do not agree{}",
+            describe_clock_difference(clock_difference)
+        ));
+    }
+    let name: NodeName = join_request.name.parse().map_err(|error| format!("{error}"))?;
+    let admission = Admission { admitted_by: admin.identity().id(), admitted_at: now, token };
+    let request = AdmitNodeRequest {
+        node: peer.id,
+        name,
+        version: peer.version.clone(),
+        writer: WriterId(join_request.writer),
+        age_recipient: join_request.age_recipient.clone(),
+        address,
+        admission,
+    };
+    match admin.ask_local_node(Request::Admit(Box::new(request))).await {
+        Ok(_) => Ok(()),
+        Err(refusal) => Err(refusal.to_string()),
+    }
+}
+
+fn describe_clock_difference(clock_difference: u64) -> String {
+    let seconds = clock_difference / 1000;
+    format!(
+        "; this node's clock and that of the cluster are {seconds} s apart: set them (`timedatectl`, \
+         chrony)"
+    )
+}
+
+/// Joins a cluster through the member at this address, and returns the cluster's name. The keys and the state are
+/// stored on disk then, and are used after the node restarts.
+pub(super) async fn join(
+    admin: &ClusterHandle,
+    address: &str,
+    join_credential: JoinCredential,
+) -> Result<String, String> {
+    let (credential, psk): (Credential, Key) = match &join_credential {
+        JoinCredential::Token(token) => (Credential::Token(*token.fields()), token.psk()),
+        JoinCredential::Secret(secret) => {
+            let (cluster, epoch) = (secret.cluster_hash(), secret.epoch);
+            (Credential::Secret { cluster, epoch }, secret.psk())
+        }
+    };
+    let preamble = Preamble { purpose: Purpose::Join, credential };
+    let identity = admin.identity();
+    let connected = stream::connect(address, preamble, &psk, identity, None).await;
+    let (mut stream, _) = connected.map_err(|error| error.to_string())?;
+    let writer = WriterId(OsRng.next_u64());
+    let join_request = JoinRequest {
+        name: admin.config().node.name.to_string(),
+        writer: writer.0,
+        age_recipient: admin.recipient(),
+        address: admin.config().cluster.advertise.unwrap_or(admin.config().cluster.listen),
+        clock: admin.clock().now().wall.0,
+    };
+    sync::send(&mut stream, &join_request).await?;
+    let welcome = match sync::receive(&mut stream).await? {
+        JoinResponse::Refused(why) => return Err(why),
+        JoinResponse::Welcome(welcome) => welcome,
+    };
+    let keys = welcome.keys().ok_or("the cluster told no keys")?;
+    let name = welcome.name.clone();
+    if admin.config().cluster.name.as_deref().is_some_and(|configured| configured != name) {
+        return Err(format!(
+            "the cluster is named `{name}`, and `cluster.name` here says otherwise: leave that out of \
+             this node's configuration"
+        ));
+    }
+    let updates = receive_state(&mut stream, writer, admin.clock().now().wall).await?;
+    let (id, secrets_key_file) = (ClusterId(welcome.cluster), welcome.vault());
+    let credentials = Credentials { id, name: name.clone(), keys };
+    let data_dir = admin.config().data_dir.clone();
+    let create =
+        move || Store::create_joined(&data_dir, &credentials, &secrets_key_file, writer, &updates);
+    let created = crate::tasks::blocking(create).await;
+    created.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+    // The introducer may have closed the stream already.
+    let _ = sync::send(&mut stream, &()).await;
+    Ok(name)
+}
+
+/// Receives the cluster's state, as updates of an empty state.
+async fn receive_state(
+    stream: &mut SecureStream,
+    writer: WriterId,
+    now: WallTime,
+) -> Result<Vec<StateUpdate>, String> {
+    let mut state = ClusterState::new(writer);
+    let mut updates = vec![];
+    let mut has_dropped_writes = false;
+    let fetched = loop {
+        let writes = match sync::receive_step(stream).await? {
+            SyncStep::Writes(writes, newer) if newer.is_empty() => writes,
+            SyncStep::Writes(..) => {
+                let why = "the cluster has records that this fizz can't read: upgrade fizz";
+                return Err(why.to_owned());
+            }
+            SyncStep::Ended(fetched) => break fetched,
+            SyncStep::Refused(why) => return Err(why),
+        };
+        for write in writes {
+            match state.apply(write, now) {
+                ApplyOutcome::Applied(update) => updates.push(update),
+                ApplyOutcome::AlreadySeen => {}
+                ApplyOutcome::Dropped => has_dropped_writes = true,
+            }
+        }
+    };
+    match fetched {
+        Fetched::Full(inventory) if !has_dropped_writes => {
+            updates.push(state.join_cluster(&inventory, now));
+            Ok(updates)
+        }
+        Fetched::Full(_) | Fetched::Delta(_) | Fetched::Partial(..) => {
+            Err("the state did not come whole: try again".to_owned())
+        }
+    }
+}

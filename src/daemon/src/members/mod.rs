@@ -1,0 +1,335 @@
+//! Communication with the other members (the cluster's nodes): UDP datagrams for short and frequent messages, encrypted
+//! TCP streams for long ones.
+//!
+//! Both use one port. A datagram that cannot be sent or queued is dropped; anti-entropy repairs the loss.
+
+pub(crate) mod duplicate;
+mod join;
+mod endpoint_withdrawal;
+mod cluster_admin;
+mod confirmation;
+mod context;
+mod lock_key;
+mod order_confirmation;
+mod presence;
+mod binary_transfer;
+mod sync;
+mod volume_transfer;
+
+use std::{
+    io,
+    net::{IpAddr, Ipv6Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+
+use nix::sys::socket::{setsockopt, sockopt};
+use tokio::{
+    net::{TcpListener, TcpSocket, TcpStream, UdpSocket},
+    sync::{Semaphore, mpsc},
+};
+use tracing::{debug, error, info, warn};
+
+pub(super) use cluster_admin::ClusterHandle;
+pub(super) use context::{MemberContext, StartCheck};
+pub(super) use presence::PresenceCheck;
+pub(super) use volume_transfer::{OutgoingPass, Source};
+
+use fizz_api::{Cluster, MemberStream};
+use fizz_cluster::{
+    gossip::{Epoch, PACKET_BYTES_MAX, SEAL_BYTES},
+    state::SealedSecret,
+};
+use fizz_model::{NodeId, SecretsLockId};
+use fizz_node::{Event, Fetch, SetSecretsKey};
+
+use super::{
+    config::Config,
+    stream::{self, Purpose},
+    tasks::Tasks,
+};
+
+/// The limit of concurrent streams from other members.
+const STREAMS_MAX: usize = 256;
+
+/// The limit of concurrent requests of this node to other members.
+const REQUESTS_MAX: usize = 16;
+
+/// The limit of concurrent fetches of lock keys: the keys, on no disk, with which `fizz secret lock` encrypts the
+/// secrets. There is more than one only after a partition.
+const LOCK_KEYS_MAX: usize = 8;
+
+/// The length of the kernel's queue of connections that are not accepted yet.
+const BACKLOG: u32 = 1_024;
+
+/// How long to wait after an error of accept(2).
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// Why the sockets for other members cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum MembersError {
+    /// The port is in use, or this machine does not have the address.
+    #[error(
+        "can't listen for other members at {address} ({protocol}): {why}; set `cluster.listen` to a free \
+         port and an address of this machine"
+    )]
+    Listen {
+        /// The address.
+        address: SocketAddr,
+        /// The protocol: `UDP` or `TCP`.
+        protocol: &'static str,
+        /// The error.
+        why: io::Error,
+    },
+}
+
+/// Sends datagrams and requests to other members.
+pub(super) struct MemberClient {
+    context: MemberContext,
+    socket: Arc<UdpSocket>,
+    requests: Tasks,
+    /// Separate from `requests`, as each may wait until people have unlocked the secrets.
+    lock_key_fetches: Tasks,
+}
+
+/// Accepts streams from other members.
+pub(super) struct MemberListener {
+    context: MemberContext,
+    listeners: Vec<TcpListener>,
+}
+
+/// Opens the sockets for datagrams and streams. If the node has an address in the WireGuard mesh, it also accepts
+/// streams there, so that members can reach it behind a NAT.
+pub(super) async fn open(
+    config: &Config,
+    mesh_address: Option<Ipv6Addr>,
+    context: MemberContext,
+    datagrams: mpsc::Sender<(SocketAddr, Vec<u8>)>,
+    tasks: &Tasks,
+) -> Result<(MemberClient, MemberListener), MembersError> {
+    let address = config.cluster.listen;
+    let listen_error =
+        |protocol| move |why: io::Error| MembersError::Listen { address, protocol, why };
+    let socket = Arc::new(UdpSocket::bind(address).await.map_err(listen_error("UDP"))?);
+    let mut listeners = vec![TcpListener::bind(address).await.map_err(listen_error("TCP"))?];
+    if let Some(mesh_address) =
+        mesh_address.filter(|_| address.ip() != IpAddr::V6(Ipv6Addr::UNSPECIFIED))
+    {
+        let address = SocketAddr::from((mesh_address, address.port()));
+        let listener = listen_freebind(address);
+        listeners.push(listener.map_err(|why| MembersError::Listen {
+            address,
+            protocol: "TCP",
+            why,
+        })?);
+    }
+    tasks.spawn("datagrams", receive_datagrams(Arc::clone(&socket), datagrams));
+    let members = MemberClient {
+        context: context.clone(),
+        socket,
+        requests: tasks.group(REQUESTS_MAX),
+        lock_key_fetches: tasks.group(LOCK_KEYS_MAX),
+    };
+    Ok((members, MemberListener { context, listeners }))
+}
+
+/// Listens at an address that this machine may not have yet (ip(7), `IP_FREEBIND`).
+fn listen_freebind(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = TcpSocket::new_v6()?;
+    socket.set_reuseaddr(true)?;
+    setsockopt(&socket, sockopt::IpFreebind, &true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
+}
+
+async fn receive_datagrams(socket: Arc<UdpSocket>, datagrams: mpsc::Sender<(SocketAddr, Vec<u8>)>) {
+    let mut buffer = vec![0; PACKET_BYTES_MAX + SEAL_BYTES + 1];
+    loop {
+        match socket.recv_from(&mut buffer).await {
+            Ok((bytes, from)) if bytes < buffer.len() => {
+                // If the queue is full, the datagram is dropped.
+                let _ = datagrams.try_send((from, buffer[..bytes].to_vec()));
+            }
+            Ok(_) => {}
+            // An ICMP error for an earlier datagram.
+            Err(error) => debug!(%error, "no datagram"),
+        }
+    }
+}
+
+impl MemberClient {
+    /// Sends a datagram. Drops it if the socket's buffer is full.
+    pub(super) fn send(&self, to: SocketAddr, datagram: &[u8]) {
+        if let Err(error) = self.socket.try_send_to(datagram, to) {
+            debug!(%to, %error, "a datagram was not sent");
+        }
+    }
+
+    /// Fetches state from a member and passes it to this node's state machine.
+    pub(super) fn fetch(&self, fetch: Fetch) {
+        let context = self.context.clone();
+        self.requests.spawn("fetch", async move {
+            let from = fetch.from;
+            let fetched = match sync::fetch(&context, fetch).await {
+                Ok(fetched) => Some(fetched),
+                Err(error) => {
+                    debug!(node = %from, %error, "the state was not fetched");
+                    None
+                }
+            };
+            context.send_event(Event::FetchEnded(from, fetched)).await;
+        });
+    }
+
+    /// Decrypts the cluster's key of an epoch (a generation of keys), and stores it.
+    pub(super) fn unwrap_key(&self, epoch: Epoch, sealed: Arc<SealedSecret>) {
+        let context = self.context.clone();
+        self.requests.spawn("unwrap", async move {
+            let key = context.admin.unwrap_key(epoch, &sealed).await;
+            if let Err(error) = &key {
+                warn!(%epoch, %error, "one of the cluster's keys is not for this node");
+            }
+            context.send_event(Event::KeyUnwrapped(epoch, key.ok())).await;
+        });
+    }
+}
+
+impl MemberClient {
+    /// Fetches the key of a lock of the cluster's secrets. Retries until a member has it.
+    pub(super) fn fetch_lock_key(&self, lock: SecretsLockId) {
+        let context = self.context.clone();
+        self.lock_key_fetches.spawn("lock key", async move { context.fetch_lock_key(lock).await });
+    }
+
+    /// Loads the private key that decrypts the cluster's secrets into the vault, which holds it in memory.
+    pub(super) fn open_vault(&self, opened: SetSecretsKey) {
+        let context = self.context.clone();
+        self.requests.spawn("vault", async move {
+            if let Err(error) = context.admin.open_vault(opened).await {
+                error!(error, "the vault of the cluster's secrets was not opened");
+            }
+        });
+    }
+
+    /// Rotates the cluster's key, which a removed node has. If that fails, the node asks again.
+    pub(super) fn rotate_key(&self) {
+        let context = self.context.clone();
+        self.requests.spawn("rotate", async move {
+            match context.admin.rotate().await {
+                Ok(epoch) => info!(%epoch, "rotated the cluster's key, as a removed node had it"),
+                Err(error) => {
+                    warn!(%error, "can't rotate the cluster's key, which a removed node has")
+                }
+            }
+        });
+    }
+
+    /// Encrypts one of the cluster's keys for a member that does not have it yet.
+    pub(super) fn wrap_key(&self, epoch: Epoch, node: NodeId, age_recipient: String) {
+        let context = self.context.clone();
+        self.requests.spawn("wrap", async move {
+            if let Err(error) = context.admin.wrap_key(epoch, node, &age_recipient).await {
+                warn!(%epoch, %node, %error, "a member did not get one of the cluster's keys");
+            }
+        });
+    }
+}
+
+impl MemberListener {
+    /// Accepts streams until the daemon stops.
+    pub(super) fn start(self, api: &mpsc::Sender<(MemberStream, NodeId)>, tasks: &Tasks) {
+        let streams = tasks.group(STREAMS_MAX);
+        let handshakes = Arc::new(Semaphore::new(stream::HANDSHAKES_MAX));
+        for listener in self.listeners {
+            let (context, api) = (self.context.clone(), api.clone());
+            let (streams, handshakes) = (streams.clone(), Arc::clone(&handshakes));
+            tasks.spawn("members", async move {
+                loop {
+                    let (context, api) = (context.clone(), api.clone());
+                    accept_next(&listener, context, api, &streams, &handshakes).await;
+                }
+            });
+        }
+    }
+}
+
+async fn accept_next(
+    listener: &TcpListener,
+    context: MemberContext,
+    api: mpsc::Sender<(MemberStream, NodeId)>,
+    streams: &Tasks,
+    handshakes: &Arc<Semaphore>,
+) {
+    let tcp = match listener.accept().await {
+        Ok((tcp, _)) => tcp,
+        Err(error) => {
+            debug!(%error, "no connection");
+            return tokio::time::sleep(ACCEPT_PAUSE).await;
+        }
+    };
+    let Ok(permit) = Arc::clone(handshakes).try_acquire_owned() else {
+        return stream::reject_as_busy(tcp);
+    };
+    streams.spawn("stream", async move {
+        serve(context, api, tcp, permit).await;
+    });
+}
+
+async fn serve(
+    context: MemberContext,
+    api: mpsc::Sender<(MemberStream, NodeId)>,
+    tcp: TcpStream,
+    handshake_permit: tokio::sync::OwnedSemaphorePermit,
+) {
+    let admin = &context.admin;
+    let accepted = stream::accept(tcp, admin.identity(), |preamble| admin.psk(preamble)).await;
+    drop(handshake_permit);
+    let (secure_stream, peer, preamble) = match accepted {
+        Ok(accepted) => accepted,
+        Err(error) => return debug!(%error, "a stream was not taken"),
+    };
+    let result = match preamble.purpose {
+        Purpose::Join => join::introduce(&context, secure_stream, &peer, &preamble).await,
+        Purpose::Sync if admin.is_admitted(peer.id) => {
+            sync::serve(&context, secure_stream, &peer).await
+        }
+        Purpose::Api if admin.is_admitted(peer.id) => {
+            let stream: MemberStream = Box::new(secure_stream);
+            api.send((stream, peer.id)).await.map_err(|_| "the daemon is stopping".to_owned())
+        }
+        Purpose::WithdrawEndpoint if admin.is_admitted(peer.id) => {
+            endpoint_withdrawal::serve(&context, secure_stream).await
+        }
+        Purpose::Binary if admin.is_admitted(peer.id) => {
+            binary_transfer::serve(&context, secure_stream).await
+        }
+        Purpose::ConfirmOrder if admin.is_admitted(peer.id) => {
+            order_confirmation::serve(&context, secure_stream).await
+        }
+        Purpose::Images if admin.is_admitted(peer.id) => {
+            context.images.registry().serve_peer(Box::new(secure_stream)).await;
+            Ok(())
+        }
+        Purpose::Presence if admin.is_admitted(peer.id) => {
+            presence::serve(&context, secure_stream, peer.id).await
+        }
+        Purpose::LockKey if admin.is_admitted(peer.id) => {
+            lock_key::serve(&context, secure_stream).await
+        }
+        Purpose::Volume if admin.is_admitted(peer.id) => {
+            volume_transfer::serve(&context, secure_stream, peer.id).await
+        }
+        Purpose::Sync
+        | Purpose::Volume
+        | Purpose::Api
+        | Purpose::WithdrawEndpoint
+        | Purpose::Binary
+        | Purpose::Images
+        | Purpose::Presence
+        | Purpose::LockKey
+        | Purpose::ConfirmOrder => Err("it is no member".to_owned()),
+    };
+    if let Err(error) = result {
+        debug!(node = %peer.id, %error, "a stream ended early");
+    }
+}

@@ -1,0 +1,158 @@
+//! Attaches this node's containers to the WireGuard mesh: a veth pair for each, and their common gateway.
+//!
+//! A *block* is a subnet of container addresses that belongs to one node.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, Ipv4Addr},
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use fizz_cluster::{
+    state::IpAllocation,
+    topology::{AddressLayout, Mesh, RESOLVER, TopologyView, gateway},
+};
+use fizz_model::ContainerId;
+use fizz_network::{Gateway, Namespace, NetworkError, VethPair};
+use fizz_node::NodeView;
+use ipnet::IpNet;
+use tokio::{sync::watch, time::timeout};
+
+use crate::host::link_names::{GATEWAY, container_link};
+
+/// How long a container waits until it can be attached. After that its start fails.
+const ATTACH_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// A container that is attached to the mesh.
+#[derive(Clone, Debug)]
+pub(super) struct Attachment {
+    /// The container's id.
+    pub(super) container: ContainerId,
+    /// The path of its network namespace.
+    pub(super) namespace: PathBuf,
+    /// The cookie of its network namespace (the kernel's id for it, `SO_NETNS_COOKIE`), if the kernel supports cookies.
+    netns_cookie: Option<u64>,
+}
+
+/// The attachments of this node's containers to the mesh.
+pub(super) struct Attachments {
+    host: Arc<Namespace>,
+    plan: AddressLayout,
+    /// The MTU of the mesh's networks.
+    mtu: u32,
+    /// The addresses for which this node's network is configured, each with whether the container has IPv6. Containers
+    /// with these addresses can be attached.
+    configured: watch::Sender<BTreeMap<Ipv4Addr, bool>>,
+    /// The containers that this daemon has attached.
+    attached: Mutex<BTreeMap<Ipv4Addr, Attachment>>,
+}
+
+impl Attachments {
+    pub(super) fn new(host: Arc<Namespace>, plan: AddressLayout, mtu: u32) -> Self {
+        let configured = watch::Sender::new(BTreeMap::new());
+        Self { host, plan, mtu, configured, attached: Mutex::default() }
+    }
+
+    /// Creates or updates the link that is the containers' gateway, with its addresses.
+    pub(super) async fn ensure_gateway(&self, mesh: &Mesh) -> Result<(), NetworkError> {
+        let (name, mut addresses) = (GATEWAY.to_owned(), mesh.gateways.clone());
+        addresses.insert(IpAddr::V4(RESOLVER).into());
+        Gateway { name, addresses, mtu: self.mtu }.ensure(&self.host).await
+    }
+
+    /// Restores the routes to this node's containers. The kernel removes them together with their gateways' addresses.
+    pub(super) async fn restore_routes(
+        &self,
+        topology: &TopologyView<'_>,
+        local_containers: &BTreeMap<Ipv4Addr, bool>,
+    ) -> Result<(), NetworkError> {
+        for (id, address) in topology.addresses() {
+            if let Some(has_ipv6) = local_containers.get(address) {
+                self.veth_pair(*id, *address, *has_ipv6).ensure_host_end(&self.host).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sets the addresses for which this node's network is configured, each with whether the container has IPv6.
+    pub(super) fn set_configured(&self, addresses: BTreeMap<Ipv4Addr, bool>) {
+        self.configured.send_if_modified(|configured| {
+            let has_changed = *configured != addresses;
+            *configured = addresses;
+            has_changed
+        });
+    }
+
+    /// Attaches a container to the mesh, once this node's network is configured for its address.
+    pub(super) async fn attach(
+        &self,
+        container: ContainerId,
+        address: Ipv4Addr,
+        namespace_path: &Path,
+    ) -> Result<(), String> {
+        let mut configured = self.configured.subscribe();
+        let is_configured =
+            |configured: &BTreeMap<Ipv4Addr, bool>| configured.contains_key(&address);
+        let configured = timeout(ATTACH_TIMEOUT, configured.wait_for(is_configured)).await;
+        let has_ipv6 =
+            configured.ok().and_then(|configured| configured.ok()?.get(&address).copied());
+        let Some(has_ipv6) = has_ipv6 else {
+            return Err(format!(
+                "this node's network is not ready for {address}: its log says why"
+            ));
+        };
+        let namespace = Namespace::open(namespace_path).map_err(|error| error.to_string())?;
+        let veth_pair = self.veth_pair(container, address, has_ipv6);
+        veth_pair.ensure(&self.host, &namespace).await.map_err(|error| error.to_string())?;
+        let netns_cookie = namespace.cookie().map_err(|error| error.to_string())?;
+        let attachment =
+            Attachment { container, namespace: namespace_path.to_owned(), netns_cookie };
+        self.attached.lock().unwrap_or_else(PoisonError::into_inner).insert(address, attachment);
+        Ok(())
+    }
+
+    /// The attached containers that still have their addresses, with the view (snapshot of this node's state) in which
+    /// they have them.
+    pub(super) fn current(
+        &self,
+        view: &watch::Receiver<Arc<NodeView>>,
+    ) -> (Arc<NodeView>, BTreeMap<Ipv4Addr, Attachment>) {
+        let mut attachments = self.attached.lock().unwrap_or_else(PoisonError::into_inner);
+        // This view has all of them, as a container is attached after its address is in the replicated state.
+        let view = view.borrow().clone();
+        let is_allocated =
+            |address, container| view.state.is_allocated(&IpAllocation::new(address, container));
+        attachments.retain(|address, attachment| is_allocated(*address, attachment.container));
+        let attachments = attachments.clone();
+        (view, attachments)
+    }
+
+    /// The cookies of the network namespaces of the attached containers that are still in the topology, by address.
+    /// Only the eBPF programs use them. A kernel that does not support the programs has no cookies.
+    pub(super) fn netns_cookies(&self, topology: &TopologyView<'_>) -> BTreeMap<Ipv4Addr, u64> {
+        let current: BTreeSet<&Ipv4Addr> = topology.addresses().values().collect();
+        let mut attachments = self.attached.lock().unwrap_or_else(PoisonError::into_inner);
+        attachments.retain(|address, _| current.contains(address));
+        attachments
+            .iter()
+            .filter_map(|(address, attachment)| Some((*address, attachment.netns_cookie?)))
+            .collect()
+    }
+
+    fn veth_pair(&self, container: ContainerId, address: Ipv4Addr, has_ipv6: bool) -> VethPair {
+        let plan = self.plan;
+        let with_ipv6 = |address: Ipv4Addr| {
+            [Some(IpAddr::V4(address)), has_ipv6.then(|| plan.v6(address).into())]
+        };
+        let gateway_address = gateway(plan.block_of(address));
+        VethPair {
+            name: container_link(container),
+            peer_name: "eth0".to_owned(),
+            addresses: with_ipv6(address).into_iter().flatten().map(IpNet::from).collect(),
+            gateways: with_ipv6(gateway_address).into_iter().flatten().collect(),
+            mtu: self.mtu,
+        }
+    }
+}

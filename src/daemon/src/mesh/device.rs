@@ -1,0 +1,166 @@
+//! This node's WireGuard device, in the kernel or in a userspace process, and its key. The devices of all nodes form
+//! the *mesh*, the cluster's overlay network.
+
+use std::{
+    net::SocketAddr,
+    path::PathBuf,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use fizz_cluster::{
+    gossip::Epoch,
+    topology::{MTU_BYTES_MIN, Mesh, WIREGUARD_BYTES},
+};
+use fizz_model::PublicKey;
+use fizz_network::{
+    Namespace, NetworkError, host,
+    wireguard::{
+        self, DesiredDevice, Device, Driver, PeerStatus, SecretKey, SelectedDevice, Userspace,
+    },
+};
+use tracing::{info, warn};
+
+use super::error::MeshError;
+use crate::{
+    config::Config,
+    host::link_names::MESH,
+    identity::{self, MeshKey},
+    tasks,
+};
+
+/// After this time without traffic a peer is sent a keepalive, so that NATs and firewalls keep the path open.
+const KEEPALIVE_SECONDS: u16 = 25;
+
+/// The mesh's device on this node.
+pub(super) struct MeshDevice {
+    /// The implementation: the kernel's, or a process.
+    pub(super) implementation: Device,
+    /// Whether it is a process although the kernel's was preferred, which would be faster.
+    pub(super) degraded: bool,
+    /// The UDP port on which it listens.
+    pub(super) port: u16,
+    /// The MTU of the mesh's networks.
+    pub(super) network_mtu: u32,
+    host: Arc<Namespace>,
+    /// The directory that has the file of its key.
+    data_dir: PathBuf,
+    key: Mutex<MeshKey>,
+}
+
+impl MeshDevice {
+    /// Selects the implementation. The device itself is created once its configuration is known.
+    pub(super) async fn open(
+        driver: Driver,
+        config: &Config,
+        key_epoch: Epoch,
+        host: &Arc<Namespace>,
+    ) -> Result<Self, MeshError> {
+        let key = Mutex::new(identity::load_or_create_mesh_key(&config.data_dir, key_epoch)?);
+        let SelectedDevice { device, degraded } =
+            wireguard::select_device(driver, userspace(config), host).await?;
+        // An earlier daemon may have left a device of the other implementation, which has the same name.
+        let other = match &device {
+            Device::Kernel => Device::Userspace(userspace(config)),
+            Device::Userspace(_) => Device::Kernel,
+        };
+        other.remove(host, MESH).await?;
+        // Packets to other nodes may use another link than the default route.
+        let advertised = config.cluster.advertise.map(|address| address.ip());
+        let outbound_mtu = host::outbound_mtu(host, advertised).await?;
+        let default_mtu = outbound_mtu.saturating_sub(WIREGUARD_BYTES).max(MTU_BYTES_MIN);
+        let mtu = config.network.mtu.unwrap_or(default_mtu);
+        host::enable_forwarding().map_err(MeshError::Forwarding)?;
+        match (&device, degraded) {
+            (Device::Kernel, _) => info!(mtu, "the mesh is the kernel's WireGuard"),
+            (Device::Userspace(_), false) => info!(mtu, "the mesh is a WireGuard process"),
+            (Device::Userspace(_), true) => warn!(
+                mtu,
+                "the mesh is a WireGuard process, as this kernel has no WireGuard: it is slower; install a kernel with the module `wireguard`"
+            ),
+        }
+        Ok(Self {
+            implementation: device,
+            degraded,
+            port: config.network.port,
+            network_mtu: mtu,
+            host: Arc::clone(host),
+            data_dir: config.data_dir.clone(),
+            key,
+        })
+    }
+
+    /// The device's current public key.
+    pub(super) fn public_key(&self) -> PublicKey {
+        self.key().secret.public()
+    }
+
+    /// Renews the device's key if it belongs to an older epoch (generation) of the cluster's keys. Returns whether it
+    /// did.
+    pub(super) async fn renew_key(&self, key_epoch: Epoch) -> bool {
+        if key_epoch <= self.key().epoch {
+            return false;
+        }
+        let data_dir = self.data_dir.clone();
+        let new_key =
+            tasks::blocking(move || identity::load_or_create_mesh_key(&data_dir, key_epoch)).await;
+        match new_key {
+            Ok(Ok(key)) => {
+                info!(epoch = %key_epoch, "the mesh's device has another key");
+                *self.key.lock().unwrap_or_else(PoisonError::into_inner) = key;
+                return true;
+            }
+            Ok(Err(error)) => warn!(%error, "the mesh's device keeps its key"),
+            Err(error) => warn!(%error, "the mesh's device keeps its key"),
+        }
+        false
+    }
+
+    /// Creates the device, or changes it to match the mesh.
+    pub(super) async fn ensure(&self, mesh: &Mesh) -> Result<(), MeshError> {
+        self.implementation.ensure(&self.host, &self.desired(mesh, &self.key().secret)).await?;
+        host::enable_route_localnet(MESH).map_err(MeshError::Forwarding)
+    }
+
+    /// The device's peers.
+    pub(super) async fn peers(&self) -> Result<Vec<PeerStatus>, NetworkError> {
+        self.implementation.peers(&self.host, MESH).await
+    }
+
+    /// Sets another endpoint for a peer.
+    pub(super) async fn set_endpoint(
+        &self,
+        mesh: &Mesh,
+        peer: PublicKey,
+        endpoint: SocketAddr,
+    ) -> Result<(), NetworkError> {
+        let key = self.key();
+        self.implementation
+            .set_endpoint(&self.host, &self.desired(mesh, &key.secret), peer, endpoint)
+            .await
+    }
+
+    /// The MTU of the device.
+    pub(super) fn mtu(&self) -> u32 {
+        self.implementation.mtu(self.network_mtu)
+    }
+
+    fn key(&self) -> MeshKey {
+        self.key.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn desired<'a>(&self, mesh: &'a Mesh, secret: &'a SecretKey) -> DesiredDevice<'a> {
+        DesiredDevice {
+            name: MESH,
+            secret,
+            port: self.port,
+            mtu: self.network_mtu,
+            mesh,
+            keepalive_seconds: KEEPALIVE_SECONDS,
+        }
+    }
+}
+
+/// WireGuard as a process, for kernels without WireGuard.
+pub(crate) fn userspace(config: &Config) -> Userspace {
+    Userspace::new("/proc/self/exe", config.run_dir.join("wireguard"))
+}

@@ -1,0 +1,36 @@
+//! The errors of the controller of the WireGuard mesh.
+
+use fizz_cluster::topology::AddressPlanError;
+use fizz_network::{NetworkError, dns::DnsError, firewall::FirewallError};
+
+use super::ingress::IngressProgramsError;
+use crate::{identity::IdentityError, persistence::disk::DiskError};
+
+/// Why the mesh could not be set up or updated.
+#[derive(Debug, thiserror::Error)]
+pub enum MeshError {
+    /// The configured address ranges are unusable.
+    #[error(transparent)]
+    AddressLayout(#[from] AddressPlanError),
+    /// The kernel refused an operation, or there is no implementation of WireGuard.
+    #[error(transparent)]
+    Network(#[from] NetworkError),
+    /// The firewall's tables could not be set.
+    #[error(transparent)]
+    Firewall(#[from] FirewallError),
+    /// The published ports could not be updated.
+    #[error("published ports could not be updated: {0}")]
+    Ingress(#[from] IngressProgramsError),
+    /// The DNS server does not run.
+    #[error("the DNS server for containers does not run: {0}")]
+    Dns(#[from] DnsError),
+    /// The device's key could not be read or created.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// A directory cannot be used.
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    /// IP forwarding could not be enabled.
+    #[error("can't have this host forward packets: {0}")]
+    Forwarding(std::io::Error),
+}

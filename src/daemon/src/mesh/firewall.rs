@@ -1,0 +1,109 @@
+//! Fizz's nftables tables: network isolation in the WireGuard mesh, and the published ports that the eBPF programs do
+//! not forward.
+//!
+//! A *block* is a subnet of container addresses that belongs to one node.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+};
+
+use fizz_cluster::topology::{Pool, PublishedPort, TopologyView, gateway};
+use fizz_model::spec::Protocol;
+use fizz_network::{
+    firewall::{self, FirewallError, Rules},
+    host::{self, HostLink},
+};
+use fizz_node::NodeView;
+use tracing::warn;
+
+use crate::host::link_names::{CONTAINER_INTERFACE_PREFIX, GATEWAY, MESH, container_link};
+
+/// The firewall's tables as this daemon has set them last.
+#[derive(Default)]
+pub(super) struct FirewallTables {
+    rules: Option<Rules>,
+    /// The generation of the whole ruleset at the last check of other firewalls.
+    generation: Option<u32>,
+}
+
+impl FirewallTables {
+    /// Sets the tables, if their rules have changed.
+    pub(super) async fn apply(&mut self, rules: Rules) -> Result<(), FirewallError> {
+        if self.rules.as_ref() == Some(&rules) {
+            return Ok(());
+        }
+        let is_unchanged =
+            self.generation.is_some() && self.generation == firewall::generation().ok();
+        firewall::apply(&rules).await?;
+        self.rules = Some(rules);
+        if is_unchanged {
+            self.generation = firewall::generation().ok();
+        }
+        self.check_ruleset().await;
+        Ok(())
+    }
+
+    /// Whether the tables are in place, as far as is known.
+    pub(super) fn are_set(&self) -> bool {
+        self.rules.is_some()
+    }
+
+    /// Checks whether another program has changed the host's ruleset. If so, the host's other firewalls get rules that
+    /// accept the mesh's packets. Returns true if this node's tables no longer exist and must be set again, as after
+    /// another program has loaded a complete ruleset.
+    pub(super) async fn check_ruleset(&mut self) -> bool {
+        let generation = firewall::generation().ok();
+        if self.rules.is_none() || self.generation == generation {
+            return false;
+        }
+        self.generation = generation;
+        if matches!(firewall::table_exists(), Ok(false)) {
+            warn!("the firewall's tables were taken away; they are set again");
+            self.rules = None;
+            return true;
+        }
+        firewall::accept_in_host_firewalls(CONTAINER_INTERFACE_PREFIX, MESH).await;
+        false
+    }
+}
+
+/// The desired rules. `member_ports`: the ports for Fizz's own traffic between nodes. `pools`: all published ports,
+/// with their backends. `published`: those that the firewall forwards. `links`: all links of the host.
+pub(super) fn desired_rules(
+    member_ports: &BTreeSet<(Protocol, u16)>,
+    view: &NodeView,
+    topology: &TopologyView<'_>,
+    pools: &BTreeMap<PublishedPort, Pool>,
+    published: BTreeMap<PublishedPort, Pool>,
+    links: &[HostLink],
+) -> Rules {
+    let member_addresses = view.state.nodes().iter().flat_map(|(_, node)| {
+        let mesh_endpoints = node.mesh.iter().flat_map(|mesh| &mesh.endpoints);
+        node.address.iter().chain(mesh_endpoints).map(SocketAddr::ip)
+    });
+    let udp_ports = pools.keys().filter(|port| port.protocol == Protocol::Udp);
+    let isolation = topology.isolation();
+    let bridges = links.iter().map(|link| &link.name).filter(|name| host::is_runtime_bridge(name));
+    let local_containers = topology
+        .addresses()
+        .iter()
+        .filter(|(_, address)| isolation.local_containers.contains_key(address));
+    let container_links =
+        local_containers.map(|(id, address)| (*address, container_link(*id))).collect();
+    Rules {
+        plan: *topology.plan(),
+        me: view.me,
+        link_prefix: CONTAINER_INTERFACE_PREFIX,
+        mesh: MESH.to_owned(),
+        gateway_link: GATEWAY.to_owned(),
+        bridges: bridges.cloned().collect(),
+        gateway: topology.mesh().blocks.first().copied().map(gateway),
+        member_ports: member_ports.iter().map(|(_, port)| *port).collect(),
+        member_addresses: member_addresses.collect(),
+        published_udp: udp_ports.map(|port| port.port).collect(),
+        isolation,
+        published,
+        links: container_links,
+    }
+}

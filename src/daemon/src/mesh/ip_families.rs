@@ -1,0 +1,138 @@
+//! Detects whether this node's containers in the WireGuard mesh listen on IPv6, as many programs listen on IPv4 only.
+//! The node publishes this, so that clients are not routed to an address that refuses connections.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, Ipv4Addr},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
+
+use fizz_cluster::state::{ContainerRecord, IpAllocation};
+use fizz_model::{ContainerId, WallTime};
+use fizz_network::{Namespace, NetworkError, sockets};
+use fizz_node::{Event, NodeView};
+use tokio::{
+    sync::{mpsc, watch},
+    time::Instant,
+};
+use tokio_util::sync::CancellationToken;
+use tracing::debug;
+
+use super::{MeshController, attachments::Attachment, new_interval};
+use crate::tasks;
+
+/// The interval of checks after a container's state has changed.
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(250);
+
+/// The longest interval of checks. It doubles up to this, as programs seldom change their sockets.
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(30);
+
+/// The schedule of a container's checks.
+struct CheckSchedule {
+    /// When the container's state had last changed. A later change restarts the schedule.
+    state_since: WallTime,
+    interval: Duration,
+    next: Instant,
+}
+
+impl CheckSchedule {
+    fn new(state_since: WallTime) -> Self {
+        Self { state_since, interval: CHECK_INTERVAL_MIN, next: Instant::now() }
+    }
+
+    /// Whether a check is due. If so, schedules the next one.
+    fn is_due(&mut self) -> bool {
+        let now = Instant::now();
+        if now < self.next {
+            return false;
+        }
+        self.next = now + self.interval;
+        self.interval = (2 * self.interval).min(CHECK_INTERVAL_MAX);
+        true
+    }
+}
+
+impl MeshController {
+    /// Reports containers whose IPv6 status differs from the replicated state, until the daemon stops.
+    pub(super) async fn watch_ip_families(
+        &self,
+        view: watch::Receiver<Arc<NodeView>>,
+        events: &mpsc::Sender<Event>,
+        stop: &CancellationToken,
+    ) {
+        let mut schedules: BTreeMap<ContainerId, CheckSchedule> = BTreeMap::new();
+        let mut interval = new_interval(CHECK_INTERVAL_MIN);
+        loop {
+            tokio::select! {
+                () = stop.cancelled() => return,
+                _ = interval.tick() => {}
+            }
+            let (view, attachments) = self.0.attachments.current(&view);
+            let attached: BTreeSet<ContainerId> =
+                attachments.values().map(|attachment| attachment.container).collect();
+            schedules.retain(|id, _| attached.contains(id));
+            for (address, attachment) in attachments {
+                let record = view
+                    .state
+                    .container(attachment.container)
+                    .filter(|record| record.state.is_up());
+                let Some(record) = record else { continue };
+                let schedule = schedules
+                    .entry(attachment.container)
+                    .or_insert_with(|| CheckSchedule::new(record.state_since));
+                if schedule.state_since != record.state_since {
+                    *schedule = CheckSchedule::new(record.state_since);
+                }
+                if schedule.is_due()
+                    && self.report_ip_families(&view, address, attachment, record, events).await
+                {
+                    // Checks again soon, until the replicated state has the new status.
+                    schedule.interval = CHECK_INTERVAL_MIN;
+                }
+            }
+        }
+    }
+
+    /// Reports a container's IPv6 status if it has changed. Returns whether it has.
+    async fn report_ip_families(
+        &self,
+        view: &NodeView,
+        address: Ipv4Addr,
+        attachment: Attachment,
+        record: &ContainerRecord,
+        events: &mpsc::Sender<Event>,
+    ) -> bool {
+        let container = attachment.container;
+        let serves_over_ipv6 = match serves_over_ipv6(attachment.namespace, record).await {
+            Ok(Some(serves_over_ipv6)) => serves_over_ipv6,
+            // Nothing listens now, so the last status stays.
+            Ok(None) => return false,
+            Err(error) => {
+                // The container may have just ended.
+                debug!(%error, %container, "the container's sockets cannot be read");
+                return false;
+            }
+        };
+        let address = IpAddr::V6(self.0.plan.v6(address));
+        if view.state.is_allocated(&IpAllocation { address, container }) == serves_over_ipv6 {
+            return false;
+        }
+        // Sending fails only while the daemon stops.
+        let _ = events.send(Event::Ipv6SupportChanged(container, serves_over_ipv6)).await;
+        true
+    }
+}
+
+/// Whether all ports that a container serves over IPv4 are served over IPv6, too. `None` if nothing listens.
+async fn serves_over_ipv6(
+    namespace: PathBuf,
+    record: &ContainerRecord,
+) -> Result<Option<bool>, NetworkError> {
+    let udp_ports = record.ports.iter().filter(|port| port.protocol == "udp");
+    let udp_ports: BTreeSet<u16> = udp_ports.map(|port| port.target).collect();
+    let check = move || sockets::serves_over_ipv6(&Namespace::open(&namespace)?, &udp_ports);
+    // An error means that the task has panicked, which is logged.
+    tasks::blocking(check).await.unwrap_or(Ok(None))
+}

@@ -1,0 +1,414 @@
+//! The controller of this node's part of the *mesh*, the WireGuard overlay network between all nodes. It makes the
+//! kernel, the firewall and DNS match the replicated state. Each of these has a module: the WireGuard [device] with its
+//! key, the [attachments] of containers, the [firewall], the published ports ([ingress]) and [dns].
+//!
+//! It is level-triggered: on each change, and periodically, the whole desired configuration is applied, and only
+//! differences are changed. A restarted daemon adopts the existing configuration, so that containers lose no packets.
+
+pub(crate) mod ingress_stats;
+mod attachments;
+mod device;
+mod dns;
+mod endpoints;
+mod error;
+mod firewall;
+mod ingress;
+mod ingress_health;
+mod ip_families;
+mod port_conflicts;
+mod teardown;
+mod underlay;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
+    path::Path,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use fizz_cluster::{
+    gossip::Epoch,
+    state::ClusterState,
+    topology::{AddressLayout, Isolation, Mesh, TopologyView, zone::AddressOrder},
+};
+use fizz_model::{ClusterId, ContainerId, NodeId, spec::Protocol};
+use fizz_network::{
+    Namespace, NetworkError, host,
+    wireguard::{self, PeerStatus},
+};
+use fizz_node::{Event, MeshConfig, NodeView};
+use tokio::{
+    sync::{mpsc, watch},
+    time::{Instant, Interval, MissedTickBehavior},
+};
+use tokio_util::sync::CancellationToken;
+use tracing::{error, warn};
+
+use super::{
+    config::{ClusterSettings, Config, IngressDriver, NetworkDriver},
+    tasks::Tasks,
+};
+use crate::host::{link_names::is_own_link, systemd};
+use attachments::Attachments;
+use device::MeshDevice;
+pub(super) use device::userspace;
+use dns::DnsService;
+pub(super) use dns::{DnsStatus, RESOLV_CONF};
+pub(super) use error::MeshError;
+use firewall::FirewallTables;
+use ingress::IngressPrograms;
+pub(super) use ingress::IngressSnapshot;
+pub(super) use teardown::{remove_mesh, remove_stale_mesh};
+use underlay::UnderlayWatch;
+
+/// How long to wait for further changes before they are applied together.
+const DEBOUNCE: Duration = Duration::from_millis(20);
+
+/// The interval of a full resync, which reverts changes by other programs.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The interval of checking the firewall. Without this node's tables there is no isolation, and another firewall that
+/// was just started drops the mesh's packets.
+const FIREWALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Configures this node's network for the mesh. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct MeshController(Arc<Inner>);
+
+struct Inner {
+    me: NodeId,
+    plan: AddressLayout,
+    settings: ClusterSettings,
+    /// The order of a service's addresses in DNS answers.
+    address_order: AddressOrder,
+    host: Arc<Namespace>,
+    device: MeshDevice,
+    attachments: Attachments,
+    /// The ports for Fizz's own traffic between members (the cluster's nodes).
+    member_ports: BTreeSet<(Protocol, u16)>,
+    /// The configured ingress driver.
+    ingress_driver: IngressDriver,
+    /// The loaded eBPF programs, if any.
+    programs: tokio::sync::Mutex<IngressPrograms>,
+    /// The replicated state that this node's network configuration matches.
+    applied: watch::Sender<Option<Arc<ClusterState>>>,
+    /// The state of the DNS server.
+    dns_status: Mutex<DnsStatus>,
+}
+
+impl MeshController {
+    /// Selects an implementation of WireGuard, and checks the address ranges before anything is changed. `None` if the
+    /// mesh is disabled.
+    pub(super) async fn open(
+        config: &Config,
+        cluster: ClusterId,
+        key_epoch: Epoch,
+        me: NodeId,
+    ) -> Result<Option<Self>, MeshError> {
+        let driver = match config.network.driver {
+            NetworkDriver::Bridge => return Ok(None),
+            NetworkDriver::Auto => wireguard::Driver::Auto,
+            NetworkDriver::Wireguard => wireguard::Driver::Wireguard,
+            NetworkDriver::Userspace => wireguard::Driver::Userspace,
+        };
+        let plan = AddressLayout::new(cluster, config.network.overlay, config.network.node_prefix)?;
+        let host = Arc::new(Namespace::current()?);
+        let routes =
+            host::routes(&host, is_own_link).await?.into_iter().filter(|route| !route.is_address);
+        plan.check_routes(routes.map(|route| route.destination))?;
+        let device = MeshDevice::open(driver, config, key_epoch, &host).await?;
+        let (cluster_port, mesh_port) = (config.cluster.listen.port(), config.network.port);
+        let member_ports = [
+            (Protocol::Tcp, cluster_port),
+            (Protocol::Udp, cluster_port),
+            (Protocol::Udp, mesh_port),
+        ];
+        let inner = Inner {
+            me,
+            plan,
+            settings: config.cluster.clone(),
+            address_order: config.network.dns_order.into(),
+            attachments: Attachments::new(Arc::clone(&host), plan, device.network_mtu),
+            host,
+            device,
+            member_ports: member_ports.into(),
+            ingress_driver: config.network.ingress,
+            programs: tokio::sync::Mutex::default(),
+            applied: watch::Sender::new(None),
+            dns_status: Mutex::default(),
+        };
+        Ok(Some(Self(Arc::new(inner))))
+    }
+
+    /// The mesh configuration for this node's state machine.
+    pub(super) fn config(&self, advertised: Option<SocketAddr>) -> MeshConfig {
+        MeshConfig {
+            plan: self.0.plan,
+            key: self.0.device.public_key(),
+            endpoints: endpoints::own_endpoints(
+                advertised.map(|address| address.ip()),
+                self.0.device.port,
+                &self.0.plan,
+            ),
+            degraded: self.0.device.degraded,
+        }
+    }
+
+    /// The published ports with their driver and statistics.
+    pub(super) async fn ingress_snapshot(&self, view: &NodeView) -> IngressSnapshot {
+        let unreachable: BTreeSet<NodeId> = view.unreachable().collect();
+        let topology =
+            TopologyView::new(self.0.plan, self.0.me, &view.state, &view.projects, &unreachable);
+        self.0.programs.lock().await.snapshot(&self.0.member_ports, view, &topology).await
+    }
+
+    /// Why the firewall forwards the published ports although the eBPF programs should. `None` if the programs forward
+    /// them, or if the firewall is the configured driver.
+    pub(super) async fn degraded(&self) -> Option<String> {
+        self.0.programs.lock().await.degraded()
+    }
+
+    /// Attaches a container to the mesh, once this node's network is configured for its address.
+    pub(super) async fn attach(
+        &self,
+        container: ContainerId,
+        address: Ipv4Addr,
+        namespace: &Path,
+    ) -> Result<(), String> {
+        self.0.attachments.attach(container, address, namespace).await
+    }
+
+    /// Waits until this node no longer routes clients to a container, by DNS or by published ports.
+    pub(super) async fn withdraw_endpoint(&self, container: ContainerId) {
+        let has_endpoint = |state: &ClusterState| {
+            state.container(container).is_some_and(|container| container.may_receive_traffic())
+        };
+        let mut applied = self.0.applied.subscribe();
+        let is_withdrawn = |applied: &Option<Arc<ClusterState>>| {
+            applied.as_ref().is_some_and(|state| !has_endpoint(state))
+        };
+        // There is no error, as `self` has the sender.
+        let _ = applied.wait_for(is_withdrawn).await;
+    }
+
+    /// Keeps the network configuration up to date until the daemon stops.
+    pub(super) async fn run(
+        self,
+        view: watch::Receiver<Arc<NodeView>>,
+        events: mpsc::Sender<Event>,
+        tasks: Tasks,
+        stop: CancellationToken,
+    ) {
+        let ingress_health = self.watch_ingress_health(view.clone(), &events, &stop);
+        let ip_families = self.watch_ip_families(view.clone(), &events, &stop);
+        tokio::join!(self.run_loop(view, &events, tasks, &stop), ingress_health, ip_families);
+    }
+
+    /// Applies each new view (snapshot of this node's state), and reports changes of the underlay (the physical
+    /// network) to the node.
+    async fn run_loop(
+        &self,
+        mut views: watch::Receiver<Arc<NodeView>>,
+        events: &mpsc::Sender<Event>,
+        tasks: Tasks,
+        stop: &CancellationToken,
+    ) {
+        let mut applied = AppliedState::default();
+        let mut dns = DnsService::new(tasks, self.0.address_order);
+        // Loading the eBPF programs takes a while, so the mesh is set up first.
+        let mut has_loaded_programs = false;
+        let mut underlay = UnderlayWatch::new(&self.0.host, self.0.settings.clone(), self.0.plan);
+        let (mut resync, mut firewall_check) =
+            (new_interval(RESYNC_INTERVAL), new_interval(FIREWALL_CHECK_INTERVAL));
+        loop {
+            let view = views.borrow_and_update().clone();
+            if self.0.device.renew_key(key_epoch(&view)).await {
+                (applied.mesh, applied.inputs, applied.next_underlay_check) = (None, None, None);
+            }
+            match self.apply(&view, &mut applied, &mut dns).await {
+                Ok(()) => applied.last_error = None,
+                Err(error) => {
+                    applied.inputs = None;
+                    let error = error.to_string();
+                    // Logged once, not for each attempt.
+                    if applied.last_error.as_ref() != Some(&error) {
+                        error!(%error, "the mesh's network could not be configured; trying again");
+                    }
+                    applied.last_error = Some(error);
+                }
+            }
+            if !has_loaded_programs {
+                *self.0.programs.lock().await = IngressPrograms::open(self.0.ingress_driver).await;
+                (has_loaded_programs, applied.inputs) = (true, None);
+                continue;
+            }
+            if applied.next_underlay_check.is_none_or(|time| time <= Instant::now()) {
+                self.check_underlay(&view, &applied, &mut underlay, events).await;
+                applied.next_underlay_check = Some(Instant::now() + underlay.check_interval());
+                if underlay.has_lost_device() {
+                    (applied.mesh, applied.inputs) = (None, None);
+                }
+            }
+            let next_underlay_check = applied.next_underlay_check.unwrap_or_else(Instant::now);
+            tokio::select! {
+                () = stop.cancelled() => return,
+                changed = views.changed() => {
+                    if changed.is_err() {
+                        return;
+                    }
+                    tokio::time::sleep(DEBOUNCE).await;
+                }
+                () = tokio::time::sleep_until(next_underlay_check) => {}
+                // The configuration depends on the host's addresses.
+                () = underlay.addresses_changed() => (applied.inputs, applied.next_underlay_check) = (None, None),
+                _ = firewall_check.tick() => if applied.firewall.check_ruleset().await {
+                    applied.inputs = None;
+                },
+                _ = resync.tick() => {
+                    let AppliedState { last_error, next_underlay_check, .. } = applied;
+                    applied =
+                        AppliedState { last_error, next_underlay_check, ..AppliedState::default() };
+                    self.0.programs.lock().await.remove_ended_flows();
+                }
+            }
+        }
+    }
+
+    /// Checks the underlay, and reports changes to the node.
+    async fn check_underlay(
+        &self,
+        view: &NodeView,
+        applied: &AppliedState,
+        underlay: &mut UnderlayWatch,
+        events: &mpsc::Sender<Event>,
+    ) {
+        let Some(mesh) = &applied.mesh else { return };
+        let unreachable: BTreeSet<NodeId> = view.unreachable().collect();
+        if let Some(status) =
+            underlay.check(&self.0.device, &self.0.programs, mesh, view, &unreachable).await
+        {
+            // Sending fails only while the daemon stops.
+            let _ = events.send(Event::Underlay(Box::new(status))).await;
+        }
+    }
+
+    /// Applies the desired network configuration.
+    async fn apply(
+        &self,
+        view: &NodeView,
+        applied: &mut AppliedState,
+        dns: &mut DnsService,
+    ) -> Result<(), MeshError> {
+        let inner = &*self.0;
+        let unreachable: BTreeSet<NodeId> = view.unreachable().collect();
+        // Most views have no changes for the network.
+        let are_unchanged = |(state, last_unreachable): &(Arc<ClusterState>, BTreeSet<NodeId>)| {
+            Arc::ptr_eq(state, &view.state) && *last_unreachable == unreachable
+        };
+        if applied.inputs.as_ref().is_some_and(are_unchanged) {
+            return Ok(());
+        }
+        let topology =
+            TopologyView::new(inner.plan, inner.me, &view.state, &view.projects, &unreachable);
+        // The kernel removes the routes to containers together with their gateways' addresses.
+        let gateways = applied.mesh.as_ref().map(|mesh| &mesh.gateways);
+        let has_new_gateways = gateways != Some(&topology.mesh().gateways);
+        if applied.mesh.as_ref() != Some(topology.mesh()) {
+            inner.attachments.ensure_gateway(topology.mesh()).await?;
+            inner.device.ensure(topology.mesh()).await?;
+            (applied.mesh, applied.next_underlay_check) = (Some(topology.mesh().clone()), None);
+        }
+        let pools = topology.ingress();
+        let mut programs = inner.programs.lock().await;
+        programs.update_port_conflicts(&inner.member_ports, view, &topology, &pools).await;
+        let links = host::all_links(&inner.host).await?;
+        let published = programs.firewall_ports(&pools);
+        let rules = firewall::desired_rules(
+            &inner.member_ports,
+            view,
+            &topology,
+            &pools,
+            published,
+            &links,
+        );
+        let Isolation { local_containers, ipv4_only, .. } = &rules.isolation;
+        // Each address with whether its container has IPv6.
+        let local_containers: BTreeMap<Ipv4Addr, bool> = local_containers
+            .keys()
+            .map(|address| (*address, !ipv4_only.contains(address)))
+            .collect();
+        if has_new_gateways {
+            inner.attachments.restore_routes(&topology, &local_containers).await?;
+        }
+        applied.firewall.apply(rules).await?;
+        let udp_backends = ingress::udp_backends(&pools, topology.plan());
+        let ingress_result =
+            programs.apply(inner.device.mtu(), &inner.attachments, view, &topology, pools, &links);
+        if ingress_result.is_ok() {
+            programs.set_udp_backends(&inner.host, udp_backends).await;
+        }
+        drop(programs);
+        let dns_result = dns.apply(&topology).await;
+        *inner.dns_status.lock().unwrap_or_else(PoisonError::into_inner) = dns.status();
+        // Containers may start even if the DNS server has failed.
+        inner.attachments.set_configured(local_containers);
+        ingress_result?;
+        // If the DNS server has failed, no client is routed by DNS, so the state counts as applied.
+        inner.applied.send_replace(Some(Arc::clone(&view.state)));
+        dns_result?;
+        // Tables that were removed meanwhile are set again at the next check.
+        applied.inputs = applied.firewall.are_set().then(|| (Arc::clone(&view.state), unreachable));
+        Ok(())
+    }
+
+    /// The state of the DNS server.
+    pub(super) fn dns_status(&self) -> DnsStatus {
+        self.0.dns_status.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The device's status of all peers.
+    pub(super) async fn peers(&self) -> Result<Vec<PeerStatus>, NetworkError> {
+        self.0.device.peers().await
+    }
+
+    /// A node's address in the mesh, and the MTU.
+    pub(super) fn address_and_mtu(&self, node: NodeId) -> (Ipv6Addr, u32) {
+        (self.0.plan.node_address(node), self.0.device.mtu())
+    }
+
+    /// Removes the mesh after this node has left its cluster.
+    pub(super) async fn close(&self) {
+        systemd::store_sockets(vec![]);
+        if let Err(error) =
+            teardown::remove_from_kernel(&self.0.device.implementation, &self.0.host).await
+        {
+            warn!(%error, "the mesh was not removed completely");
+        }
+    }
+}
+
+/// The epoch (generation) of the cluster's newest key that this node's record has.
+fn key_epoch(view: &NodeView) -> Epoch {
+    let record = view.state.nodes().get(&view.me);
+    record.map_or(Epoch(0), |node| Epoch(node.key_epoch))
+}
+
+/// The configuration that was applied last.
+#[derive(Default)]
+struct AppliedState {
+    /// Its inputs: the replicated state and the unreachable members.
+    inputs: Option<(Arc<ClusterState>, BTreeSet<NodeId>)>,
+    mesh: Option<Mesh>,
+    firewall: FirewallTables,
+    last_error: Option<String>,
+    /// When to check the underlay next. `None`: at once.
+    next_underlay_check: Option<Instant>,
+}
+
+/// An interval whose first tick is after one period. A late tick delays the following ones.
+fn new_interval(period: Duration) -> Interval {
+    let mut interval = tokio::time::interval_at(Instant::now() + period, period);
+    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    interval
+}

@@ -1,0 +1,167 @@
+//! Detects published ports on which another program of this host listens. Connections to them reach no replica.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fizz_cluster::topology::{Pool, PublishedPort, TopologyView};
+use fizz_model::{NodeId, spec::Protocol};
+use fizz_node::NodeView;
+use tokio::time::Instant;
+use tracing::{debug, error};
+
+use crate::{host::port_holders, tasks};
+
+/// The published ports of this host on which other programs listen.
+#[derive(Default)]
+pub(super) struct PortConflicts {
+    /// The published ports at the last check.
+    checked_ports: BTreeSet<PublishedPort>,
+    holders: BTreeMap<PublishedPort, PortHolder>,
+}
+
+/// A program that listens on a published port.
+struct PortHolder {
+    program: String,
+    /// Whether it is the runtime, which publishes the port for a container of Fizz that a container in the WireGuard
+    /// mesh will replace.
+    is_runtime: bool,
+    /// When it was found to have stopped listening.
+    stopped_at: Option<Instant>,
+}
+
+impl PortConflicts {
+    /// The published ports on which other programs listen.
+    pub(super) fn ports(&self) -> impl Iterator<Item = &PublishedPort> {
+        self.holders.keys()
+    }
+
+    /// Whether another program listens on this port.
+    pub(super) fn contains(&self, port: &PublishedPort) -> bool {
+        self.holders.contains_key(port)
+    }
+
+    /// The programs that listen on published ports, without the runtime.
+    pub(super) fn programs(&self) -> BTreeMap<PublishedPort, String> {
+        let foreign = self.holders.iter().filter(|(_, holder)| !holder.is_runtime);
+        foreign.map(|(port, holder)| (port.clone(), holder.program.clone())).collect()
+    }
+
+    /// Finds the programs that listen on newly published ports, which is logged once, and checks whether known ones
+    /// still do. `pools`: the published ports with their backends. `member_ports`: the ports of Fizz's own traffic
+    /// between nodes. `runtime_published_ports`: see [`runtime_published_ports`]. `ignores_loopback`: whether to ignore
+    /// programs that listen at a loopback address only.
+    pub(super) async fn update(
+        &mut self,
+        pools: &BTreeMap<PublishedPort, Pool>,
+        member_ports: &BTreeSet<(Protocol, u16)>,
+        runtime_published_ports: &BTreeSet<(Protocol, u16)>,
+        ignores_loopback: bool,
+    ) {
+        let is_runtime =
+            |port: &PublishedPort| runtime_published_ports.contains(&(port.protocol, port.port));
+        let new_ports =
+            pools.keys().filter(|port| !self.checked_ports.contains(*port)).cloned().collect();
+        self.checked_ports = pools.keys().cloned().collect();
+        self.holders.retain(|port, _| pools.contains_key(port));
+        let known_ports = self.holders.keys().cloned().collect();
+        let mut current = find_holders(known_ports, member_ports, ignores_loopback).await;
+        self.holders.retain(|port, holder| {
+            if let Some(program) = current.remove(port) {
+                // The record of a container that is being stopped has no ports any more.
+                let is_runtime =
+                    is_runtime(port) || (holder.is_runtime && holder.program == program);
+                *holder = PortHolder { program, is_runtime, stopped_at: None };
+                return true;
+            }
+            // The runtime does not listen again for a container that was replaced.
+            !holder.is_runtime
+                && holder.stopped_at.get_or_insert_with(Instant::now).elapsed()
+                    < port_holders::PORT_RESTART_GRACE
+        });
+        for (port, program) in find_holders(new_ports, member_ports, ignores_loopback).await {
+            let (number, protocol) = (port.port, port.protocol.name());
+            let is_runtime = is_runtime(&port);
+            if is_runtime {
+                debug!(port = number, protocol, %program, "a container outside the mesh has a published port until it is replaced");
+            } else {
+                error!(
+                    port = number,
+                    protocol,
+                    %program,
+                    "a published port of this node is taken: what comes to it here goes to no replica; stop that program, or publish another port"
+                );
+            }
+            self.holders.insert(port, PortHolder { program, is_runtime, stopped_at: None });
+        }
+    }
+}
+
+/// The ports that the runtime publishes on this node for containers that are not in the mesh although their project
+/// uses it now. Each container keeps its ports until it is replaced.
+pub(super) fn runtime_published_ports(
+    view: &NodeView,
+    topology: &TopologyView<'_>,
+    me: NodeId,
+) -> BTreeSet<(Protocol, u16)> {
+    let containers = view.state.containers().filter(|container| {
+        let uses_overlay = view.state.uses_overlay(&container.service.project);
+        container.node == me && uses_overlay && !topology.addresses().contains_key(&container.id)
+    });
+    let ports =
+        containers.flat_map(|container| container.ports.iter().map(PublishedPort::from_observed));
+    ports.map(|port| (port.protocol, port.port)).collect()
+}
+
+/// The programs that listen on any of these ports.
+async fn find_holders(
+    ports: Vec<PublishedPort>,
+    member_ports: &BTreeSet<(Protocol, u16)>,
+    ignores_loopback: bool,
+) -> BTreeMap<PublishedPort, String> {
+    let (used_by_fizz, others): (Vec<_>, Vec<_>) =
+        ports.into_iter().partition(|port| member_ports.contains(&(port.protocol, port.port)));
+    let held_by_fizz = used_by_fizz
+        .into_iter()
+        .map(|port| (port, "Fizz itself, for what members say to each other".to_owned()));
+    if others.is_empty() {
+        return held_by_fizz.collect();
+    }
+    let find_programs = move || {
+        let listeners = port_holders::Listeners::read();
+        let find_program = |port: PublishedPort| {
+            let program =
+                listeners.port_holder(port.protocol, port.host_ip, port.port, ignores_loopback)?;
+            Some((port, program))
+        };
+        others.into_iter().filter_map(find_program).collect::<Vec<_>>()
+    };
+    held_by_fizz.chain(tasks::blocking(find_programs).await.unwrap_or_default()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{Ipv4Addr, TcpListener};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_port_of_a_replaced_container_is_free_for_the_replica_at_once() {
+        for is_runtime in [true, false] {
+            let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+            let port = listener.local_addr().unwrap().port();
+            let host_ip = Some(Ipv4Addr::LOCALHOST.into());
+            let published = PublishedPort { protocol: Protocol::Tcp, port, host_ip };
+            let pools = [(published.clone(), Pool::default())].into();
+            let runtime_published_ports: BTreeSet<_> =
+                is_runtime.then_some((Protocol::Tcp, port)).into_iter().collect();
+            let mut conflicts = PortConflicts::default();
+            conflicts.update(&pools, &BTreeSet::new(), &runtime_published_ports, true).await;
+            assert!(conflicts.contains(&published), "the program listens until it ends");
+            assert_eq!(conflicts.programs().is_empty(), is_runtime);
+            // The record of a container loses its ports before the runtime closes them.
+            conflicts.update(&pools, &BTreeSet::new(), &BTreeSet::new(), true).await;
+            drop(listener);
+            conflicts.update(&pools, &BTreeSet::new(), &BTreeSet::new(), true).await;
+            assert_eq!(conflicts.contains(&published), !is_runtime);
+        }
+    }
+}

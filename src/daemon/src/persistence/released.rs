@@ -1,0 +1,187 @@
+//! Tests that this release reads everything that earlier releases have stored and sent. `tests/released/README.md` says
+//! how the files were created.
+//!
+//! A *model* is a project's merged Compose files, as JSON. An *epoch* is a generation of the cluster's key. The *vault*
+//! holds the private key that decrypts secrets. A *writer id* names one node's copy of the replicated state; it changes
+//! if that copy is restored from a backup. A *version vector* has the number of the last write seen from each writer.
+
+use std::{collections::BTreeSet, path::Path};
+
+use fizz_cluster::{
+    gossip::{
+        AuthorizedSender, Epoch, Fetched, JoinRequest, JoinResponse, Packet, PacketOpener,
+        SyncRequest, SyncResponse, SyncStep,
+    },
+    secrets::{LockKeys, StoredVault, WrappingKeys, unwrap_secret},
+    state::{ApplyOutcome, ClusterState, EncodingVersion, SecretPath, WriterId, decode_write},
+};
+use fizz_model::{ProjectName, SecretScope, WallTime};
+use fizz_registry as registry;
+use fizz_wire::Backup;
+use miniz_oxide::inflate::decompress_to_vec;
+use serde::de::DeserializeOwned;
+
+use super::disk::tests::Scratch;
+use crate::{identity, store::Store, stream::read_message};
+
+fn released_file(file: &str) -> Vec<u8> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released");
+    std::fs::read(folder.join(file)).unwrap()
+}
+
+fn inflated_file(file: &str) -> Vec<u8> {
+    decompress_to_vec(&released_file(file)).unwrap()
+}
+
+/// Opens a copy of the data directory in `folder`.
+fn open(scratch: &Scratch, folder: &str) -> (Store, ClusterState) {
+    for key in ["node.key", "secrets.key", "member.key", "mesh.key"] {
+        std::fs::write(scratch.0.join(key), released_file(&format!("{folder}/{key}"))).unwrap();
+    }
+    let database = inflated_file(&format!("{folder}/state.redb.deflate"));
+    std::fs::write(scratch.0.join("state.redb"), database).unwrap();
+    Store::open(&scratch.0, None).unwrap()
+}
+
+/// Checks that the state has every record of the first release.
+fn check_records(state: &ClusterState) {
+    let shop: ProjectName = "shop".parse().unwrap();
+    let nodes: Vec<_> = state.nodes().iter().map(|(_, node)| node.clone()).collect();
+    let names: BTreeSet<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
+    assert_eq!(names, BTreeSet::from(["a", "b"]));
+    assert!(nodes.iter().all(|node| node.version == "0.1.0"));
+    assert!(nodes.iter().any(|node| node.local_resources.contains("shop_data")));
+    let deployment = state.deployments().get(&shop).unwrap();
+    assert_eq!(deployment.version, 2);
+    assert!(deployment.model.contains("Open from 9 to 5"), "its config");
+    let services: Vec<&str> =
+        state.services().iter().map(|(key, _)| key.service.as_str()).collect();
+    assert_eq!(services, ["db", "web"]);
+    let versions: Vec<u64> = state.revisions().iter().map(|(key, _)| key.version).collect();
+    assert_eq!(versions, [1, 2]);
+    assert_eq!(state.secrets().iter().count(), 2, "a token, and what the project has");
+    assert_eq!(state.containers().filter(|container| container.is_healthy()).count(), 3);
+    assert_eq!(state.ip_allocations().count(), 3);
+}
+
+#[test]
+fn a_data_directory_of_the_first_release_opens_with_all_its_records_and_secrets() {
+    let scratch = Scratch::new();
+    let (store, state) = open(&scratch, "a");
+    check_records(&state);
+    let me = identity::load_or_create_identity(&scratch.0).unwrap().id();
+    assert_eq!(state.nodes().get(&me).unwrap().name.as_str(), "a");
+    let vault = identity::load_or_create_vault(&scratch.0, &store.cluster_name().unwrap()).unwrap();
+    let StoredVault::Open(vault) = vault else { panic!("it is locked") };
+    let path = SecretPath::Project("shop".parse().unwrap(), "password".to_owned());
+    let password = vault.open(&path, state.secrets().get(&path).unwrap()).unwrap();
+    assert_eq!(password.as_slice(), b"swordfish");
+}
+
+#[test]
+fn datagrams_of_the_first_release_open_and_are_read() {
+    let scratch = Scratch::new();
+    let (store, state) = open(&scratch, "a");
+    let me = identity::load_or_create_identity(&scratch.0).unwrap().id();
+    let keys = store.credentials().unwrap().unwrap().keys;
+    let nodes = state.nodes().iter();
+    let peers: Vec<AuthorizedSender> = nodes
+        .map(|(id, node)| AuthorizedSender { id: *id, epoch: Epoch(node.key_epoch) })
+        .collect();
+    let (mut opener, mut kinds) = (PacketOpener::new(me), BTreeSet::new());
+    let bytes = inflated_file("datagrams.deflate");
+    let mut rest = bytes.as_slice();
+    while let Some((length, tail)) = rest.split_first_chunk::<2>() {
+        let (datagram, tail) = tail.split_at(usize::from(u16::from_be_bytes(*length)));
+        let (_, packet) = opener.open(datagram, &peers, &keys).unwrap();
+        kinds.insert(match Packet::decode(&packet).unwrap() {
+            Packet::Swim(..) => "membership",
+            Packet::Broadcast(_, payload) => {
+                assert!(payload.writes.iter().all(|write| decode_write(write).is_ok()));
+                "broadcast"
+            }
+            Packet::Compare { .. } => "compare",
+            Packet::CompareReply { .. } => "differ",
+            Packet::Writes { .. } => "writes",
+            Packet::UseStream { .. } => "use stream",
+        });
+        rest = tail;
+    }
+    assert_eq!(kinds, BTreeSet::from(["broadcast", "differ", "membership"]));
+}
+
+async fn next_message<Message: DeserializeOwned>(stream: &mut &[u8]) -> Message {
+    read_message(stream, 1 << 20).await.unwrap()
+}
+
+#[tokio::test]
+async fn messages_of_the_first_release_bring_a_new_node_all_that_it_has() {
+    let bytes = inflated_file("messages.deflate");
+    let mut stream = bytes.as_slice();
+    assert_eq!(next_message::<JoinRequest>(&mut stream).await.name, "c");
+    let JoinResponse::Welcome(welcome) = next_message::<JoinResponse>(&mut stream).await else {
+        panic!("it was refused")
+    };
+    assert!(welcome.keys().is_some());
+    let seen = next_message::<SyncRequest>(&mut stream).await.version_vector().unwrap();
+    let mut state = ClusterState::new(WriterId(7));
+    for _ in 0..2 {
+        let chunk = next_message::<SyncResponse>(&mut stream).await.decode().unwrap();
+        let SyncStep::Writes(writes, ..) = chunk else { panic!("some writes are missing") };
+        for write in writes {
+            assert!(matches!(state.apply(write, WallTime(1)), ApplyOutcome::Applied(_)));
+        }
+    }
+    let end = next_message::<SyncResponse>(&mut stream).await.decode().unwrap();
+    let SyncStep::Ended(Fetched::Full(inventory)) = end else { panic!("it has no end") };
+    assert!(!state.merge_full_state(&inventory).is_empty());
+    check_records(&state);
+    assert_eq!(*state.version_vector(), seen);
+    let last = next_message::<SyncResponse>(&mut stream).await.decode().unwrap();
+    assert_eq!(last, SyncStep::Ended(Fetched::Delta(seen)));
+    assert!(stream.is_empty());
+    let scratch = Scratch::new();
+    let (_store, stored) = open(&scratch, "a");
+    assert_eq!(stored.content_hash(), state.content_hash());
+}
+
+#[test]
+fn a_data_directory_of_0_2_opens_with_the_records_of_encoding_versions_3_to_6() {
+    let scratch = Scratch::new();
+    let (store, state) = open(&scratch, "0.2");
+    assert_eq!(state.encoding_version(), EncodingVersion(6));
+    let vault = identity::load_or_create_vault(&scratch.0, &store.cluster_name().unwrap()).unwrap();
+    let StoredVault::Open(vault) = vault else { panic!("it is locked") };
+    let path = SecretPath::External(SecretScope::Cluster, "api_key".parse().unwrap());
+    let cluster = store.credentials().unwrap().unwrap().keys;
+    let keys = WrappingKeys { cluster: &cluster, locks: &LockKeys::default() };
+    let sealed = unwrap_secret(keys, state.secrets().get(&path).unwrap()).unwrap();
+    let api_key = vault.open(&path, &sealed).unwrap();
+    assert_eq!(api_key.as_slice(), b"second");
+    assert_eq!(state.grants().iter().count(), 1);
+    assert_eq!(state.certificates().iter().count(), 1);
+    let services: Vec<&str> =
+        state.services().iter().map(|(key, _)| key.service.as_str()).collect();
+    assert_eq!(services, ["db", "web"]);
+    let volume = state.volume("shop_data").unwrap();
+    assert_eq!(volume.owner, identity::load_or_create_identity(&scratch.0).unwrap().id());
+    assert_eq!(volume.standby.values().flatten().count(), 1, "a complete standby copy");
+    assert_eq!(state.all_data().count(), 0);
+}
+
+#[test]
+fn a_backup_of_0_2_is_read_without_loss() {
+    let saved = released_file("0.2/backup.json");
+    let read = serde_json::to_value(Backup::read(&saved).unwrap()).unwrap();
+    assert_eq!(read, serde_json::from_slice::<serde_json::Value>(&saved).unwrap());
+}
+
+#[tokio::test]
+async fn the_image_list_of_0_2_keeps_its_names() {
+    let scratch = Scratch::new();
+    std::fs::write(scratch.0.join("images.json"), released_file("0.2/images.json")).unwrap();
+    let images = registry::Store::open(&scratch.0).unwrap().images().await.unwrap();
+    let names: Vec<String> =
+        images.iter().flat_map(|image| &image.names).map(|(name, _)| name.to_string()).collect();
+    assert_eq!(names, ["shop/app:1"]);
+}

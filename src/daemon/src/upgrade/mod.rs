@@ -1,0 +1,158 @@
+//! Upgrades this node during a rolling upgrade of the cluster's Fizz binary, which handles one node at a time.
+//!
+//! Each node derives which node is next from the upgrade's replicated record ([`NodeView::upgrade_step`]). That
+//! node fetches the new binary from another one and checks it. Then its daemon stops the node's state machine and
+//! starts a [trial]: the new binary runs as a child process until it is ready. Only then does the new binary replace
+//! the daemon's process. Later starts also run it instead of the installed binary ([`BinaryStore`]).
+
+pub(crate) mod binaries;
+mod step;
+mod trial;
+
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use fizz_api::Cluster as _;
+use fizz_cluster::state::UpgradeRecord;
+use fizz_model::{BlobDigest, WallTime};
+use fizz_node::{NodeView, Request, UpgradeRequest, UpgradeStep};
+use tokio::{sync::watch, time::sleep};
+use tracing::{info, warn};
+
+use super::{members::MemberContext, tasks};
+use crate::upgrade::binaries::{BinaryStore, Failure};
+use step::{Step, next_step};
+pub(super) use trial::{TrialResult, encoding_version, is_trial, run_trial};
+
+/// How long to wait for a progress report to reach the other nodes. They must know that this node is upgrading before
+/// its daemon stops.
+const REPORT_PROPAGATION: Duration = Duration::from_secs(1);
+
+/// How long to wait after a report before the record is read again.
+const REPORT_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A binary to test in a trial.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Candidate {
+    pub(super) binary: BlobDigest,
+    /// The start time of the upgrade, which serves as its id.
+    pub(super) started: WallTime,
+}
+
+/// Passes a candidate from the [`Upgrader`] to the daemon, which stops the node for the trial.
+#[derive(Clone, Debug, Default)]
+pub(super) struct PendingCandidate(Arc<Mutex<Option<Candidate>>>);
+
+impl PendingCandidate {
+    fn put(&self, candidate: Candidate) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(candidate);
+    }
+
+    /// Takes the candidate, if there is one.
+    pub(super) fn take(&self) -> Option<Candidate> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+}
+
+/// Follows the upgrade's record, and upgrades this node once it is next.
+pub(super) struct Upgrader {
+    /// Sends requests to this node's state machine and to other nodes.
+    pub(super) context: MemberContext,
+    /// The latest snapshot of the node's state.
+    pub(super) view: watch::Receiver<Arc<NodeView>>,
+    /// The binaries on this node's disk.
+    pub(super) binaries: BinaryStore,
+    /// Receives the candidate just before the node stops for its trial.
+    pub(super) candidate: PendingCandidate,
+}
+
+impl Upgrader {
+    /// Runs until the node must stop for a trial.
+    pub(super) async fn run(mut self) {
+        let mut running_binary = None;
+        // The failure is kept here, too, as a full disk may not take it.
+        let mut last_failure = None;
+        loop {
+            let view = Arc::clone(&self.view.borrow_and_update());
+            let is_this_node_next = |upgrade: &&Arc<UpgradeRecord>| {
+                view.upgrade_step(upgrade) == UpgradeStep::Node(view.me)
+            };
+            let Some(upgrade) = view.state.upgrade().filter(is_this_node_next) else {
+                match self.view.changed().await {
+                    Ok(()) => continue,
+                    Err(_) => return,
+                }
+            };
+            if running_binary.is_none() {
+                running_binary = self.running_binary().await;
+            }
+            let Some(running_binary) = running_binary else { return };
+            let failure = last_failure.clone().or_else(|| self.binaries.failure());
+            match next_step(upgrade, view.me, running_binary, failure) {
+                Step::Report(progress) => {
+                    let report = UpgradeRequest::Report(upgrade.started, progress);
+                    if let Err(error) =
+                        self.context.ask_local_node(Request::Upgrade(Box::new(report))).await
+                    {
+                        warn!(%error, "the others do not learn how far this node's upgrade is");
+                    }
+                    sleep(REPORT_INTERVAL).await;
+                }
+                Step::StartTrial => {
+                    sleep(REPORT_PROPAGATION).await;
+                    match self.prepare(upgrade).await {
+                        Ok(()) if self.is_still_due(upgrade) => {
+                            return self.stop_for_trial(upgrade);
+                        }
+                        Ok(()) => {}
+                        Err(why) => {
+                            warn!(%why, version = upgrade.version, "this node is not upgraded");
+                            self.binaries.discard_partial_file(upgrade.binary);
+                            self.binaries.record_failure(upgrade.started, &why);
+                            last_failure = Some(Failure { started: upgrade.started.0, why });
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// The digest of the binary that this process runs.
+    async fn running_binary(&self) -> Option<BlobDigest> {
+        let binaries = self.binaries.clone();
+        let running_binary = tasks::blocking(move || binaries.running_binary()).await;
+        match running_binary.map_err(std::io::Error::other).flatten() {
+            Ok(digest) => Some(digest),
+            Err(error) => {
+                warn!(%error, "this node takes no part in upgrades: its own program can't be read");
+                None
+            }
+        }
+    }
+
+    /// Fetches the new binary, unless it is on the disk already, and checks it.
+    async fn prepare(&self, upgrade: &UpgradeRecord) -> Result<(), String> {
+        let UpgradeRecord { binary, version, bytes, signature, .. } = upgrade;
+        info!(version, %binary, "this node is upgraded");
+        if self.binaries.length(*binary) != Some(*bytes) {
+            self.context.fetch_binary(*binary, *bytes).await?;
+        }
+        let keys = self.context.trusted_keys();
+        self.binaries.check(*binary, signature.as_deref(), keys).await.map(drop)
+    }
+
+    /// Whether this upgrade is still under way, and this node is still the one to be upgraded.
+    fn is_still_due(&self, upgrade: &UpgradeRecord) -> bool {
+        let view = self.view.borrow();
+        let current = view.state.upgrade().filter(|current| current.started == upgrade.started);
+        current.is_some_and(|current| view.upgrade_step(current) == UpgradeStep::Node(view.me))
+    }
+
+    /// Stops the node for the trial of this upgrade's binary.
+    fn stop_for_trial(&self, upgrade: &UpgradeRecord) {
+        self.candidate.put(Candidate { binary: upgrade.binary, started: upgrade.started });
+        self.context.admin.restart();
+    }
+}

@@ -1,0 +1,148 @@
+//! Checks the kernel's support for BPF. Fizz needs it for *ingress*: the load balancing of connections to published
+//! ports. Without it, firewall rules forward these connections, so all findings are warnings.
+
+use super::{Check, FactResult, Finding};
+
+const NAME: &str = "bpf";
+
+/// The first kernel with tcx, which attaches programs to network devices by BPF links.
+const TCX: (u32, u32) = (6, 6);
+
+/// The kernel's support for BPF programs.
+#[derive(Clone, Debug)]
+pub struct BpfFacts {
+    /// The result of creating a map by bpf(2), with the kernel's error.
+    pub map_creation: FactResult<Result<(), String>>,
+    /// The kernel's release, such as `6.1.0-18-amd64`.
+    pub kernel_release: String,
+    /// Whether the kernel describes its types by BTF (`/sys/kernel/btf/vmlinux`).
+    pub has_btf: bool,
+    /// Whether a BPF file system is mounted at `/sys/fs/bpf`, to pin maps and programs.
+    pub has_bpffs: bool,
+    /// The kernel's lockdown mode (`none`, `integrity` or `confidentiality`), if it has one.
+    pub lockdown: Option<String>,
+    /// Why this node's ingress has fallen back to firewall rules, if it has.
+    pub ingress_degraded: Option<String>,
+}
+
+pub(super) fn check(facts: &BpfFacts) -> Check {
+    let map_creation = match &facts.map_creation {
+        Ok(map_creation) => map_creation,
+        Err(error) => return Check::unchecked(NAME, error.clone()),
+    };
+    let mut findings = vec![];
+    if let Err(error) = map_creation {
+        findings.push(no_bpf_finding(error));
+    }
+    if let Some(reason) = &facts.ingress_degraded {
+        let finding = Finding::warning(
+            "programs in the kernel do not carry this node's published ports",
+        )
+        .seen(reason)
+        .cure("mend what it says, and restart fizz; `fizz ingress ls` names the nodes that are so");
+        findings.push(add_impact(finding));
+    }
+    if facts.lockdown.as_deref() == Some("confidentiality") {
+        let finding =
+            Finding::warning("the kernel is locked down: programs may not read its memory")
+                .seen("/sys/kernel/security/lockdown is `confidentiality`")
+                .cure("boot with `lockdown=integrity`");
+        findings.push(add_impact(finding));
+    }
+    if !facts.has_btf {
+        let finding = Finding::warning("the kernel does not describe its types (BTF)")
+            .seen("/sys/kernel/btf/vmlinux is not there")
+            .cure("use a distribution's kernel, or build yours with CONFIG_DEBUG_INFO_BTF=y");
+        findings.push(add_impact(finding));
+    }
+    if !facts.has_bpffs {
+        let finding = Finding::warning("/sys/fs/bpf is not mounted")
+            .seen("no file system of type bpf is at /sys/fs/bpf")
+            .cure("`mount -t bpf bpf /sys/fs/bpf`; systemd does so at boot");
+        findings.push(add_impact(finding));
+    }
+    let (release, hook) = (&facts.kernel_release, hook(&facts.kernel_release));
+    Check::new(
+        NAME,
+        format!("Linux {release} has BPF, with types and pins; hook: {hook}"),
+        findings,
+    )
+}
+
+/// The hook to which programs are attached at a device.
+fn hook(release: &str) -> &'static str {
+    let mut numbers = release.split(|c: char| !c.is_ascii_digit());
+    let mut next_number = || numbers.next().and_then(|digits| digits.parse::<u32>().ok());
+    match (next_number(), next_number()) {
+        (Some(major), Some(minor)) if TCX <= (major, minor) => "tcx",
+        (_, _) => "clsact, as tcx came with Linux 6.6",
+    }
+}
+
+fn no_bpf_finding(error: &str) -> Finding {
+    let finding = Finding::warning("the kernel takes no BPF programs")
+        .seen(format!("bpf(BPF_MAP_CREATE) says: {error}"))
+        .cure("use a kernel with CONFIG_BPF_SYSCALL=y, as all distributions' are");
+    add_impact(finding.cure("in a container, run with CAP_BPF and CAP_NET_ADMIN, and a seccomp profile that lets bpf(2) through"))
+}
+
+fn add_impact(finding: Finding) -> Finding {
+    finding.why("published ports are carried by the firewall then, slower and without the clients' addresses")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Severity;
+
+    type Change = fn(&mut BpfFacts);
+
+    fn facts() -> BpfFacts {
+        BpfFacts {
+            map_creation: Ok(Ok(())),
+            kernel_release: "6.18.5".to_owned(),
+            has_btf: true,
+            has_bpffs: true,
+            lockdown: Some("none".to_owned()),
+            ingress_degraded: None,
+        }
+    }
+
+    #[test]
+    fn each_missing_feature_is_a_warning() {
+        assert_eq!(check(&facts()).summary, "Linux 6.18.5 has BPF, with types and pins; hook: tcx");
+        let cases: [(Change, &str); 5] = [
+            (
+                |facts| facts.map_creation = Ok(Err("EPERM".to_owned())),
+                "the kernel takes no BPF programs",
+            ),
+            (
+                |facts| facts.ingress_degraded = Some("EPERM".to_owned()),
+                "programs in the kernel do not carry this node's published ports",
+            ),
+            (|facts| facts.has_btf = false, "the kernel does not describe its types (BTF)"),
+            (|facts| facts.has_bpffs = false, "/sys/fs/bpf is not mounted"),
+            (
+                |facts| facts.lockdown = Some("confidentiality".to_owned()),
+                "the kernel is locked down: programs may not read its memory",
+            ),
+        ];
+        for (change, fault) in cases {
+            let mut facts = facts();
+            change(&mut facts);
+            let check = check(&facts);
+            assert_eq!((check.severity, check.summary.as_str()), (Severity::Warning, fault));
+        }
+        let unchecked = BpfFacts { map_creation: Err("only root".to_owned()), ..facts() };
+        assert_eq!(check(&unchecked).severity, Severity::Unchecked);
+    }
+
+    #[test]
+    fn the_hook_follows_the_kernels_release() {
+        assert_eq!(hook("6.6.0-rc1"), "tcx");
+        assert_eq!(hook("10.0"), "tcx");
+        assert!(hook("6.5.13-amd64").starts_with("clsact"));
+        assert!(hook("5.15").starts_with("clsact"));
+        assert!(hook("strange").starts_with("clsact"));
+    }
+}

@@ -1,0 +1,220 @@
+//! Full disks: the free bytes and inodes of the file systems to which the daemon and the runtime write.
+
+use super::{Check, FactResult, Finding};
+
+const NAME: &str = "disk";
+
+/// A file system fails or warns if its free space is below both limits: the bytes, and the share of its size in
+/// thousandths.
+const FAILURE_BYTES: u64 = 64 << 20;
+const FAILURE_PERMILLE: u64 = 10;
+const WARNING_BYTES: u64 = 1 << 30;
+const WARNING_PERMILLE: u64 = 100;
+
+/// The same limits for free inodes, in thousandths. Some file systems do not count inodes.
+const FAILURE_INODES_PERMILLE: u64 = 10;
+const WARNING_INODES_PERMILLE: u64 = 50;
+
+/// A file system to which the daemon or the runtime writes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FileSystem {
+    /// What is stored there, such as `the daemon's data`.
+    pub contents: &'static str,
+    /// The path of the directory.
+    pub path: String,
+    /// The name of the setting for this path, if there is one.
+    pub setting: Option<&'static str>,
+    /// The free bytes, and the size.
+    pub bytes: (u64, u64),
+    /// The free inodes, and their total number. The total is 0 if they are not counted.
+    pub inodes: (u64, u64),
+    /// Whether it is mounted read-only.
+    pub is_read_only: bool,
+}
+
+pub(super) fn check(file_systems: &[FactResult<FileSystem>]) -> Check {
+    let finding = |file_system: &FactResult<FileSystem>| match file_system {
+        Ok(file_system) => finding(file_system),
+        Err(error) => Some(Finding::unchecked(error.clone())),
+    };
+    let findings = file_systems.iter().filter_map(finding).collect();
+    let least_free = file_systems.iter().flatten().min_by_key(|file_system| file_system.bytes.0);
+    let summary = least_free.map_or_else(
+        || "nothing was looked at".to_owned(),
+        |file_system| {
+            format!(
+                "{} free where the least is, {}",
+                bytes_text(file_system.bytes.0),
+                file_system.path
+            )
+        },
+    );
+    Check::new(NAME, summary, findings)
+}
+
+/// Whether nothing is free, or less than `free_min` and less than the share `permille` of the total. So a small file
+/// system, such as `/run`, is not reported only because it is small.
+fn is_low((free, total): (u64, u64), free_min: u64, permille: u64) -> bool {
+    let share = u128::from(total) * u128::from(permille) / 1000;
+    free == 0 && total != 0 || u128::from(free) < share && free < free_min
+}
+
+fn finding(file_system: &FileSystem) -> Option<Finding> {
+    let (path, contents) = (&file_system.path, file_system.contents);
+    let free = format!(
+        "{} of {} bytes are free at {path}",
+        bytes_text(file_system.bytes.0),
+        bytes_text(file_system.bytes.1)
+    );
+    let inodes =
+        format!("{} of {} inodes are free at {path}", file_system.inodes.0, file_system.inodes.1);
+    let inodes_are_low = |permille| is_low(file_system.inodes, u64::MAX, permille);
+    let finding = if file_system.is_read_only {
+        Finding::failed(format!("{contents} are on a file system that can only be read ({path})"))
+            .seen("it is mounted `ro`, as after an error of the disk")
+            .cure("look at `dmesg` for errors of the disk; then `mount -o remount,rw` it")
+    } else if is_low(file_system.bytes, FAILURE_BYTES, FAILURE_PERMILLE) {
+        add_space_cures(
+            Finding::failed(format!("the disk with {contents} is full ({path})")).seen(free),
+            file_system,
+        )
+    } else if inodes_are_low(FAILURE_INODES_PERMILLE) {
+        add_inode_cures(
+            Finding::failed(format!("the disk with {contents} has no inodes left ({path})"))
+                .seen(inodes),
+            file_system,
+        )
+    } else if is_low(file_system.bytes, WARNING_BYTES, WARNING_PERMILLE) {
+        add_space_cures(
+            Finding::warning(format!("the disk with {contents} is nearly full ({path})"))
+                .seen(free),
+            file_system,
+        )
+    } else if inodes_are_low(WARNING_INODES_PERMILLE) {
+        add_inode_cures(
+            Finding::warning(format!("the disk with {contents} has few inodes left ({path})"))
+                .seen(inodes),
+            file_system,
+        )
+    } else {
+        return None;
+    };
+    Some(finding.why("no change can be made durable, no image fetched and no container started: the node refuses changes or stops"))
+}
+
+fn add_space_cures(finding: Finding, file_system: &FileSystem) -> Finding {
+    let finding = finding.cure(format!(
+        "see what takes it: `du -xh --max-depth=2 {} | sort -h | tail`",
+        file_system.path
+    ));
+    add_move_cure(
+        finding.cure(
+            "remove unused images and logs: `docker system prune` or `podman system prune`, `journalctl --vacuum-size=200M`",
+        ),
+        file_system,
+    )
+}
+
+fn add_inode_cures(finding: Finding, file_system: &FileSystem) -> Finding {
+    let finding = finding.cure(format!(
+        "see where the many files are: `du -x --inodes --max-depth=2 {} | sort -n | tail`",
+        file_system.path
+    ));
+    add_move_cure(finding, file_system)
+}
+
+fn add_move_cure(finding: Finding, file_system: &FileSystem) -> Finding {
+    match file_system.setting {
+        Some(setting) => finding.cure(format!("or give it a larger disk: set `{setting}` in /etc/fizz/config.yaml, with fizz stopped and the directory moved")),
+        None => finding.cure("or give it a larger disk"),
+    }
+}
+
+fn bytes_text(bytes: u64) -> String {
+    const UNITS: [(u64, &str); 4] =
+        [(1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
+    match UNITS.into_iter().find(|(unit, _)| *unit <= bytes) {
+        Some((unit, name)) => format!("{}.{} {name}", bytes / unit, bytes % unit * 10 / unit),
+        None => format!("{bytes} B"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Severity;
+
+    fn run_check(change: impl FnOnce(&mut FileSystem)) -> Check {
+        let mut file_system = FileSystem {
+            contents: "the daemon's data",
+            path: "/var/lib/fizz".to_owned(),
+            setting: Some("data_dir"),
+            bytes: (50 << 30, 100 << 30),
+            inodes: (500, 1000),
+            is_read_only: false,
+        };
+        change(&mut file_system);
+        check(&[Ok(file_system)])
+    }
+
+    #[test]
+    fn a_full_disk_fails_and_a_nearly_full_one_warns() {
+        assert_eq!(run_check(|_| {}).summary, "50.0 GiB free where the least is, /var/lib/fizz");
+        let full = run_check(|file_system| file_system.bytes.0 = 0);
+        let fault = "the disk with the daemon's data is full (/var/lib/fizz)";
+        assert_eq!((full.severity, full.summary.as_str()), (Severity::Failed, fault));
+        assert!(full.findings[0].cure[2].contains("`data_dir`"));
+        for (free, severity) in [
+            (FAILURE_BYTES - 1, Severity::Failed),
+            (FAILURE_BYTES, Severity::Warning),
+            (WARNING_BYTES - 1, Severity::Warning),
+            (WARNING_BYTES, Severity::Ok),
+        ] {
+            assert_eq!(
+                run_check(|file_system| file_system.bytes.0 = free).severity,
+                severity,
+                "{free}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_small_file_system_is_not_reported_because_of_its_size() {
+        let severity = |free: u64, total: u64| {
+            run_check(|file_system| file_system.bytes = (free << 20, total << 20)).severity
+        };
+        assert_eq!(severity(60, 64), Severity::Ok);
+        assert_eq!(severity(6, 64), Severity::Warning);
+        assert_eq!(severity(0, 64), Severity::Failed);
+        assert_eq!(
+            run_check(|file_system| file_system.bytes = (0, 0)).severity,
+            Severity::Ok,
+            "its size is unknown"
+        );
+    }
+
+    #[test]
+    fn missing_inodes_and_a_read_only_file_system_are_reported() {
+        let inodes = |free| run_check(|file_system| file_system.inodes = (free, 1000)).severity;
+        assert_eq!(
+            (inodes(0), inodes(9), inodes(10), inodes(49), inodes(50)),
+            (
+                Severity::Failed,
+                Severity::Failed,
+                Severity::Warning,
+                Severity::Warning,
+                Severity::Ok
+            )
+        );
+        assert_eq!(
+            run_check(|file_system| file_system.inodes = (0, 0)).severity,
+            Severity::Ok,
+            "btrfs does not count inodes"
+        );
+        assert_eq!(
+            run_check(|file_system| file_system.is_read_only = true).severity,
+            Severity::Failed
+        );
+        assert_eq!(check(&[Err("no".to_owned())]).severity, Severity::Unchecked);
+    }
+}

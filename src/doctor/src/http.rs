@@ -1,0 +1,106 @@
+//! The HTTP proxy: whether it listens, and whether its hosts have certificates.
+
+use super::{Check, FactResult, Finding};
+
+const NAME: &str = "http";
+
+/// The HTTP proxy of this node.
+#[derive(Clone, Debug, Default)]
+pub struct HttpFacts {
+    /// Whether the configuration lets this node serve HTTP routes, which send the requests for a host and path to a
+    /// service.
+    pub is_enabled: bool,
+    /// The number of routes in the cluster.
+    pub routes: usize,
+    /// Why the proxy could not be started or configured.
+    pub error: Option<String>,
+    /// Why the proxy does not listen, for each such address.
+    pub unbound: Vec<String>,
+    /// The certificates with a problem that the user must fix.
+    pub certificates: Vec<CertificateProblem>,
+}
+
+/// A host whose certificate has a problem that the user must fix.
+#[derive(Clone, Debug)]
+pub struct CertificateProblem {
+    /// The host.
+    pub host: String,
+    /// Whether clients still get a valid certificate.
+    pub is_valid: bool,
+    /// The message of the certificate authority, if it has refused to issue the certificate.
+    pub detail: Option<String>,
+    /// What is wrong, and what to do.
+    pub advice: String,
+}
+
+pub(super) fn check(facts: &FactResult<HttpFacts>) -> Check {
+    let facts = match facts {
+        Ok(facts) if facts.routes == 0 => return Check::new(NAME, "no service has routes", vec![]),
+        Ok(facts) if !facts.is_enabled => return Check::new(NAME, "`http.enabled` is off", vec![]),
+        Ok(facts) => facts,
+        Err(reason) => return Check::unchecked(NAME, reason),
+    };
+    let failed = facts.error.iter().map(|error| {
+        Finding::failed("the HTTP proxy does not work")
+            .seen(error)
+            .why("requests to this node get no answer, or go by outdated routes")
+            .cure("read the daemon's log: `journalctl -u fizz`")
+    });
+    let unbound = facts.unbound.iter().map(|reason| {
+        Finding::warning(format!("the HTTP proxy leaves {reason}"))
+            .why("requests to that port do not reach the routes of Fizz")
+            .cure("remove the other proxy, or choose other ports with `http.listen` and `http.listen_tls`")
+            .cure("if the other proxy is to stay, set `http.enabled: false`")
+    });
+    let findings = failed.chain(unbound).chain(facts.certificates.iter().map(certificate_finding));
+    let summary = format!("the proxy listens, and serves {} routes", facts.routes);
+    Check::new(NAME, summary, findings.collect())
+}
+
+fn certificate_finding(problem: &CertificateProblem) -> Finding {
+    let host = &problem.host;
+    let finding = match problem.is_valid {
+        true => Finding::warning(format!("the certificate of {host} is not renewed"))
+            .why("clients refuse the connection once it has expired"),
+        false => Finding::failed(format!("{host} has no valid certificate"))
+            .why("clients refuse the connection"),
+    };
+    finding.seen(problem.detail.clone().unwrap_or_default()).cure(&problem.advice)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Severity;
+
+    fn result(facts: HttpFacts) -> (Severity, String) {
+        let Check { severity, summary, .. } =
+            check(&Ok(HttpFacts { is_enabled: true, routes: 2, ..facts }));
+        (severity, summary)
+    }
+
+    #[test]
+    fn a_certificate_fails_the_check_only_once_clients_refuse_it() {
+        let with_certificate = |is_valid| {
+            let (host, advice) = ("shop.example.com".to_owned(), "open port 80".to_owned());
+            let certificates = vec![CertificateProblem { host, is_valid, detail: None, advice }];
+            result(HttpFacts { certificates, ..HttpFacts::default() })
+        };
+        assert_eq!(result(HttpFacts::default()).0, Severity::Ok);
+        assert_eq!(with_certificate(true).0, Severity::Warning);
+        assert_eq!(
+            with_certificate(false),
+            (Severity::Failed, "shop.example.com has no valid certificate".into())
+        );
+    }
+
+    #[test]
+    fn a_node_that_serves_no_routes_has_no_findings() {
+        let unbound = vec!["[::]:80 to nginx".to_owned()];
+        for (is_enabled, routes) in [(true, 0), (false, 2)] {
+            let facts =
+                HttpFacts { is_enabled, routes, unbound: unbound.clone(), ..HttpFacts::default() };
+            assert_eq!(check(&Ok(facts)).severity, Severity::Ok);
+        }
+    }
+}

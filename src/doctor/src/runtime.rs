@@ -1,0 +1,149 @@
+//! The container runtime: whether it is missing, too old, or does not answer.
+
+use super::{Check, FactResult, Finding};
+
+const NAME: &str = "runtime";
+
+/// The result of a request to the container runtime.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RuntimeProbe {
+    /// This node uses none (`runtime.kind: none`).
+    Disabled,
+    /// It answers.
+    Running {
+        /// Its name, such as `docker`.
+        name: String,
+        /// Its version, such as `28.2.2`.
+        version: String,
+        /// Whether containers keep running when it restarts (Docker's `live-restore`).
+        live_restore: bool,
+    },
+    /// No runtime was found, or not the configured one.
+    NotFound(String),
+    /// The process may not open its socket.
+    PermissionDenied(String),
+    /// Its socket exists, but it does not answer.
+    Unresponsive(String),
+    /// It is too old, or not the configured one.
+    Unsupported(String),
+    /// It answers with an error.
+    Failing(String),
+}
+
+/// The container runtime.
+#[derive(Clone, Debug)]
+pub struct RuntimeFacts {
+    /// The result of a request to it.
+    pub probe: FactResult<RuntimeProbe>,
+}
+
+pub(super) fn check(facts: &RuntimeFacts) -> Check {
+    let probe = match &facts.probe {
+        Ok(probe) => probe,
+        Err(error) => return Check::unchecked(NAME, error.clone()),
+    };
+    let impact = "no container starts on this node";
+    let finding = match probe {
+        RuntimeProbe::Disabled => {
+            return Check::new(NAME, "none is wanted (`runtime.kind: none`)", vec![]);
+        }
+        RuntimeProbe::Running { name, version, live_restore } => {
+            let lacks_live_restore = name == "docker" && !live_restore;
+            let finding = lacks_live_restore.then(no_live_restore);
+            return Check::new(NAME, format!("{name} {version}"), finding.into_iter().collect());
+        }
+        RuntimeProbe::NotFound(error) => add_install_cures(Finding::failed("no container runtime is here").seen(error)),
+        RuntimeProbe::PermissionDenied(error) => Finding::failed("the runtime's socket may not be opened")
+            .seen(error)
+            .cure("run `fizz daemon` as root, and `fizz doctor` with sudo where no daemon runs"),
+        RuntimeProbe::Unresponsive(error) => Finding::failed("the container runtime does not answer")
+            .seen(error)
+            .cure("start it: `systemctl enable --now docker` (or `podman.socket`, or `containerd`), and look at its log: `journalctl -u docker`")
+            .cure("or set `runtime.socket` in /etc/fizz/config.yaml to where it listens, and restart fizz"),
+        RuntimeProbe::Unsupported(error) => add_upgrade_cures(Finding::failed("the container runtime will not do").seen(error)),
+        RuntimeProbe::Failing(error) => Finding::failed("the container runtime is out of order")
+            .seen(error)
+            .cure("look at its log (`journalctl -u docker`), and restart it"),
+    };
+    Check::new(NAME, "", vec![finding.why(impact)])
+}
+
+fn add_install_cures(finding: Finding) -> Finding {
+    finding
+        .cure("Debian, Ubuntu: `apt-get install docker.io`, or `podman netavark aardvark-dns` and `systemctl enable --now podman.socket`")
+        .cure("Fedora: `dnf install moby-engine && systemctl enable --now docker`, or `systemctl enable --now podman.socket`")
+        .cure("Arch: `pacman -S docker && systemctl enable --now docker`")
+        .cure("or set `runtime.socket` to where one is, or `runtime.kind: none` for a node without containers")
+}
+
+fn add_upgrade_cures(finding: Finding) -> Finding {
+    finding
+        .cure("Fizz works with Docker 20.10 or newer, Podman 4.0 or newer, and containerd 1.6 or newer: upgrade it")
+        .cure("where another one is meant: set `runtime.kind` and `runtime.socket` in /etc/fizz/config.yaml, and restart fizz")
+}
+
+fn no_live_restore() -> Finding {
+    Finding::warning("Docker stops all containers when it restarts")
+        .seen("`live-restore` is off")
+        .why("an upgrade of Docker takes every container of this node down at once")
+        .cure("first `docker swarm leave`, if this machine is in a swarm: Docker does not start with both; then put `\"live-restore\": true` into /etc/docker/daemon.json, and `systemctl reload docker`, which touches no container")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Severity;
+
+    fn run_check(probe: RuntimeProbe) -> Check {
+        check(&RuntimeFacts { probe: Ok(probe) })
+    }
+
+    fn running(name: &str, live_restore: bool) -> RuntimeProbe {
+        RuntimeProbe::Running { name: name.to_owned(), version: "4.3.1".to_owned(), live_restore }
+    }
+
+    #[test]
+    fn a_running_runtime_is_ok_and_docker_without_live_restore_warns() {
+        assert_eq!(run_check(running("docker", true)).summary, "docker 4.3.1");
+        let docker = run_check(running("docker", false));
+        assert_eq!(docker.severity, Severity::Warning);
+        assert_eq!(docker.summary, "Docker stops all containers when it restarts");
+        assert_eq!(run_check(running("podman", false)).severity, Severity::Ok);
+        assert_eq!(run_check(RuntimeProbe::Disabled).severity, Severity::Ok);
+    }
+
+    #[test]
+    fn each_runtime_problem_fails_with_its_own_cure() {
+        let error = || "error".to_owned();
+        for (probe, fault, cure) in [
+            (
+                RuntimeProbe::NotFound(error()),
+                "no container runtime is here",
+                "apt-get install docker.io",
+            ),
+            (
+                RuntimeProbe::PermissionDenied(error()),
+                "the runtime's socket may not be opened",
+                "sudo",
+            ),
+            (
+                RuntimeProbe::Unresponsive(error()),
+                "the container runtime does not answer",
+                "systemctl enable",
+            ),
+            (
+                RuntimeProbe::Unsupported(error()),
+                "the container runtime will not do",
+                "20.10 or newer",
+            ),
+            (RuntimeProbe::Failing(error()), "the container runtime is out of order", "journalctl"),
+        ] {
+            let check = run_check(probe);
+            assert_eq!((check.severity, check.summary.as_str()), (Severity::Failed, fault));
+            assert!(check.findings[0].cure.iter().any(|text| text.contains(cure)), "{check:?}");
+            assert_eq!(check.findings[0].seen, "error");
+        }
+        let unchecked = check(&RuntimeFacts { probe: Err("no".to_owned()) });
+        assert_eq!(unchecked.severity, Severity::Unchecked);
+    }
+}

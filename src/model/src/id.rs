@@ -1,0 +1,287 @@
+//! Names and identifiers. They are validated once, when they are parsed.
+
+use std::{fmt, str::FromStr, sync::Arc};
+
+use smol_str::SmolStr;
+
+/// The maximum length of a name: project and service names are both part of a container's name.
+const NAME_BYTES_MAX: usize = 128;
+
+/// Text that is no valid name or identifier.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("`{text}` can't be {expected}: {rule}")]
+pub struct InvalidName {
+    /// The invalid text.
+    pub text: String,
+    /// The expected kind of name, with its article: "a service name".
+    pub expected: &'static str,
+    /// The rule that the text breaks.
+    pub rule: &'static str,
+}
+
+/// Declares the type of a validated name. Names are keys of most maps, so short ones are stored inline: a lookup then
+/// follows no pointer to compare them. Longer ones are shared, so that clones are cheap.
+macro_rules! name {
+    ($(#[$doc:meta])* $type:ident, $expected:literal, $first:expr, $rest:expr, $rule:literal) => {
+        $(#[$doc])*
+        #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub struct $type(SmolStr);
+
+        impl $type {
+            /// The name as text.
+            #[must_use]
+            pub fn as_str(&self) -> &str {
+                &self.0
+            }
+        }
+
+        impl FromStr for $type {
+            type Err = InvalidName;
+
+            fn from_str(text: &str) -> Result<Self, InvalidName> {
+                let (first, rest): (fn(char) -> bool, fn(char) -> bool) = ($first, $rest);
+                let mut chars = text.chars();
+                let is_valid = chars.next().is_some_and(first)
+                    && chars.all(rest)
+                    && text.len() <= NAME_BYTES_MAX;
+                if is_valid {
+                    Ok(Self(text.into()))
+                } else {
+                    Err(InvalidName { text: text.to_owned(), expected: $expected, rule: $rule })
+                }
+            }
+        }
+
+        impl fmt::Display for $type {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(&self.0)
+            }
+        }
+    };
+}
+
+fn is_lowercase_or_digit(c: char) -> bool {
+    c.is_ascii_lowercase() || c.is_ascii_digit()
+}
+
+fn is_name_char(c: char) -> bool {
+    c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-')
+}
+
+name! {
+    /// The name of a project: a deployed Compose file.
+    ///
+    /// ```
+    /// use fizz_model::ProjectName;
+    /// assert!("shop".parse::<ProjectName>().is_ok());
+    /// assert!("Shop".parse::<ProjectName>().is_err());
+    /// ```
+    ProjectName, "a project name", is_lowercase_or_digit, |c| is_lowercase_or_digit(c) || matches!(c, '_' | '-'),
+    "use 1 to 128 lower-case letters, digits, `-` and `_`, beginning with a letter or a digit"
+}
+
+name! {
+    /// The name of a service, as written under `services:` in a Compose file.
+    ServiceName, "a service name", is_name_char, is_name_char,
+    "use 1 to 128 letters, digits, `.`, `-` and `_`"
+}
+
+name! {
+    /// The name of a container in its runtime.
+    ContainerName, "a container name", |c| c.is_ascii_alphanumeric(), is_name_char,
+    "use 2 to 128 letters, digits, `.`, `-` and `_`, beginning with a letter or a digit"
+}
+
+name! {
+    /// The name of a node: its host name, unless its configuration sets another.
+    NodeName, "a node name", |c| c.is_ascii_alphanumeric(), is_name_char,
+    "use 1 to 128 letters, digits, `.`, `-` and `_`, beginning with a letter or a digit"
+}
+
+name! {
+    /// The name of a secret that users store in the cluster. Secrets from Compose files have none.
+    SecretName, "a secret's name", |c| c.is_ascii_alphanumeric(), is_name_char,
+    "use 1 to 128 letters, digits, `.`, `-` and `_`, beginning with a letter or a digit"
+}
+
+name! {
+    /// The name of an access token, and of its grant: the record with the token's permissions.
+    GrantName, "the name of an access token", |c| c.is_ascii_alphanumeric(), is_name_char,
+    "use 1 to 128 letters, digits, `.`, `-` and `_`, beginning with a letter or a digit"
+}
+
+impl ContainerName {
+    /// A name for a container that has no other: its id.
+    #[must_use]
+    pub fn from_id(id: ContainerId) -> Self {
+        Self(id.to_string().into())
+    }
+}
+
+/// Declares a 128-bit identifier written as 32 hexadecimal digits.
+macro_rules! hex_id {
+    ($(#[$doc:meta])* $type:ident, $expected:literal) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub struct $type(pub u128);
+
+        impl $type {
+            /// The first twelve digits, for output. They are unique among thousands of ids.
+            #[must_use]
+            pub fn short(self) -> String {
+                format!("{:012x}", self.0 >> 80)
+            }
+        }
+
+        impl FromStr for $type {
+            type Err = InvalidName;
+
+            fn from_str(text: &str) -> Result<Self, InvalidName> {
+                let is_valid = text.len() == 32 && text.bytes().all(|b| b.is_ascii_hexdigit());
+                let number = is_valid.then(|| u128::from_str_radix(text, 16).ok()).flatten();
+                number.map(Self).ok_or_else(|| InvalidName {
+                    text: text.to_owned(),
+                    expected: $expected,
+                    rule: "it has 32 hexadecimal digits",
+                })
+            }
+        }
+
+        impl fmt::Display for $type {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                write!(f, "{:032x}", self.0)
+            }
+        }
+    };
+}
+
+hex_id! {
+    /// The id of a node: the first 128 bits of the SHA-256 of its ed25519 public key, so that no other node can claim
+    /// it.
+    NodeId, "a node id"
+}
+
+hex_id! {
+    /// The id of a cluster: a random number that is chosen when the cluster is created.
+    ClusterId, "a cluster id"
+}
+
+hex_id! {
+    /// The id of a container: a random number that is never used again.
+    ContainerId, "a container id"
+}
+
+hex_id! {
+    /// The hash of a container template: the first 128 bits of the SHA-256 of everything in a service's definition that
+    /// cannot be changed in a running container.
+    TemplateHash, "a revision"
+}
+
+hex_id! {
+    /// The hash of the content of a project's revision (a version that was deployed earlier): the first 128 bits of its
+    /// SHA-256.
+    ContentHash, "a revision"
+}
+
+hex_id! {
+    /// The version of a secret: a keyed hash of its value, which reveals nothing about the value.
+    SecretVersion, "a secret's version"
+}
+
+/// The id of an image, as the runtime reports it: `sha256:...`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ImageId(pub Arc<str>);
+
+impl fmt::Display for ImageId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// The number of a replica of a service, from one, as in `web-1`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Slot(pub u32);
+
+impl fmt::Display for Slot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.0)
+    }
+}
+
+/// The key of a service. Service names are unique within a project.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ServiceKey {
+    /// The project's name.
+    pub project: ProjectName,
+    /// The service's name.
+    pub service: ServiceName,
+}
+
+impl ServiceKey {
+    /// The lower bound of the keys of a project's services.
+    #[must_use]
+    pub fn lower_bound(project: ProjectName) -> Self {
+        Self { project, service: ServiceName("".into()) }
+    }
+}
+
+impl fmt::Display for ServiceKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.project, self.service)
+    }
+}
+
+/// The id of one run of `fizz secret lock`, which encrypts secrets with a key that no disk has. Later locks have
+/// greater ids.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct SecretsLockId(pub u32);
+
+/// The id of a join token or an access token, written as sixteen hexadecimal digits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct TokenId(pub u64);
+
+impl FromStr for TokenId {
+    type Err = InvalidName;
+
+    fn from_str(text: &str) -> Result<Self, InvalidName> {
+        let is_valid = text.len() == 16 && text.bytes().all(|b| b.is_ascii_hexdigit());
+        let number = is_valid.then(|| u64::from_str_radix(text, 16).ok()).flatten();
+        number.map(Self).ok_or_else(|| InvalidName {
+            text: text.to_owned(),
+            expected: "a token's id",
+            rule: "it has 16 hexadecimal digits; see `fizz token list`",
+        })
+    }
+}
+
+impl fmt::Display for TokenId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+/// The public key of a node's WireGuard device (X25519, RFC 7748).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PublicKey(pub [u8; 32]);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_error_for_an_invalid_name_has_the_rule() {
+        let error = "Web!".parse::<ServiceName>().unwrap_err();
+        assert!(error.to_string().contains("letters, digits"), "{error}");
+        assert!("".parse::<ServiceName>().is_err());
+        assert!("-x".parse::<ProjectName>().is_err());
+        assert!("x".repeat(129).parse::<ProjectName>().is_err());
+    }
+
+    #[test]
+    fn an_id_round_trips() {
+        let id = ContainerId(0x00ab << 100);
+        assert_eq!(id.to_string().parse(), Ok(id));
+        assert!(id.to_string().starts_with(&id.short()));
+        assert!("+0000000000000000000000000000001".parse::<NodeId>().is_err());
+    }
+}

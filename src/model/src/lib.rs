@@ -1,0 +1,46 @@
+//! The basic types of Fizz. Their values are validated when they are created.
+
+mod access;
+mod access_token;
+mod blob;
+mod causes;
+mod certificate;
+mod cluster_image;
+pub mod credential_text;
+mod device;
+mod host;
+mod id;
+mod label;
+mod lifecycle;
+mod local_resource;
+mod time;
+mod observed;
+mod random;
+pub mod registry;
+mod schedule;
+mod secret;
+pub mod spec;
+pub mod url;
+
+pub use access::{AccessRole, ProjectPattern, ProjectSelector};
+pub use access_token::{AccessToken, CaFingerprint};
+pub use blob::{BlobDigest, InvalidDigest};
+pub use causes::with_causes;
+pub use certificate::CertificateKind;
+pub use cluster_image::ClusterImage;
+pub use credential_text::{CredentialKind, CredentialTextError};
+pub use device::{ALL_DEVICES, Device, NVIDIA_GPU};
+pub use host::HostName;
+pub use id::{
+    ClusterId, ContainerId, ContainerName, ContentHash, GrantName, ImageId, InvalidName, NodeId,
+    NodeName, ProjectName, PublicKey, SecretName, SecretVersion, SecretsLockId, ServiceKey,
+    ServiceName, Slot, TemplateHash, TokenId,
+};
+pub use label::check_label;
+pub use lifecycle::{ContainerEvent, ContainerState, InvalidTransition, NodeEvent, NodeState};
+pub use local_resource::{copied_data_name, copies_name, is_path};
+pub use observed::{ObservedContainer, ObservedPort, RuntimeId, RuntimeState};
+pub use random::{Random, mix};
+pub use schedule::{Schedule, ScheduledTime, TimeZone};
+pub use secret::SecretScope;
+pub use time::{CLOCK_ERROR_MAX, Millis, MonotonicTime, Now, WallTime};

@@ -1,0 +1,97 @@
+//! The parts of image references, as the `reference` package of distribution names them.
+
+/// The domain of references that name none.
+const DOCKER_HUB: &str = "docker.io";
+
+/// The key under which `docker login` stores the credentials of Docker Hub.
+const DOCKER_HUB_LOGIN_KEY: &str = "https://index.docker.io/v1/";
+
+/// The domain of a reference, which is the host of its registry: the part before the first slash, if that can be a
+/// host.
+pub fn domain(reference: &str) -> &str {
+    match reference.split_once('/') {
+        Some((host, _)) if host.contains(['.', ':']) || host == "localhost" => {
+            canonical_domain(host)
+        }
+        Some(_) | None => DOCKER_HUB,
+    }
+}
+
+/// The domain of a registry, from its domain or from a URL such as `https://host/v1/`, as `docker login` stores it. All
+/// domains of Docker Hub give `docker.io`.
+pub fn canonical_domain(registry: &str) -> &str {
+    let address = registry.split_once("://").map_or(registry, |(_, address)| address);
+    match address.split('/').next().unwrap_or_default() {
+        "index.docker.io" | "registry-1.docker.io" | "registry.hub.docker.com" => DOCKER_HUB,
+        host => host,
+    }
+}
+
+/// The key under which credential helpers and `docker login` store the credentials of a registry.
+pub fn login_key(domain: &str) -> &str {
+    if domain == DOCKER_HUB { DOCKER_HUB_LOGIN_KEY } else { domain }
+}
+
+/// The familiar name of a reference: without its tag and digest, and for Docker Hub also without the domain and
+/// `library/`.
+pub fn familiar_name(reference: &str) -> &str {
+    let tagged = reference.split_once('@').map_or(reference, |(tagged, _)| tagged);
+    let (name, _) = split_tag(tagged);
+    let path = match name.split_once('/') {
+        Some((host, path)) if canonical_domain(host) == DOCKER_HUB => path,
+        Some(_) | None => name,
+    };
+    path.strip_prefix("library/").unwrap_or(path)
+}
+
+/// The name and the tag of a reference without a digest. The tag is `latest` if there is none.
+pub fn split_tag(reference: &str) -> (&str, &str) {
+    match reference.rsplit_once(':') {
+        // With a slash after it, the colon belongs to the port of the registry.
+        Some((name, tag)) if !tag.contains('/') => (name, tag),
+        _ => (reference, "latest"),
+    }
+}
+
+/// The name of an image, without the registry, the owner and the tag.
+pub fn image_name(image: &str) -> &str {
+    let name = image.rsplit('/').next().unwrap_or_default();
+    name.split([':', '@']).next().unwrap_or_default()
+}
+
+/// The images of the proxies whose Compose labels Fizz reads.
+const PROXY_IMAGES: [&str; 3] = ["caddy-docker-proxy", "nginx-proxy", "traefik"];
+
+/// Whether an image is that of a proxy whose Compose labels Fizz reads.
+#[must_use]
+pub fn is_proxy_image(image: &str) -> bool {
+    PROXY_IMAGES.contains(&image_name(image))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_domain_is_the_part_before_the_first_slash_if_it_is_a_host() {
+        assert_eq!(domain("redis:7"), "docker.io");
+        assert_eq!(domain("library/redis"), "docker.io");
+        assert_eq!(domain("index.docker.io/x"), "docker.io");
+        assert_eq!(domain("localhost/app"), "localhost");
+        assert_eq!(domain("127.0.0.1:5000/app"), "127.0.0.1:5000");
+        assert_eq!(domain("ghcr.io/a/b@sha256:00"), "ghcr.io");
+        assert_eq!(canonical_domain("https://index.docker.io/v1/"), "docker.io");
+        assert_eq!(canonical_domain(login_key("docker.io")), "docker.io");
+        assert_eq!(login_key("ghcr.io"), "ghcr.io");
+    }
+
+    #[test]
+    fn references_to_one_repository_have_the_same_familiar_name() {
+        assert_eq!(split_tag("localhost:5000/x"), ("localhost:5000/x", "latest"));
+        assert_eq!(split_tag("localhost:5000/x:1"), ("localhost:5000/x", "1"));
+        for reference in ["redis", "docker.io/library/redis:7@sha256:1", "index.docker.io/redis:7"]
+        {
+            assert_eq!(familiar_name(reference), "redis");
+        }
+    }
+}

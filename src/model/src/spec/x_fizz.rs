@@ -1,0 +1,176 @@
+//! The `x-fizz` extension fields of a Compose file: settings that the Compose specification does not have.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ipnet::IpNet;
+
+use super::{BackupSpec, HttpRoute};
+use crate::{Millis, Schedule, ServiceName, TimeZone};
+
+/// `x-fizz` at the top level of a Compose file.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ProjectFizzSettings {
+    /// The default behaviour of its services during a network partition.
+    pub partition: Option<NetworkPartitionMode>,
+}
+
+/// `x-fizz` of a service.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ServiceFizzSettings {
+    /// Labels that its nodes must have: `placement.labels`.
+    pub node_labels: BTreeMap<String, String>,
+    /// The names of the nodes that it may run on: `placement.nodes`. If empty, it may run on any node.
+    pub nodes: Vec<String>,
+    /// Its affinities to other services: `placement.affinity` and `placement.anti_affinity`.
+    pub affinities: Vec<Affinity>,
+    /// Its behaviour during a network partition.
+    pub partition: Option<NetworkPartitionMode>,
+    /// The settings of its published ports.
+    pub ingress: Option<IngressSpec>,
+    /// `http`: the requests that the HTTP proxy of every node routes to it.
+    pub http: Vec<HttpRoute>,
+    /// `update.canary`: the number of replicas that run the new version until a user promotes the rollout.
+    pub canary: Option<u32>,
+    /// `update.canary_weight`: the percentage of connections to published ports that all canaries together get. `None`:
+    /// each canary gets as many as any other replica.
+    pub canary_weight: Option<u32>,
+    /// `health.failed_after`: the number of consecutive failures of the health check after which the container is
+    /// replaced. The default is twice the retries of the health check.
+    pub failed_after: Option<u32>,
+    /// `job`: it runs to completion.
+    pub job: Option<JobSpec>,
+    /// `cron`: it runs on a schedule.
+    pub cron: Option<CronSpec>,
+    /// `pre_deploy.service`: the job that must complete for each version of the service before that version is rolled
+    /// out.
+    pub pre_deploy: Option<ServiceName>,
+    /// `x-fizz.backup` of its bind mounts, by their paths on the node.
+    pub bind_backups: BTreeMap<String, BackupSpec>,
+    /// `disposable`: all its data is scratch data, so it may start empty.
+    pub disposable: bool,
+    /// The paths in the container of the mounts that have `x-fizz.disposable`.
+    pub disposable_mounts: BTreeSet<String>,
+}
+
+impl ServiceFizzSettings {
+    /// Whether the data at a path in the container is scratch data.
+    #[must_use]
+    pub fn is_disposable(&self, target: &str) -> bool {
+        self.disposable || self.disposable_mounts.contains(target)
+    }
+}
+
+/// `x-fizz` of a top-level volume.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VolumeFizzSettings {
+    /// Its backups.
+    pub backup: Option<BackupSpec>,
+    /// Its standby copies.
+    pub standby: Option<StandbyCopySpec>,
+    /// `disposable`: it has scratch data, so its services may start empty.
+    pub disposable: bool,
+}
+
+/// `x-fizz.standby` of a volume: copies on other nodes, with which its services continue if its node dies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StandbyCopySpec {
+    /// The number of other nodes that keep a copy.
+    pub copies: u8,
+    /// The time from one copy to the next.
+    pub every: Millis,
+}
+
+/// An affinity or anti-affinity to another service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Affinity {
+    /// The other service, in the same project.
+    pub service: ServiceName,
+    /// Whether their containers should run on the same nodes. Otherwise they should run on different nodes.
+    pub is_near: bool,
+}
+
+/// The behaviour of a service during a network partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NetworkPartitionMode {
+    /// Both sides run it, so that there can be more replicas than wanted.
+    Available,
+    /// No replica runs twice. A side without a quorum stops it.
+    Singleton,
+}
+
+/// The settings of a service's published ports.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct IngressSpec {
+    /// Whether replicas on the node that receives a connection are preferred.
+    pub local_first: bool,
+    /// `affinity: source`: whether all connections from one client address are routed to the same replica.
+    pub affinity: bool,
+    /// The client addresses that are allowed. If empty, all are.
+    pub allow: BTreeSet<IpNet>,
+    /// How long open connections may continue after a container is replaced.
+    pub drain: Option<Millis>,
+}
+
+/// `health.http`: an HTTP request. A response status from 200 to 399 is healthy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HttpCheck {
+    /// The container's port.
+    pub port: u16,
+    /// The path and query. The default is `/`.
+    pub path: String,
+    /// The only healthy response status, if set.
+    pub status: Option<u16>,
+    /// The `Host` header.
+    pub host: Option<String>,
+}
+
+/// `health.tcp`: a TCP connection. An accepted connection is healthy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TcpCheck {
+    /// The container's port.
+    pub port: u16,
+}
+
+/// `job`: settings of a service that runs to completion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct JobSpec {
+    /// The maximum number of retries of a failed replica.
+    pub retries: u32,
+    /// The maximum duration of a run.
+    pub timeout: Option<Millis>,
+}
+
+/// `cron`: settings of a service that runs on a schedule.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CronSpec {
+    /// The schedule, in the format of crontab(5).
+    pub schedule: Schedule,
+    /// The time zone of the schedule. The default is UTC.
+    pub time_zone: TimeZone,
+    /// What happens at a tick (a scheduled time) if the last run has not ended.
+    pub concurrency: ConcurrencyPolicy,
+    /// What happens after a tick whose run did not start in time.
+    pub missed: MissedRunPolicy,
+}
+
+/// What happens at a tick if the last run has not ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ConcurrencyPolicy {
+    /// The tick is skipped.
+    #[default]
+    Forbid,
+    /// Both runs continue at the same time.
+    Allow,
+    /// The last run is stopped.
+    Replace,
+}
+
+/// What happens after a tick whose run did not start in time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum MissedRunPolicy {
+    /// The run is skipped.
+    #[default]
+    Skip,
+    /// One run starts late, however many were missed.
+    RunOnce,
+}

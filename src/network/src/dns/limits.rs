@@ -1,0 +1,154 @@
+//! Limits the forwarded DNS queries of each client, by a token bucket, and the pending ones of all clients together.
+
+use std::{collections::BTreeMap, net::IpAddr};
+
+use fizz_model::{Millis, MonotonicTime};
+
+/// The rate at which queries of one client are forwarded, and the size of its burst.
+pub(super) const FORWARDED_PER_SECOND_MAX: u64 = 100;
+
+/// The number of pending queries of one client. It keeps one client from using up [`PENDING_MAX`].
+pub(super) const PENDING_PER_CLIENT_MAX: usize = 64;
+
+/// The number of pending queries of all clients together.
+pub(super) const PENDING_MAX: usize = 512;
+
+/// The number of clients with a token bucket: more than the containers that fit on a node.
+const CLIENTS_MAX: usize = 4096;
+
+/// One token, in the unit of the buckets: thousandths of tokens, as time is in milliseconds.
+const TOKEN: u64 = 1000;
+const BUCKET_SIZE: u64 = FORWARDED_PER_SECOND_MAX * TOKEN;
+
+/// Why a query is not forwarded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Refusal {
+    /// This client has exceeded its rate, or has too many pending queries.
+    ClientLimit,
+    /// There are too many pending queries, or too many clients.
+    TotalLimit,
+}
+
+/// The token buckets of the clients, and the number of pending queries.
+#[derive(Debug, Default)]
+pub(super) struct Limits {
+    clients: BTreeMap<IpAddr, Bucket>,
+    pending: usize,
+}
+
+#[derive(Debug)]
+struct Bucket {
+    tokens: u64,
+    updated_at: MonotonicTime,
+    pending: usize,
+}
+
+impl Bucket {
+    fn refill(&mut self, now: MonotonicTime) {
+        let Millis(elapsed) = now - self.updated_at;
+        self.tokens = BUCKET_SIZE
+            .min(self.tokens.saturating_add(elapsed.saturating_mul(FORWARDED_PER_SECOND_MAX)));
+        self.updated_at = now;
+    }
+}
+
+impl Limits {
+    /// Counts one more pending query, until [`Limits::release`].
+    pub(super) fn acquire(&mut self, client: IpAddr, now: MonotonicTime) -> Result<(), Refusal> {
+        if PENDING_MAX <= self.pending {
+            return Err(Refusal::TotalLimit);
+        }
+        if CLIENTS_MAX <= self.clients.len() && !self.clients.contains_key(&client) {
+            self.remove_idle_clients(now);
+            if CLIENTS_MAX <= self.clients.len() {
+                return Err(Refusal::TotalLimit);
+            }
+        }
+        let full = Bucket { tokens: BUCKET_SIZE, updated_at: now, pending: 0 };
+        let bucket = self.clients.entry(client).or_insert(full);
+        bucket.refill(now);
+        if bucket.tokens < TOKEN || PENDING_PER_CLIENT_MAX <= bucket.pending {
+            return Err(Refusal::ClientLimit);
+        }
+        bucket.tokens -= TOKEN;
+        bucket.pending += 1;
+        self.pending += 1;
+        Ok(())
+    }
+
+    /// Counts one pending query less.
+    pub(super) fn release(&mut self, client: IpAddr) {
+        self.pending = self.pending.saturating_sub(1);
+        if let Some(bucket) = self.clients.get_mut(&client) {
+            bucket.pending = bucket.pending.saturating_sub(1);
+        }
+    }
+
+    /// Removes idle clients, whose buckets are full.
+    fn remove_idle_clients(&mut self, now: MonotonicTime) {
+        self.clients.retain(|_, bucket| {
+            bucket.refill(now);
+            bucket.tokens < BUCKET_SIZE || 0 < bucket.pending
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 100, 0, 1));
+    const OTHER_CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 100, 0, 2));
+
+    fn is_admitted(limits: &mut Limits, client: IpAddr, now: u64) -> bool {
+        let is_admitted = limits.acquire(client, MonotonicTime(now)).is_ok();
+        if is_admitted {
+            limits.release(client);
+        }
+        is_admitted
+    }
+
+    #[test]
+    fn each_client_has_its_own_rate_limit() {
+        let mut limits = Limits::default();
+        let admitted_count = |limits: &mut Limits, now| {
+            (0..500).filter(|_| is_admitted(limits, CLIENT, now)).count()
+        };
+        assert_eq!(admitted_count(&mut limits, 0), 100);
+        assert!(is_admitted(&mut limits, OTHER_CLIENT, 0));
+        assert_eq!(admitted_count(&mut limits, 9), 0);
+        assert_eq!(admitted_count(&mut limits, 10), 1);
+        assert_eq!(admitted_count(&mut limits, 510), 50);
+        assert_eq!(admitted_count(&mut limits, 1_000_000), 100);
+    }
+
+    #[test]
+    fn pending_queries_are_limited_per_client_and_in_total() {
+        let mut limits = Limits::default();
+        let mut pending = 0;
+        for client in 0..100_u8 {
+            let client = IpAddr::from([10, 100, 1, client]);
+            let admitted =
+                (0..100).filter(|_| limits.acquire(client, MonotonicTime(0)).is_ok()).count();
+            assert!(admitted <= PENDING_PER_CLIENT_MAX);
+            pending += admitted;
+        }
+        assert_eq!(pending, PENDING_MAX);
+        assert_eq!(limits.acquire(CLIENT, MonotonicTime(0)), Err(Refusal::TotalLimit));
+        limits.release(IpAddr::from([10, 100, 1, 0]));
+        assert_eq!(limits.acquire(CLIENT, MonotonicTime(0)), Ok(()));
+    }
+
+    #[test]
+    fn idle_clients_are_removed() {
+        let mut limits = Limits::default();
+        for number in 0..100_000_u32 {
+            assert!(is_admitted(
+                &mut limits,
+                IpAddr::from(number.to_be_bytes()),
+                u64::from(number)
+            ));
+        }
+        assert!(limits.clients.len() <= CLIENTS_MAX);
+    }
+}

@@ -1,0 +1,124 @@
+//! The host's other firewalls: iptables(8) and firewalld(1). They need rules that accept the packets of the mesh (the
+//! WireGuard network between the nodes), as a packet passes only if no table drops it.
+
+use super::{FirewallError, run};
+use crate::dns;
+use tracing::warn;
+
+/// Adds rules to the host's other firewalls that accept the traffic of the containers' and the mesh's links, and the
+/// containers' DNS queries to their node. Docker drops forwarded packets, and a distribution's firewall also those to
+/// the host. Without iptables there is no such firewall. If iptables fails, as beside tables that it cannot read, `fizz
+/// doctor` reports the rule that drops the traffic. `link_prefix`: that of the containers' links. `mesh`: the name of
+/// the WireGuard device.
+pub async fn accept_in_host_firewalls(link_prefix: &str, mesh: &str) {
+    for program in ["iptables", "ip6tables"] {
+        match accept_in_iptables(program, link_prefix, mesh).await {
+            Ok(()) | Err(FirewallError::Program { .. }) => {}
+            Err(error) => {
+                warn!(%error, "other firewalls were not asked to let the mesh's packets pass")
+            }
+        }
+    }
+    if let Err(error) = trust_in_firewalld(link_prefix, mesh).await {
+        warn!(%error, "firewalld was not asked to let the mesh's packets pass");
+    }
+}
+
+/// Adds the links to firewalld's zone `trusted`, until firewalld restarts or reloads its configuration. A rule that others
+/// add to its tables would be lost with its next change.
+async fn trust_in_firewalld(link_prefix: &str, mesh: &str) -> Result<(), FirewallError> {
+    // A call of `firewall-cmd` each time would cost more than everything else that an idle node does.
+    let Ok(table) = run("nft", &["list", "table", "inet", "firewalld"], "").await else {
+        return Ok(());
+    };
+    for (link, pattern) in
+        [(format!("{link_prefix}+"), format!("{link_prefix}*")), (mesh.into(), mesh.into())]
+    {
+        if !table.contains(&format!("\"{pattern}\"")) {
+            let link = format!("--add-interface={link}");
+            run("firewall-cmd", &["--zone=trusted", &link], "").await?;
+        }
+    }
+    Ok(())
+}
+
+async fn accept_in_iptables(
+    program: &'static str,
+    link_prefix: &str,
+    mesh: &str,
+) -> Result<(), FirewallError> {
+    let rules = run(program, &["-w", "-S"], "").await?;
+    for rule in missing_rules(&rules, &format!("{link_prefix}+"), mesh) {
+        let arguments: Vec<&str> = ["-w", "-I"].into_iter().chain(rule.split(' ')).collect();
+        run(program, &arguments, "").await?;
+    }
+    Ok(())
+}
+
+/// The missing rules, to be inserted at the top of their chains, in the form that `iptables -S` prints after `-A`.
+/// `printed`: the output of `iptables -S`. `container_links`: a pattern that matches the containers' links.
+fn missing_rules(printed: &str, container_links: &str, mesh: &str) -> Vec<String> {
+    let has = |line: &str| printed.lines().any(|rule| rule == line);
+    let mut missing = vec![];
+    // Docker leaves the content of this chain to others and evaluates it first, unless the jump to it was removed.
+    let user_chain = has("-A FORWARD -j DOCKER-USER").then_some("DOCKER-USER");
+    let is_drop =
+        |rule: &str| rule.starts_with("-A FORWARD -j REJECT") || rule == "-A FORWARD -j DROP";
+    let forward_drops = has("-P FORWARD DROP") || printed.lines().any(is_drop);
+    if let Some(chain) = user_chain.or_else(|| forward_drops.then_some("FORWARD")) {
+        for link in [container_links, mesh] {
+            missing.extend(
+                ["-i", "-o"].map(|direction| format!("{chain} {direction} {link} -j ACCEPT")),
+            );
+        }
+    }
+    if has("-P INPUT DROP") || printed.lines().any(|rule| rule.starts_with("-A INPUT ")) {
+        let dns_rule = |protocol| {
+            format!(
+                "INPUT -i {container_links} -p {protocol} -m {protocol} --dport {} -j ACCEPT",
+                dns::PORT
+            )
+        };
+        missing.extend(["udp", "tcp"].map(dns_rule));
+    }
+    missing.retain(|rule| !has(&format!("-A {rule}")));
+    missing
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_distributions_firewall_gets_rules_for_containers_and_dns() {
+        let ufw = "-P INPUT DROP\n-P FORWARD DROP\n-P OUTPUT ACCEPT\n-N ufw-before-input\n\
+            -A INPUT -j ufw-before-input\n";
+        let missing = missing_rules(ufw, "fz+", "fizz-mesh");
+        let dns_rule = "INPUT -i fz+ -p udp -m udp --dport 53 -j ACCEPT";
+        assert!(missing.iter().any(|rule| rule == dns_rule), "{missing:?}");
+        assert!(missing.iter().any(|rule| rule == "FORWARD -o fizz-mesh -j ACCEPT"), "{missing:?}");
+        let added: String = missing.iter().map(|rule| format!("-A {rule}\n")).collect();
+        assert!(missing_rules(&format!("{ufw}{added}"), "fz+", "fizz-mesh").is_empty());
+        let forward_reject = "-P INPUT ACCEPT\n-P FORWARD ACCEPT\n\
+            -A FORWARD -j REJECT --reject-with icmp-host-prohibited\n";
+        assert_eq!(
+            missing_rules(forward_reject, "fz+", "fizz-mesh")[0],
+            "FORWARD -i fz+ -j ACCEPT"
+        );
+    }
+
+    #[test]
+    fn an_open_firewall_gets_no_rules_and_docker_gets_them_in_its_user_chain() {
+        let open = "-P INPUT ACCEPT\n-P FORWARD ACCEPT\n-P OUTPUT ACCEPT\n";
+        assert!(missing_rules(open, "fz+", "fizz-mesh").is_empty());
+        let docker = format!("{open}-N DOCKER-USER\n-A FORWARD -j DOCKER-USER\n");
+        let missing = missing_rules(&docker, "fz+", "fizz-mesh");
+        assert!(missing.len() == 4 && missing.iter().all(|rule| rule.starts_with("DOCKER-USER ")));
+        let without_jump = "-P INPUT ACCEPT\n-P FORWARD DROP\n-N DOCKER-USER\n";
+        assert!(
+            missing_rules(without_jump, "fz+", "fizz-mesh")
+                .iter()
+                .all(|rule| rule.starts_with("FORWARD "))
+        );
+    }
+}

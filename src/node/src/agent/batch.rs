@@ -1,0 +1,211 @@
+//! Reconcile batches: the services of a project that are reconciled in one step of the event loop, and the plan for
+//! them. A small project is one batch. A *pass* reconciles all batches of a project once.
+//!
+//! A *slot* is the number of a replica, as in `web-1`. A *singleton* is a service that must never run twice. A *gate*
+//! holds back the start of containers until its conditions are met.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+};
+
+use fizz_cluster::state::ContainerRecord;
+use fizz_model::{ProjectName, ServiceKey, ServiceName};
+use fizz_reconcile::{
+    self as reconcile, Assignment, ContainerView, Plan, Project, ServiceView, SharedNamespaces,
+};
+use fizz_scheduler::PlacementRules;
+
+use super::ContainerAgent;
+use crate::{
+    Now, Placements,
+    placement::services::{place, place_services},
+    store::{Store, work_queue::Pass},
+};
+
+/// The services of a project that are reconciled in one step.
+#[derive(Debug)]
+pub(super) struct Batch {
+    pub(crate) services: BTreeSet<ServiceName>,
+    /// The services of the batch with all services that their plan depends on. Empty if the batch is the whole project.
+    services_needed_to_plan: BTreeSet<ServiceName>,
+    /// The number of its services and their containers.
+    pub(super) size: usize,
+    /// Whether this is the project's first batch.
+    is_first: bool,
+    /// Whether this is the project's last batch.
+    pub(crate) is_last: bool,
+}
+
+impl Batch {
+    /// Whether it contains all services of the project.
+    pub(super) fn is_whole(&self) -> bool {
+        self.is_first && self.is_last
+    }
+}
+
+impl ContainerAgent {
+    /// This node's next actions on the containers of a batch, and the status of its services.
+    pub(super) fn plan_batch(
+        &self,
+        store: &mut Store,
+        name: &ProjectName,
+        batch: &Batch,
+        (pass, is_first): (&mut Pass, bool),
+        now: Now,
+    ) -> Plan {
+        if batch.is_whole() {
+            let placements = place(store, name, now);
+            let plan =
+                self.plan_services(store, name, &batch.services, &batch.services, &placements, now);
+            store.projects.set_placements(name, placements);
+            return plan;
+        }
+        let Some(parsed) = store.projects.get(name) else { return Plan::default() };
+        // The dependents stop before the services of the batch.
+        let dependents = batch.services.iter().flat_map(|service| parsed.dependents_of(service));
+        let context: BTreeSet<ServiceName> =
+            batch.services_needed_to_plan.iter().chain(dependents).cloned().collect();
+        let previous_placements = store.projects.take_placements(name);
+        // The placements (the node of each replica) of all services are known after the first complete pass.
+        pass.must_repeat |= previous_placements.is_none();
+        let mut placements = previous_placements.unwrap_or_default();
+        // If the placements of these services change, other batches were reconciled with the old ones.
+        pass.must_repeat |= place_services(
+            store,
+            name,
+            (&batch.services, is_first),
+            &batch.services_needed_to_plan,
+            &mut placements,
+            now,
+        );
+        let plan = self.plan_services(store, name, &batch.services, &context, &placements, now);
+        store.projects.set_placements(name, placements);
+        plan
+    }
+
+    /// The plan for `services` with these placements. `context` contains `services` and all services whose state
+    /// affects them.
+    fn plan_services(
+        &self,
+        store: &Store,
+        name: &ProjectName,
+        services: &BTreeSet<ServiceName>,
+        context: &BTreeSet<ServiceName>,
+        placements: &Placements,
+        now: Now,
+    ) -> Plan {
+        let Some(parsed) = store.projects.get(name) else { return Plan::default() };
+        let uses_overlay = store.state.uses_overlay(name);
+        let mut service_views = BTreeMap::new();
+        for service in context {
+            let key = ServiceKey { project: name.clone(), service: service.clone() };
+            let record = store.state.services().get(&key);
+            let Some((record, spec)) = record.zip(parsed.spec.services.get(service)) else {
+                continue;
+            };
+            let assignments = placements.assignments(service);
+            let is_relevant = |container: &ContainerRecord| {
+                let assignment = Assignment { slot: container.slot, node: container.node };
+                container.node == store.me
+                    || store.cluster.is_alive(container.node)
+                    || (store.projects.is_job_finished(container, &store.state)
+                        && assignments.binary_search(&assignment).is_ok())
+            };
+            let containers =
+                store.containers.of_service(&key).filter(|container| is_relevant(container));
+            let service_view = ServiceView {
+                record,
+                spec,
+                is_global: spec.deploy.mode.is_global(),
+                uses_overlay,
+                writes_local_volumes: parsed
+                    .rules
+                    .get(service)
+                    .is_some_and(PlacementRules::writes_local_volumes),
+                assignments: assignments.to_vec(),
+                unplaced: placements.unplaced(service).to_vec(),
+                singleton_gate: self.singleton_gate(store, &key, now),
+                containers: containers
+                    .map(|container| self.container_view(store, container, now))
+                    .collect(),
+            };
+            service_views.insert(service.clone(), service_view);
+        }
+        let project = Project { me: store.me, services: service_views };
+        let mut plan = reconcile::plan(&project, |service| services.contains(service));
+        self.hold_back_for_volumes(store, name, services, &mut plan.steps, now);
+        self.wait_for_removed_writers(store, name, &mut plan.steps);
+        plan
+    }
+
+    fn container_view<'a>(
+        &self,
+        store: &Store,
+        record: &'a ContainerRecord,
+        now: Now,
+    ) -> ContainerView<'a> {
+        let time_in_state = store.containers.time_in_state(record.id, now.monotonic);
+        let is_own = record.node == store.me;
+        let local_container = self.containers.get(&record.id).filter(|_| is_own);
+        ContainerView {
+            record,
+            time_in_state,
+            operation_pending: local_container
+                .is_some_and(|container| container.is_busy(now.monotonic)),
+            backing_off: local_container
+                .is_some_and(|container| container.is_backing_off(now.monotonic)),
+            alive: if is_own {
+                local_container.is_some_and(|container| container.alive)
+            } else {
+                record.state.is_up()
+            },
+            is_job: store.projects.is_job_container(record),
+            waits_for_attach: local_container.is_some_and(|container| container.waits_for_attach),
+            has_kept_quorum: local_container.is_some_and(|container| container.has_kept_quorum),
+            shared_namespaces: local_container.map_or(
+                SharedNamespaces::Unchanged,
+                |local_container| {
+                    self.shared_namespaces_of(store, local_container, &record.service)
+                },
+            ),
+        }
+    }
+}
+
+/// The next services of a project after `after`, until they and their containers number `size_max`.
+pub(super) fn next_batch(
+    store: &Store,
+    project: &ProjectName,
+    after: Option<&ServiceName>,
+    size_max: usize,
+) -> Batch {
+    let (mut services, mut size, mut is_last) = (BTreeSet::new(), 0, true);
+    let specs = store.projects.get(project).map(|parsed| &parsed.spec.services);
+    let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+    for (service, _) in specs.into_iter().flat_map(|specs| specs.range((start, Bound::Unbounded))) {
+        if size_max <= size {
+            is_last = false;
+            break;
+        }
+        size += 1 + store.containers.count(project, service);
+        services.insert(service.clone());
+    }
+    let (size, is_first) = (size.max(1), after.is_none());
+    let parsed = store.projects.get(project).filter(|_| !is_first || !is_last);
+    let services_needed_to_plan =
+        parsed.map(|parsed| parsed.with_related_services(&services)).unwrap_or_default();
+    Batch { services, services_needed_to_plan, size, is_first, is_last }
+}
+
+/// Reports the services whose status has changed.
+pub(super) fn report_services(
+    store: &mut Store,
+    project: &ProjectName,
+    batch: &Batch,
+    plan: &Plan,
+) {
+    let api_events =
+        store.last_published_status.services_reconciled(project, &batch.services, plan);
+    store.pending_output.report(api_events);
+}

@@ -1,0 +1,120 @@
+//! Finds the containers that a container of this node refers to: the *owners* of the namespaces and volumes that it
+//! shares (as with `network_mode: service:db` or `volumes_from`), and the targets of its Compose `links`.
+
+use std::sync::Arc;
+
+use fizz_cluster::state::ContainerRecord;
+use fizz_model::{ProjectName, RuntimeId, ServiceKey, ServiceName, spec::ServiceSpec};
+use fizz_reconcile::{self as reconcile, SharedNamespaces};
+
+use super::{
+    ContainerAgent,
+    local_container::{LocalContainer, NetworkConnection},
+};
+use crate::store::Store;
+
+impl ContainerAgent {
+    /// The state of the containers whose namespaces a container shares. An owner that Fizz does not manage counts as
+    /// unchanged, because nothing is known about it.
+    pub(super) fn shared_namespaces_of(
+        &self,
+        store: &Store,
+        local_container: &LocalContainer,
+        service: &ServiceKey,
+    ) -> SharedNamespaces {
+        if local_container.network_connection == NetworkConnection::ReconnectFailed {
+            return SharedNamespaces::Gone;
+        }
+        let may_be_external = |spec| reconcile::joins_external_namespace(spec);
+        let missing_owner_state = if store.projects.spec_of(service).is_none_or(may_be_external) {
+            SharedNamespaces::Unchanged
+        } else {
+            SharedNamespaces::Gone
+        };
+        let owner_state = |owner: &RuntimeId| {
+            let owner = store
+                .state
+                .containers()
+                .find(|container| container.runtime_id.as_ref() == Some(owner));
+            let Some(owner) = owner else { return missing_owner_state };
+            let has_restarted = |owner: &LocalContainer| {
+                local_container.alive
+                    && owner.alive
+                    && local_container.started_at < owner.started_at
+            };
+            let has_restarted = self.containers.get(&owner.id).is_some_and(has_restarted);
+            if has_restarted { SharedNamespaces::Restarted } else { SharedNamespaces::Unchanged }
+        };
+        local_container
+            .namespace_owners
+            .iter()
+            .map(owner_state)
+            .max()
+            .unwrap_or(SharedNamespaces::Unchanged)
+    }
+
+    /// The containers whose namespaces or volumes a service's containers share. Of each owning service, this is the
+    /// first running container, or else the oldest one.
+    pub(super) fn namespace_owners_of(
+        &self,
+        store: &Store,
+        project: &ProjectName,
+        spec: &ServiceSpec,
+    ) -> Vec<(ServiceName, RuntimeId)> {
+        let owner_of = |service: ServiceName| {
+            let key = ServiceKey { project: project.clone(), service };
+            let oldest =
+                || created_containers_of(store, &key).min_by_key(|container| container.created);
+            let owner = self.running_containers_of(store, &key).next().or_else(oldest);
+            let id = owner?.runtime_id.clone()?;
+            Some((key.service, id))
+        };
+        reconcile::shared_namespace_services(spec).into_iter().filter_map(owner_of).collect()
+    }
+
+    /// The names of the containers that a service links to, each with its service.
+    pub(super) fn links_of(
+        &self,
+        store: &Store,
+        project: &ProjectName,
+        spec: &ServiceSpec,
+    ) -> Vec<(ServiceName, String)> {
+        let links = spec.container.links.iter().flat_map(|(name, _)| {
+            let key = ServiceKey { project: project.clone(), service: name.clone() };
+            let mut containers: Vec<_> = self.running_containers_of(store, &key).collect();
+            if containers.is_empty() {
+                // A container that is created before it may start is linked to created containers.
+                containers.extend(created_containers_of(store, &key));
+            }
+            containers
+                .into_iter()
+                .map(|container| (name.clone(), container.name.to_string()))
+                .collect::<Vec<_>>()
+        });
+        links.collect()
+    }
+
+    /// This node's containers of a service whose processes are alive.
+    fn running_containers_of<'a>(
+        &self,
+        store: &'a Store,
+        key: &ServiceKey,
+    ) -> impl Iterator<Item = &'a Arc<ContainerRecord>> {
+        let containers =
+            store.containers.of_service(key).filter(|container| container.node == store.me);
+        containers.filter(|container| {
+            container.one_off.is_none()
+                && self.containers.get(&container.id).is_some_and(|container| container.alive)
+        })
+    }
+}
+
+/// This node's containers of a service that exist in the runtime.
+fn created_containers_of<'a>(
+    store: &'a Store,
+    key: &ServiceKey,
+) -> impl Iterator<Item = &'a Arc<ContainerRecord>> {
+    let containers =
+        store.containers.of_service(key).filter(|container| container.node == store.me);
+    containers.filter(|container| container.one_off.is_none() && container.runtime_id.is_some())
+}

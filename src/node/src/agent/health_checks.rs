@@ -1,0 +1,158 @@
+//! Health checks of this node's containers: starts their *monitors*, which schedule the checks and count failures, and
+//! applies the results.
+//!
+//! A *template* is one version of a service's definition and image.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use fizz_model::{
+    ContainerEvent, ContainerId, ContainerState, Millis, MonotonicTime, ProjectName, ServiceName,
+};
+
+use super::{ContainerAgent, local_container::REPLACEMENT_BACKOFF_MIN};
+use crate::{
+    HealthCheckResult, Now,
+    health::{HealthCheck, Monitor, Verdict},
+    store::Store,
+};
+
+impl ContainerAgent {
+    /// The health check of a container, from its service's spec and its image.
+    pub(super) fn health_check_of(&self, store: &Store, id: ContainerId) -> Option<HealthCheck> {
+        let record = store.state.container(id)?;
+        let image = self.containers.get(&id).and_then(|container| container.image_health.as_ref());
+        let spec = store.projects.spec_of_template(&record.service, record.template_hash)?;
+        HealthCheck::new(spec.container.health.as_ref(), image, spec.x_fizz.failed_after)
+    }
+
+    /// Starts the health monitor of a container whose process has just started.
+    pub(super) fn start_monitoring(&mut self, store: &Store, id: ContainerId, now: Now) {
+        let check = self.health_check_of(store, id);
+        let Some(local_container) = self.containers.get_mut(&id) else { return };
+        local_container.health_monitor = check.map(|check| Monitor::new(check, now.monotonic));
+    }
+
+    /// Replaces the health monitor of a running container if its service's or image's health check has changed. The
+    /// container stays in its state until the new monitor has decided whether it is healthy. `run_time` is the time
+    /// since its process started.
+    pub(super) fn update_health_monitor(
+        &mut self,
+        store: &mut Store,
+        id: ContainerId,
+        run_time: Millis,
+        now: Now,
+    ) {
+        let Some(record) = store.state.container(id).filter(|container| container.state.is_up())
+        else {
+            return;
+        };
+        let is_starting = record.state == ContainerState::Running;
+        let had_health_check = record.has_health_check || !is_starting;
+        if store.projects.spec_of_template(&record.service, record.template_hash).is_none() {
+            // This Fizz release cannot read the deployment, so its containers stay as they are.
+            return;
+        }
+        let check = self.health_check_of(store, id);
+        let Some(local_container) =
+            self.containers.get_mut(&id).filter(|container| container.alive)
+        else {
+            return;
+        };
+        if local_container.health_monitor.as_ref().map(Monitor::check) != check.as_ref() {
+            let resumed = |check| Monitor::resumed(check, is_starting, run_time, now.monotonic);
+            local_container.health_monitor = check.map(resumed);
+        }
+        if local_container.health_monitor.is_none() && had_health_check {
+            store.update_container_record(id, now, |record| record.has_health_check = false);
+            store.transition(id, ContainerEvent::HealthCheckRemoved, None, now);
+        }
+    }
+
+    /// Updates the health monitors of this node's containers to the current definitions of these services, which
+    /// another node may have changed.
+    pub(super) fn update_health_monitors(
+        &mut self,
+        store: &mut Store,
+        project: &ProjectName,
+        services: &BTreeSet<ServiceName>,
+        now: Now,
+    ) {
+        let running =
+            |id: &ContainerId| self.containers.get(id).filter(|container| container.alive);
+        let containers = store
+            .containers
+            .of_services(project, services)
+            .filter(|container| container.node == store.me);
+        let alive_since = containers
+            .filter_map(|container| Some((container.id, running(&container.id)?.alive_since)));
+        let alive_since: Vec<(ContainerId, MonotonicTime)> = alive_since.collect();
+        for (id, since) in alive_since {
+            self.update_health_monitor(store, id, now.monotonic - since, now);
+        }
+    }
+
+    /// Applies the result of a health check.
+    pub(crate) fn health_checked(
+        &mut self,
+        store: &mut Store,
+        id: ContainerId,
+        result: Option<HealthCheckResult>,
+        now: Now,
+    ) {
+        let Some(local_container) = self.containers.get_mut(&id) else { return };
+        let is_checkable = local_container.is_checkable();
+        local_container.is_probing = false;
+        // The result does not count if the check started for an earlier run or by an earlier definition.
+        let Some(monitor) =
+            local_container.health_monitor.as_mut().filter(|monitor| monitor.due().is_none())
+        else {
+            return;
+        };
+        // A failure does not count if the container was paused or asked to stop in the meantime.
+        let result = result.filter(|result| result.passed || is_checkable);
+        let Some(HealthCheckResult { passed, output }) = result else {
+            monitor.skip_check(now.monotonic);
+            return;
+        };
+        let verdict = monitor.record_result(passed, now.monotonic);
+        local_container.record_check(passed, output.clone(), now);
+        let reason: Arc<str> = format!("health check failed: {}", output.trim()).into();
+        // A container of `fizz run` is never replaced, and only becomes unhealthy.
+        let is_one_off =
+            store.state.container(id).is_some_and(|container| container.one_off.is_some());
+        if verdict != Verdict::Undecided {
+            store.update_container_record(id, now, |record| record.has_health_check = true);
+        }
+        match verdict {
+            Verdict::LivenessFailed if is_one_off => {
+                store.transition(id, ContainerEvent::BecameUnhealthy, Some(reason), now);
+            }
+            Verdict::Undecided => {}
+            Verdict::Passed => store.transition(id, ContainerEvent::HealthCheckPassed, None, now),
+            Verdict::BecameUnhealthy => {
+                store.transition(id, ContainerEvent::BecameUnhealthy, Some(reason), now)
+            }
+            Verdict::LivenessFailed => self.liveness_failed(store, id, &reason, now),
+        }
+        if let Some(subject) = store.event_subject(id) {
+            let state = if passed { "passed" } else { "failed" };
+            store.pending_output.notify(
+                "container.health",
+                subject,
+                Some(state.to_owned()),
+                Some(output),
+            );
+        }
+    }
+
+    /// Marks a container as failed because it stayed unhealthy. It is replaced after a backoff.
+    fn liveness_failed(&mut self, store: &mut Store, id: ContainerId, reason: &Arc<str>, now: Now) {
+        store.transition(id, ContainerEvent::LivenessFailed, Some(reason.clone()), now);
+        store.update_container_record(id, now, |record| record.liveness_failed = true);
+        let attempts = store.state.container(id).map_or(0, |record| record.consecutive_restarts);
+        if let Some(local_container) = self.containers.get_mut(&id) {
+            local_container.health_monitor = None;
+            local_container.back_off(Some(REPLACEMENT_BACKOFF_MIN), attempts, now.monotonic);
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! The in-memory state of a container of this node. It is not stored on disk, as the runtime reports it again after a
+//! restart.
+
+use std::{net::Ipv4Addr, sync::Arc};
+
+use fizz_model::{Millis, MonotonicTime, Now, RuntimeId, WallTime, spec::HealthSpec};
+
+use crate::{Activity, CheckResult, health::Monitor};
+
+/// The number of health check results that are kept for each container.
+const CHECK_RESULTS_MAX: usize = 5;
+
+/// The first delay before a restart, as in Docker.
+const BACKOFF_MIN: Millis = Millis(100);
+/// The longest delay before a restart, as in Docker.
+const BACKOFF_MAX: Millis = Millis::from_secs(60);
+/// The first delay before the replacement of a container that has failed its liveness checks.
+pub(super) const REPLACEMENT_BACKOFF_MIN: Millis = Millis::from_secs(1);
+/// The run time after which a container's earlier restart attempts no longer count, as in Docker.
+pub(super) const BACKOFF_RESET_TIME: Millis = Millis::from_secs(10);
+
+/// The kind of operation that is in progress on a container.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Operation {
+    /// The container is created, and perhaps started.
+    Launch,
+    /// The container is started.
+    Start,
+    /// The container is connected to its networks again.
+    Reconnect,
+    /// The container is stopped.
+    Stop,
+    /// The container is removed.
+    Remove,
+}
+
+/// The state of a container's connections to the runtime's networks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum NetworkConnection {
+    /// The container is connected to all its networks, or does not run.
+    #[default]
+    Connected,
+    /// The container was disconnected from a network, and must be connected again.
+    Detached,
+    /// The runtime could not connect the container again, so it must be replaced.
+    ReconnectFailed,
+}
+
+/// A client's request to remove a container.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RemovalRequest {
+    /// Whether the container's anonymous volumes are removed, too.
+    pub(super) volumes: bool,
+}
+
+/// The in-memory state of a container of this node.
+#[derive(Clone, Debug, Default)]
+pub(super) struct LocalContainer {
+    /// The operation in progress.
+    pub(super) operation: Option<Operation>,
+    /// What is being done with the container, as users see it: pulling, starting, waiting.
+    pub(super) activity: Option<Activity>,
+    /// The container's overlay address, if it has one.
+    pub(super) address: Option<Ipv4Addr>,
+    /// Whether the runtime connects it to none of its own networks, as with every container of the overlay.
+    pub(super) is_outside_runtime_networks: bool,
+    /// Whether its process is alive.
+    pub(super) alive: bool,
+    /// Whether its process is paused, as by `docker pause`.
+    pub(super) paused: bool,
+    /// When this node first saw the process alive, on the monotonic clock.
+    pub(super) alive_since: MonotonicTime,
+    /// When the process was started, as the runtime reports it. This distinguishes a new run from a late report.
+    pub(super) started_at: WallTime,
+    /// The containers whose namespaces it shares.
+    pub(super) namespace_owners: Vec<RuntimeId>,
+    /// The state of its connections to the runtime's networks.
+    pub(super) network_connection: NetworkConnection,
+    /// When the last process ended, as the runtime reports it.
+    pub(super) ended_at: WallTime,
+    /// The time in a report that contradicts `started_at` or `ended_at`. If it is repeated, the report was not late,
+    /// but the clock was set back.
+    pub(super) contradicting_report: Option<WallTime>,
+    /// The schedule and the failure count of its health checks.
+    pub(super) health_monitor: Option<Monitor>,
+    /// Whether a health check is in progress, perhaps for a previous monitor.
+    pub(super) is_probing: bool,
+    /// The health check that its image defines.
+    pub(super) image_health: Option<HealthSpec>,
+    /// The results of its last health checks, the newest last. Snapshots of the node share them.
+    pub(super) checks: Arc<[CheckResult]>,
+    /// For a job with a timeout: the deadline of the run, and the timeout.
+    pub(super) run_deadline: Option<(MonotonicTime, Millis)>,
+    /// For a job whose run has exceeded its timeout and must stop: the timeout.
+    pub(super) exceeded_timeout: Option<Millis>,
+    /// The container is not restarted before this time.
+    pub(super) backoff_until: Option<MonotonicTime>,
+    /// No operation is started before this time, because the last one failed or no overlay address was free.
+    pub(super) operation_backoff_until: Option<MonotonicTime>,
+    /// The number of consecutive failed operations.
+    pub(super) operation_failures: u32,
+    /// Whether the container was asked to stop, so that its end is not a crash.
+    pub(super) stop_requested: bool,
+    /// The removal that follows the operation in progress. It is retried until it succeeds.
+    pub(super) removal_request: Option<RemovalRequest>,
+    /// Whether the container was removed. Its record exists until the rest of its project is removed, too.
+    pub(super) is_removed: bool,
+    /// Whether the container must not start before a client has attached to it.
+    pub(super) waits_for_attach: bool,
+    /// For a singleton, a service that must never run twice: whether this node has held the quorum (contact with a
+    /// majority of the nodes) without a gap since the container last ran.
+    pub(super) has_kept_quorum: bool,
+    /// For a singleton: when this node lost the quorum, so that the container must stop.
+    pub(super) lease_lost_at: Option<MonotonicTime>,
+}
+
+impl LocalContainer {
+    /// Whether no operation may be started now.
+    pub(super) fn is_busy(&self, now: MonotonicTime) -> bool {
+        self.operation.is_some() || self.operation_backoff_until.is_some_and(|until| now < until)
+    }
+
+    /// Whether the container waits for its restart backoff.
+    pub(super) fn is_backing_off(&self, now: MonotonicTime) -> bool {
+        self.backoff_until.is_some_and(|until| now < until)
+    }
+
+    /// Whether health checks make sense now: the process is alive, not paused, and not asked to stop.
+    pub(super) fn is_checkable(&self) -> bool {
+        self.alive && !self.paused && !self.stop_requested
+    }
+
+    /// Delays the next restart. The delay doubles with each attempt, from `first_delay` or [`BACKOFF_MIN`].
+    pub(super) fn back_off(
+        &mut self,
+        first_delay: Option<Millis>,
+        attempts: u32,
+        now: MonotonicTime,
+    ) {
+        let delay = backoff(first_delay.unwrap_or(BACKOFF_MIN), attempts);
+        self.backoff_until = Some(now + delay);
+        self.activity = Some(Activity::BackingOff(delay));
+    }
+
+    /// Delays the retry of a failed operation. The delay doubles with each consecutive failure.
+    pub(super) fn delay_retry(&mut self, now: MonotonicTime) {
+        self.operation_backoff_until = Some(now + backoff(Millis(500), self.operation_failures));
+        self.operation_failures = self.operation_failures.saturating_add(1);
+    }
+
+    /// Adds the result of a health check.
+    pub(super) fn record_check(&mut self, passed: bool, output: Arc<str>, now: Now) {
+        let kept =
+            self.checks.iter().skip((self.checks.len() + 1).saturating_sub(CHECK_RESULTS_MAX));
+        self.checks = kept.cloned().chain([CheckResult { at: now.wall, passed, output }]).collect();
+    }
+
+    /// When the next check, retry or deadline is due.
+    pub(super) fn due(&self) -> Option<MonotonicTime> {
+        let monitor =
+            self.health_monitor.as_ref().filter(|_| self.is_checkable() && !self.is_probing);
+        let check = monitor.and_then(Monitor::due);
+        let run_deadline = self.run_deadline.map(|(deadline, _)| deadline);
+        [check, self.backoff_until, self.operation_backoff_until, run_deadline]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    /// Clears expired backoffs, and marks a job's run as timed out if its deadline has passed.
+    pub(super) fn apply_timeouts(&mut self, now: MonotonicTime) {
+        if self.backoff_until.is_some_and(|until| until <= now) {
+            self.backoff_until = None;
+            if matches!(self.activity, Some(Activity::BackingOff(_))) {
+                self.activity = None;
+            }
+        }
+        if self.operation_backoff_until.is_some_and(|until| until <= now) {
+            self.operation_backoff_until = None;
+        }
+        if let Some((_, timeout)) = self.run_deadline.filter(|(deadline, _)| *deadline <= now) {
+            (self.run_deadline, self.exceeded_timeout) = (None, Some(timeout));
+        }
+    }
+}
+
+/// The delay after a number of attempts. It doubles with each, up to [`BACKOFF_MAX`].
+fn backoff(first_delay: Millis, attempts: u32) -> Millis {
+    let factor = 1_u64.checked_shl(attempts.min(32)).unwrap_or(u64::MAX);
+    Millis(first_delay.0.saturating_mul(factor).min(BACKOFF_MAX.0.max(first_delay.0)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn delays_double_up_to_a_minute() {
+        assert_eq!(backoff(BACKOFF_MIN, 0), Millis(100));
+        assert_eq!(backoff(BACKOFF_MIN, 3), Millis(800));
+        assert_eq!(backoff(BACKOFF_MIN, 40), BACKOFF_MAX);
+        assert_eq!(backoff(Millis(90_000), 5), Millis(90_000));
+    }
+}

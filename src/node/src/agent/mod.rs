@@ -1,0 +1,153 @@
+//! Runs the containers that are assigned to this node, as the kubelet does: it applies the steps of `reconcile`, and
+//! records what the runtime and the health checks report.
+//!
+//! A *step* is an action on a container, such as a start. The [`Store`] has the replicated state. A *teardown* removes
+//! the networks and volumes of a deleted project. A *gate* holds back the start of containers until its conditions are
+//! met.
+
+pub(super) mod addresses;
+mod apply_steps;
+mod batch;
+mod container_links;
+mod container_removal;
+mod health_checks;
+mod job;
+mod local_container;
+mod local_containers;
+mod network_connection;
+mod observation;
+mod one_off;
+mod operations;
+mod project_removal;
+mod reconciliation;
+mod records;
+pub(super) mod runtime_outage;
+mod singleton;
+mod teardown;
+mod volume_gate;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use fizz_model::{ContainerId, MonotonicTime, ProjectName, WallTime};
+
+use super::{Activity, CheckResult, Event, Now, Request, cluster::quorum::Quorum, store::Store};
+use local_containers::LocalContainers;
+use teardown::Teardowns;
+
+/// The controller of this node's containers. Its state is not stored, as the runtime reports it again after a restart.
+#[derive(Debug, Default)]
+pub(super) struct ContainerAgent {
+    containers: LocalContainers,
+    teardowns: Teardowns,
+    /// Whether this node is in contact with a majority of the nodes. Only then may it run singletons, services that
+    /// must never run twice.
+    quorum: Quorum,
+}
+
+impl ContainerAgent {
+    /// The agent of a node that has just started.
+    pub(super) fn new(store: &Store) -> Self {
+        let mut agent = Self::default();
+        agent.restore_addresses(store);
+        agent
+    }
+
+    /// When the next timer is due.
+    pub(super) fn next_wake(&self, store: &Store) -> Option<MonotonicTime> {
+        let timers = [
+            self.quorum.due(),
+            self.containers.due(),
+            self.teardowns.due(),
+            store.runtime_failover_at(),
+            store.addresses_due(),
+        ];
+        timers.into_iter().flatten().min()
+    }
+
+    /// Handles the timers that are due, and enqueues their projects.
+    pub(super) fn handle_timers(&mut self, store: &mut Store, now: Now) {
+        self.check_quorum(store, now);
+        self.fail_over_on_runtime_outage(store, now);
+        for id in self.containers.take_due(now.monotonic) {
+            if let Some(record) = store.state.container(id) {
+                store.work_queue.enqueue(&record.service.project);
+            }
+        }
+        let deployments = store.state.deployments();
+        let is_removed = |name: &ProjectName| {
+            deployments.get(name).is_some_and(|deployment| deployment.removal.is_some())
+        };
+        for project in self.teardowns.take_due(now.monotonic, is_removed) {
+            store.work_queue.enqueue(&project);
+        }
+    }
+
+    /// Starts the health checks that are due.
+    pub(super) fn start_checks(&mut self, store: &mut Store, now: Now) {
+        store.pending_output.extend(self.containers.start_checks(&store.state, now.monotonic));
+    }
+
+    /// Ends the back-off of failed operations, as their cause may be gone.
+    pub(super) fn retry_failed_operations(&mut self) {
+        self.containers.retry_failed_operations();
+    }
+
+    /// Until when a container of this node has run: now, if it still does.
+    pub(super) fn runs_until(&self, id: ContainerId, now: Now) -> Option<WallTime> {
+        let container = self.containers.get(&id)?;
+        Some(if container.alive { now.wall } else { container.ended_at })
+    }
+
+    /// The overlay address of a container.
+    #[cfg(test)]
+    pub(super) fn address_of(&self, id: ContainerId) -> Option<std::net::Ipv4Addr> {
+        self.containers.get(&id)?.address
+    }
+
+    /// What is being done with each container, if anything: pulling, starting, waiting.
+    pub(super) fn activities(&self) -> BTreeMap<ContainerId, Activity> {
+        self.containers.activities()
+    }
+
+    /// The last results of each container's health check.
+    pub(super) fn checks(&self) -> BTreeMap<ContainerId, Arc<[CheckResult]>> {
+        self.containers.checks()
+    }
+}
+
+/// Enqueues the projects that an event on this machine affects, so that they are reconciled.
+pub(super) fn enqueue_affected_projects(store: &mut Store, event: &Event) {
+    match event {
+        Event::ContainersListed(..) | Event::RuntimeLost(_) | Event::RuntimeFound(_) => {
+            store.work_queue.enqueue_all();
+        }
+        Event::ContainerObserved(container, _)
+        | Event::OperationProgressed(container, _)
+        | Event::OperationFinished(container, ..)
+        | Event::HealthChecked(container, _)
+        | Event::Requested(
+            _,
+            Request::StartAttached(container) | Request::Remove { container, .. },
+        ) => {
+            if let Some(record) = store.state.container(*container) {
+                store.work_queue.enqueue(&record.service.project);
+            }
+        }
+        Event::TornDown(project, _) => store.work_queue.enqueue(project),
+        Event::Requested(..)
+        | Event::NodeInventory(_)
+        | Event::DataReported(_)
+        | Event::Datagram(..)
+        | Event::Persisted(_)
+        | Event::WritesFetched(..)
+        | Event::FetchEnded(..)
+        | Event::KeyUnwrapped(..)
+        | Event::SecretsLockKeyReceived(..)
+        | Event::Underlay(_)
+        | Event::ProbeMembers(_)
+        | Event::DuplicateFound(..)
+        | Event::IngressHealth(..)
+        | Event::Ipv6SupportChanged(..)
+        | Event::Tick => {}
+    }
+}

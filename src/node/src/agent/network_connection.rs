@@ -1,0 +1,82 @@
+//! Containers that a user disconnected from a network of the runtime, as with `docker network disconnect`. They are
+//! reconnected while they run. If the runtime cannot do that, they are replaced.
+
+use std::collections::BTreeSet;
+
+use fizz_cluster::state::DesiredState;
+use fizz_model::{ContainerId, ObservedContainer, ProjectName, RuntimeState, ServiceName};
+
+use super::{
+    ContainerAgent,
+    addresses::uses_overlay_networks,
+    local_container::{LocalContainer, NetworkConnection, Operation},
+};
+use crate::{Effect, Now, store::Store};
+
+impl ContainerAgent {
+    /// Records whether a running container is connected to all networks that it was created with.
+    pub(super) fn update_network_connection(
+        &mut self,
+        store: &Store,
+        id: ContainerId,
+        observed: &ObservedContainer,
+    ) {
+        let is_running = matches!(observed.state, RuntimeState::Running { .. });
+        let is_detached = is_running && is_detached(store, id, observed);
+        let Some(local_container) = self.containers.get_mut(&id) else { return };
+        local_container.network_connection = match (is_detached, local_container.network_connection)
+        {
+            // It was stopped because it must be replaced. It is not started again.
+            (false, NetworkConnection::ReconnectFailed) if !is_running => {
+                NetworkConnection::ReconnectFailed
+            }
+            // An ended container is connected to its networks when it starts.
+            (false, _) => NetworkConnection::Connected,
+            (true, NetworkConnection::Connected) => NetworkConnection::Detached,
+            (true, connection) => connection,
+        };
+    }
+
+    /// Reconnects the detached containers of this node that are to run.
+    pub(super) fn reconnect_networks(
+        &mut self,
+        store: &mut Store,
+        project: &ProjectName,
+        services: &BTreeSet<ServiceName>,
+        now: Now,
+    ) {
+        let may_reconnect = |local_container: &LocalContainer| {
+            local_container.network_connection == NetworkConnection::Detached
+                && local_container.alive
+                && !local_container.is_busy(now.monotonic)
+        };
+        let detached = store.containers.of_services(project, services).filter(|container| {
+            let service = store.state.services().get(&container.service);
+            let is_wanted =
+                service.is_some_and(|service| service.desired_state == DesiredState::Run);
+            container.node == store.me
+                && is_wanted
+                && self.containers.get(&container.id).is_some_and(may_reconnect)
+        });
+        let detached: Vec<ContainerId> = detached.map(|container| container.id).collect();
+        for id in detached {
+            let Some(launch) = self.build_launch(store, id, false) else { continue };
+            self.start_operation(
+                store,
+                id,
+                Operation::Reconnect,
+                Effect::ReconnectNetworks(Box::new(launch)),
+            );
+        }
+    }
+}
+
+fn is_detached(store: &Store, id: ContainerId, observed: &ObservedContainer) -> bool {
+    let record = store.state.container(id).filter(|_| observed.networks.is_some());
+    let Some(record) = record else { return false };
+    let specs = store
+        .projects
+        .specs_of(record, &store.state)
+        .filter(|_| !uses_overlay_networks(store, record));
+    specs.is_some_and(|(project, _, spec)| observed.lacks_network(project, &spec))
+}

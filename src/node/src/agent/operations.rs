@@ -1,0 +1,193 @@
+//! Starts operations on this node's containers: launch (create and start), start, reconnect to networks, stop and
+//! remove. A container has at most one at a time. The node returns each as an [`Effect`], which the daemon carries out.
+//!
+//! A container's *template* is the version of its service's definition and image that it is created from.
+//!
+//! A *slot* is the number of a replica, as in `web-1`.
+
+use fizz_cluster::state::{ContainerRecord, DesiredState, ServiceRecord};
+use fizz_model::{ContainerId, ContainerState, Millis};
+use fizz_scheduler::local_image_key;
+
+use super::{
+    ContainerAgent,
+    local_container::{LocalContainer, Operation},
+};
+use crate::{
+    Activity, Effect, Launch, Now, deployments::lookup::removal_of, store::Store,
+    trial_launch::image_policy,
+};
+
+/// The time for connection draining if the Compose file does not set one.
+const DRAIN_DEFAULT: Millis = Millis::from_secs(10);
+
+impl ContainerAgent {
+    /// Resets the record of an ended container for its next run. `by_policy` is set if the restart policy restarts it.
+    pub(super) fn begin_run(
+        &mut self,
+        store: &mut Store,
+        id: ContainerId,
+        by_policy: bool,
+        now: Now,
+    ) {
+        let Some(record) = store.state.container(id) else { return };
+        let service = store.state.services().get(&record.service);
+        let (restarts, starts) =
+            service.map_or((0, 0), |service| (service.restart_requests, service.start_requests));
+        store.update_container_record(id, now, |record| {
+            record.state = ContainerState::Pending;
+            (record.state_since, record.reason, record.exit_code) = (now.wall, None, None);
+            record.restart_count = record.restart_count.saturating_add(1);
+            record.consecutive_restarts =
+                if by_policy { record.consecutive_restarts.saturating_add(1) } else { 0 };
+            (record.handled_restart_requests, record.handled_start_requests) =
+                (restarts, starts.into());
+            (record.liveness_failed, record.stopped_on_request) = (false, false);
+        });
+        if let Some(local_container) = self.containers.get_mut(&id) {
+            (local_container.backoff_until, local_container.health_monitor) = (None, None);
+        }
+        store.notify_container_state(id, ContainerState::Pending, None);
+    }
+
+    /// Stops a container, after its hooks have run and its connections have drained.
+    pub(super) fn stop_container(&mut self, store: &mut Store, container: ContainerId) {
+        let Some(record) = store.state.container(container) else { return };
+        let Some(runtime_id) = record.runtime_id.clone() else { return };
+        let service = store.state.services().get(&record.service);
+        let service_grace = service
+            .filter(|service| is_stop_requested(service, record))
+            .and_then(|service| service.grace);
+        let removal_grace =
+            removal_of(store, &record.service.project).and_then(|removal| removal.grace);
+        let spec = store
+            .projects
+            .spec_of_template(&record.service, record.template_hash)
+            .map(|service| &service.container);
+        let grace = service_grace.or(removal_grace).or_else(|| spec?.stop_grace);
+        let hooks = spec.map(|spec| spec.pre_stop.clone()).unwrap_or_default();
+        let drain = drain_time(store, container);
+        let effect = Effect::Stop { container, runtime_id, hooks, grace, drain };
+        self.start_operation(store, container, Operation::Stop, effect);
+    }
+
+    /// Removes a container from the runtime, with its anonymous volumes if `volumes` is set.
+    pub(super) fn remove_container(
+        &mut self,
+        store: &mut Store,
+        container: ContainerId,
+        volumes: bool,
+    ) {
+        let Some(record) = store.state.container(container) else { return };
+        let runtime_id = record.runtime_id.clone();
+        let effect = Effect::Remove { container, runtime_id, volumes };
+        self.start_operation(store, container, Operation::Remove, effect);
+    }
+
+    /// The instructions for the daemon to create or start a container.
+    pub(super) fn build_launch(
+        &self,
+        store: &Store,
+        id: ContainerId,
+        no_start: bool,
+    ) -> Option<Launch> {
+        let record = store.state.container(id)?;
+        let (project, service, spec) = store.projects.specs_of(record, &store.state)?;
+        let service_record = store.state.services().get(&record.service)?;
+        // This node's other replicas with the same name. The new container replaces one of them. It never takes the
+        // name of another project's container, or of a container of `fizz run`.
+        let same_name_containers: Vec<_> = store
+            .containers
+            .of_name(&record.name)
+            .filter(|container| {
+                let are_replicas = container.one_off.is_none() && record.one_off.is_none();
+                let is_same_project = container.service.project == record.service.project;
+                container.node == store.me && are_replicas && is_same_project && container.id != id
+            })
+            .collect();
+        let replaced = same_name_containers.iter().find(|other| other.runtime_id.is_some());
+        let parsed = store.projects.get(&record.service.project)?;
+        let has_image_id = record.desired_image.as_ref().and_then(local_image_key).is_some();
+        let is_built = has_image_id && parsed.has_local_image(&record.service.service);
+        let (pull, requires_exact_image) = image_policy(service, is_built);
+        Some(Launch {
+            container: id,
+            name: record.name.clone(),
+            service: record.service.clone(),
+            slot: record.slot,
+            template_hash: record.template_hash,
+            one_off: record.one_off.is_some(),
+            no_start,
+            spec,
+            project: project.clone(),
+            pull,
+            image: record.desired_image.clone(),
+            requires_exact_image,
+            address: self.containers.get(&id).and_then(|container| container.address),
+            runtime_id: record.runtime_id.clone(),
+            has_temporary_name: !same_name_containers.is_empty(),
+            replaced_container: replaced.and_then(|container| container.runtime_id.clone()),
+            keep_volumes: !service_record.renew_volumes,
+            namespace_owners: self.namespace_owners_of(store, &record.service.project, service),
+            links: self.links_of(store, &record.service.project, service),
+        })
+    }
+
+    /// Records the progress of an operation.
+    pub(crate) fn operation_progressed(
+        &mut self,
+        store: &mut Store,
+        id: ContainerId,
+        activity: Activity,
+    ) {
+        let Some(local_container) =
+            self.containers.get_mut(&id).filter(|container| container.operation.is_some())
+        else {
+            return;
+        };
+        if local_container.activity.as_ref() != Some(&activity) {
+            local_container.activity = Some(activity.clone());
+            store.notify_activity(id, activity);
+        }
+    }
+
+    /// Starts an operation on a container.
+    pub(super) fn start_operation(
+        &mut self,
+        store: &mut Store,
+        id: ContainerId,
+        operation: Operation,
+        effect: Effect,
+    ) {
+        let local_container: &mut LocalContainer = self.containers.entry(id);
+        local_container.operation = Some(operation);
+        local_container.stop_requested = operation == Operation::Stop;
+        store.pending_output.push(effect);
+        match operation {
+            Operation::Stop => self.operation_progressed(store, id, Activity::Stopping),
+            Operation::Remove => self.operation_progressed(store, id, Activity::Removing),
+            // The daemon reports the progress of these.
+            Operation::Launch | Operation::Start | Operation::Reconnect => {}
+        }
+    }
+}
+
+/// The time for connection draining, if a healthy container stops while its service continues.
+fn drain_time(store: &Store, container: ContainerId) -> Option<Millis> {
+    let record = store.state.container(container)?;
+    let desired_state =
+        store.state.services().get(&record.service).map(|service| service.desired_state);
+    let spec = store.projects.spec_of_template(&record.service, record.template_hash)?;
+    let drain =
+        spec.x_fizz.ingress.as_ref().and_then(|ingress| ingress.drain).unwrap_or(DRAIN_DEFAULT);
+    // The container is already marked as stopping, so `is_serving` would be false. Its health decides instead.
+    (desired_state == Some(DesiredState::Run) && record.is_healthy()).then_some(drain)
+}
+
+/// Whether a user's request stops a container. The request's `--timeout` is not for later stops, such as by a node
+/// drain.
+fn is_stop_requested(service: &ServiceRecord, container: &ContainerRecord) -> bool {
+    service.desired_state != DesiredState::Run
+        || container.handled_restart_requests < service.restart_requests
+        || !container.matches_template(&service.template)
+}

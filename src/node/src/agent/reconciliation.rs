@@ -1,0 +1,398 @@
+//! Reconciles projects: places the replicas, asks `reconcile` for this node's *steps* (actions on containers), and
+//! applies them. A *pass* reconciles a project once. It handles a large project in *batches* of services.
+//!
+//! The *coordinator* is the node that writes a project's cluster-wide results, such as the outcome of a rollout. A node
+//! is *settling* shortly after a partition heals. It then records no new containers, as the records of existing ones
+//! may not have arrived yet.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use fizz_cluster::state::{ClusterState, ContainerRecord, DesiredState, Rollout, Stage};
+use fizz_model::{ContainerId, ContainerState, Millis, ProjectName, ServiceKey, ServiceName};
+use fizz_reconcile::{self as reconcile, Plan, RolloutOutcome, Step};
+
+use super::{
+    ContainerAgent,
+    apply_steps::mark_starts_applied,
+    batch::{Batch, next_batch, report_services},
+    local_container::LocalContainer,
+};
+use crate::{
+    Activity, EventSubject, Now, RuntimeStatus,
+    deployments::{cron::next_cron_check, init::roll_back_init_containers, lookup::removal_of},
+    health::Monitor,
+    placement::{
+        container_sync::next_node_report_deadline, rebalance::drop_finished_replica_moves,
+        services::is_coordinator,
+    },
+    store::{Store, cluster_containers::ClusterContainers, work_queue::Pass},
+};
+
+/// The maximum number of rounds of planning and applying steps in one reconcile pass. The first round records new
+/// containers, and the next one launches them.
+const ROUNDS_MAX: usize = 3;
+
+/// The maximum number of steps that one reconcile pass applies. The next pass applies the others, so that the node
+/// answers other nodes in between.
+const STEPS_MAX: usize = 64;
+
+/// The number of a project's services and containers that add one millisecond to the pause between its reconcile
+/// passes. Large projects need the pause: their passes take longer, and deploying a thousand services causes ten
+/// thousand events.
+const ITEMS_PER_MILLI: usize = 20;
+
+/// The maximum number of services and containers that are reconciled after one event. The others follow after the next.
+const BATCH_MAX: usize = 64;
+
+impl ContainerAgent {
+    /// Reconciles the enqueued projects, up to `BATCH_MAX` services and containers.
+    pub(crate) fn reconcile_projects(&mut self, store: &mut Store, now: Now) {
+        store.refresh_node_cache();
+        store.enqueue_projects_waiting_for_resources();
+        let (state, containers) = (&store.state, &store.containers);
+        let mut budget = BATCH_MAX;
+        for project in store.work_queue.take_due(now.monotonic, || all_projects(state, containers))
+        {
+            // A project whose newest records are not parsed yet waits, as a partial deployment must not be reconciled.
+            if budget == 0 || store.projects.is_dirty(&project) {
+                store.work_queue.requeue_in_front(project);
+                continue;
+            }
+            budget = budget.saturating_sub(self.reconcile_next_batch(store, &project, now));
+        }
+    }
+
+    /// Reconciles the next batch of a project. Returns its number of services and containers.
+    fn reconcile_next_batch(
+        &mut self,
+        store: &mut Store,
+        project: &ProjectName,
+        now: Now,
+    ) -> usize {
+        let mut pass = store.work_queue.start_pass(project);
+        let batch = next_batch(store, project, pass.last_service.as_ref(), BATCH_MAX);
+        match store.host.runtime.status() {
+            RuntimeStatus::Unknown => return 0,
+            // No step can be applied, but the desired state may have changed.
+            RuntimeStatus::Down(_) => {
+                let plan = self.plan_batch(store, project, &batch, (&mut pass, true), now);
+                report_services(store, project, &batch, &plan);
+            }
+            RuntimeStatus::Up => self.reconcile_batch(store, project, &batch, &mut pass, now),
+        }
+        if !batch.is_last {
+            pass.last_service = batch.services.last().cloned();
+            store.work_queue.suspend_pass(project, pass);
+            return batch.size;
+        }
+        self.delete_containers_of_left_nodes(store, project, now);
+        if store.host.runtime.is_up() {
+            self.remove_undecodable_deployment(store, project, now);
+            self.remove_undeclared_containers(store, project, now);
+        }
+        if pass.must_repeat {
+            store.work_queue.enqueue(project);
+        }
+        let pause = pass_interval(store, project);
+        if pause != Millis(0) {
+            store.work_queue.rate_limit_until(project, now.monotonic + pause);
+        }
+        batch.size
+    }
+
+    fn reconcile_batch(
+        &mut self,
+        store: &mut Store,
+        project: &ProjectName,
+        batch: &Batch,
+        pass: &mut Pass,
+        now: Now,
+    ) {
+        self.start_requested_removals(store, project, &batch.services, now);
+        if store.projects.get(project).is_none() {
+            return;
+        }
+        self.update_health_monitors(store, project, &batch.services, now);
+        self.mark_running_starts_applied(store, project, &batch.services, now);
+        self.stop_timed_out_jobs(store, project, &batch.services, now);
+        self.reconnect_networks(store, project, &batch.services, now);
+        let (plan, held_back, all_applied) = self.apply_steps(store, project, batch, pass, now);
+        report_services(store, project, batch, &plan);
+        let wake = plan.wake.map(|millis| now.monotonic + millis.max(Millis(1)));
+        let settled_at =
+            store.cluster.partition_recovery_until(now.monotonic).filter(|_| held_back);
+        pass.wake = pass.wake.into_iter().chain(wake).chain(settled_at).min();
+        let mut deleted_services = vec![];
+        if batch.is_last {
+            let cron_check = next_cron_check(store, project, now);
+            let sync_check = next_node_report_deadline(store, project, now);
+            store.work_queue.schedule_at(
+                project,
+                pass.wake.into_iter().chain(cron_check).chain(sync_check).min(),
+            );
+            deleted_services = services_to_delete(store, project);
+        }
+        // The project leaves the queue before the coordinator's writes below, so that these enqueue it again.
+        store.enqueue_projects_waiting_for_resources();
+        if batch.is_whole() {
+            store.work_queue.mark_reconciled(project);
+        }
+        if !all_applied {
+            store.work_queue.enqueue(project);
+        }
+        let has_cluster_changes = !plan.rollout_outcomes.is_empty()
+            || (batch.is_last
+                && (!deleted_services.is_empty() || has_cluster_changes(store, project)));
+        if has_cluster_changes && is_coordinator(store, project) {
+            write_cluster_changes(store, project, plan.rollout_outcomes, deleted_services, now);
+        }
+        if batch.is_last {
+            self.tear_down(store, project, now);
+        }
+    }
+
+    /// Plans and applies the steps for a batch. Returns the last plan, whether new containers were held back because
+    /// this node is settling, and whether all steps were applied.
+    fn apply_steps(
+        &mut self,
+        store: &mut Store,
+        project: &ProjectName,
+        batch: &Batch,
+        pass: &mut Pass,
+        now: Now,
+    ) -> (Plan, bool, bool) {
+        let mut plan = self.plan_batch(store, project, batch, (&mut *pass, true), now);
+        let is_settling = store.cluster.partition_recovery_until(now.monotonic).is_some();
+        let (mut held_back, mut budget) = (false, STEPS_MAX);
+        for _ in 0..ROUNDS_MAX {
+            let steps = std::mem::take(&mut plan.steps);
+            self.clear_waiting_activities(store, project, batch, &steps);
+            if steps.is_empty() {
+                break;
+            }
+            let (mut has_recorded, mut has_applied) = (false, false);
+            for (service, step) in steps {
+                let key = ServiceKey { project: project.clone(), service };
+                let is_new = matches!(step, Step::CreateRecord(..));
+                if is_new && is_settling {
+                    held_back = true;
+                    continue;
+                }
+                // A `Wait` step costs nothing, and is returned again in each pass.
+                if !matches!(step, Step::Wait(..)) {
+                    if budget == 0 {
+                        continue;
+                    }
+                    budget -= 1;
+                    has_applied = true;
+                }
+                has_recorded |= is_new;
+                self.apply_step(store, &key, step, now);
+            }
+            if !has_applied {
+                break;
+            }
+            // The batch is planned again, as a restarted container no longer counts as failed.
+            plan = self.plan_batch(store, project, batch, (&mut *pass, false), now);
+            if !has_recorded || budget == 0 {
+                break;
+            }
+        }
+        (plan, held_back, budget != 0)
+    }
+
+    /// Marks all start requests (`fizz start`, `fizz up`) so far as applied for running containers, as an old request
+    /// would otherwise start them again after they have exited. If a container's health check has changed, the new
+    /// check must first decide whether it is healthy.
+    fn mark_running_starts_applied(
+        &self,
+        store: &mut Store,
+        project: &ProjectName,
+        services: &BTreeSet<ServiceName>,
+        now: Now,
+    ) {
+        let outdated = store.containers.of_services(project, services).filter(|container| {
+            let service = store.state.services().get(&container.service);
+            let is_starting =
+                container.state == ContainerState::Running && container.has_health_check;
+            let has_verdict = |local_container: &LocalContainer| {
+                is_starting
+                    || local_container.health_monitor.as_ref().is_none_or(Monitor::has_verdict)
+            };
+            let is_running = |local_container: &LocalContainer| {
+                local_container.alive
+                    && local_container.operation.is_none()
+                    && has_verdict(local_container)
+            };
+            container.node == store.me
+                && service.is_some_and(|service| !container.has_handled_start_requests(service))
+                && container.state.is_up()
+                && !container.stopped_on_request
+                && self.containers.get(&container.id).is_some_and(is_running)
+        });
+        let outdated: Vec<ContainerId> = outdated.map(|container| container.id).collect();
+        for id in outdated {
+            mark_starts_applied(store, id, false, now);
+        }
+    }
+
+    /// Clears the "waiting for" status of containers that no longer wait.
+    fn clear_waiting_activities(
+        &mut self,
+        store: &Store,
+        project: &ProjectName,
+        batch: &Batch,
+        steps: &[(ServiceName, Step)],
+    ) {
+        let waiting = steps.iter().filter_map(|(_, step)| match step {
+            Step::Wait(id, _) => Some(*id),
+            Step::CreateRecord(..)
+            | Step::Launch { .. }
+            | Step::Start(..)
+            | Step::Stop(_)
+            | Step::Remove { .. } => None,
+        });
+        let waiting: BTreeSet<ContainerId> = waiting.collect();
+        for record in store.containers.of_services(project, &batch.services) {
+            let Some(local_container) = self.containers.get_mut(&record.id) else { continue };
+            if matches!(local_container.activity, Some(Activity::Waiting(_)))
+                && !waiting.contains(&record.id)
+            {
+                local_container.activity = None;
+            }
+        }
+    }
+
+    /// Stops and removes this node's containers whose service has no record.
+    fn remove_undeclared_containers(&mut self, store: &mut Store, project: &ProjectName, now: Now) {
+        let deployment = store.state.deployments().get(project);
+        let is_undecodable = deployment.is_some_and(|deployment| deployment.removal.is_none())
+            && store.projects.get(project).is_none();
+        if is_undecodable {
+            return;
+        }
+        let undeclared = store.containers.of_project(project).filter(|container| {
+            container.node == store.me && store.state.services().get(&container.service).is_none()
+        });
+        let undeclared: Vec<ContainerId> = undeclared.map(|container| container.id).collect();
+        for id in undeclared {
+            let local_container = self.containers.entry(id);
+            match (local_container.is_busy(now.monotonic), local_container.alive) {
+                (true, _) => {}
+                (false, true) => self.stop_container(store, id),
+                (false, false) => self.remove_container(store, id, false),
+            }
+        }
+    }
+}
+
+/// The pause until a project's next reconcile pass. It is 0 for projects with singletons, services that must never run
+/// twice.
+fn pass_interval(store: &Store, project: &ProjectName) -> Millis {
+    if store.projects.with_singletons().contains(project) {
+        return Millis(0);
+    }
+    let services = store.projects.get(project).map_or(0, |parsed| parsed.spec.services.len());
+    Millis(((services + store.containers.of_project(project).count()) / ITEMS_PER_MILLI) as u64)
+}
+
+/// Whether the project's coordinator has anything to write. Usually it has not, and computing the coordinator needs a
+/// search through all nodes.
+fn has_cluster_changes(store: &Store, project: &ProjectName) -> bool {
+    let has_replica_moves =
+        || store.state.services_of(project).any(|(_, service)| !service.target_nodes.is_empty());
+    removal_of(store, project).is_some() || has_replica_moves()
+}
+
+/// Makes the writes that only the project's coordinator may make.
+fn write_cluster_changes(
+    store: &mut Store,
+    project: &ProjectName,
+    outcomes: Vec<(ServiceName, RolloutOutcome)>,
+    deleted_services: Vec<ServiceName>,
+    now: Now,
+) {
+    let has_changes = !deleted_services.is_empty() || !outcomes.is_empty();
+    let deleted_services = deleted_services
+        .into_iter()
+        .map(|service| ServiceKey { project: project.clone(), service });
+    store.delete_service_records(deleted_services.collect(), now);
+    for (service, outcome) in outcomes {
+        let key = ServiceKey { project: project.clone(), service };
+        write_rollout_outcome(store, &key, outcome, now);
+    }
+    if has_changes {
+        store.reparse_project(project);
+    }
+    remove_services_changed_during_removal(store, project, now);
+    drop_finished_replica_moves(store, project, now);
+}
+
+/// The services whose records must be deleted, once none of them has any container. They are deleted together,
+/// because services refer to each other, and a project with a reference to a missing service cannot be decoded.
+fn services_to_delete(store: &Store, project: &ProjectName) -> Vec<ServiceName> {
+    let services = store.state.services_of(project);
+    let deleted = services
+        .filter(|(_, service)| matches!(service.desired_state, DesiredState::DeleteService { .. }));
+    let deleted: BTreeSet<ServiceName> = deleted.map(|(key, _)| key.service.clone()).collect();
+    let exists = |container: &Arc<ContainerRecord>| {
+        container.node == store.me || store.cluster.is_alive(container.node)
+    };
+    let has_containers = store.containers.of_services(project, &deleted).any(exists);
+    if has_containers { vec![] } else { deleted.into_iter().collect() }
+}
+
+/// Removes services that a user has changed while their deployment was being removed. The node that accepted the
+/// change had not received the removal yet, or it would have refused.
+fn remove_services_changed_during_removal(store: &mut Store, project: &ProjectName, now: Now) {
+    let Some(removal) = removal_of(store, project).cloned() else { return };
+    let changed = store.state.services_of(project);
+    let changed = changed.filter(|(_, service)| {
+        !matches!(service.desired_state, DesiredState::DeleteService { .. })
+    });
+    let changed: Vec<ServiceKey> = changed.map(|(key, _)| key.clone()).collect();
+    for key in changed {
+        store.update_service_status(&key, now, |record| {
+            record.desired_state = DesiredState::DeleteService { volumes: removal.volumes };
+            record.grace = removal.grace;
+        });
+    }
+}
+
+/// Writes the outcome of a service's rollout.
+fn write_rollout_outcome(store: &mut Store, key: &ServiceKey, outcome: RolloutOutcome, now: Now) {
+    let (state, reason) = match &outcome {
+        RolloutOutcome::Succeeded => ("done", None),
+        RolloutOutcome::Pause(reason) => ("paused", Some(reason.clone())),
+        // The API calls a rollout that is being rolled back `returning`.
+        RolloutOutcome::RollBack(reason) => ("returning", Some(reason.clone())),
+    };
+    let is_rollback = matches!(outcome, RolloutOutcome::RollBack(_));
+    store.update_service_status(key, now, |record| match outcome {
+        RolloutOutcome::Succeeded => {
+            // A container that is replaced later, as after a failure, keeps its anonymous volumes.
+            (record.previous, record.renew_volumes) = (None, false);
+            record.rollout.stage = Stage::Done;
+        }
+        RolloutOutcome::Pause(reason) => {
+            let last_failure = Some((record.template.hash, reason));
+            record.rollout = Rollout { stage: Stage::Paused, last_failure };
+        }
+        RolloutOutcome::RollBack(reason) => reconcile::roll_back(record, Some(reason)),
+    });
+    if is_rollback {
+        roll_back_init_containers(store, key, now);
+    }
+    store.pending_output.notify(
+        "service.rollout",
+        EventSubject::Service(key.clone()),
+        Some(state.to_owned()),
+        reason,
+    );
+}
+
+fn all_projects(state: &ClusterState, containers: &ClusterContainers) -> BTreeSet<ProjectName> {
+    let deployed = state.deployments().iter().map(|(name, _)| name);
+    let with_services = state.services().iter().map(|(key, _)| &key.project);
+    deployed.chain(with_services).chain(containers.projects()).cloned().collect()
+}

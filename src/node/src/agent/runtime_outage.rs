@@ -1,0 +1,60 @@
+//! Outages of the container runtime. After a long outage, other nodes take over the containers. After a short one, as
+//! during an upgrade of the runtime, nothing changes.
+
+use std::sync::Arc;
+
+use fizz_model::{ContainerEvent, ContainerId, ServiceKey, WallTime};
+
+use super::ContainerAgent;
+use crate::{EventSubject, Now, RuntimeStatus, store::Store};
+
+impl ContainerAgent {
+    /// After a timeout, marks this node as without a runtime and its containers as failed, so that they fail over to
+    /// other nodes. Containers that still run are removed once the runtime answers again. Containers that only this
+    /// node may run are not affected, and neither are singletons, services that must never run twice.
+    pub(crate) fn fail_over_on_runtime_outage(&mut self, store: &mut Store, now: Now) {
+        let RuntimeStatus::Down(reason) = store.host.runtime.status() else { return };
+        if store.runtime_failover_at().is_none_or(|deadline| deadline > now.monotonic) {
+            return;
+        }
+        let reason: Arc<str> = format!("the container runtime is away: {reason}").into();
+        store.host.runtime.mark_unavailable();
+        let failed = store.state.containers().filter(|container| {
+            let is_local_replica = container.node == store.me && container.one_off.is_none();
+            is_local_replica && container.state.is_up() && may_fail_over(store, &container.service)
+        });
+        let failed: Vec<ContainerId> = failed.map(|container| container.id).collect();
+        for id in failed {
+            if let Some(local_container) = self.containers.get_mut(&id) {
+                // If the runtime reports it again, it counts as newly started.
+                (local_container.alive, local_container.health_monitor) = (false, None);
+                local_container.started_at = WallTime(0);
+            }
+            store.transition(id, ContainerEvent::Failed, Some(reason.clone()), now);
+        }
+        store.work_queue.enqueue_all();
+    }
+}
+
+/// Handles the start of an outage. The containers keep running, so their records do not change.
+pub(crate) fn runtime_lost(store: &mut Store, reason: Arc<str>, now: Now) {
+    if store.host.runtime.lost(&reason, now.monotonic) {
+        let state = Some("down".to_owned());
+        store.pending_output.notify("runtime.state", EventSubject::Node, state, Some(reason));
+    }
+}
+
+/// Whether other nodes may take over a service's replicas: their data is not on this node, and the service is
+/// neither global nor a singleton.
+fn may_fail_over(store: &Store, key: &ServiceKey) -> bool {
+    let rules = store.projects.rules_of(key);
+    // The replicated record is used instead of `store.host.advertised_inventory`, which is incomplete after a restart
+    // until the runtime has listed its resources.
+    let advertised = store.state.nodes().get(&store.me).map(|node| &node.local_resources);
+    let is_local =
+        |resource: &String| advertised.is_some_and(|advertised| advertised.contains(resource));
+    let has_local_data = rules.is_none_or(|rules| rules.local_volumes_and_paths().any(is_local));
+    let is_global =
+        store.projects.spec_of(key).is_none_or(|service| service.deploy.mode.is_global());
+    !has_local_data && !is_global && !store.projects.is_singleton(key)
+}

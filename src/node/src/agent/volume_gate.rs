@@ -1,0 +1,152 @@
+//! Lets this node's containers run only while the records of their volumes allow it.
+//!
+//! A volume's record in the replicated state names its *owner*, the node that has its data. The *gate* blocks the
+//! services that use the volume on all other nodes, and during the last phases of a move.
+
+use std::collections::BTreeSet;
+
+use fizz_cluster::state::{DesiredState, VolumeRecord};
+use fizz_model::{ContainerId, ProjectName, ServiceName, WallTime};
+use fizz_reconcile::Step;
+
+use super::{ContainerAgent, job::save_completed_job_slots};
+use crate::{
+    Now,
+    data::users::data_of_container,
+    placement::{
+        inputs::{is_owner_alive, node_bound_volumes},
+        services::{colocation_group_of, colocation_groups},
+    },
+    store::Store,
+    volumes::group::{own_containers_of, volume_group},
+};
+
+impl ContainerAgent {
+    /// Replaces the planned steps (actions on containers) of those `services` that may not use their data on this node.
+    /// Their containers stop and none starts. They are removed only once the data has moved away: after a failed move
+    /// they start again.
+    pub(super) fn hold_back_for_volumes(
+        &self,
+        store: &Store,
+        project: &ProjectName,
+        services: &BTreeSet<ServiceName>,
+        steps: &mut Vec<(ServiceName, Step)>,
+        now: Now,
+    ) {
+        let parsed = store.projects.get(project).filter(|_| store.state.volumes().next().is_some());
+        let Some(parsed) = parsed else { return };
+        for group in colocation_groups(store, project, parsed).iter() {
+            let volumes = node_bound_volumes(store, project, group);
+            if volumes.iter().all(|volume| volume.is_usable_on(store.me)) {
+                continue;
+            }
+            let has_moved = volumes.iter().all(|volume| has_moved_away(store, volume));
+            let gated: BTreeSet<ServiceName> =
+                group.iter().filter(|service| services.contains(*service)).cloned().collect();
+            let mut removals = BTreeSet::new();
+            steps.retain(|(service, step)| match step {
+                _ if !gated.contains(service) => true,
+                Step::Remove { container, .. } => removals.insert(*container),
+                Step::CreateRecord(..)
+                | Step::Launch { .. }
+                | Step::Start(..)
+                | Step::Stop(_)
+                | Step::Wait(..) => false,
+            });
+            let containers = store.containers.of_services(project, &gated);
+            for container in containers.filter(|container| container.node == store.me) {
+                let (id, local) = (container.id, self.containers.get(&container.id));
+                let step = match local {
+                    _ if removals.contains(&id) => continue,
+                    Some(local) if local.is_busy(now.monotonic) || local.is_removed => continue,
+                    Some(local) if local.alive => Step::Stop(id),
+                    Some(_) | None if has_moved => Step::Remove { container: id, volumes: false },
+                    Some(_) | None => continue,
+                };
+                steps.push((container.service.service.clone(), step));
+            }
+        }
+    }
+
+    /// Holds back the start of containers while a container of a removed service still writes to their data, as after
+    /// a service was renamed.
+    pub(super) fn wait_for_removed_writers(
+        &self,
+        store: &Store,
+        project: &ProjectName,
+        steps: &mut [(ServiceName, Step)],
+    ) {
+        for (_, step) in steps {
+            let (Step::Launch { container: id, start: true, .. } | Step::Start(id, _)) = *step
+            else {
+                continue;
+            };
+            let mounted =
+                store.state.container(id).map(|container| data_of_container(store, container));
+            let Some(mounted) = mounted.filter(|mounted| !mounted.is_empty()) else { continue };
+            let writer = store.containers.of_project(project).find(|other| {
+                let service = store.state.services().get(&other.service);
+                service.is_some_and(|service| {
+                    matches!(service.desired_state, DesiredState::DeleteService { .. })
+                }) && other.node == store.me
+                    && self.containers.get(&other.id).is_some_and(|local| local.alive)
+                    && data_of_container(store, other).iter().any(|data| {
+                        data.is_written && mounted.iter().any(|own| own.name == data.name)
+                    })
+            });
+            if let Some(writer) = writer {
+                *step = Step::Wait(
+                    id,
+                    format!("{} to stop, which writes to its data", writer.name).into(),
+                );
+            }
+        }
+    }
+
+    /// The last start on this node of a container whose service uses a volume, or must share a node with one that does.
+    /// `None` if one of them is running or has an operation in progress.
+    pub(crate) fn last_start_if_all_stopped(
+        &self,
+        store: &Store,
+        volume: &str,
+    ) -> Option<WallTime> {
+        let mut last_start = WallTime::default();
+        for container in own_containers_of(store, &volume_group(store, volume, store.me)) {
+            let Some(local) = self.containers.get(&container.id) else { continue };
+            if local.alive || local.operation.is_some() {
+                return None;
+            }
+            last_start = last_start.max(local.started_at);
+        }
+        Some(last_start)
+    }
+}
+
+/// Whether another node that is not dead owns the volume and has put its copy of the data in place, so that this node's
+/// containers are no longer needed.
+pub(super) fn has_moved_away(store: &Store, record: &VolumeRecord) -> bool {
+    record.owner != store.me && record.copy_to_install.is_none() && is_owner_alive(store, record)
+}
+
+/// Records that a job has completed, if its container is removed because its data has moved away. Otherwise the job
+/// would run again on the new owner.
+pub(super) fn save_completion_before_data_moves(
+    store: &mut Store,
+    container: ContainerId,
+    now: Now,
+) {
+    let Some(record) = store.state.container(container) else { return };
+    if store.state.volumes().next().is_none() || !store.projects.is_job_container(record) {
+        return;
+    }
+    let project = &record.service.project;
+    let Some(parsed) = store.projects.get(project) else { return };
+    let volumes =
+        node_bound_volumes(store, project, &colocation_group_of(store, &record.service, parsed));
+    let service = store.state.services().get(&record.service);
+    if volumes.iter().any(|volume| has_moved_away(store, volume))
+        && service.is_some_and(|service| record.matches_template(&service.template))
+    {
+        save_completed_job_slots(store, &[container], now);
+    }
+}

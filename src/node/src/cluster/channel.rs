@@ -1,0 +1,214 @@
+//! The encrypted channel to the other members (nodes) of the cluster. It seals (encrypts) and opens (decrypts) gossip
+//! packets, and stores each member's address and key epoch. An *epoch* is a generation of the key that all nodes of the
+//! cluster share.
+//!
+//! A node's *incarnation* grows with each start of its daemon.
+
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+};
+
+use fizz_cluster::{
+    gossip::{AuthorizedSender, Epoch, Keyring, Packet, PacketOpener, PacketSealer, RejectReason},
+    state::NodeRecord,
+};
+use fizz_model::{Millis, MonotonicTime, NodeId};
+
+use super::takeover::{Takeover, Takeovers};
+use crate::{LastContact, Traffic};
+
+/// The maximum number of stored addresses per member that have replayed its datagrams.
+const REPLAY_SOURCES_MAX: usize = 4;
+
+/// The maximum number of stored addresses per node that have a copy of its data directory.
+const DUPLICATES_MAX: usize = 8;
+
+/// A copy of a node that was not seen for so long counts as a new one.
+const DUPLICATE_AGE_MAX: Millis = Millis::from_secs(600);
+
+/// The encrypted channel between this node and the other members.
+#[derive(Debug)]
+pub(super) struct Channel {
+    me: NodeId,
+    pub(crate) keys: Keyring,
+    sealer: PacketSealer,
+    opener: PacketOpener,
+    /// The members whose packets this node accepts, sorted by id.
+    pub(super) peers: Vec<AuthorizedSender>,
+    /// The source address of each member's last packet.
+    pub(crate) endpoints: BTreeMap<NodeId, SocketAddr>,
+    /// When each member's last packet arrived, and which addresses have replayed its datagrams.
+    pub(crate) contacts: BTreeMap<NodeId, LastContact>,
+    pub(crate) traffic: Traffic,
+    /// The number of packets to each member for which its key was not known.
+    key_guesses: BTreeMap<NodeId, usize>,
+    pub(super) takeovers: Takeovers,
+}
+
+impl Channel {
+    pub(crate) fn new(me: NodeId, incarnation: u32, keys: Keyring) -> Self {
+        Self {
+            me,
+            keys,
+            sealer: PacketSealer::new(me, incarnation),
+            opener: PacketOpener::new(me),
+            peers: vec![],
+            endpoints: BTreeMap::new(),
+            contacts: BTreeMap::new(),
+            traffic: Traffic::default(),
+            key_guesses: BTreeMap::new(),
+            takeovers: Takeovers::default(),
+        }
+    }
+
+    /// Accepts packets from a node with a record in the replicated state, and rejects them from one without.
+    pub(super) fn update_peer(&mut self, id: NodeId, record: Option<&NodeRecord>) {
+        let position = self.peers.binary_search_by_key(&id, |peer| peer.id);
+        let peer = record.map(|node| AuthorizedSender { id, epoch: Epoch(node.key_epoch) });
+        match (position, peer) {
+            (Ok(index), Some(peer)) => self.peers[index] = peer,
+            (Err(index), Some(peer)) => self.peers.insert(index, peer),
+            (Ok(index), None) => {
+                self.peers.remove(index);
+                self.endpoints.remove(&id);
+                self.contacts.remove(&id);
+                self.key_guesses.remove(&id);
+                self.takeovers.forget(id);
+                self.opener.forget(id);
+            }
+            (Err(_), None) => {}
+        }
+    }
+
+    /// The newest key that this node and a member both have, according to the member's record and its packets.
+    pub(super) fn shared_epoch(&self, id: NodeId) -> Option<Epoch> {
+        let index = self.peers.binary_search_by_key(&id, |peer| peer.id).ok();
+        let recorded_epoch = index.map(|index| self.peers[index].epoch);
+        let peer_epochs = [recorded_epoch, self.opener.epoch_of(id)].into_iter().flatten();
+        peer_epochs.filter(|epoch| self.keys.contains(*epoch)).max()
+    }
+
+    /// The key for packets to a member: the newest that both have.
+    ///
+    /// Before its first packet, a member may have a newer key than its record says, and none of the older keys any
+    /// more. It may also lack this node's newest key: its data directory was restored from a backup without the keys,
+    /// or both sides of a partition have rotated the key. So until then, each key that the member may have is tried in
+    /// turn, the newest first. A starting node waits only briefly for answers, so the keys are tried in order, not at
+    /// random.
+    fn epoch_for(&mut self, receiver: NodeId) -> Epoch {
+        let shared = self.shared_epoch(receiver);
+        if let Some(shared) = shared.filter(|_| self.opener.epoch_of(receiver).is_some()) {
+            return shared;
+        }
+        let candidates =
+            self.keys.iter().map(|(epoch, _)| epoch).filter(|epoch| shared <= Some(*epoch));
+        let candidates: Vec<Epoch> = candidates.collect();
+        let guesses = self.key_guesses.entry(receiver).or_default();
+        let index = guesses.checked_rem(candidates.len()).unwrap_or_default();
+        *guesses = guesses.wrapping_add(1);
+        candidates.into_iter().nth_back(index).unwrap_or_else(|| self.keys.newest())
+    }
+
+    /// Seals a packet as a datagram for a member. Under an old key it carries no writes of the replicated state.
+    pub(crate) fn seal(&mut self, receiver: NodeId, packet: &Packet) -> Option<Vec<u8>> {
+        let epoch = self.epoch_for(receiver);
+        let is_old = epoch < self.keys.newest();
+        let bytes = if is_old { packet.clone().without_writes().encode() } else { packet.encode() };
+        let datagram = self.sealer.seal(receiver, &bytes.ok()?, &self.keys, epoch)?;
+        self.traffic.sent += 1;
+        self.traffic.comparisons += u64::from(matches!(packet, Packet::Compare { .. }));
+        self.traffic.sent_bytes += datagram.len() as u64;
+        Some(datagram)
+    }
+
+    /// Opens a datagram. Returns its sender and the packet, or `None` if the datagram is rejected.
+    pub(crate) fn open(
+        &mut self,
+        from: SocketAddr,
+        datagram: &[u8],
+        now: MonotonicTime,
+    ) -> Option<(NodeId, Packet)> {
+        self.traffic.received += 1;
+        self.traffic.received_bytes += datagram.len() as u64;
+        let opened = self.opener.open(datagram, &self.peers, &self.keys);
+        let (node, bytes) = match opened {
+            Ok(opened) => opened,
+            Err(reason) => {
+                self.traffic.count_rejected(reason);
+                if reason == RejectReason::Replayed {
+                    self.note_replay_source(from, datagram, now);
+                }
+                return None;
+            }
+        };
+        self.contacts.entry(node).or_default().last_datagram = Some(now);
+        // The member's address may change, and an authentic packet proves the current one.
+        self.endpoints.insert(node, from);
+        if let Ok(packet) = Packet::decode(&bytes) {
+            let is_old = self.opener.epoch_of(node) < Some(self.keys.newest());
+            return Some((
+                node,
+                if is_old { packet.trusted_part_under_old_key(node) } else { packet },
+            ));
+        }
+        self.traffic.count_rejected(RejectReason::UnsupportedFormat);
+        None
+    }
+
+    /// The takeover that a datagram would be if it were opened. Changes nothing.
+    pub(super) fn takeover(&self, from: SocketAddr, datagram: &[u8]) -> Option<Takeover> {
+        let (node, incarnation) = self.opener.claimed_restart(datagram, &self.peers)?;
+        if self.endpoints.get(&node)?.ip() == from.ip() {
+            return None;
+        }
+        let (sender, _) =
+            PacketOpener::new(self.me).open(datagram, &self.peers, &self.keys).ok()?;
+        (sender == node).then_some(Takeover { node, incarnation, from: from.ip() })
+    }
+
+    /// Records that the machine at an address has a copy of a node's data directory. Returns whether that is news.
+    pub(super) fn note_duplicate(&mut self, node: NodeId, at: IpAddr, now: MonotonicTime) -> bool {
+        let duplicates = &mut self.contacts.entry(node).or_default().duplicates;
+        duplicates.retain(|_, seen_at| now < *seen_at + DUPLICATE_AGE_MAX);
+        let has_room = duplicates.len() < DUPLICATES_MAX || duplicates.contains_key(&at);
+        has_room && duplicates.insert(at, now).is_none()
+    }
+
+    /// Records an address that replays a member's datagrams.
+    fn note_replay_source(&mut self, from: SocketAddr, datagram: &[u8], now: MonotonicTime) {
+        let Some(node) = PacketOpener::claimed_sender(datagram, &self.peers) else { return };
+        if self.endpoints.get(&node) == Some(&from) {
+            return;
+        }
+        let sources = &mut self.contacts.entry(node).or_default().replay_sources;
+        sources.insert(from, now);
+        if REPLAY_SOURCES_MAX < sources.len() {
+            let oldest = sources.iter().min_by_key(|(_, at)| **at).map(|(address, _)| *address);
+            oldest.map(|address| sources.remove(&address));
+        }
+    }
+}
+
+impl Traffic {
+    fn count_rejected(&mut self, reason: RejectReason) {
+        *self.rejected.entry(reason).or_default() += 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fizz_cluster::gossip::Key;
+
+    use super::*;
+
+    #[test]
+    fn each_key_is_tried_once_for_each_member_before_any_is_tried_again() {
+        let mut keys = Keyring::new(Epoch(0), Key::new([0; 32]));
+        (1..4).for_each(|epoch| keys.add(Epoch(epoch), Key::new([1; 32])));
+        let mut channel = Channel::new(NodeId(1), 1, keys);
+        for expected in [3, 2, 1, 0, 3] {
+            assert_eq!([2, 3].map(|id| channel.epoch_for(NodeId(id))), [Epoch(expected); 2]);
+        }
+    }
+}

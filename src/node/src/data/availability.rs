@@ -1,0 +1,156 @@
+//! Decides whether a replica may start on a node, by the records of its data. Every node comes to the same result.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use fizz_cluster::state::{DataCondition, DataKey, DataRecord};
+use fizz_model::{NodeId, ServiceKey, Slot, spec::NetworkPartitionMode};
+
+use super::{
+    anonymous::anonymous_volumes,
+    loss::{describe_data, describe_loss, explain_loss},
+    records::data_key,
+    users::{data_of, has_data_on_each_node},
+};
+use crate::store::Store;
+
+/// Why a replica waits for its data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct DataWait {
+    /// The cause and the ways out, as text for users.
+    pub(crate) reason: Arc<str>,
+    /// Whether a standby copy will soon take the place of the data.
+    pub(crate) is_temporary: bool,
+}
+
+/// The volumes and paths that a service needs, and the rules for them.
+pub(crate) struct DataNeeds<'a> {
+    store: &'a Store,
+    service: &'a ServiceKey,
+    names: BTreeSet<String>,
+    /// Whether the data of other nodes does not matter: the service is global, or has `partition: available`.
+    may_start_empty: bool,
+}
+
+impl<'a> DataNeeds<'a> {
+    /// The needs of a service. `None` if the cluster has no records of data.
+    pub(crate) fn of(store: &'a Store, service: &'a ServiceKey) -> Option<Self> {
+        store.state.all_data().next()?;
+        let parsed = store.projects.get(&service.project)?;
+        let spec = parsed.spec.services.get(&service.service)?;
+        let rules = parsed.rules.get(&service.service)?;
+        let mut names: BTreeSet<String> = rules.paths().iter().cloned().collect();
+        for data in data_of(spec, &parsed.spec) {
+            if data.is_disposable {
+                names.remove(&data.name);
+            } else if data.is_recorded() {
+                names.insert(data.name);
+            }
+        }
+        let is_available = rules.on_network_partition() == Some(NetworkPartitionMode::Available)
+            && !parsed.has_standby(&service.service);
+        Some(Self {
+            store,
+            service,
+            names,
+            may_start_empty: is_available || spec.deploy.mode.is_global(),
+        })
+    }
+
+    /// Why a replica may not start on a node. Without a node: why it may start on none.
+    pub(crate) fn wait(&self, slot: Option<Slot>, node: Option<NodeId>) -> Option<DataWait> {
+        let state = &self.store.state;
+        let named = self.names.iter().find_map(|name| self.wait_for(name, node));
+        named.or_else(|| {
+            let is_renewed = state.services().get(self.service)?.renew_volumes;
+            let mut volumes = anonymous_volumes(self.store, self.service).filter(|volume| {
+                !is_renewed && (Some(volume.slot), Some(volume.key.node)) == (slot, node)
+            });
+            volumes.find_map(|volume| self.wait_for_lost(volume.key))
+        })
+    }
+
+    fn wait_for(&self, name: &str, node: Option<NodeId>) -> Option<DataWait> {
+        let state = &self.store.state;
+        let own = node.map(|node| data_key(name, node));
+        if let Some(wait) = own.as_ref().and_then(|own| self.wait_for_lost(own)) {
+            return Some(wait);
+        }
+        if self.may_start_empty || node.is_some_and(|node| !self.lacks(name, node)) {
+            return None;
+        }
+        let mut copies = self.needed_copies(name).peekable();
+        let (first, _) = *copies.peek()?;
+        let Some((key, record)) = copies.find(|(key, _)| state.data_loss(key).is_none()) else {
+            return self.wait_for_lost(first);
+        };
+        // The scheduler avoids such a node, and moves have their own gate.
+        let is_misplaced = node.is_some()
+            && !has_data_on_each_node(self.store, self.service)
+            && state.volume(name).is_none();
+        is_misplaced.then(|| {
+            let (data, owner) = (describe_data(name, &record.kind), state.node_name(key.node));
+            DataWait { reason: format!("{data} is on {owner}").into(), is_temporary: false }
+        })
+    }
+
+    fn wait_for_lost(&self, key: &DataKey) -> Option<DataWait> {
+        let state = &self.store.state;
+        let loss = state.data_loss(key)?;
+        let holders = state.volume(&key.name).into_iter().flat_map(|volume| &volume.standby);
+        let mut holders = holders.filter(|(node, copy)| {
+            copy.is_some() && (**node == self.store.me || self.store.cluster.is_alive(**node))
+        });
+        let Some((holder, _)) = holders.next() else {
+            return Some(DataWait {
+                reason: explain_loss(state, key)?.into(),
+                is_temporary: false,
+            });
+        };
+        let cause = describe_loss(state, key, state.data(&key.name, key.node)?, loss);
+        let reason =
+            format!("{cause}; its standby copy on {} takes over", state.node_name(*holder));
+        Some(DataWait { reason: reason.into(), is_temporary: true })
+    }
+
+    /// Whether a replica must leave a node, as only other nodes have data that it needs. A replica of several that was
+    /// created stays: it has data of its own.
+    pub(crate) fn must_leave(&self, node: NodeId, is_created: bool) -> bool {
+        let is_independent =
+            self.may_start_empty || (is_created && has_data_on_each_node(self.store, self.service));
+        !is_independent && self.names.iter().any(|name| self.lacks(name, node))
+    }
+
+    /// Whether another node has used data of a name, and this one has none.
+    fn lacks(&self, name: &str, node: NodeId) -> bool {
+        let state = &self.store.state;
+        if !self.needed_copies(name).any(|(key, _)| key.node != node) {
+            return false;
+        }
+        // After an upgrade, a node may run the service and not have looked at its data yet.
+        let may_have_it = || {
+            let mut containers = self.store.containers.of_service(self.service);
+            containers.any(|container| container.node == node && container.runtime_id.is_some())
+                && state.nodes().get(&node).is_some_and(|node| node.local_resources.contains(name))
+        };
+        match state.data(name, node) {
+            Some(record) if record.condition == DataCondition::Released => true,
+            Some(record) if record.is_used => false,
+            Some(record) if record.identity.is_some() => {
+                !has_data_on_each_node(self.store, self.service)
+            }
+            Some(_) if has_data_on_each_node(self.store, self.service) => false,
+            Some(_) | None => !may_have_it(),
+        }
+    }
+
+    /// The records of the used data of a name that counts.
+    fn needed_copies<'s>(
+        &'s self,
+        name: &'s str,
+    ) -> impl Iterator<Item = (&'s DataKey, &'s Arc<DataRecord>)> {
+        let state = &self.store.state;
+        state
+            .data_named(name)
+            .filter(|(key, record)| record.ties_to_node() && state.is_current_data(key))
+    }
+}

@@ -1,0 +1,70 @@
+//! Tells users how data was lost, and what they can do.
+
+use fizz_cluster::state::{ClusterState, DataIdentity, DataKey, DataKind, DataLoss, DataRecord};
+
+/// The kind and the name of some data: `volume shop_data`.
+#[must_use]
+pub fn describe_data(name: &str, kind: &DataKind) -> String {
+    match kind {
+        DataKind::Volume | DataKind::ExternalVolume | DataKind::StandbyCopies => {
+            format!("volume {name}")
+        }
+        DataKind::Path => format!("path {name}"),
+        DataKind::AnonymousVolume { target, .. } => format!("anonymous volume at {target}"),
+    }
+}
+
+/// What has happened to lost data, as a sentence without its full stop.
+#[must_use]
+pub fn describe_loss(
+    state: &ClusterState,
+    key: &DataKey,
+    record: &DataRecord,
+    loss: DataLoss,
+) -> String {
+    let (data, node) = (describe_data(&key.name, &record.kind), state.node_name(key.node));
+    let file_system = match &record.identity {
+        Some(DataIdentity::MountPoint(path)) if path != "/" => {
+            Some(format!("the file system at {path}"))
+        }
+        Some(DataIdentity::NetworkFileSystem) => Some("its network file system".to_owned()),
+        Some(DataIdentity::MountPoint(_) | DataIdentity::Volume(_)) | None => None,
+    };
+    match (loss, file_system) {
+        (DataLoss::Missing, None) => format!("{data} had data, and no longer exists on {node}"),
+        (DataLoss::Missing, Some(file_system)) => format!(
+            "{data} had data, and no longer exists on {node}, or {file_system} is not mounted"
+        ),
+        (DataLoss::Empty, _) => format!("{data} on {node} had data, and is empty now"),
+        (DataLoss::Replaced, None) => {
+            format!("{data} on {node} was removed and created again, so it is not the same data")
+        }
+        (DataLoss::Replaced, Some(file_system)) => {
+            format!("{data} on {node} had data, and {file_system} is not mounted")
+        }
+        (DataLoss::NodeRemoved, _) => {
+            format!("{data} has its data on {node}, which is no longer in the cluster")
+        }
+    }
+}
+
+/// The commands that end the wait for lost data.
+#[must_use]
+pub fn ways_out_of_loss(name: &str, kind: &DataKind) -> String {
+    let reset = format!("`fizz volume reset {name}` starts empty");
+    match kind {
+        DataKind::AnonymousVolume { .. } | DataKind::StandbyCopies => reset,
+        DataKind::Volume | DataKind::ExternalVolume | DataKind::Path => format!(
+            "`fizz volume restore {name}` restores a backup, `fizz volume adopt {name} --node NODE` uses the data \
+             that a node has, and {reset}"
+        ),
+    }
+}
+
+/// The loss and the ways out, if the data is lost.
+#[must_use]
+pub fn explain_loss(state: &ClusterState, key: &DataKey) -> Option<String> {
+    let (loss, record) = (state.data_loss(key)?, state.data(&key.name, key.node)?);
+    let ways_out = ways_out_of_loss(&key.name, &record.kind);
+    Some(format!("{}; {ways_out}", describe_loss(state, key, record, loss)))
+}

@@ -1,0 +1,171 @@
+//! What users' requests do to the records of data: `volume reset`, `volume adopt`, `down -v` and `node rm`.
+
+use std::sync::Arc;
+
+use fizz_cluster::state::{
+    BackupStatus, Change, DATA_RECORDS, DataCondition, DataKey, DataKind, DataLoss, DataRecord,
+};
+use fizz_model::{NodeId, ProjectName, copies_name};
+
+use super::{
+    loss::describe_data,
+    records::{can_record_data, data_key, release, take_over_data, write_own_data},
+    users::{DataUsers, containers_using, has_data_on_each_node},
+};
+use crate::{Now, Refusal, Response, store::Store};
+
+/// Gives up the lost data of a name, on one node or on all, so that its services start empty. It deletes nothing.
+pub(crate) fn reset_data(
+    store: &mut Store,
+    name: &str,
+    node: Option<NodeId>,
+    now: Now,
+) -> Result<Response, Refusal> {
+    let state = &store.state;
+    let records = state.data_named(name).filter(|(key, record)| {
+        node.is_none_or(|node| node == key.node) && record.condition != DataCondition::Released
+    });
+    let records: Vec<_> = records.collect();
+    let not_found = || Refusal::NotFound { what: "volume", name: name.to_owned() };
+    let (key, record) = *records.first().ok_or_else(not_found)?;
+    if !records.iter().any(|(key, _)| state.data_loss(key).is_some()) {
+        let (data, owner) = (describe_data(name, &record.kind), state.node_name(key.node));
+        return Err(Refusal::Conflict(match is_reachable(store, key.node) {
+            true => format!("{data} is not lost: it is on {owner}"),
+            false => format!(
+                "{data} is not lost: it is on {owner}, which is dead. If that node will not return, run \
+                 `fizz node rm {owner}` first"
+            ),
+        }));
+    }
+    let lost = records.iter().filter(|(key, _)| state.data_loss(key).is_some());
+    let mut changes: Vec<Change> =
+        lost.map(|(key, record)| release(store, key, record, now)).collect();
+    if state.volume(name).is_some_and(|volume| state.has_left(volume.owner)) {
+        changes.push(Change::Volume(name.to_owned(), None));
+    }
+    store.write_batch(changes, now);
+    Ok(Response::Done)
+}
+
+/// Refuses to adopt data on this node while a container of another node that is alive runs with data of the name.
+pub(crate) fn check_adoption(store: &Store, name: &str) -> Result<(), Refusal> {
+    store.state.supports(DATA_RECORDS).map_err(|error| Refusal::Conflict(error.to_string()))?;
+    let user = containers_using(store, name).find(|container| {
+        container.node != store.me
+            && container.state.is_up()
+            && store.cluster.is_alive(container.node)
+            && !has_data_on_each_node(store, &container.service)
+    });
+    user.map_or(Ok(()), |container| {
+        let (project, service) = (&container.service.project, &container.service.service);
+        Err(Refusal::Conflict(format!(
+            "{} runs on {} with other data of the name `{name}`. Stop it first with `fizz -p {project} stop {service}`",
+            container.name,
+            store.state.node_name(container.node)
+        )))
+    })
+}
+
+/// Makes the data that this node has the data of that name. `project` is the project that the data's labels name.
+pub(crate) fn adopt_data(
+    store: &mut Store,
+    name: &str,
+    project: Option<ProjectName>,
+    now: Now,
+) -> Result<(), Refusal> {
+    let users = DataUsers::new(store);
+    let known = store.state.data_named(name).next();
+    let known = known.map(|(_, record)| (record.project.clone(), record.kind.clone()));
+    let mounted =
+        users.of(name).first().map(|(key, data)| (key.project.clone(), data.kind.clone()));
+    let labelled = project.map(|project| (project, DataKind::Volume));
+    let Some((project, kind)) = known.or(mounted).or(labelled) else {
+        return Err(Refusal::Conflict(format!(
+            "no project uses `{name}`, so there is nothing to adopt it for. `fizz volume ls` lists the volumes"
+        )));
+    };
+    let own = store.state.data(name, store.me).map(|record| DataRecord::clone(record));
+    let own = own.unwrap_or_else(|| DataRecord::new(project, kind, now.wall));
+    let has_own_copy = own.is_needed();
+    write_own_data(
+        store,
+        name,
+        Some(DataRecord { is_used: true, condition: DataCondition::Present, ..own }),
+        now,
+    );
+    let is_shared = users.of(name).iter().any(|(key, _)| has_data_on_each_node(store, key));
+    let is_replaced =
+        |store: &Store, node| !is_shared || (!has_own_copy && store.state.has_left(node));
+    take_over_data(store, name, DataCondition::Present, is_replaced, now);
+    Ok(())
+}
+
+/// Makes data that this node has restored from a backup the data of that name. It replaces that of nodes which are dead
+/// or have lost it, unless this node had data of its own.
+pub(crate) fn take_over_restored_data(store: &mut Store, name: &str, now: Now) {
+    let has_own_copy = store.state.data(name, store.me).is_some_and(|record| record.is_needed());
+    let is_replaced = |store: &Store, node| {
+        let is_lost = || store.state.data_loss(&data_key(name, node)).is_some();
+        store.state.volume(name).is_some()
+            || (!has_own_copy && (!is_reachable(store, node) || is_lost()))
+    };
+    take_over_data(store, name, DataCondition::MayBeEmpty, is_replaced, now);
+}
+
+/// Records the backups of data that this node has.
+pub(crate) fn set_backup_status(store: &mut Store, name: &str, backup: BackupStatus, now: Now) {
+    if let Some(record) = store.state.data(name, store.me) {
+        let record = DataRecord { backup, ..DataRecord::clone(record) };
+        write_own_data(store, name, Some(record), now);
+    }
+}
+
+/// The changes that give up a project's volumes for `fizz down -v`, except those that other projects mount. The nodes
+/// with standby copies get records that tell them to remove these, as they have no containers that would.
+pub(crate) fn release_volumes_of(store: &Store, project: &ProjectName, now: Now) -> Vec<Change> {
+    let users = DataUsers::new(store);
+    let volumes = store.state.all_data().filter(|(key, record)| {
+        record.project == *project
+            && record.kind == DataKind::Volume
+            && users.of(&key.name).iter().all(|(user, _)| user.project == *project)
+    });
+    let mut changes = vec![];
+    for (key, record) in volumes.filter(|_| can_record_data(store)) {
+        changes.push(release(store, key, record, now));
+        let volume = store.state.volume(&key.name).filter(|volume| volume.owner == key.node);
+        let Some(volume) = volume else { continue };
+        let copies = DataRecord::new(project.clone(), DataKind::StandbyCopies, now.wall);
+        for holder in volume.standby.keys() {
+            changes.push(release(store, &data_key(&copies_name(&key.name), *holder), &copies, now));
+        }
+        if !is_reachable(store, key.node) {
+            changes.push(Change::Volume(key.name.clone(), None));
+        }
+    }
+    changes
+}
+
+/// The changes that mark the used data of a node as lost, as the node is removed from the cluster. No service can wait
+/// for its other data, nor for that of global services.
+pub(crate) fn lose_data_of(store: &Store, node: NodeId, now: Now) -> Vec<Change> {
+    let users = DataUsers::new(store);
+    let is_global = |key: &DataKey| {
+        let mut specs =
+            users.of(&key.name).iter().filter_map(|(user, _)| store.projects.spec_of(user));
+        specs.any(|spec| spec.deploy.mode.is_global())
+    };
+    let records =
+        store.state.all_data().filter(|(key, _)| key.node == node && can_record_data(store));
+    let change = |(key, record): (&DataKey, &Arc<DataRecord>)| {
+        let mut lost = DataRecord::clone(record);
+        lost.set_condition(DataCondition::Lost(DataLoss::NodeRemoved), now.wall);
+        let is_awaited = record.ties_to_node() && !is_global(key) && record.service().is_none();
+        Change::Data(key.clone(), is_awaited.then(|| Arc::new(lost)))
+    };
+    records.map(change).collect()
+}
+
+fn is_reachable(store: &Store, node: NodeId) -> bool {
+    node == store.me || store.cluster.is_alive(node)
+}

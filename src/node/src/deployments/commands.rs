@@ -1,0 +1,284 @@
+//! Users' requests about deployed services: down, start, stop, restart, kill, remove and scale. Most change a service's
+//! desired state: running, stopped, without containers, or deleted. Reconciling carries that out.
+//!
+//! A *slot* is the number of a replica, as in `web-1`. A *template* is one version of a service's definition and image.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use fizz_cluster::state::{Change, DeploymentRecord, DesiredState, Removal};
+use fizz_model::{Millis, ProjectName, ServiceKey, ServiceName};
+
+use super::{
+    cron::resume_cron_schedule,
+    init::{init_container_of, keys_with_init_containers, start_init_containers},
+    lookup::{refuse_during_removal, service_keys},
+    ports::{refuse_conflicts, refuse_to_start},
+};
+use crate::{
+    DownRequest, Effect, Now, Refusal, RemovedImages, Response, ServiceVerb,
+    data::{anonymous::release_anonymous_volumes, requests::release_volumes_of},
+    projects::definition,
+    store::Store,
+};
+
+/// The signals that terminate a process, by name and by number (signal(7)).
+const TERMINATING_SIGNALS: [&str; 10] =
+    ["KILL", "9", "TERM", "15", "INT", "2", "QUIT", "3", "ABRT", "6"];
+
+pub(crate) fn down(
+    store: &mut Store,
+    request: &DownRequest,
+    now: Now,
+) -> Result<Response, Refusal> {
+    let keys = keys_with_init_containers(store, &request.project, &request.services)?;
+    let desired_state = DesiredState::DeleteService { volumes: request.volumes };
+    let mut changes = vec![];
+    if request.services.is_empty() {
+        let images = images_to_remove(store, &keys, request.images);
+        let removal = Removal { volumes: request.volumes, images, grace: request.grace };
+        changes.extend(deployment_removal(store, &request.project, removal, now));
+    }
+    let mut released: Vec<Change> =
+        keys.iter().flat_map(|key| release_anonymous_volumes(store, key, |_| true, now)).collect();
+    if request.volumes && request.services.is_empty() {
+        released.extend(release_volumes_of(store, &request.project, now));
+    }
+    changes.extend(keys.into_iter().filter_map(|key| {
+        let record = store.changed_service_record(&key, |record| {
+            (record.desired_state, record.grace) = (desired_state, request.grace);
+        });
+        Some(Change::Service(key, Some(record?)))
+    }));
+    store.write_batch(changes, now);
+    store.write_batch(released, now);
+    Ok(Response::Done)
+}
+
+/// The images to remove together with these services.
+fn images_to_remove(
+    store: &Store,
+    keys: &[ServiceKey],
+    selection: Option<RemovedImages>,
+) -> Vec<String> {
+    let names_image = |key: &ServiceKey| {
+        let definition = &store.state.services().get(key)?.template.definition;
+        let definition: serde_json::Value = serde_json::from_str(definition).ok()?;
+        Some(definition.get("image").is_some())
+    };
+    let is_selected = |key: &&ServiceKey| match selection {
+        Some(RemovedImages::All) => true,
+        Some(RemovedImages::Local) => names_image(key) == Some(false),
+        None => false,
+    };
+    let specs = keys.iter().filter(is_selected).filter_map(|key| store.projects.spec_of(key));
+    let images: BTreeSet<String> = specs.map(|service| service.container.image.clone()).collect();
+    images.into_iter().collect()
+}
+
+/// The change that starts the removal of a deployment.
+fn deployment_removal(
+    store: &Store,
+    name: &ProjectName,
+    removal: Removal,
+    now: Now,
+) -> Option<Change> {
+    let current = store.state.deployments().get(name)?;
+    let record = DeploymentRecord {
+        version: current.version + 1,
+        updated: now.wall,
+        removal: Some(removal),
+        ..(**current).clone()
+    };
+    Some(Change::Deployment(name.clone(), Some(Arc::new(record))))
+}
+
+/// Applies a verb (a command such as start or stop) to the named services of a project, or to all.
+pub(crate) fn apply_verb(
+    store: &mut Store,
+    project: &ProjectName,
+    services: &[ServiceName],
+    verb: ServiceVerb,
+    now: Now,
+) -> Result<Response, Refusal> {
+    if let ServiceVerb::Kill(signal) = &verb {
+        for key in keys_with_init_containers(store, project, services)? {
+            kill(store, &key, signal, now);
+        }
+        return Ok(Response::Done);
+    }
+    refuse_during_removal(store, project)?;
+    if let ServiceVerb::Scale(scale) = &verb {
+        let names: Vec<ServiceName> = scale.keys().cloned().collect();
+        return scale_services(store, project, &names, scale, now);
+    }
+    let time = store.cluster.skew_corrected_time(now);
+    for key in checked_keys(store, &verb, project, services)? {
+        let desired_state = store.state.services().get(&key).map(|service| service.desired_state);
+        if matches!(desired_state, Some(DesiredState::DeleteService { .. })) {
+            continue;
+        }
+        match &verb {
+            ServiceVerb::Start => store.update_service(&key, now, |record| {
+                resume_cron_schedule(time, record);
+                record.desired_state = DesiredState::Run;
+                record.start_requests += 1;
+            }),
+            // Removed containers stay removed.
+            ServiceVerb::Stop(_)
+                if matches!(desired_state, Some(DesiredState::RemoveContainers { .. })) => {}
+            ServiceVerb::Stop(grace) => store.update_service(&key, now, |record| {
+                (record.desired_state, record.grace) = (DesiredState::Stop, *grace);
+            }),
+            // The restart of a service does not run its completed init containers again, but continues stopped
+            // ones.
+            ServiceVerb::Restart { .. }
+                if init_container_of(store, &key).is_some() && !services.contains(&key.service) =>
+            {
+                store.update_service(&key, now, |record| {
+                    record.desired_state = DesiredState::Run;
+                    record.start_requests += 1;
+                });
+            }
+            ServiceVerb::Restart { grace, .. } => store.update_service(&key, now, |record| {
+                resume_cron_schedule(time, record);
+                (record.desired_state, record.grace) = (DesiredState::Run, *grace);
+                record.restart_requests += 1;
+                record.completed_job_slots.clear();
+            }),
+            ServiceVerb::Remove { force, volumes } => {
+                if *force || !is_running(store, &key) {
+                    let desired_state = DesiredState::RemoveContainers { volumes: *volumes };
+                    store.update_service(&key, now, |record| {
+                        record.desired_state = desired_state;
+                        record.completed_job_slots.clear();
+                    });
+                    let released = release_anonymous_volumes(store, &key, |_| true, now);
+                    store.write_batch(released, now);
+                }
+            }
+            ServiceVerb::Scale(_) | ServiceVerb::Kill(_) => {}
+        }
+    }
+    if let ServiceVerb::Restart { grace, no_deps: false } = verb {
+        let restarted: BTreeSet<ServiceName> = services.iter().cloned().collect();
+        let mut dependents = store.projects.restarting_dependents(project, &restarted);
+        dependents.retain(|service| !restarted.contains(service));
+        restart_services(store, project, dependents, grace, now);
+    }
+    Ok(Response::Done)
+}
+
+/// Whether a service has a running container. An init container counts as running while its service does. A container
+/// on a dead node counts until its service is stopped, as the node stops it when it returns.
+fn is_running(store: &Store, key: &ServiceKey) -> bool {
+    let initialized = init_container_of(store, key);
+    store.containers.of_project(&key.project).any(|container| {
+        let service = &container.service.service;
+        let is_relevant = *service == key.service || initialized == Some(service.as_str());
+        let record = store.state.services().get(&container.service);
+        let may_run = container.node == store.me
+            || store.cluster.is_alive(container.node)
+            || record.is_some_and(|record| record.desired_state == DesiredState::Run);
+        is_relevant && container.state.is_up() && may_run
+    })
+}
+
+/// The services that a verb applies to. Refuses a start if others use a port or name that the services need.
+fn checked_keys(
+    store: &Store,
+    verb: &ServiceVerb,
+    project: &ProjectName,
+    services: &[ServiceName],
+) -> Result<Vec<ServiceKey>, Refusal> {
+    let keys = keys_with_init_containers(store, project, services)?;
+    if matches!(verb, ServiceVerb::Start | ServiceVerb::Restart { .. }) {
+        refuse_to_start(store, project, &keys)?;
+    }
+    Ok(keys)
+}
+
+fn scale_services(
+    store: &mut Store,
+    project: &ProjectName,
+    names: &[ServiceName],
+    scale: &BTreeMap<ServiceName, u32>,
+    now: Now,
+) -> Result<Response, Refusal> {
+    if names.is_empty() {
+        let reason = "nothing to scale: say SERVICE=REPLICAS".to_owned();
+        return Err(Refusal::Conflict(reason));
+    }
+    let keys = service_keys(&store.state, project, names)?;
+    for key in &keys {
+        let replicas = scale.get(&key.service).copied().unwrap_or(1);
+        if let Some(spec) = store.projects.spec_of(key) {
+            definition::check_scale(spec, replicas)?;
+        }
+    }
+    refuse_conflicts(store, project, &keys, scale)?;
+    let time = store.cluster.skew_corrected_time(now);
+    for key in keys {
+        let replicas = scale.get(&key.service).copied().unwrap_or(1);
+        if replicas != 0 {
+            start_init_containers(store, &key, now);
+        }
+        store.update_service(&key, now, |record| {
+            record.start_requests += u64::from(record.desired_state != DesiredState::Run);
+            resume_cron_schedule(time, record);
+            (record.replicas, record.desired_state) = (replicas, DesiredState::Run);
+        });
+    }
+    Ok(Response::Done)
+}
+
+/// Sends a signal to every running container of a service on this node. After a signal that terminates a container,
+/// the restart policy does not start it again, as with Docker. Signals are not replicated, so containers on other
+/// nodes must be signalled through those nodes.
+fn kill(store: &mut Store, key: &ServiceKey, signal: &str, now: Now) {
+    let containers = store.state.containers().filter(|container| container.node == store.me);
+    let running =
+        containers.filter(|container| container.service == *key && container.state.is_up());
+    let running: Vec<_> = running
+        .filter_map(|container| Some((container.id, container.runtime_id.clone()?)))
+        .collect();
+    let stop_signal =
+        store.projects.spec_of(key).and_then(|service| service.container.stop_signal.as_deref());
+    let signal_name = normalized_signal(signal);
+    let is_terminating = TERMINATING_SIGNALS.contains(&&*signal_name)
+        || stop_signal.is_some_and(|name| normalized_signal(name) == signal_name);
+    for (container, runtime_id) in running {
+        if is_terminating {
+            store
+                .update_container_record(container, now, |record| record.stopped_on_request = true);
+        }
+        let signal = signal.to_owned();
+        store.pending_output.push(Effect::Signal { container, runtime_id, signal });
+    }
+}
+
+/// Restarts these services of a project.
+pub(super) fn restart_services(
+    store: &mut Store,
+    project: &ProjectName,
+    services: BTreeSet<ServiceName>,
+    grace: Option<Millis>,
+    now: Now,
+) {
+    for service in services {
+        let key = ServiceKey { project: project.clone(), service };
+        store.update_service(&key, now, |record| {
+            record.restart_requests += 1;
+            record.completed_job_slots.clear();
+            record.grace = grace;
+        });
+    }
+}
+
+/// The name of a signal in upper case, without the prefix `SIG`.
+fn normalized_signal(signal: &str) -> String {
+    let signal = signal.to_ascii_uppercase();
+    signal.strip_prefix("SIG").map_or(signal.clone(), str::to_owned)
+}

@@ -1,0 +1,329 @@
+//! The nodes that services must run on, because of local data (volumes and bind-mounted host paths) or a locally built
+//! image.
+//!
+//! A *colocation group* is a set of services that must share a node. A service's *target nodes* tell the scheduler
+//! where to place each slot (replica number). A node *advertises* its data and built images in its record in the
+//! replicated state.
+
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use fizz_cluster::state::ServiceRecord;
+use fizz_model::{NodeId, ServiceKey, ServiceName, Slot, spec::PullPolicy};
+use fizz_scheduler::{
+    self as scheduler, Count, PlacementGroup, PlacementRequest, PlacementRules, local_image_key,
+};
+
+use super::decision::ServiceDecision;
+use crate::{
+    DataLocation, DeployRequest, NodeBoundService, Now, placement::services::simulate_placement,
+    projects::parsed_project::ParsedProject, store::Store,
+};
+
+/// The services of a planned deployment that can run on one node only, with that node. Empty without a cluster.
+pub(crate) fn node_bound_services(
+    store: &Store,
+    parsed: &ParsedProject,
+    selected: &BTreeSet<ServiceName>,
+    request: &DeployRequest,
+) -> Vec<NodeBoundService> {
+    if !store.cluster.is_joined() {
+        return vec![];
+    }
+    let mut node_bound_services = vec![];
+    for group in planned_colocation_groups(store, parsed).iter() {
+        let rules = |service: &ServiceName| parsed.rules.get(service);
+        let has_data = |service: &ServiceName| {
+            rules(service)
+                .is_some_and(|rule| rule.paths().iter().any(|path| is_node_local(store, path)))
+        };
+        let node = group.iter().any(has_data).then(|| data_node(store, parsed, group)).flatten();
+        for service in group.iter().filter(|service| selected.contains(*service)) {
+            let Some(rules) = rules(service) else { continue };
+            let data = node.filter(|_| has_data(service)).map(|(node, is_new)| DataLocation {
+                node,
+                paths: rules
+                    .paths()
+                    .iter()
+                    .filter(|path| is_node_local(store, path))
+                    .cloned()
+                    .collect(),
+                is_new,
+            });
+            let spec = parsed.spec.services.get(service);
+            // The image is never pulled, and this machine lacks it.
+            let lacks_image = spec.is_some_and(|spec| {
+                !spec.has_build
+                    && spec.pull == PullPolicy::Never
+                    && !request.images.contains_key(service)
+            });
+            let is_built = parsed.has_local_image(service) && !lacks_image;
+            let image = is_built.then(|| image_node(store, service, rules, request)).flatten();
+            let data = data.or_else(|| volumes_without_image(store, rules, image?));
+            if data.is_none() && image.is_none() {
+                continue;
+            }
+            let is_replicated = spec.is_some_and(|spec| !spec.deploy.mode.is_global());
+            let starts_on = match &data {
+                Some(data) => data.is_new.then_some(data.node),
+                None => {
+                    image.filter(|image| *image == store.me && !is_image_on_others(store, rules))
+                }
+            };
+            let starts_on = starts_on.filter(|_| is_replicated);
+            node_bound_services.push(NodeBoundService {
+                service: service.clone(),
+                data,
+                image,
+                starts_on,
+            });
+        }
+    }
+    node_bound_services
+}
+
+/// The groups of services in a planned deployment that must share a node. Services with the same data path are in
+/// one group, unless the path is on a network file system or the services already run on different nodes.
+pub(super) fn planned_colocation_groups<'a>(
+    store: &Store,
+    parsed: &'a ParsedProject,
+) -> Cow<'a, [Vec<ServiceName>]> {
+    let project = &parsed.spec.name;
+    let current = store.projects.get(project);
+    parsed.colocation_groups(|path, services| {
+        let uses_path = |service: &&ServiceName| {
+            let rules = current.and_then(|parsed| parsed.rules.get(*service));
+            rules.is_some_and(|rules| rules.paths().iter().any(|data_path| data_path == path))
+        };
+        let current_users: Vec<ServiceName> = services.iter().filter(uses_path).cloned().collect();
+        is_node_local(store, path) && store.containers.are_on_one_node(project, &current_users)
+    })
+}
+
+/// Whether the data of a path belongs to one node: a node advertises it, or the path is not on a network file
+/// system.
+fn is_node_local(store: &Store, path: &str) -> bool {
+    !store.host.advertised_inventory.is_shared(path)
+        || store.node_cache.nodes_with_data_or_image(path).next().is_some()
+}
+
+/// The node for the data of a colocation group, and whether the data is new there. This is the node that has the
+/// data or runs the services already. For new data it is this node, which the user has chosen for the request, if
+/// the services may run here.
+fn data_node(
+    store: &Store,
+    parsed: &ParsedProject,
+    group: &[ServiceName],
+) -> Option<(NodeId, bool)> {
+    let local_data = group
+        .iter()
+        .filter_map(|service| parsed.rules.get(service))
+        .flat_map(PlacementRules::local_volumes_and_paths);
+    let advertised =
+        local_data.flat_map(|resource| store.node_cache.nodes_with_data_or_image(resource)).next();
+    let current = store.projects.get(&parsed.spec.name);
+    // A node with an older Fizz release does not advertise the data of its containers.
+    let keeps_data = |service: &ServiceName| {
+        let [before, after] = [current, Some(parsed)].map(|parsed| parsed?.rules.get(service));
+        let paths_before = before.map_or(&[][..], PlacementRules::paths);
+        after.is_some_and(|rules| rules.paths().iter().any(|path| paths_before.contains(path)))
+    };
+    let containers = store.containers.of_project(&parsed.spec.name).filter(|container| {
+        let service = &container.service.service;
+        container.runtime_id.is_some() && group.contains(service) && keeps_data(service)
+    });
+    if let Some(node) = advertised.or_else(|| containers.map(|container| container.node).next()) {
+        return Some((node, false));
+    }
+    first_node(store, parsed, group).map(|node| (node, true))
+}
+
+/// The location of a service's volumes, if the node with its built image does not have them: then the service can
+/// start on no node.
+fn volumes_without_image(
+    store: &Store,
+    rules: &PlacementRules,
+    image: NodeId,
+) -> Option<DataLocation> {
+    let nodes: Vec<NodeId> = rules
+        .local_volumes_and_paths()
+        .flat_map(|resource| store.node_cache.nodes_with_data_or_image(resource))
+        .collect();
+    let node = nodes.first().copied().filter(|_| !nodes.contains(&image))?;
+    Some(DataLocation {
+        node,
+        paths: rules.local_volumes_and_paths().cloned().collect(),
+        is_new: false,
+    })
+}
+
+/// The node that has a service's built image. If no node advertises it, this is the current node, provided that the
+/// request names the image. For a dry run this node needs only a runtime, as a missing image is built later.
+fn image_node(
+    store: &Store,
+    service: &ServiceName,
+    rules: &PlacementRules,
+    request: &DeployRequest,
+) -> Option<NodeId> {
+    let nodes = || {
+        rules.image().into_iter().flat_map(|text| store.node_cache.nodes_with_data_or_image(text))
+    };
+    let will_have_image = || match rules.image() {
+        Some(_) => request.images.contains_key(service),
+        None => request.dry_run && store.node_cache.has_runtime(store.me),
+    };
+    let node = nodes().find(|node| *node == store.me).or_else(|| nodes().next());
+    node.or_else(|| will_have_image().then_some(store.me))
+}
+
+/// Whether another node has a service's built image, too.
+fn is_image_on_others(store: &Store, rules: &PlacementRules) -> bool {
+    let is_other = |node: NodeId| node != store.me;
+    rules.image().is_some_and(|text| store.node_cache.nodes_with_data_or_image(text).any(is_other))
+}
+
+/// The node on which a new colocation group starts: this node if it is suitable, or the one that the scheduler chooses.
+/// `None` if no node is suitable. This node is unsuitable if other programs use a port or name that the services need,
+/// even though the scheduler does not know that yet.
+fn first_node(store: &Store, parsed: &ParsedProject, group: &[ServiceName]) -> Option<NodeId> {
+    let project = &parsed.spec.name;
+    let has_conflict = !store
+        .host
+        .advertised_inventory
+        .conflicting_ports_and_names(group.iter().filter_map(|service| parsed.rules.get(service)))
+        .is_empty();
+    let key =
+        |service: &ServiceName| ServiceKey { project: project.clone(), service: service.clone() };
+    let keys: Vec<ServiceKey> = group.iter().map(key).collect();
+    let target_nodes = BTreeMap::new();
+    let requests = keys.iter().filter_map(|service| {
+        let rules = parsed.rules.get(&service.service)?;
+        let count = Count::Slots(1);
+        Some(PlacementRequest {
+            service,
+            rules,
+            count,
+            slots_to_place: None,
+            containers: &[],
+            target_nodes: &target_nodes,
+        })
+    });
+    let group = PlacementGroup { requests: requests.collect(), colocated: 1 < group.len() };
+    let usage = store.containers.usage();
+    let explanations =
+        scheduler::explain(&group, &keys.first()?.service, store.node_cache.nodes(), usage);
+    let own_explanation = explanations.iter().find(|explanation| explanation.node == store.me);
+    if !has_conflict
+        && own_explanation.is_some_and(|explanation| {
+            explanation.rejections.is_empty() || !explanation.slots.is_empty()
+        })
+    {
+        return Some(store.me);
+    }
+    let assigned = scheduler::place(&group, store.node_cache.nodes(), usage)
+        .assignments
+        .first()
+        .map(|assignment| assignment.node);
+    assigned.filter(|node| !has_conflict || *node != store.me)
+}
+
+/// Chooses the nodes of services with new volumes, and records them in `target_nodes`. Otherwise nodes that disagree
+/// about which nodes are alive could place such a service differently, and create its volume twice.
+pub(super) fn choose_nodes_for_new_volumes(
+    store: &Store,
+    parsed: &ParsedProject,
+    decisions: &mut [ServiceDecision],
+    external_volumes: &BTreeSet<String>,
+    now: Now,
+) {
+    let has_no_volumes = parsed.rules.values().all(|rules| rules.volumes().next().is_none());
+    if !store.cluster.is_joined() || has_no_volumes {
+        return;
+    }
+    let project = &parsed.spec.name;
+    let key =
+        |service: &ServiceName| ServiceKey { project: project.clone(), service: service.clone() };
+    let mut records: BTreeMap<ServiceName, &mut ServiceRecord> = decisions
+        .iter_mut()
+        // A service with a cron schedule has a new slot for each run.
+        .filter(|decision| decision.record.cron_start_time.is_none())
+        .map(|decision| (decision.plan.service.clone(), &mut decision.record))
+        .collect();
+    let has_volumes = |service: &ServiceName| {
+        let spec = parsed.spec.services.get(service);
+        let mut volumes = parsed.rules.get(service).into_iter().flat_map(PlacementRules::volumes);
+        spec.is_some_and(|spec| !spec.deploy.mode.is_global()) && volumes.next().is_some()
+    };
+    let has_data = |service: &ServiceName| {
+        let mut data =
+            parsed.rules.get(service).into_iter().flat_map(PlacementRules::local_volumes_and_paths);
+        store.containers.of_service(&key(service)).next().is_some()
+            || data.any(|resource| {
+                external_volumes.contains(resource)
+                    || store.node_cache.nodes_with_data_or_image(resource).next().is_some()
+            })
+    };
+    for group in planned_colocation_groups(store, parsed).iter() {
+        let is_new =
+            group.iter().any(|service| records.contains_key(service) && has_volumes(service))
+                && !group.iter().any(has_data);
+        if !is_new {
+            continue;
+        }
+        let group_records = group.iter().filter_map(|service| {
+            let planned = records.get(service).map(|record| Arc::new((**record).clone()));
+            let key = key(service);
+            let record = planned.or_else(|| store.state.services().get(&key).cloned())?;
+            Some((key, record))
+        });
+        let placement = simulate_placement(
+            store,
+            parsed,
+            group_records.collect(),
+            store.node_cache.nodes(),
+            now,
+        );
+        for assignment in placement.assignments {
+            if let Some(record) = records.get_mut(&assignment.service) {
+                record.target_nodes.entry(assignment.slot).or_insert(assignment.node);
+            }
+        }
+    }
+}
+
+/// Advertises the new data and the built images of this node, and records the node of each of these services as the
+/// target node of its replicas.
+pub(super) fn set_target_nodes(
+    store: &mut Store,
+    node_bound_services: &[NodeBoundService],
+    decisions: &mut [ServiceDecision],
+    request: &DeployRequest,
+    now: Now,
+) {
+    let built = node_bound_services.iter().filter(|node| node.image.is_some());
+    let images = built.filter_map(|node| local_image_key(request.images.get(&node.service)?));
+    images
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .for_each(|image| store.host.advertised_inventory.add_path_or_image(image));
+    for NodeBoundService { service, data, starts_on, .. } in node_bound_services {
+        let new_data = data.iter().filter(|location| location.is_new && location.node == store.me);
+        let paths: Vec<String> =
+            new_data.flat_map(|location| location.paths.iter().cloned()).collect();
+        paths.into_iter().for_each(|path| store.host.advertised_inventory.add_path_or_image(path));
+        let Some(node) = *starts_on else { continue };
+        let decision = decisions.iter_mut().find(|decision| decision.plan.service == *service);
+        // A scheduled service has a new slot for each run.
+        let decision = decision.filter(|decision| decision.record.cron_start_time.is_none());
+        if let Some(ServiceDecision { record, .. }) = decision {
+            record.target_nodes.extend((1..=record.replicas).map(|number| (Slot(number), node)));
+        }
+    }
+    let external = request.external_volumes.iter().cloned();
+    external.for_each(|volume| store.host.advertised_inventory.add_external_volume(volume));
+    // The record is written before the deployment, so that the other nodes place its services correctly.
+    store.write_own_record(now);
+}

@@ -1,0 +1,235 @@
+//! The planned change of a deployment, and how it is written to the replicated state.
+//!
+//! A *deployment* is a project as it is deployed. A *template* is one version of a service's definition and image, like
+//! a pod template. A *revision* is an entry of the deployment's history. The *model* is the project's merged and
+//! normalized Compose files.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use fizz_cluster::state::{
+    Change, DeploymentRecord, DesiredState, RevisionKey, RevisionRecord, Rollout, ServiceRecord,
+    Template,
+};
+use fizz_compose::diff;
+use fizz_model::{
+    ContentHash, Millis, ProjectName, ServiceKey, ServiceName,
+    spec::{ProjectSpec, ServiceSpec},
+};
+use fizz_reconcile as reconcile;
+use serde_json::Value;
+
+use super::{
+    commands::restart_services,
+    init::{init_container_of, is_init_container_of},
+};
+use crate::{
+    Now, PlannedAction, PlannedService,
+    projects::{definition, parsed_project::ParsedProject},
+    secrets::mounts::drop_unused_secrets,
+    store::Store,
+};
+
+/// The planned change of one service, and its new record.
+pub(crate) struct ServiceDecision {
+    pub(crate) plan: PlannedService,
+    pub(crate) record: ServiceRecord,
+}
+
+/// The parts of a new version of a deployment, apart from its services' records.
+pub(crate) struct NewDeployment<'a> {
+    pub(crate) model: &'a Value,
+    /// The specs of the services that are applied.
+    pub(crate) spec: Option<&'a ProjectSpec>,
+    /// The parsed project, if all services are applied. It is only stored now and takes effect in later steps of the
+    /// event loop, as a thousand services would take too long for one step.
+    pub(crate) parsed: Option<ParsedProject>,
+    pub(crate) working_dir: &'a str,
+    pub(crate) files: &'a [String],
+    pub(crate) version: u64,
+    /// The version that is restored, if this is a rollback.
+    pub(super) rollback_to: Option<u64>,
+    /// Whether the project has overlay networks, which span the nodes.
+    pub(crate) overlay: bool,
+    /// The time that replaced containers may take to stop.
+    pub(crate) grace: Option<Millis>,
+    /// The writes of the request's secrets.
+    pub(crate) secrets: Vec<Change>,
+}
+
+/// The number of versions of a deployment that are kept.
+pub(super) const REVISIONS_KEPT_MAX: usize = 10;
+
+/// The previous template and the rollout of a service that changes from its current record to `template`.
+pub(super) fn next_rollout(
+    store: &Store,
+    key: &ServiceKey,
+    spec: &ServiceSpec,
+    current: Option<&ServiceRecord>,
+    template: &Template,
+    has_canary: bool,
+) -> (Option<Arc<Template>>, Rollout) {
+    let is_job = spec.deploy.mode.is_job();
+    let is_ready = store.last_published_status.is_ready(key);
+    let (previous, rollout) =
+        reconcile::begin_rollout(current, template, has_canary && !is_job, is_ready);
+    // A job has no previous template to roll back to. The runs of a service with a cron schedule keep the template that
+    // they were created from.
+    let is_scheduled = spec.x_fizz.cron.is_some();
+    let rollout = if is_scheduled { Rollout::default() } else { rollout };
+    (previous.filter(|_| !is_job), rollout)
+}
+
+/// The deployed services that the new model lacks: first those that stay, then those that are removed.
+pub(crate) fn orphans(
+    store: &Store,
+    project: &ProjectSpec,
+    disabled_by_profile: &[ServiceName],
+    remove: bool,
+) -> (Vec<ServiceName>, Vec<ServiceKey>) {
+    let services = store.state.services_of(&project.name);
+    let orphans = services.filter(|(key, record)| {
+        !(project.services.contains_key(&key.service)
+            || matches!(record.desired_state, DesiredState::DeleteService { .. })
+            || disabled_by_profile.contains(&key.service)
+            || is_init_container_of(store, key, disabled_by_profile))
+    });
+    let orphans: Vec<ServiceKey> = orphans.map(|(key, _)| key.clone()).collect();
+    if remove {
+        (vec![], orphans)
+    } else {
+        let orphans =
+            orphans.into_iter().filter(|service| init_container_of(store, service).is_none());
+        (orphans.map(|key| key.service).collect(), vec![])
+    }
+}
+
+/// Writes a deployment. The record of its revision is the last write, so that a node with that record has all writes of
+/// the deployment (`docs/protocol/state.md`, "Deployments").
+pub(crate) fn apply(
+    store: &mut Store,
+    name: &ProjectName,
+    deployment: NewDeployment<'_>,
+    mut decisions: Vec<ServiceDecision>,
+    removed: &[ServiceKey],
+    now: Now,
+) {
+    let mut model = definition::without_services(deployment.model);
+    let model_before =
+        store.state.deployments().get(name).map(|deployment| deployment.model.parse());
+    let model_before: Value = model_before.and_then(Result::ok).unwrap_or_default();
+    let is_same_model = model_before == model;
+    let mut snapshot = |template: &Template| match &template.old_resource_definitions {
+        None if is_same_model => template.clone(),
+        Some(_) | None => definition::save_top_level_entries(template, &model_before, &mut model),
+    };
+    for ServiceDecision { record, .. } in &mut decisions {
+        record.previous = record.previous.as_deref().map(|template| Arc::new(snapshot(template)));
+    }
+    let applied: BTreeSet<ServiceName> =
+        decisions.iter().map(|decision| decision.plan.service.clone()).collect();
+    let other_services =
+        store.state.services_of(name).filter(|(key, _)| !applied.contains(&key.service));
+    let other_changes = other_services.filter_map(|(key, service)| {
+        let previous = service.previous.as_deref().map(|template| Arc::new(snapshot(template)));
+        let mut record = ServiceRecord {
+            template: snapshot(&service.template),
+            previous,
+            ..(**service).clone()
+        };
+        if removed.contains(key) {
+            (record.desired_state, record.grace) =
+                (DesiredState::DeleteService { volumes: false }, deployment.grace);
+        }
+        (record != **service).then(|| Change::Service(key.clone(), Some(Arc::new(record))))
+    });
+    let other_changes: Vec<Change> = other_changes.collect();
+    let record = DeploymentRecord {
+        version: deployment.version,
+        model: model.to_string().into(),
+        working_dir: deployment.working_dir.to_owned(),
+        files: deployment.files.to_vec(),
+        updated: now.wall,
+        overlay: deployment.overlay,
+        removal: None,
+    };
+    let mut changes = vec![Change::Deployment(name.clone(), Some(Arc::new(record)))];
+    changes.extend(deployment.secrets.iter().cloned().chain(other_changes));
+    let mut replaced = BTreeSet::new();
+    for ServiceDecision { plan, record } in decisions {
+        if plan.action == PlannedAction::Replace {
+            replaced.insert(plan.service.clone());
+        }
+        let key = ServiceKey { project: name.clone(), service: plan.service };
+        changes.push(Change::Service(key, Some(Arc::new(record))));
+    }
+    store.write_batch(changes, now);
+    // This includes dependents that are replaced themselves, as they must stop before their dependencies.
+    let dependents = match deployment.parsed {
+        Some(parsed) => {
+            let dependents =
+                store.projects.restarting_dependents_after(name, &parsed.spec, &replaced);
+            store.projects.set_planned(name, parsed);
+            dependents
+        }
+        None => {
+            if let Some(spec) = deployment.spec {
+                store.projects.cache_specs(&store.state, name, spec, &applied);
+            }
+            store.reparse_project(name);
+            store.projects.restarting_dependents(name, &replaced)
+        }
+    };
+    restart_services(store, name, dependents, deployment.grace, now);
+    record_revision(store, name, deployment.rollback_to, now);
+}
+
+/// Adds the current version of a deployment to its history, and deletes the oldest versions.
+pub(super) fn record_revision(
+    store: &mut Store,
+    name: &ProjectName,
+    returns_to: Option<u64>,
+    now: Now,
+) {
+    let Some(deployment) = store.state.deployments().get(name) else { return };
+    let services = store.state.services_of(name);
+    let services = services.filter(|(_, service)| {
+        !matches!(service.desired_state, DesiredState::DeleteService { .. })
+    });
+    let record = RevisionRecord {
+        created: now.wall,
+        created_by: store.me,
+        returns_to,
+        model: deployment.model.clone(),
+        services: services
+            .map(|(key, service)| (key.service.clone(), service.template.clone()))
+            .collect(),
+    };
+    let (version, content) = (deployment.version, content_hash(&record));
+    let key = RevisionKey { project: name.clone(), version, content };
+    // If the content has not changed, the new entry replaces the last one.
+    let last = store.state.revisions_of(name).map(|(key, _)| key).last();
+    let same_content =
+        last.filter(|revision| revision.content == content && **revision != key).cloned();
+    store.write(Change::Revision(key, Some(Arc::new(record))), now);
+    if let Some(same_content) = same_content {
+        store.write(Change::Revision(same_content, None), now);
+    }
+    // The current version is always kept, even if the other side of a former partition has reached higher versions.
+    let others = store.state.revisions_of(name).map(|(key, _)| key);
+    let others: Vec<RevisionKey> =
+        others.filter(|revision| revision.version != version).cloned().collect();
+    let excess = (others.len() + 1).saturating_sub(REVISIONS_KEPT_MAX);
+    for key in others.into_iter().take(excess) {
+        store.write(Change::Revision(key, None), now);
+    }
+    drop_unused_secrets(store, now);
+}
+
+/// A hash of a version's content, which is the same on every node.
+fn content_hash(record: &RevisionRecord) -> ContentHash {
+    let services = record.services.iter();
+    let texts =
+        services.map(|(name, template)| format!("{name} {} {:?}", template.hash, template.image));
+    let texts: Vec<String> = texts.chain([record.model.to_string()]).collect();
+    ContentHash(diff::template_hash(&Value::Null, texts.iter().map(|text| text.as_bytes())).0)
+}

@@ -1,0 +1,486 @@
+//! Deploys a *model*, a project's merged and normalized Compose files: checks it, and decides the change of each
+//! service. [`super::decision`] writes the result.
+//!
+//! A *template* is one version of a service's definition and image. Its hash does not cover the pinned image. A
+//! *pre-rollout job* is a service's `pre_deploy` job or one of its init containers.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+    sync::Arc,
+};
+
+use fizz_cluster::state::{DesiredState, SealedSecret, SecretPath, ServiceRecord, Stage, Template};
+use fizz_model::{
+    ImageId, ServiceKey, ServiceName, TemplateHash,
+    spec::{ProjectSpec, ServiceSpec},
+};
+
+use super::{
+    completed_init::skip_completed_init_containers,
+    compose_adoption::place_adopted_replicas,
+    cron::cron_start_time,
+    data_location::{choose_nodes_for_new_volumes, node_bound_services, set_target_nodes},
+    decision::{NewDeployment, ServiceDecision, apply, next_rollout, orphans},
+    http_routes::route_errors,
+    init::{self, obsolete_init_containers},
+    lookup::{dependents_by_job, refuse_during_removal},
+    overlay::can_use_overlay,
+    placement_checks::check_placement,
+    planned_services::{planned_service, planned_services},
+    ports::conflicts,
+    replace_reasons::explain_replacements,
+};
+use crate::{
+    DataChange, DeployRequest, DeploymentPlan, FieldError, Now, ParsedCompose, Refusal, Response,
+    cluster_images::cluster_image_errors,
+    data::{
+        existing::{data_errors, record_existing_volumes},
+        plan::{PlannedServices, data_changes},
+    },
+    preflight,
+    projects::{definition, parsed_compose::Definition},
+    secrets::mounts::{has_external_secret, secret_changes, secret_errors},
+    store::Store,
+    volumes::{backups::backup_errors, standby_specs::standby_copy_errors},
+};
+
+/// The most Compose files of other folders that a deployment keeps.
+const EARLIER_FILES_MAX: usize = 8;
+
+/// The model to deploy.
+struct Model<'a> {
+    project: &'a ProjectSpec,
+    /// The definition of each service in the model.
+    definitions: &'a BTreeMap<ServiceName, Definition>,
+    /// For each pre-rollout job, the services that wait for it.
+    dependents_by_job: BTreeMap<&'a ServiceName, Vec<&'a ServiceSpec>>,
+}
+
+/// Plans a deployment, and applies it unless the request is a dry run.
+pub(crate) fn deploy(
+    store: &mut Store,
+    request: &DeployRequest,
+    now: Now,
+) -> Result<Response, Refusal> {
+    let parsed_compose = match &request.parsed_compose {
+        Some(parsed_compose) => Arc::clone(parsed_compose),
+        None => Arc::new(ParsedCompose::parse(&request.model)?),
+    };
+    let ParsedCompose { project, definitions, .. } = &*parsed_compose;
+    refresh_nodes(store, request);
+    let name = project.name.clone();
+    let current = store.state.deployments().get(&name).cloned();
+    let version = version_to_change(store, project, request)?;
+    let selected = selected_services(project, request)?;
+    // Networks change only for all services at once, as a service in the old network could not reach the others.
+    let applies_all = selected.len() == project.services.len() && !request.no_recreate;
+    let overlay = current.as_ref().is_some_and(|deployment| deployment.overlay)
+        || ((applies_all || current.is_none()) && can_use_overlay(store));
+    let mut errors = deployment_errors(store, project, &selected, request, overlay);
+    let model = Model { project, definitions, dependents_by_job: dependents_by_job(project) };
+    let mut decisions = decide_all(store, &model, &selected, request, overlay, now)?;
+    let parsed = parsed_compose.parsed_project(&images_of(&decisions), overlay);
+    errors.extend(place_adopted_replicas(store, &parsed, &mut decisions, request, now));
+    if !request.dry_run {
+        preflight::refuse_errors(&errors)?;
+        record_existing_volumes(store, project, &selected, request, now);
+    }
+    // These can run only on the node that has their data or their built image.
+    let node_bound_services = node_bound_services(store, &parsed, &selected, request);
+    let (orphans, mut removed) =
+        orphans(store, project, &request.disabled_by_profile, request.remove_orphans);
+    removed.extend(obsolete_init_containers(store, project, &selected));
+    let (networks, volumes) = new_networks_and_volumes(store, project);
+    let mut planned = DeploymentPlan {
+        version_before: version,
+        version: version + 1,
+        services: planned_services(store, &decisions, &removed),
+        networks,
+        volumes,
+        orphans,
+        overlay,
+        node_bound_services,
+        data: planned_data(store, project, &selected, &removed, request),
+        errors,
+        unplaced: vec![],
+    };
+    if request.dry_run {
+        check_placement(store, &parsed, &decisions, &mut planned, now);
+    } else {
+        let volumes = &request.external_volumes;
+        choose_nodes_for_new_volumes(store, &parsed, &mut decisions, volumes, now);
+        set_target_nodes(store, &planned.node_bound_services, &mut decisions, request, now);
+        let deployment = NewDeployment {
+            model: &parsed_compose.model_without_services,
+            spec: Some(project),
+            parsed: Some(parsed).filter(|_| applies_all),
+            working_dir: &request.working_dir,
+            files: &compose_files(store, project, request, &planned.orphans),
+            version: version + 1,
+            rollback_to: None,
+            overlay,
+            grace: request.grace,
+            secrets: secret_changes(store, &name, request)?,
+        };
+        apply(store, &name, deployment, decisions, &removed, now);
+    }
+    Ok(Response::Planned(Box::new(planned)))
+}
+
+/// The current version of a project's deployment, if a request may change it. It is 0 if there is none.
+fn version_to_change(
+    store: &Store,
+    project: &ProjectSpec,
+    request: &DeployRequest,
+) -> Result<u64, Refusal> {
+    let name = &project.name;
+    let version = store.state.deployments().get(name).map_or(0, |deployment| deployment.version);
+    refuse_during_removal(store, name)?;
+    match request.if_version.filter(|number| *number != version) {
+        Some(planned) => Err(Refusal::VersionConflict { project: name.clone(), version, planned }),
+        None => Ok(version),
+    }
+}
+
+/// Brings what is known of the nodes up to date, with the host ports and container names that programs other than Fizz
+/// use on this machine.
+fn refresh_nodes(store: &mut Store, request: &DeployRequest) {
+    if let Some(taken) = &request.taken_ports_and_names {
+        store.host.advertised_inventory.update_taken_ports_and_names(taken, &store.projects);
+    }
+    store.refresh_node_cache();
+}
+
+/// What a deployment does to data.
+fn planned_data(
+    store: &Store,
+    project: &ProjectSpec,
+    applied: &BTreeSet<ServiceName>,
+    removed: &[ServiceKey],
+    request: &DeployRequest,
+) -> Vec<DataChange> {
+    let existing = request.existing_volumes.keys().chain(&request.external_volumes);
+    let (existing, renews_volumes) =
+        (&existing.map(String::as_str).collect(), request.renew_volumes);
+    data_changes(
+        store,
+        &PlannedServices {
+            project,
+            applied,
+            removed,
+            renews_volumes,
+            sees_other_projects: request.sees_other_projects,
+            existing,
+        },
+    )
+}
+
+/// The paths of the Compose files of a new deployment. While it has orphans (deployed services that the model lacks), it
+/// also lists the earlier files that were in other directories, so that a client can tell where the orphans came from.
+fn compose_files(
+    store: &Store,
+    project: &ProjectSpec,
+    request: &DeployRequest,
+    orphans: &[ServiceName],
+) -> Vec<String> {
+    let mut files = request.files.clone();
+    if let Some(current) =
+        store.state.deployments().get(&project.name).filter(|_| !orphans.is_empty())
+    {
+        let earlier = current.files.iter().filter(|file| {
+            let path = Path::new(file.as_str());
+            path.is_absolute()
+                && !path.starts_with(&request.working_dir)
+                && !request.files.contains(file)
+        });
+        files.extend(earlier.take(EARLIER_FILES_MAX).cloned());
+    }
+    files
+}
+
+/// The reasons why the selected services cannot run in the cluster as it is.
+fn deployment_errors(
+    store: &Store,
+    project: &ProjectSpec,
+    selected: &BTreeSet<ServiceName>,
+    request: &DeployRequest,
+    overlay: bool,
+) -> Vec<FieldError> {
+    let mut errors = conflicts(store, project, selected, &request.scale, overlay);
+    errors.extend(secret_errors(store, project, selected));
+    errors.extend(route_errors(store, project, selected));
+    let deployed = store.projects.iter().map(|(_, parsed)| &*parsed.spec);
+    let has_secret = |name: &str| has_external_secret(&store.state, &project.name, name);
+    errors.extend(backup_errors(&store.state, project, deployed, has_secret));
+    // Cluster images are those that the nodes store themselves, instead of a registry.
+    errors.extend(cluster_image_errors(store, request));
+    // Standby copies are copies of local volumes on other nodes, for failover.
+    errors.extend(standby_copy_errors(store, project));
+    errors.extend(data_errors(store, project, selected, request));
+    errors
+}
+
+/// The keys of the project's new networks and volumes, without external ones.
+fn new_networks_and_volumes(store: &Store, project: &ProjectSpec) -> (Vec<String>, Vec<String>) {
+    let current = store.projects.get(&project.name).map(|parsed| &parsed.spec);
+    let networks = project.networks.iter().filter(|(key, network)| {
+        !network.external && !current.is_some_and(|project| project.networks.contains_key(*key))
+    });
+    let volumes = project.volumes.iter().filter(|(key, volume)| {
+        !volume.external && !current.is_some_and(|project| project.volumes.contains_key(*key))
+    });
+    (networks.map(|(key, _)| key.clone()).collect(), volumes.map(|(key, _)| key.clone()).collect())
+}
+
+/// Decides the changes of the selected services.
+fn decide_all(
+    store: &Store,
+    model: &Model<'_>,
+    selected: &BTreeSet<ServiceName>,
+    request: &DeployRequest,
+    overlay: bool,
+    now: Now,
+) -> Result<Vec<ServiceDecision>, Refusal> {
+    let mut decisions = vec![];
+    for service in selected {
+        let Some(definition) = model.definitions.get(service) else { continue };
+        decisions.push(decide(store, model, service, definition, request, overlay, now)?);
+    }
+    skip_completed_init_containers(store, model.project, &mut decisions);
+    explain_replacements(store, model.project, overlay, &mut decisions);
+    Ok(decisions)
+}
+
+/// Decides the change of one service.
+fn decide(
+    store: &Store,
+    model: &Model<'_>,
+    service: &ServiceName,
+    definition: &Definition,
+    request: &DeployRequest,
+    overlay: bool,
+    now: Now,
+) -> Result<ServiceDecision, Refusal> {
+    let project = model.project;
+    let key = ServiceKey { project: project.name.clone(), service: service.clone() };
+    let Some(spec) = project.services.get(service) else {
+        return Err(Refusal::NotFound { what: "service", name: service.to_string() });
+    };
+    if let Some(error) = &definition.name_error {
+        return Err(Refusal::Invalid(vec![format!("services.{service}: {error}")]));
+    }
+    let current = store.state.services().get(&key);
+    let base = base_hash(store, model, spec, definition, request);
+    let base = if overlay { definition::overlay_template_hash(base, spec) } else { base };
+    let replicas_in_file = definition::replica_count(spec.deploy.mode);
+    // The rotation of a secret deploys the project again, and must not undo `fizz scale`.
+    let default_replicas = current
+        .filter(|_| request.only_secrets)
+        .map_or(replicas_in_file, |service| service.replicas);
+    let replicas = request.scale.get(service).copied().unwrap_or(default_replicas);
+    if request.scale.contains_key(service) {
+        definition::check_scale(spec, replicas)?;
+    }
+    // The current record, if its template hash is kept.
+    let unchanged =
+        current.filter(|service| request.no_recreate || service.template.base_hash == base);
+    let hash = match (request.recreate_nonce(spec), unchanged) {
+        (Some(nonce), _) => definition::forced_template_hash(base, nonce),
+        (None, Some(current)) => current.template.hash,
+        (None, None) => base,
+    };
+    let image = pinned_image(store, &key, spec, request);
+    let template = Template {
+        definition: definition.text.clone(),
+        base_hash: unchanged.map_or(base, |service| service.template.base_hash),
+        hash,
+        image,
+        // Set once a later deployment replaces this template: a copy of the networks, volumes, configs and secrets that
+        // it refers to, for a rollback.
+        old_resource_definitions: None,
+    };
+    let is_running = is_running(current, &template);
+    let desired_state = desired_state_of(project, spec, request, current, &template);
+    let start_requests = current.map_or(0, |service| service.start_requests);
+    let is_deleted = |service: &&Arc<ServiceRecord>| {
+        matches!(service.desired_state, DesiredState::DeleteService { .. })
+    };
+    let previous_record = current.filter(|service| !is_deleted(service)).map(AsRef::as_ref);
+    let has_canary = spec.x_fizz.canary.is_some();
+    let (previous, rollout) =
+        next_rollout(store, &key, spec, previous_record, &template, has_canary);
+    let completed_job_slots = previous_record
+        .filter(|service| service.template.is_same(&template))
+        .map(|service| service.completed_job_slots.clone());
+    let mut record = ServiceRecord {
+        template,
+        previous,
+        rollout,
+        // The node that each replica is to be placed on, if a rebalance or its data has chosen one.
+        target_nodes: current.map(|service| service.target_nodes.clone()).unwrap_or_default(),
+        cron_start_time: cron_start_time(store, &key, spec, now),
+        completed_job_slots: completed_job_slots.unwrap_or_default(),
+        replicas,
+        desired_state,
+        restart_requests: current.map_or(0, |service| service.restart_requests),
+        start_requests: start_requests + u64::from(!(request.no_start && is_running)),
+        grace: request.grace,
+        renew_volumes: request.renew_volumes,
+    };
+    store.reset_rollout_if_no_containers(&key, &mut record);
+    record.renew_volumes &= record.rollout.stage != Stage::Done;
+    let plan = planned_service(store, &key, current.map(AsRef::as_ref), &record);
+    Ok(ServiceDecision { plan, record })
+}
+
+/// The digest or id of the image that a service is pinned to: the requested image, or the previous one if the
+/// image's name has not changed.
+fn pinned_image(
+    store: &Store,
+    key: &ServiceKey,
+    spec: &ServiceSpec,
+    request: &DeployRequest,
+) -> Option<ImageId> {
+    let current = store.state.services().get(key);
+    let current_image = current.and_then(|service| service.template.image.clone());
+    if request.no_recreate && current.is_some() {
+        return current_image;
+    }
+    let is_same_name = store
+        .projects
+        .spec_of(key)
+        .is_some_and(|service| service.container.image == spec.container.image);
+    request.images.get(&key.service).cloned().or(current_image.filter(|_| is_same_name))
+}
+
+/// A hash of a service's definition, configs and secrets. It is the template hash, unless `--force-recreate` changes
+/// that. For a pre-rollout job it includes the hashes of the services that wait for it, so that the job runs again for
+/// each of their versions.
+fn base_hash(
+    store: &Store,
+    model: &Model<'_>,
+    spec: &ServiceSpec,
+    definition: &Definition,
+    request: &DeployRequest,
+) -> TemplateHash {
+    let project = model.project;
+    let dependents = model.dependents_by_job.get(&spec.name).into_iter().flatten();
+    let dependents =
+        dependents.filter_map(|service| Some((*service, model.definitions.get(&service.name)?)));
+    let mut dependent_hashes = vec![];
+    for (service, definition) in dependents {
+        dependent_hashes.push(
+            template_hash_with(store, project, service, definition, request, &[]).to_string(),
+        );
+        // A job must also run again for a new build of a service, and an init container for any new image.
+        if service.has_build || spec.init_container_of().is_some() {
+            let key = ServiceKey { project: project.name.clone(), service: service.name.clone() };
+            dependent_hashes
+                .extend(pinned_image(store, &key, service, request).map(|image| image.to_string()));
+        }
+    }
+    template_hash_with(store, project, spec, definition, request, &dependent_hashes)
+}
+
+/// The template hash of a service, from its own definition and the hashes of its dependents.
+fn template_hash_with(
+    store: &Store,
+    project: &ProjectSpec,
+    spec: &ServiceSpec,
+    definition: &Definition,
+    request: &DeployRequest,
+    dependent_hashes: &[String],
+) -> TemplateHash {
+    let configs = spec.container.configs.iter();
+    let configs =
+        configs.filter_map(|mount| project.configs.get(&mount.source)?.content.as_deref());
+    let secrets = spec.container.secrets.iter().filter_map(|mount| {
+        let pinned = project.secrets.get(&mount.source).and_then(|secret| secret.version);
+        let version = pinned.or_else(|| {
+            let path = SecretPath::Project(project.name.clone(), mount.source.clone());
+            let sealed = request.secrets.get(&mount.source);
+            let sealed = sealed.or_else(|| store.state.secrets().get(&path).map(AsRef::as_ref));
+            sealed.map(SealedSecret::version)
+        });
+        version.map(|version| version.0.to_be_bytes())
+    });
+    let secrets: Vec<[u8; 16]> = secrets.collect();
+    let secrets = secrets.iter().map(<[u8; 16]>::as_slice);
+    let dependents = dependent_hashes.iter().map(|hash| hash.as_bytes());
+    let mut contents = configs.chain(secrets).chain(dependents).peekable();
+    if contents.peek().is_none() {
+        return definition.template_hash;
+    }
+    definition.hasher.template_hash(contents)
+}
+
+/// The desired state of a service after a request.
+fn desired_state_of(
+    project: &ProjectSpec,
+    spec: &ServiceSpec,
+    request: &DeployRequest,
+    current: Option<&Arc<ServiceRecord>>,
+    template: &Template,
+) -> DesiredState {
+    if let Some(current) = current.filter(|_| request.only_secrets) {
+        return current.desired_state;
+    }
+    if init::is_unneeded_init_container(project, spec, request, current) {
+        return DesiredState::RemoveContainers { volumes: false };
+    }
+    // A request with `no_start` does not stop containers that are up to date.
+    if request.no_start && !is_running(current, template) {
+        DesiredState::Stop
+    } else {
+        DesiredState::Run
+    }
+}
+
+/// Whether a service should run already, with this template.
+fn is_running(current: Option<&Arc<ServiceRecord>>, template: &Template) -> bool {
+    current.is_some_and(|service| {
+        service.desired_state == DesiredState::Run && service.template.is_same(template)
+    })
+}
+
+/// The images that services are pinned to.
+fn images_of(decisions: &[ServiceDecision]) -> BTreeMap<&ServiceName, &ImageId> {
+    decisions
+        .iter()
+        .filter_map(|decision| {
+            Some((&decision.plan.service, decision.record.template.image.as_ref()?))
+        })
+        .collect()
+}
+
+/// The services to apply: the requested ones with their dependencies.
+fn selected_services(
+    project: &ProjectSpec,
+    request: &DeployRequest,
+) -> Result<BTreeSet<ServiceName>, Refusal> {
+    let requested = request.services.iter().chain(request.scale.keys());
+    for service in requested {
+        if !project.services.contains_key(service) {
+            return Err(Refusal::NotFound { what: "service", name: service.to_string() });
+        }
+    }
+    if request.services.is_empty() {
+        return Ok(project.services.keys().cloned().collect());
+    }
+    let mut selected = BTreeSet::new();
+    let mut pending = request.services.clone();
+    while let Some(service) = pending.pop() {
+        let Some(spec) = project.services.get(&service) else { continue };
+        if selected.insert(service) && !request.no_deps {
+            pending.extend(spec.depends_on.keys().cloned());
+        }
+    }
+    let init_containers = selected
+        .iter()
+        .filter_map(|name| project.services.get(name))
+        .flat_map(|service| &service.init_containers);
+    let init_containers: Vec<ServiceName> = init_containers.cloned().collect();
+    selected.extend(init_containers);
+    Ok(selected)
+}

@@ -1,0 +1,72 @@
+//! Checks the HTTP routes (`x-fizz.http`) of a deployment against those of other projects, and the releases of the
+//! nodes.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use fizz_cluster::state::{EncodingVersion, Feature};
+use fizz_model::{
+    ServiceName,
+    spec::{HttpRoute, ProjectSpec, ServiceSpec},
+};
+
+use crate::{FieldError, store::Store};
+
+/// Fizz releases that do not read version 5 of the replicated state's encoding cannot decode a service with routes.
+pub const HTTP_ROUTES: Feature =
+    Feature { name: "HTTP routes", encoding_version: EncodingVersion(5), first_release: "0.2" };
+
+/// Errors for routes that some nodes cannot read, or that conflict with those of other projects. A conflict with a
+/// route from container labels, such as Traefik's, is no error: these labels may be meant for another proxy.
+pub(super) fn route_errors(
+    store: &Store,
+    project: &ProjectSpec,
+    selected: &BTreeSet<ServiceName>,
+) -> Vec<FieldError> {
+    let services = selected.iter().filter_map(|service| project.services.get(service));
+    let mut errors = vec![];
+    for service in services.filter(|service| !service.x_fizz.http.is_empty()) {
+        if let Err(error) = store.state.supports(HTTP_ROUTES) {
+            errors.push(route_error(service, error.to_string()));
+        }
+        let deployed = store.projects.iter().map(|(_, parsed)| &parsed.spec);
+        let conflicts = route_conflicts(project, service, deployed).into_iter();
+        let written = conflicts.filter(|(own, other, _)| own.source.or(other.source).is_none());
+        errors.extend(written.map(|(_, _, error)| error));
+    }
+    errors
+}
+
+/// The routes of a service that match the same requests as a route of another project, as tuples of the service's
+/// route, the other route and an error.
+pub fn route_conflicts<'a>(
+    project: &ProjectSpec,
+    service: &'a ServiceSpec,
+    deployed: impl Iterator<Item = &'a Arc<ProjectSpec>>,
+) -> Vec<(&'a HttpRoute, &'a HttpRoute, FieldError)> {
+    let mut conflicts = vec![];
+    if service.x_fizz.http.is_empty() {
+        return conflicts;
+    }
+    for other in deployed.filter(|other| other.name != project.name) {
+        for other_service in other.services.values() {
+            for other_route in &other_service.x_fizz.http {
+                let routes = service.x_fizz.http.iter();
+                conflicts.extend(routes.filter(|route| route.conflicts_with(other_route)).map(|route| {
+                    let message = format!(
+                        "{}/{} has a route for {} already, and only one of the two can get its requests; remove one, \
+                         or change its host or path",
+                        other.name,
+                        other_service.name,
+                        route.name()
+                    );
+                    (route, other_route, route_error(service, message))
+                }));
+            }
+        }
+    }
+    conflicts
+}
+
+fn route_error(service: &ServiceSpec, message: String) -> FieldError {
+    FieldError::new(&["services", service.name.as_str(), "x-fizz", "http"], message)
+}

@@ -1,0 +1,57 @@
+//! Finds the services that a request names, those that wait for a job, and whether their project is being removed.
+
+use std::collections::BTreeMap;
+
+use fizz_cluster::state::{ClusterState, Removal};
+use fizz_model::{
+    ProjectName, ServiceKey, ServiceName,
+    spec::{ProjectSpec, ServiceSpec},
+};
+
+use crate::{Refusal, store::Store};
+
+/// Refuses changes to a project during its removal, as they would keep parts of the project.
+pub(crate) fn refuse_during_removal(store: &Store, project: &ProjectName) -> Result<(), Refusal> {
+    if removal_of(store, project).is_some() {
+        let reason = format!("`{project}` is being removed; wait until it is gone, then try again");
+        return Err(Refusal::Conflict(reason));
+    }
+    Ok(())
+}
+
+/// The options of a project's removal, if it is being removed.
+pub(crate) fn removal_of<'a>(store: &'a Store, project: &ProjectName) -> Option<&'a Removal> {
+    store.state.deployments().get(project)?.removal.as_ref()
+}
+
+/// The named services of a project, or all if none is named.
+pub(crate) fn service_keys(
+    state: &ClusterState,
+    project: &ProjectName,
+    services: &[ServiceName],
+) -> Result<Vec<ServiceKey>, Refusal> {
+    if state.deployments().get(project).is_none() {
+        return Err(Refusal::NotFound { what: "deployment", name: project.to_string() });
+    }
+    let keys: Vec<ServiceKey> = state.services_of(project).map(|(key, _)| key.clone()).collect();
+    for service in services {
+        if !keys.iter().any(|key| key.service == *service) {
+            return Err(Refusal::NotFound { what: "service", name: service.to_string() });
+        }
+    }
+    let is_selected = |key: &ServiceKey| services.is_empty() || services.contains(&key.service);
+    Ok(keys.into_iter().filter(is_selected).collect())
+}
+
+/// The `pre_deploy` jobs and init containers, each with the services that wait for it.
+pub(super) fn dependents_by_job(
+    project: &ProjectSpec,
+) -> BTreeMap<&ServiceName, Vec<&ServiceSpec>> {
+    let mut dependents: BTreeMap<&ServiceName, Vec<&ServiceSpec>> = BTreeMap::new();
+    for service in project.services.values() {
+        for job in service.pre_rollout_jobs() {
+            dependents.entry(job).or_default().push(service);
+        }
+    }
+    dependents
+}

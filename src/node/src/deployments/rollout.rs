@@ -1,0 +1,309 @@
+//! Users' control of rollouts: pause, resume, promote, abort, and roll back to an earlier version.
+//!
+//! A *template* is one version of a service's definition and image, like a pod template. A *revision* is an entry of a
+//! deployment's history, with the templates of that version. A *slot* is the number of a replica, as in `web-1`. A
+//! *model* is a project's merged Compose files, as JSON.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use fizz_cluster::state::{
+    ClusterState, DeploymentRecord, DesiredState, RevisionKey, RevisionRecord, Rollout,
+    ServiceRecord, Stage, Template,
+};
+use fizz_model::{ProjectName, ServiceKey, ServiceName, spec::ServiceSpec};
+use fizz_reconcile as reconcile;
+use serde_json::Value;
+
+use super::{
+    completed_init::skip_completed_init_containers,
+    cron::cron_start_time,
+    decision::{NewDeployment, ServiceDecision, apply, next_rollout, orphans},
+    failed_versions::{failed_template, is_other_version},
+    init::{obsolete_init_containers, roll_back_init_containers},
+    lookup::{refuse_during_removal, service_keys},
+    planned_services::{planned_service, planned_services},
+    ports::conflicts,
+    replace_reasons::explain_replacements,
+};
+use crate::{
+    DeploymentPlan, Now, Refusal, Response, RollbackRequest, RolloutVerb,
+    data::plan::{PlannedServices, data_changes},
+    preflight,
+    projects::definition,
+    secrets::mounts::lost_secret_errors,
+    store::Store,
+};
+
+/// The reason for the rollback of an aborted rollout.
+const ABORTED: &str = "it was aborted";
+
+/// Pauses, resumes, promotes or aborts rollouts.
+pub(crate) fn control_rollout(
+    store: &mut Store,
+    project: &ProjectName,
+    services: &[ServiceName],
+    verb: RolloutVerb,
+    now: Now,
+) -> Result<Response, Refusal> {
+    refuse_during_removal(store, project)?;
+    let keys = service_keys(&store.state, project, services)?;
+    let is_applicable = |key: &&ServiceKey| {
+        store.state.services().get(key).is_some_and(|service| {
+            verb.applies_to(service.rollout.stage)
+                && (verb != RolloutVerb::Abort || service.previous.is_some())
+        })
+    };
+    let keys: Vec<ServiceKey> = keys.iter().filter(is_applicable).cloned().collect();
+    if keys.is_empty() {
+        let reason =
+            format!("no service of `{project}` {}; see `fizz ps`", verb.required_condition());
+        return Err(Refusal::Conflict(reason));
+    }
+    for key in keys {
+        let stage = if verb == RolloutVerb::Resume && has_only_canaries(store, &key) {
+            Stage::Canary
+        } else {
+            Stage::Progressing
+        };
+        store.update_service(&key, now, |record| match verb {
+            RolloutVerb::Pause => record.rollout.stage = Stage::Paused,
+            RolloutVerb::Resume | RolloutVerb::Promote => {
+                record.rollout = Rollout { stage, last_failure: None };
+            }
+            RolloutVerb::Abort => reconcile::roll_back(record, Some(ABORTED.into())),
+        });
+        if verb == RolloutVerb::Abort {
+            roll_back_init_containers(store, &key, now);
+        }
+    }
+    store.reparse_project(project);
+    Ok(Response::Done)
+}
+
+/// Whether a service's rollout has updated only its canaries.
+fn has_only_canaries(store: &Store, key: &ServiceKey) -> bool {
+    let canaries = store.projects.spec_of(key).and_then(|service| service.x_fizz.canary);
+    let (Some(canaries), Some(record)) = (canaries, store.state.services().get(key)) else {
+        return false;
+    };
+    let containers = store.containers.of_service(key);
+    let updated =
+        containers.filter(|container| container.matches_template(&record.template)).count();
+    record.previous.is_some() && updated <= canaries as usize
+}
+
+/// Rolls back a deployment, or one of its services.
+pub(crate) fn roll_back(
+    store: &mut Store,
+    request: &RollbackRequest,
+    now: Now,
+) -> Result<Response, Refusal> {
+    let name = &request.project;
+    refuse_during_removal(store, name)?;
+    let deployment = deployment_at_version(store, name, request.if_version)?;
+    let (target, record) = rollback_target(&store.state, request)?;
+    let services =
+        record.services.iter().map(|(name, template)| (name.clone(), &*template.definition));
+    let target_spec = definition::decode_deployment(&record.model, services)?;
+    let target_model: Value = record.model.parse().unwrap_or_default();
+    // If only one service is rolled back, the networks, volumes, configs and secrets of the others do not change.
+    let (mut model, mut removed) = match &request.service {
+        Some(_) => (deployment.model.parse().unwrap_or_default(), vec![]),
+        None => (target_model.clone(), orphans(store, &target_spec, &[], true).1),
+    };
+    let mut decisions = vec![];
+    for (service, template) in &record.services {
+        let is_selected = request.service.as_ref().is_none_or(|name| {
+            let spec = target_spec.services.get(name);
+            name == service || spec.is_some_and(|spec| spec.init_containers.contains(service))
+        });
+        if let Some(spec) = target_spec.services.get(service).filter(|_| is_selected) {
+            let key = ServiceKey { project: name.clone(), service: service.clone() };
+            let template = definition::save_top_level_entries(template, &target_model, &mut model);
+            decisions.push(decide_rollback(store, &key, &template, spec, now));
+        }
+    }
+    skip_completed_init_containers(store, &target_spec, &mut decisions);
+    explain_replacements(store, &target_spec, deployment.overlay, &mut decisions);
+    let applied = decisions.iter().map(|decision| decision.plan.service.clone()).collect();
+    removed.extend(obsolete_init_containers(store, &target_spec, &applied));
+    let replicas =
+        decisions.iter().map(|decision| (decision.plan.service.clone(), decision.record.replicas));
+    let replicas = replicas.collect();
+    let mut errors = conflicts(store, &target_spec, &applied, &replicas, deployment.overlay);
+    errors.extend(lost_secret_errors(&store.state, &target_spec, &applied));
+    preflight::refuse_errors(&errors)?;
+    let plan = DeploymentPlan {
+        version_before: deployment.version,
+        version: deployment.version + 1,
+        services: planned_services(store, &decisions, &removed),
+        overlay: deployment.overlay,
+        data: data_changes(
+            store,
+            &PlannedServices {
+                project: &target_spec,
+                applied: &applied,
+                removed: &removed,
+                renews_volumes: false,
+                sees_other_projects: false,
+                existing: &BTreeSet::new(),
+            },
+        ),
+        ..DeploymentPlan::default()
+    };
+    if !request.dry_run {
+        let next = NewDeployment {
+            model: &model,
+            spec: Some(&target_spec),
+            parsed: None,
+            working_dir: &deployment.working_dir,
+            files: &deployment.files,
+            version: deployment.version + 1,
+            rollback_to: Some(target.version),
+            overlay: deployment.overlay,
+            grace: None,
+            secrets: vec![],
+        };
+        apply(store, name, next, decisions, &removed, now);
+    }
+    Ok(Response::Planned(Box::new(plan)))
+}
+
+/// A deployment. It is an error if it is no longer at the version that the request was planned for.
+pub(super) fn deployment_at_version(
+    store: &Store,
+    name: &ProjectName,
+    planned: Option<u64>,
+) -> Result<Arc<DeploymentRecord>, Refusal> {
+    let Some(deployment) = store.state.deployments().get(name).cloned() else {
+        return Err(Refusal::NotFound { what: "deployment", name: name.to_string() });
+    };
+    let version = deployment.version;
+    match planned.filter(|number| *number != version) {
+        Some(planned) => Err(Refusal::VersionConflict { project: name.clone(), version, planned }),
+        None => Ok(deployment),
+    }
+}
+
+/// The planned change of one service that is rolled back to a template, and its new record.
+pub(super) fn decide_rollback(
+    store: &Store,
+    key: &ServiceKey,
+    template: &Template,
+    spec: &ServiceSpec,
+    now: Now,
+) -> ServiceDecision {
+    let current = store.state.services().get(key).map(AsRef::as_ref);
+    let (previous, rollout) = next_rollout(store, key, spec, current, template, false);
+    let new_record = ServiceRecord {
+        template: template.clone(),
+        previous,
+        rollout,
+        target_nodes: BTreeMap::new(),
+        cron_start_time: cron_start_time(store, key, spec, now),
+        completed_job_slots: BTreeSet::new(),
+        replicas: definition::replica_count(spec.deploy.mode),
+        desired_state: DesiredState::Run,
+        restart_requests: 0,
+        start_requests: 1,
+        grace: None,
+        renew_volumes: false,
+    };
+    let mut record = match current {
+        None => new_record,
+        Some(current) => ServiceRecord {
+            target_nodes: current.target_nodes.clone(),
+            completed_job_slots: match current.template.is_same(template) {
+                true => current.completed_job_slots.clone(),
+                false => BTreeSet::new(),
+            },
+            replicas: current.replicas,
+            restart_requests: current.restart_requests,
+            start_requests: current.start_requests + 1,
+            ..new_record
+        },
+    };
+    store.reset_rollout_if_no_containers(key, &mut record);
+    let plan = planned_service(store, key, current, &record);
+    ServiceDecision { plan, record }
+}
+
+/// The version to roll back to: the requested one, or else the last one that differs from the current version.
+pub fn rollback_target(
+    state: &ClusterState,
+    request: &RollbackRequest,
+) -> Result<(RevisionKey, Arc<RevisionRecord>), Refusal> {
+    let name = &request.project;
+    let keys = service_keys(state, name, request.service.as_slice())?;
+    let is_requested = |key: &RevisionKey| {
+        // `content` is a hash of the revision, of which the request may give a prefix.
+        request.version.is_none_or(|number| number == key.version)
+            && request
+                .content
+                .as_ref()
+                .is_none_or(|content| key.content.to_string().starts_with(content))
+    };
+    let revisions: Vec<_> =
+        state.revisions_of(name).map(|(key, revision)| (key.clone(), revision.clone())).collect();
+    let matching: Vec<_> = revisions.iter().filter(|(key, _)| is_requested(key)).cloned().collect();
+    let Some(version) = request.version else {
+        let services = state.services();
+        // The default target is never a version whose rollout has just failed.
+        let failed: Vec<(&ServiceName, Template)> = keys
+            .iter()
+            .filter_map(|key| Some((&key.service, failed_template(state, key)?)))
+            .collect();
+        let has_failed = |revision: &RevisionRecord| {
+            failed.iter().any(|(service, failed)| {
+                revision
+                    .services
+                    .get(*service)
+                    .is_some_and(|template| !is_other_version(template, failed))
+            })
+        };
+        let differs = |revision: &RevisionRecord| {
+            let has_other_template = keys.iter().any(|key| {
+                match (services.get(key), revision.services.get(&key.service)) {
+                    (Some(current), Some(target)) => is_other_version(&current.template, target),
+                    (Some(_), None) => request.service.is_none(),
+                    (None, target) => target.is_some(),
+                }
+            });
+            let is_removed =
+                |service: &ServiceName| !keys.iter().any(|key| key.service == *service);
+            has_other_template
+                || (request.service.is_none() && revision.services.keys().any(is_removed))
+        };
+        let last = revisions
+            .into_iter()
+            .rev()
+            .find(|(_, revision)| differs(revision) && !has_failed(revision));
+        return last.ok_or_else(|| {
+            let reason = format!("`{name}` was never anything else: see `fizz history {name}`");
+            Refusal::Conflict(reason)
+        });
+    };
+    match matching.as_slice() {
+        [(key, revision)] => match &request.service {
+            Some(service) if !revision.services.contains_key(service) => {
+                let reason = format!("version {version} of `{name}` has no service `{service}`");
+                Err(Refusal::Conflict(reason))
+            }
+            Some(_) | None => Ok((key.clone(), revision.clone())),
+        },
+        [] => Err(Refusal::NotFound { what: "version", name: format!("{name} {version}") }),
+        revisions => {
+            let names = revisions.iter().map(|(key, _)| format!("{version}.{}", key.short()));
+            let names: Vec<String> = names.collect();
+            let reason = format!(
+                "version {version} of `{name}` was applied in two parts of the cluster at the \
+                 same time: say which, {}",
+                names.join(" or ")
+            );
+            Err(Refusal::Conflict(reason))
+        }
+    }
+}

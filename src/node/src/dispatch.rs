@@ -1,0 +1,119 @@
+//! Passes each request to the module that carries it out.
+//!
+//! A *grant* is the stored permissions of an access token. A *writer id* names one node's copy of the replicated state;
+//! it changes if that copy is restored from a backup.
+
+use fizz_cluster::gossip::Key;
+use fizz_model::SecretsLockId;
+
+use super::{
+    Node, Now, Refusal, Request, Response,
+    access_tokens::{create_grant, revoke_grant},
+    certificates::requests::change_certificate,
+    data::records::write_own_data,
+    deployments::{
+        commands::{apply_verb, down},
+        deploy::deploy,
+        migrate::migrate,
+        rollout::{control_rollout, roll_back},
+    },
+    membership::{admit, readmit, remove_node, rotate_cluster_key, set_labels},
+    placement::{rebalance::rebalance, services::explain},
+    secrets::{
+        locking::lock_secrets,
+        requests::{put_secret, rotate_secret},
+    },
+    upgrade::requests::upgrade,
+};
+
+impl Node {
+    /// Carries out a request.
+    pub(super) fn handle_request(
+        &mut self,
+        request: Request,
+        now: Now,
+    ) -> Result<Response, Refusal> {
+        let Self { store, agent, gc, .. } = self;
+        if request.is_user_change()
+            && let Some(reason) = store.cluster.clock_problem()
+        {
+            return Err(Refusal::Conflict(reason));
+        }
+        match request {
+            Request::Admit(request) => admit(store, *request, now),
+            Request::Readmit(node, writer) => readmit(store, node, writer, now),
+            Request::RemoveNode { node, force, rotation } => {
+                remove_node(store, agent, node, force, rotation.map(|rotation| *rotation), now)
+            }
+            Request::Rotate(rotation) => rotate_cluster_key(store, *rotation, now),
+            Request::PutSecret(path, sealed) => put_secret(store, path, sealed, now),
+            Request::RotateSecret(request) => rotate_secret(store, &request, now),
+            Request::LockSecrets(request) => lock_secrets(store, gc, &request, now),
+            Request::UnlockSecrets(lock, key) => self.accept_lock_key(lock, key),
+            Request::SetLabels(labels) => set_labels(store, labels, now),
+            Request::VolumeRemoved(volume) => {
+                store.host.advertised_inventory.volume_removed(&volume, &store.projects);
+                write_own_data(store, &volume, None, now);
+                Ok(Response::Done)
+            }
+            Request::Volume(request) => {
+                self.volumes.handle_volume_request(store, agent, *request, now)
+            }
+            Request::Leave => self.leave(),
+            Request::Upgrade(request) => {
+                let view = self.view();
+                upgrade(&mut self.store, *request, &view, now)
+            }
+            Request::CreateGrant(name, grant) => create_grant(store, name, *grant, now),
+            Request::RevokeGrant(name) => revoke_grant(store, name, now),
+            Request::Certificate(request) => change_certificate(store, *request, now),
+            Request::Deploy(request) => deploy(store, &request, now),
+            Request::Down(request) => down(store, &request, now),
+            Request::Services(project, services, verb) => {
+                apply_verb(store, &project, &services, verb, now)
+            }
+            Request::Rollout(project, services, verb) => {
+                control_rollout(store, &project, &services, verb, now)
+            }
+            Request::Rollback(request) => roll_back(store, &request, now),
+            Request::Migrate(request) => migrate(store, &request, now),
+            Request::Explain(key) => explain(store, &key, now),
+            Request::Rebalance { dry_run } => Ok(rebalance(store, dry_run, now)),
+            Request::SetAvailability(availability) => {
+                store.update_own_record(now, |node| node.settings.availability = availability);
+                Ok(Response::Done)
+            }
+            Request::Run(request) => agent.run_one_off(store, *request, now),
+            Request::StartAttached(container) => agent.start_after_attach(store, container),
+            Request::Remove { container, force, volumes } => {
+                agent.request_removal(store, container, force, volumes, now)
+            }
+        }
+    }
+
+    /// Accepts the key that `fizz secret lock` has locked the secrets with, from another node or from users' Shamir
+    /// shares, and starts the containers that have waited for it.
+    pub(super) fn accept_lock_key(
+        &mut self,
+        lock: SecretsLockId,
+        key: Key,
+    ) -> Result<Response, Refusal> {
+        let Some(cluster_keys) = self.store.cluster.keys() else { return Ok(Response::Done) };
+        let result = self.store.secrets_lock.accept_key(lock, key, cluster_keys, &self.store.state);
+        result.map_err(Refusal::Conflict)?;
+        self.store.apply_secrets_lock_records();
+        self.agent.retry_failed_operations();
+        self.store.work_queue.enqueue_all();
+        Ok(Response::Done)
+    }
+
+    /// Leaves the cluster once this event is handled. Another node has recorded the departure already.
+    fn leave(&mut self) -> Result<Response, Refusal> {
+        if !self.store.cluster.is_joined() {
+            let reason = "this node is in no cluster: there is nothing to leave";
+            return Err(Refusal::Conflict(reason.to_owned()));
+        }
+        self.is_leaving = true;
+        Ok(Response::Done)
+    }
+}

@@ -1,0 +1,289 @@
+//! Health checks: one monitor for each container that runs.
+//!
+//! The rules are those of Compose's `healthcheck`: after `retries` failures in a row a container is
+//! unhealthy; failures in the start period do not count, and the first success ends that period.
+//! Fizz adds a limit: after `failed_after` failures in a row (twice `retries` by default), the container
+//! has failed and is replaced.
+
+use fizz_model::{
+    Millis, MonotonicTime,
+    spec::{HealthSpec, HealthTest},
+};
+
+// Defaults for what neither the service nor the image sets.
+const INTERVAL: Millis = Millis::from_secs(30);
+const TIMEOUT: Millis = Millis::from_secs(30);
+const START_INTERVAL: Millis = Millis::from_secs(5);
+const RETRIES: u32 = 3;
+
+/// A health check in which the defaults are filled in.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HealthCheck {
+    /// The test to run.
+    pub test: HealthTest,
+    /// The time between the end of one check and the next.
+    pub interval: Millis,
+    /// The time after which a test without a result has failed.
+    pub timeout: Millis,
+    /// The number of failures in a row after which the container is unhealthy.
+    pub retries: u32,
+    /// The number of failures in a row after which the container has failed and is replaced.
+    pub failed_after: u32,
+    /// The time after the start in which failures do not count.
+    pub start_period: Millis,
+    /// The time between checks in the start period.
+    pub start_interval: Millis,
+}
+
+/// What the result of a check means for the container's health.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// The state does not change: the container is starting, or has not failed often enough.
+    Undecided,
+    /// The container is healthy.
+    Passed,
+    /// The container has become unhealthy.
+    BecameUnhealthy,
+    /// The container was unhealthy for too long: it has failed and is replaced.
+    LivenessFailed,
+}
+
+/// The state of a running container's health checks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Monitor {
+    check: HealthCheck,
+    /// Whether the container has not passed a check yet.
+    is_starting: bool,
+    start_period_end: MonotonicTime,
+    /// The number of failures in a row.
+    failures: u32,
+    /// When the next check is due; `None` while one runs.
+    due: Option<MonotonicTime>,
+    has_verdict: bool,
+}
+
+impl HealthCheck {
+    /// The health check of a container: the service's settings, then the image's, then the defaults.
+    /// `None` if neither has a test, or the test is disabled.
+    #[must_use]
+    pub fn new(
+        service: Option<&HealthSpec>,
+        image: Option<&HealthSpec>,
+        failed_after: Option<u32>,
+    ) -> Option<Self> {
+        let test_of = |spec: Option<&HealthSpec>| spec.and_then(|check| check.test.clone());
+        let test = match test_of(service).or_else(|| test_of(image))? {
+            HealthTest::Disabled => return None,
+            test @ (HealthTest::Command(_)
+            | HealthTest::Shell(_)
+            | HealthTest::Http(_)
+            | HealthTest::Tcp(_)) => test,
+        };
+        // In Compose and in images, 0 means not set.
+        let duration = |field: fn(&HealthSpec) -> Option<Millis>, default: Millis| {
+            let duration_of =
+                |spec: Option<&HealthSpec>| spec.and_then(field).filter(|time| *time != Millis(0));
+            duration_of(service).or_else(|| duration_of(image)).unwrap_or(default)
+        };
+        let retries_of = |spec: Option<&HealthSpec>| {
+            spec.and_then(|check| check.retries).filter(|number| *number != 0)
+        };
+        let retries = retries_of(service).or_else(|| retries_of(image)).unwrap_or(RETRIES);
+        Some(Self {
+            test,
+            interval: duration(|spec| spec.interval, INTERVAL),
+            timeout: duration(|spec| spec.timeout, TIMEOUT),
+            retries,
+            failed_after: failed_after.unwrap_or(retries.saturating_mul(2)).max(retries),
+            start_period: duration(|spec| spec.start_period, Millis(0)),
+            start_interval: duration(|spec| spec.start_interval, START_INTERVAL),
+        })
+    }
+}
+
+impl Monitor {
+    /// A monitor for a container whose process has started at this time.
+    #[must_use]
+    pub fn new(check: HealthCheck, started: MonotonicTime) -> Self {
+        let start_period_end = started + check.start_period;
+        let mut monitor = Self {
+            check,
+            is_starting: true,
+            start_period_end,
+            failures: 0,
+            due: None,
+            has_verdict: false,
+        };
+        monitor.due = Some(started + monitor.interval(started));
+        monitor
+    }
+
+    /// A monitor for a container that has run for `uptime`, for instance under an earlier daemon. Its first
+    /// check is due at once. `is_starting` if the container has not passed a check yet.
+    #[must_use]
+    pub fn resumed(
+        check: HealthCheck,
+        is_starting: bool,
+        uptime: Millis,
+        now: MonotonicTime,
+    ) -> Self {
+        let start_period_end = now + Millis(check.start_period.0.saturating_sub(uptime.0));
+        Self {
+            check,
+            is_starting,
+            start_period_end,
+            failures: 0,
+            due: Some(now),
+            has_verdict: false,
+        }
+    }
+
+    /// The health check that is run.
+    #[must_use]
+    pub fn check(&self) -> &HealthCheck {
+        &self.check
+    }
+
+    /// Whether a result has decided if the container is healthy.
+    #[must_use]
+    pub fn has_verdict(&self) -> bool {
+        self.has_verdict
+    }
+
+    /// When the next check is due; `None` while one runs.
+    #[must_use]
+    pub fn due(&self) -> Option<MonotonicTime> {
+        self.due
+    }
+
+    /// Marks a check as running.
+    pub fn start_check(&mut self) {
+        self.due = None;
+    }
+
+    /// Ends a check without a result. The next one is due after the usual interval.
+    pub fn skip_check(&mut self, now: MonotonicTime) {
+        self.due = Some(now + self.interval(now));
+    }
+
+    /// Ends a check with a result.
+    pub fn record_result(&mut self, passed: bool, now: MonotonicTime) -> Verdict {
+        let is_in_start_period = self.is_in_start_period(now);
+        let verdict = if passed {
+            (self.is_starting, self.failures) = (false, 0);
+            Verdict::Passed
+        } else if is_in_start_period {
+            Verdict::Undecided
+        } else {
+            self.failures = self.failures.saturating_add(1);
+            if self.check.failed_after <= self.failures && self.check.retries < self.failures {
+                Verdict::LivenessFailed
+            } else if self.check.retries <= self.failures {
+                Verdict::BecameUnhealthy
+            } else {
+                Verdict::Undecided
+            }
+        };
+        self.due = Some(now + self.interval(now));
+        self.has_verdict |= verdict != Verdict::Undecided;
+        verdict
+    }
+
+    fn is_in_start_period(&self, now: MonotonicTime) -> bool {
+        self.is_starting && now < self.start_period_end
+    }
+
+    /// The time until the next check.
+    fn interval(&self, now: MonotonicTime) -> Millis {
+        if self.is_in_start_period(now) {
+            self.check.start_interval.min(self.check.interval)
+        } else {
+            self.check.interval
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check() -> HealthCheck {
+        let spec = HealthSpec {
+            test: Some(HealthTest::Shell("true".into())),
+            interval: Some(Millis(100)),
+            timeout: None,
+            retries: Some(2),
+            start_period: None,
+            start_interval: None,
+        };
+        HealthCheck::new(Some(&spec), None, None).unwrap()
+    }
+
+    #[test]
+    fn a_container_is_unhealthy_after_its_retries_and_fails_after_twice_as_many() {
+        let mut monitor = Monitor::new(check(), MonotonicTime(0));
+        let verdicts: Vec<Verdict> = (1..=4)
+            .map(|number| monitor.record_result(false, MonotonicTime(number * 100)))
+            .collect();
+        let (undecided, unhealthy) = (Verdict::Undecided, Verdict::BecameUnhealthy);
+        assert_eq!(verdicts, [undecided, unhealthy, unhealthy, Verdict::LivenessFailed]);
+    }
+
+    #[test]
+    fn one_success_resets_the_count_of_failures() {
+        let mut monitor = Monitor::new(check(), MonotonicTime(0));
+        assert_eq!(monitor.record_result(false, MonotonicTime(100)), Verdict::Undecided);
+        assert_eq!(monitor.record_result(true, MonotonicTime(200)), Verdict::Passed);
+        assert_eq!(monitor.record_result(false, MonotonicTime(300)), Verdict::Undecided);
+    }
+
+    #[test]
+    fn failures_in_the_start_period_do_not_count_until_the_first_success() {
+        let check =
+            HealthCheck { start_period: Millis(1000), start_interval: Millis(10), ..check() };
+        let mut monitor = Monitor::new(check, MonotonicTime(0));
+        assert_eq!(monitor.due(), Some(MonotonicTime(10)));
+        for millis in [10, 20, 30] {
+            assert_eq!(monitor.record_result(false, MonotonicTime(millis)), Verdict::Undecided);
+        }
+        assert_eq!(monitor.record_result(true, MonotonicTime(40)), Verdict::Passed);
+        assert_eq!(monitor.due(), Some(MonotonicTime(140)));
+        assert_eq!(monitor.record_result(false, MonotonicTime(140)), Verdict::Undecided);
+        assert_eq!(monitor.record_result(false, MonotonicTime(240)), Verdict::BecameUnhealthy);
+    }
+
+    #[test]
+    fn a_resumed_monitor_keeps_the_rest_of_the_start_period() {
+        let check = HealthCheck { start_period: Millis(1000), ..check() };
+        let mut resumed = Monitor::resumed(check.clone(), true, Millis(400), MonotonicTime(5000));
+        assert_eq!(resumed.due(), Some(MonotonicTime(5000)));
+        assert_eq!(resumed.record_result(false, MonotonicTime(5599)), Verdict::Undecided);
+        assert_eq!(resumed.record_result(false, MonotonicTime(5600)), Verdict::Undecided);
+        assert_eq!(resumed.record_result(false, MonotonicTime(5601)), Verdict::BecameUnhealthy);
+        let mut resumed = Monitor::resumed(check, false, Millis(400), MonotonicTime(5000));
+        assert_eq!(resumed.record_result(false, MonotonicTime(5000)), Verdict::Undecided);
+        assert_eq!(resumed.record_result(false, MonotonicTime(5001)), Verdict::BecameUnhealthy);
+    }
+
+    #[test]
+    fn the_service_overrides_the_image_and_can_switch_its_check_off() {
+        let spec_with = |test| HealthSpec {
+            test,
+            interval: None,
+            timeout: None,
+            retries: Some(7),
+            start_period: None,
+            start_interval: None,
+        };
+        let image = HealthSpec {
+            interval: Some(Millis(5)),
+            ..spec_with(Some(HealthTest::Shell("image".into())))
+        };
+        let merged = HealthCheck::new(Some(&spec_with(None)), Some(&image), None).unwrap();
+        assert_eq!((merged.test, merged.interval.0), (HealthTest::Shell("image".into()), 5));
+        assert_eq!(merged.retries, 7);
+        let disabled = spec_with(Some(HealthTest::Disabled));
+        assert_eq!(HealthCheck::new(Some(&disabled), Some(&image), None), None);
+        assert_eq!(HealthCheck::new(None, None, None), None);
+    }
+}

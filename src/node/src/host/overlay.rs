@@ -1,0 +1,207 @@
+//! Allocates the addresses of this node's containers in the overlay network. They come from *blocks*, subnets that the
+//! node *claims* (reserves) in its *mesh record*, the replicated record of its WireGuard settings.
+//!
+//! A node allocates addresses from its own blocks only. It uses a new block after a delay, so that the other nodes can
+//! receive its claim first. If two halves of a cluster have claimed the same block, [`Blocks`] determines on every node
+//! which node keeps it. The other node gives its containers new addresses while they run.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::Ipv4Addr,
+};
+
+use fizz_cluster::{
+    state::{ClusterState, IpAllocation, MeshRecord},
+    topology::{self, AddressLayout, Blocks, assign_blocks, mesh_nodes},
+};
+use fizz_model::{ContainerId, Millis, MonotonicTime, NodeId, Now, Random};
+use ipnet::Ipv4Net;
+
+use crate::{MeshConfig, Underlay};
+
+/// The time between the claim of a block and its first use: a few rounds of gossip.
+pub(crate) const CLAIM_DELAY: Millis = Millis(1_000);
+
+/// Allocates the overlay addresses of this node's containers.
+#[derive(Debug)]
+pub(crate) struct AddressAllocator {
+    me: NodeId,
+    plan: AddressLayout,
+    /// This node's mesh record, with its claims.
+    mesh: MeshRecord,
+    blocks: Blocks,
+    /// The blocks that this node has claimed recently, and when it may use them.
+    pending_claims: BTreeMap<Ipv4Net, MonotonicTime>,
+    /// Whether a node's record has changed, so that the owners of the blocks must be computed again.
+    blocks_stale: bool,
+    /// Whether a container may need a new address: it has none, or its address is outside this node's blocks.
+    needs_reassignment: bool,
+}
+
+impl AddressAllocator {
+    /// The allocator of a node that has just started. The measured values of its previous mesh record stay until they
+    /// are measured again.
+    pub(crate) fn new(me: NodeId, config: MeshConfig, previous: Option<MeshRecord>) -> Self {
+        let MeshConfig { plan, key, endpoints, degraded } = config;
+        let (observed_endpoints, peers_without_direct_path, ingress_degraded, claims) = previous
+            .map(|mesh| {
+                (
+                    mesh.observed_endpoints,
+                    mesh.peers_without_direct_path,
+                    mesh.ingress_degraded,
+                    mesh.claims,
+                )
+            })
+            .unwrap_or_default();
+        Self {
+            me,
+            plan,
+            mesh: MeshRecord {
+                key,
+                endpoints,
+                observed_endpoints,
+                peers_without_direct_path,
+                degraded,
+                ingress_degraded,
+                claims,
+            },
+            blocks: Blocks::default(),
+            pending_claims: BTreeMap::new(),
+            blocks_stale: true,
+            needs_reassignment: false,
+        }
+    }
+
+    /// The address ranges of the overlay.
+    pub(crate) fn plan(&self) -> AddressLayout {
+        self.plan
+    }
+
+    /// Updates the mesh record after a change of the underlay, the physical network that carries WireGuard.
+    pub(crate) fn underlay_changed(&mut self, underlay: Underlay) {
+        let Underlay {
+            address: _,
+            key,
+            endpoints,
+            observed_endpoints,
+            peers_without_direct_path,
+            ingress_degraded,
+        } = underlay;
+        let mesh = &mut self.mesh;
+        (mesh.key, mesh.endpoints, mesh.observed_endpoints) = (key, endpoints, observed_endpoints);
+        (mesh.peers_without_direct_path, mesh.ingress_degraded) =
+            (peers_without_direct_path, ingress_degraded);
+    }
+
+    /// This node's mesh record as it must be written. It keeps the claims of the current record, even if another node
+    /// wrote that.
+    pub(crate) fn record(&self, current: Option<&MeshRecord>) -> MeshRecord {
+        let mut mesh = self.mesh.clone();
+        for (block, since) in current.iter().flat_map(|mesh| &mesh.claims) {
+            mesh.claims.entry(*block).or_insert(*since);
+        }
+        mesh
+    }
+
+    /// Notes that a node's record has changed, and perhaps its claims.
+    pub(crate) fn mark_dirty(&mut self) {
+        self.blocks_stale = true;
+    }
+
+    /// Whether this node owns no block. If a node's record has changed, the owners of the blocks are computed again
+    /// first.
+    pub(crate) fn lacks_block(&mut self, state: &ClusterState, now: MonotonicTime) -> bool {
+        if std::mem::take(&mut self.blocks_stale) {
+            self.blocks = assign_blocks(&self.plan, &mesh_nodes(state));
+            self.needs_reassignment = true;
+        }
+        self.pending_claims.retain(|_, usable_at| now < *usable_at);
+        self.blocks.of_node(self.me).next().is_none()
+    }
+
+    /// Claims one more block in the mesh record. Returns whether there was a free one.
+    pub(crate) fn claim_block(
+        &mut self,
+        state: &ClusterState,
+        random: &mut Random,
+        now: Now,
+    ) -> bool {
+        let Some(block) = self.blocks.choose(&self.plan, self.me, random) else { return false };
+        self.mesh.claims.insert(block, now.wall);
+        if state.nodes().iter().any(|(id, _)| *id != self.me) {
+            self.pending_claims.insert(block, now.monotonic + CLAIM_DELAY);
+        }
+        true
+    }
+
+    /// Drops this node's claims to blocks that other nodes own, unless a block contains an address in `used`. Returns
+    /// the mesh record if it has changed.
+    pub(crate) fn drop_lost_claims(&mut self, used: &BTreeSet<Ipv4Addr>) -> Option<MeshRecord> {
+        let lost = self.blocks.lost_by(self.me);
+        let lost: Vec<Ipv4Net> =
+            lost.filter(|block| !used.iter().any(|address| block.contains(address))).collect();
+        let count_before = self.mesh.claims.len();
+        self.mesh.claims.retain(|block, _| !lost.contains(block));
+        (self.mesh.claims.len() < count_before).then(|| self.mesh.clone())
+    }
+
+    /// Whether this node frees an address: it owns the address's block. One node (`is_first`: it has the lowest id of
+    /// those that are not dead) also frees the addresses of blocks that nobody owns, as writes of removed nodes may
+    /// still arrive.
+    pub(crate) fn frees_address(&self, allocation: &IpAllocation, is_first: bool) -> bool {
+        let address = self.plan.container_v4(allocation.address);
+        let holder = address.map(|address| self.blocks.holder(self.plan.block_of(address)));
+        holder.is_some_and(|holder| holder.map_or(is_first, |node| node == self.me))
+    }
+
+    /// The blocks that this node owns.
+    pub(crate) fn own_blocks(&self) -> Vec<Ipv4Net> {
+        self.blocks.of_node(self.me).collect()
+    }
+
+    /// A free address for a container, from the blocks that may be used now.
+    pub(crate) fn allocate(
+        &self,
+        container: ContainerId,
+        state: &ClusterState,
+        random: &mut Random,
+        now: MonotonicTime,
+    ) -> Option<Ipv4Addr> {
+        let is_usable = |network: &Ipv4Net| {
+            self.pending_claims.get(network).is_none_or(|usable_at| *usable_at <= now)
+        };
+        let mut usable = self.own_blocks();
+        usable.retain(is_usable);
+        let allocated = usable.iter().flat_map(|block| {
+            let allocated = state.ip_allocations_from(block.network());
+            allocated.map_while(move |allocation| {
+                Some((
+                    allocation.v4().filter(|address| block.contains(address))?,
+                    allocation.container,
+                ))
+            })
+        });
+        let allocated: BTreeMap<Ipv4Addr, ContainerId> = allocated.collect();
+        topology::allocate(&usable, &allocated, container, random)
+    }
+
+    /// Whether a claimed block may not be used yet.
+    pub(crate) fn has_pending_claims(&self) -> bool {
+        !self.pending_claims.is_empty()
+    }
+
+    /// Sets whether a container may need a new address.
+    pub(crate) fn set_needs_reassignment(&mut self, needs_reassignment: bool) {
+        self.needs_reassignment = needs_reassignment;
+    }
+
+    /// Whether a container may need a new address.
+    pub(crate) fn needs_reassignment(&self) -> bool {
+        self.needs_reassignment
+    }
+
+    /// When a recently claimed block may be used for containers that need a new address.
+    pub(crate) fn due(&self) -> Option<MonotonicTime> {
+        self.pending_claims.values().min().copied().filter(|_| self.needs_reassignment)
+    }
+}

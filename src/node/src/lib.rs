@@ -1,0 +1,340 @@
+//! A node of the cluster as a sans-I/O state machine: events go in, effects come out.
+//!
+//! [`Node::handle`] is the whole orchestrator. It owns no clock, no socket, no file and no task: the daemon carries out
+//! its *effects* (actions such as starting a container) and reports the results as events. After each event, the node
+//! reconciles the desired with the observed state and starts the health checks that are due.
+
+mod access_tokens;
+mod agent;
+mod certificates;
+mod cluster;
+mod cluster_images;
+mod data;
+mod deployments;
+mod dispatch;
+mod effect;
+mod event;
+mod gc;
+pub mod health;
+mod host;
+mod membership;
+mod placement;
+mod preflight;
+mod projects;
+mod refusal;
+mod request;
+mod response;
+mod secrets;
+mod store;
+mod trial_launch;
+mod upgrade;
+mod view;
+mod volumes;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+pub use certificates::{
+    needs::{CertificateSource, HttpsHost, Issuer, ORDER_TIME_MAX},
+    requests::CERTIFICATES,
+};
+pub use cluster::{ClusterConfig, MeshConfig, keys::is_cluster_key_replicated};
+pub use cluster_images::{
+    CLUSTER_IMAGES, images_to_replicate, retained_images, retained_templates,
+};
+pub use data::{
+    findings::{AnonymousMounts, DataReport, DataSurvey},
+    loss::{describe_data, describe_loss, explain_loss, ways_out_of_loss},
+};
+pub use deployments::{
+    http_routes::{HTTP_ROUTES, route_conflicts},
+    rollout::rollback_target,
+};
+pub use effect::{Activity, ApiEvent, Effect, EventSubject, Fetch, Launch, SetSecretsKey};
+pub use event::{Event, Failure, HealthCheckResult, IngressHealth, Observation, Underlay};
+pub use fizz_cluster::state::OrderError;
+pub use fizz_model::Now;
+pub use fizz_model::{copied_data_name, copies_name};
+pub use host::{
+    advertised_inventory::NodeInventory,
+    container_runtime::{NO_RUNTIME, RuntimeStatus},
+};
+pub use preflight::FieldError;
+pub use projects::{parsed_compose::ParsedCompose, placements::Placements};
+pub use refusal::Refusal;
+pub use request::{
+    AdmitNodeRequest, KeyRotation, LockRequest, Request, RequestId,
+    certificate::CertificateRequest,
+    project::{
+        DeployRequest, DownRequest, MigrateToOverlayRequest, RemovedImages, RollbackRequest,
+        RolloutVerb, RotateSecretRequest, RunRequest, ServiceVerb,
+    },
+    upgrade::{UpgradeRequest, UpgradeStart, UpgradeVerb},
+    volume::{VolumeAction, VolumeRequest, VolumeTask, leftover_data_name},
+};
+pub use response::{
+    DataChange, DataEffect, DataLocation, DeploymentPlan, NodeBoundService, PlacementExplanation,
+    PlannedAction, PlannedService, ReplaceReason, Response, RolledBack,
+};
+pub use secrets::{
+    mounts::{
+        deployments_for_rotation, external_secrets, pin_secret_versions, secret_of_container,
+        services_using_secret,
+    },
+    wrapping::EXTERNAL_SECRETS,
+};
+pub use upgrade::{
+    order::{UpgradeBlocker, UpgradeReadiness, UpgradeStep},
+    requests::planned_upgrade,
+};
+pub use view::{CheckResult, ClusterView, LastContact, MemberStatus, NodeView, Traffic};
+pub use volumes::backups::{BackupSource, ConfiguredBackup};
+pub use volumes::standby_specs::standby_copy_warning;
+
+use fizz_cluster::{
+    gossip::Input,
+    state::{ClusterState, NodeRecord},
+};
+use fizz_model::{MonotonicTime, NodeId, ProjectName};
+
+use agent::{
+    ContainerAgent,
+    addresses::{ingress_health_changed, underlay_changed},
+    enqueue_affected_projects,
+    runtime_outage::runtime_lost,
+};
+use gc::GarbageCollector;
+use host::overlay::AddressAllocator;
+use store::Store;
+use volumes::VolumeController;
+
+/// A node. It only dispatches events to its controllers, which own their fields and get the store (the replicated state
+/// and its indexes) as an argument.
+#[derive(Debug)]
+pub struct Node {
+    store: Store,
+    agent: ContainerAgent,
+    volumes: VolumeController,
+    gc: GarbageCollector,
+    /// Whether the node leaves its cluster once the current event is handled.
+    is_leaving: bool,
+}
+
+impl Node {
+    /// A node that starts with the state from its disk. `startup_record` is its own record as measured now, `seed` the
+    /// seed of its random choices. A deployment that this Fizz release cannot read is reported as stuck (in need of a
+    /// user's help), and its containers stay as they are.
+    #[must_use]
+    pub fn new(me: NodeId, startup_record: NodeRecord, state: ClusterState, seed: u64) -> Self {
+        let store = Store::new(me, startup_record, state, seed);
+        Self {
+            agent: ContainerAgent::new(&store),
+            store,
+            volumes: VolumeController::default(),
+            gc: GarbageCollector::default(),
+            is_leaving: false,
+        }
+    }
+
+    /// Makes the node a member of a cluster.
+    #[must_use]
+    pub fn with_cluster(mut self, config: ClusterConfig, now: Now) -> Self {
+        self.store.join(config, now);
+        self.gc = GarbageCollector::new(now.monotonic);
+        self
+    }
+
+    /// Handles one event, and returns what the daemon is to do.
+    pub fn handle(&mut self, event: Event, now: Now) -> Vec<Effect> {
+        // After a start, a node in a cluster defers writes until it has synced with its peers.
+        if event.leads_to_writes() && !self.store.cluster.may_write() {
+            self.store.pending_output.extend(self.store.cluster.defer(event));
+            return self.take_effects(now);
+        }
+        let is_due = self.local_wake().is_some_and(|wake| wake <= now.monotonic);
+        let mut needs_reconcile = self.apply_event(event, now) | is_due;
+        let deferred = self.store.cluster.take_deferred_events();
+        if !deferred.is_empty() {
+            // Deferred reports of the runtime must be compared with the current definitions.
+            self.store.decode_changed_projects();
+        }
+        for event in deferred {
+            needs_reconcile |= self.apply_event(event, now);
+        }
+        // An event that has caused thousands of writes leaves reconciling to the next tick, which is due at once.
+        if needs_reconcile && self.store.cluster.may_write() && !self.store.pending_output.is_full()
+        {
+            self.reconcile_due(now);
+        }
+        self.gc.run_gc(&mut self.store, &mut self.agent, now);
+        self.take_effects(now)
+    }
+
+    /// Applies an event. Returns whether a reconcile pass is needed.
+    fn apply_event(&mut self, event: Event, now: Now) -> bool {
+        let Self { store, agent, .. } = self;
+        enqueue_affected_projects(store, &event);
+        match event {
+            Event::Datagram(from, datagram) => {
+                return store.datagram_received(from, &datagram, now);
+            }
+            Event::Persisted(durable_seq) => {
+                store.cluster.mark_durable(durable_seq);
+                return false;
+            }
+            Event::WritesFetched(from, writes) => {
+                return store.handle_gossip(Input::Fetched(from, writes), now);
+            }
+            Event::FetchEnded(from, result) => {
+                return store.handle_gossip(Input::FetchEnded(from, result), now);
+            }
+            Event::KeyUnwrapped(epoch, key) => {
+                store.cluster.key_unwrapped(epoch, key);
+                store.apply_secrets_lock_records();
+            }
+            // The key of `fizz secret lock`, which is held in memory only. A wrong one is discarded and fetched again.
+            Event::SecretsLockKeyReceived(lock, key) => drop(self.accept_lock_key(lock, key)),
+            // The underlay is the physical network that carries the WireGuard overlay network.
+            Event::Underlay(underlay) => underlay_changed(store, *underlay),
+            Event::ProbeMembers(nodes) => {
+                return store.handle_gossip(Input::ProbeMembers(nodes), now);
+            }
+            Event::DuplicateFound(node, address) => store.duplicate_found(node, address, now),
+            // The load balancer of published ports has seen a container accept, refuse or ignore a connection.
+            Event::IngressHealth(container, health) => {
+                return ingress_health_changed(store, container, health, now);
+            }
+            Event::Ipv6SupportChanged(container, accepts_ipv6) => {
+                agent.ipv6_support_changed(store, container, accepts_ipv6, now);
+                return false;
+            }
+            Event::Tick if store.cluster.is_joined() => {
+                return store.handle_gossip(Input::Tick, now);
+            }
+            Event::Tick => {}
+            Event::Requested(id, request) => {
+                store.decode_changed_projects();
+                store.write_own_record(now);
+                let response = self.handle_request(request, now);
+                self.store.pending_output.push(Effect::Reply(id, response));
+            }
+            Event::RuntimeFound(version) => store.host.runtime.found(&version),
+            Event::ContainersListed(list, image_health_checks) => {
+                agent.containers_listed(store, list, &image_health_checks, now)
+            }
+            // The volumes, images, devices and taken ports of this machine.
+            Event::NodeInventory(resources) => store.inventory_listed(resources),
+            Event::DataReported(report) => {
+                let runs_until = |container| agent.runs_until(container, now);
+                data::report::data_reported(store, *report, runs_until, now);
+            }
+            Event::RuntimeLost(reason) => runtime_lost(store, reason, now),
+            Event::ContainerObserved(container, observation) => {
+                agent.container_observed(store, container, observation, now)
+            }
+            Event::OperationProgressed(id, activity) => {
+                agent.operation_progressed(store, id, activity)
+            }
+            Event::OperationFinished(container, result, observation) => {
+                agent.operation_finished(store, container, result, observation, now);
+            }
+            Event::TornDown(project, result) => {
+                agent.teardown_finished(store, &project, result, now)
+            }
+            Event::HealthChecked(container, result) => {
+                agent.health_checked(store, container, result, now)
+            }
+        }
+        true
+    }
+
+    /// Reconciles the desired with the observed state, and starts the health checks that are due.
+    fn reconcile_due(&mut self, now: Now) {
+        let Self { store, agent, volumes, .. } = self;
+        // After parsing a large project, reconciling is left to the next event.
+        let may_reconcile_projects = store.decode_due_projects(now);
+        store.advertise_taken_ports_and_container_names(now);
+        agent.handle_timers(store, now);
+        store.update_members(now);
+        agent.update_addresses(store, now);
+        // Standby copies are copies of local volumes on other nodes, for failover.
+        volumes.reconcile_standby_copies(store, agent, now);
+        volumes.reconcile_volumes(store, now);
+        if may_reconcile_projects {
+            agent.reconcile_projects(store, now);
+        }
+        store.write_own_record(now);
+        // The copies, moves and deletions of volumes that the daemon is to carry out.
+        volumes.update_volume_tasks(store, agent);
+        agent.start_checks(store, now);
+    }
+
+    /// When the next [`Event::Tick`] is due, unless another event comes before.
+    #[must_use]
+    pub fn next_wake(&self) -> Option<MonotonicTime> {
+        self.local_wake().into_iter().chain(self.store.cluster.next_wake()).min()
+    }
+
+    /// Like [`Self::next_wake`], without the timers of the gossip protocol.
+    fn local_wake(&self) -> Option<MonotonicTime> {
+        self.agent.next_wake(&self.store).into_iter().chain(self.store.next_reconcile()).min()
+    }
+
+    /// The replicated state, including writes that are not durable yet.
+    #[must_use]
+    pub fn state(&self) -> &Arc<ClusterState> {
+        &self.store.state
+    }
+
+    /// The placements (the node of each replica) of a project from this node's last reconcile pass. The simulation
+    /// tests check that all nodes agree.
+    #[must_use]
+    pub fn placements(&self, project: &ProjectName) -> Option<&Placements> {
+        self.store.projects.placements(project)
+    }
+
+    /// Computes the placements of a project.
+    #[must_use]
+    pub fn place(&self, project: &ProjectName, now: Now) -> Placements {
+        placement::services::place(&self.store, project, now)
+    }
+
+    /// An immutable snapshot for readers.
+    #[must_use]
+    pub fn view(&self) -> NodeView {
+        let Self { store, agent, volumes, .. } = self;
+        NodeView {
+            me: store.me,
+            state: store.state.clone(),
+            projects: store
+                .projects
+                .iter()
+                .map(|(name, parsed)| (name.clone(), parsed.spec.clone()))
+                .collect(),
+            old_specs_with_routes: store
+                .projects
+                .iter()
+                .flat_map(|(_, parsed)| parsed.old_specs_with_routes())
+                .collect(),
+            activities: agent.activities(),
+            checks: agent.checks(),
+            stuck: store.last_published_status.stuck().clone(),
+            ready: store.last_published_status.ready().clone(),
+            runtime: store.host.runtime.status().clone(),
+            address_plan: store.host.address_allocator.as_ref().map(AddressAllocator::plan),
+            cluster: store.cluster.view(),
+            lock_keys: store.secrets_lock.keys().clone(),
+            volume_tasks: volumes.tasks().to_vec(),
+        }
+    }
+
+    /// Ends the handling of an event and returns its effects, the writes first.
+    fn take_effects(&mut self, now: Now) -> Vec<Effect> {
+        self.store.gossip_writes(now);
+        if std::mem::take(&mut self.is_leaving) {
+            self.store.announce_departure(now);
+        }
+        self.store.flush()
+    }
+}

@@ -1,0 +1,366 @@
+//! What the placement of a service depends on besides its rules: its containers, its runs and its data.
+//!
+//! A *slot* is the number of a replica. A *template* is one version of a service's definition and image, like a pod
+//! template. A replica is *frozen* if a rollout may not update it yet and its image was built locally.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use fizz_cluster::state::{
+    ContainerRecord, DesiredState, ServiceRecord, Stage, Template, VolumeRecord,
+};
+use fizz_model::{
+    ContainerState, NodeId, ProjectName, ServiceKey, ServiceName, Slot, spec::NetworkPartitionMode,
+};
+use fizz_reconcile::{self as reconcile, Assignment, JobRuns};
+use fizz_scheduler::{
+    Count, ExistingContainer, PlacementGroup, PlacementRequest, STOPPED_KEEP_PRIORITY_MAX,
+    local_image_key,
+};
+
+use super::container_sync::has_synced;
+use crate::{
+    Now,
+    data::{anonymous::anonymous_volumes, availability::DataNeeds},
+    projects::parsed_project::ParsedProject,
+    store::Store,
+};
+
+/// A service to place, with the containers that occupy its slots.
+pub(super) struct PlacementInput {
+    pub(super) key: ServiceKey,
+    record: Arc<ServiceRecord>,
+    containers: Vec<ExistingContainer>,
+    /// The nodes that were requested for slots, except slots that may not change yet.
+    target_nodes: BTreeMap<Slot, NodeId>,
+    /// A job's pending and finished replicas.
+    runs: Option<JobRuns>,
+    /// A job's slots to place.
+    slots_to_place: Option<Vec<Slot>>,
+    /// For an init container of a global service: the nodes that need none.
+    pub(super) nodes_with_init_done: BTreeSet<NodeId>,
+}
+
+impl PlacementInput {
+    /// A service as it is about to be deployed: no run of it has finished, and no slot is frozen.
+    pub(super) fn planned(
+        key: ServiceKey,
+        record: Arc<ServiceRecord>,
+        containers: Vec<ExistingContainer>,
+    ) -> Self {
+        let (target_nodes, nodes_with_init_done) = (record.target_nodes.clone(), BTreeSet::new());
+        Self {
+            key,
+            record,
+            containers,
+            target_nodes,
+            runs: None,
+            slots_to_place: None,
+            nodes_with_init_done,
+        }
+    }
+
+    /// A job's finished replicas and their nodes.
+    pub(super) fn finished_replicas(&self) -> &[Assignment] {
+        self.runs.as_ref().map_or(&[], |runs| runs.finished.as_slice())
+    }
+}
+
+/// Replicas of a locally built image that a rollout may not change yet.
+pub(super) struct FrozenReplicas<'a> {
+    /// The template that they keep.
+    template: &'a Template,
+    /// The number of replicas that may change, from slot 1 on.
+    unfrozen_count: u32,
+}
+
+impl FrozenReplicas<'_> {
+    /// Whether a replica is frozen.
+    fn contains(&self, slot: Slot) -> bool {
+        self.unfrozen_count < slot.0
+    }
+}
+
+/// For an init container of a global service: the nodes on which it need not run, because the service's current version
+/// has already run there. This happens after a rollback.
+pub(super) fn nodes_with_init_done(
+    store: &Store,
+    key: &ServiceKey,
+    init_container: &ServiceRecord,
+) -> BTreeSet<NodeId> {
+    let spec = store.projects.spec_of(key).filter(|spec| spec.deploy.mode.is_global());
+    let service = spec.and_then(|spec| spec.init_container_of()?.parse().ok());
+    let service = service.map(|service| ServiceKey { project: key.project.clone(), service });
+    let Some((service, record)) =
+        service.and_then(|key| Some((key.clone(), store.state.services().get(&key)?)))
+    else {
+        return BTreeSet::new();
+    };
+    let initialized = store.containers.of_service(&service);
+    let initialized = initialized.filter(|container| container.was_initialized_for(record));
+    let mut nodes: BTreeSet<NodeId> = initialized.map(|container| container.node).collect();
+    // On a node where the init container has a current container, that container's state decides.
+    for container in store.containers.of_service(key) {
+        if container.one_off.is_none() && container.matches_template(&init_container.template) {
+            nodes.remove(&container.node);
+        }
+    }
+    nodes
+}
+
+/// The pending and completed runs of a job; `None` if the service is not a job.
+pub(super) fn job_runs(
+    store: &Store,
+    key: &ServiceKey,
+    service: &ServiceRecord,
+    now: Now,
+) -> Option<JobRuns> {
+    let spec = store.projects.spec_of(key).filter(|service| service.deploy.mode.is_job())?;
+    let containers = store.containers.of_service(key);
+    let skew_corrected_time = store.cluster.skew_corrected_time(now);
+    reconcile::job_runs(service, spec, containers.map(AsRef::as_ref), skew_corrected_time)
+}
+
+pub(super) fn placement_inputs(
+    store: &Store,
+    project: &ProjectName,
+    group: &[ServiceName],
+    now: Now,
+) -> Vec<PlacementInput> {
+    let volumes = node_bound_volumes(store, project, group);
+    let keys = group
+        .iter()
+        .map(|service| ServiceKey { project: project.clone(), service: service.clone() });
+    let keys: Vec<ServiceKey> = keys.collect();
+    let needs: Vec<DataNeeds<'_>> =
+        keys.iter().filter_map(|key| DataNeeds::of(store, key)).collect();
+    let inputs = keys.iter().cloned().filter_map(|key| {
+        let record = store.state.services().get(&key)?.clone();
+        let mut containers = existing_containers(store, &key, &record, now);
+        // A container does not keep its replica on a node without the data.
+        containers.retain(|existing| {
+            volumes.iter().all(|volume| volume.owner == existing.node)
+                && !needs
+                    .iter()
+                    .any(|needs| needs.must_leave(existing.node, existing.keep_priority != 0))
+        });
+        let mut target_nodes = record.target_nodes.clone();
+        // A replica whose container was removed by hand returns to its anonymous volumes.
+        for volume in anonymous_volumes(store, &key).filter(|volume| volume.record.is_needed()) {
+            if !containers.iter().any(|existing| existing.slot == volume.slot) {
+                target_nodes.entry(volume.slot).or_insert(volume.key.node);
+            }
+        }
+        if let Some(frozen) = frozen_replicas(store, &key, &record, now) {
+            // A replica that may not change yet can be recreated only on a node that has its image.
+            target_nodes.retain(|slot, _| !frozen.contains(*slot));
+            for existing in containers.iter_mut().filter(|existing| frozen.contains(existing.slot))
+            {
+                let record = store.state.container(existing.id);
+                existing.is_current |=
+                    record.is_some_and(|container| container.matches_template(frozen.template));
+            }
+        }
+        let runs = job_runs(store, &key, &record, now);
+        let slots_to_place = runs.as_ref().map(|runs| job_slots(store, &key, runs));
+        let nodes_with_init_done = nodes_with_init_done(store, &key, &record);
+        Some(PlacementInput {
+            key,
+            record,
+            containers,
+            target_nodes,
+            runs,
+            slots_to_place,
+            nodes_with_init_done,
+        })
+    });
+    inputs.collect()
+}
+
+/// The slots of a job that the scheduler places. Finished replicas are included, as they count towards the maximum
+/// for each node. So every node computes the same placement for the others. Finished runs of a cron schedule are
+/// excluded.
+fn job_slots(store: &Store, key: &ServiceKey, runs: &JobRuns) -> Vec<Slot> {
+    let is_scheduled =
+        store.projects.spec_of(key).is_some_and(|service| service.x_fizz.cron.is_some());
+    let finished = runs.finished.iter().map(|assignment| assignment.slot);
+    let finished = finished.filter(|_| !is_scheduled);
+    let slots: BTreeSet<Slot> = runs.pending.iter().copied().chain(finished).collect();
+    slots.into_iter().collect()
+}
+
+/// The containers that currently occupy the slots of a service.
+pub(super) fn existing_containers(
+    store: &Store,
+    key: &ServiceKey,
+    service: &ServiceRecord,
+    now: Now,
+) -> Vec<ExistingContainer> {
+    let containers = store.containers.of_service(key);
+    let containers =
+        containers.filter(|container| container.one_off.is_none() && !container.liveness_failed);
+    let existing_container = |container: &Arc<ContainerRecord>| {
+        existing_container(container, service, has_synced(store, container.node, now.monotonic))
+    };
+    match store.projects.is_singleton(key) {
+        true => singleton_containers(&containers.collect::<Vec<_>>(), existing_container),
+        false => containers.map(existing_container).collect(),
+    }
+}
+
+/// The replicas that a rollout may not change yet, if their image was built locally.
+pub(super) fn frozen_replicas<'a>(
+    store: &Store,
+    key: &ServiceKey,
+    record: &'a ServiceRecord,
+    now: Now,
+) -> Option<FrozenReplicas<'a>> {
+    let template = record.previous.as_deref()?;
+    template.image.as_ref().and_then(local_image_key)?;
+    let spec = store.projects.spec_of(key)?;
+    let is_pending = |job: &ServiceName| {
+        let job = ServiceKey { project: key.project.clone(), service: job.clone() };
+        let job_runs = store
+            .state
+            .services()
+            .get(&job)
+            .and_then(|service| job_runs(store, &job, service, now));
+        job_runs.is_some_and(|job_runs| !job_runs.pending.is_empty())
+    };
+    let unfrozen_count = match record.rollout.stage {
+        Stage::Done => return None,
+        Stage::Paused => 0,
+        Stage::Progressing | Stage::Canary | Stage::RollingBack
+            if spec.pre_rollout_jobs().any(is_pending) =>
+        {
+            0
+        }
+        Stage::Canary => spec.x_fizz.canary?,
+        Stage::Progressing | Stage::RollingBack => return None,
+    };
+    Some(FrozenReplicas { template, unfrozen_count })
+}
+
+/// The records of the volumes that tie a colocation group (services that must share a node) to the nodes that own them
+/// (have their data). Global services are not tied, as they have their own data on each node. A service with
+/// `partition: available` is not tied to a dead owner, unless other nodes keep standby copies of its data for a
+/// failover.
+pub(crate) fn node_bound_volumes<'a>(
+    store: &'a Store,
+    project: &ProjectName,
+    group: &[ServiceName],
+) -> Vec<&'a Arc<VolumeRecord>> {
+    let parsed = store.projects.get(project).filter(|_| store.state.volumes().next().is_some());
+    let Some(parsed) = parsed else { return vec![] };
+    let mut records = vec![];
+    for service in group {
+        let spec = parsed.spec.services.get(service).filter(|spec| !spec.deploy.mode.is_global());
+        let Some(rules) = spec.and(parsed.rules.get(service)) else { continue };
+        let binds = |record: &&Arc<VolumeRecord>| {
+            rules.on_network_partition() != Some(NetworkPartitionMode::Available)
+                || parsed.has_standby(service)
+                || is_owner_alive(store, record)
+        };
+        let volumes = rules.local_volumes_and_paths().filter_map(|name| store.state.volume(name));
+        records.extend(volumes.filter(binds));
+    }
+    records
+}
+
+/// Whether a volume's owner is this node, or is alive as far as this node knows.
+pub(crate) fn is_owner_alive(store: &Store, record: &VolumeRecord) -> bool {
+    record.owner == store.me || store.cluster.is_alive(record.owner)
+}
+
+/// The containers of a singleton, a service that must never run twice. If the records say that several of its
+/// containers run, only the last to start counts as running. The records of the others date from before their node was
+/// partitioned or its daemon was killed.
+fn singleton_containers(
+    records: &[&Arc<ContainerRecord>],
+    existing_container: impl Fn(&Arc<ContainerRecord>) -> ExistingContainer,
+) -> Vec<ExistingContainer> {
+    let start_time = |container: &ContainerRecord| {
+        container.state.is_up().then_some((container.state_since, container.id))
+    };
+    let is_last = |container: &ContainerRecord| {
+        let same_slot = records.iter().filter(|other| other.slot == container.slot);
+        same_slot.filter_map(|other| start_time(other)).max() == start_time(container)
+    };
+    let ranked_container = |container: &&Arc<ContainerRecord>| {
+        let existing = existing_container(container);
+        let keep_priority = if is_last(container) {
+            existing.keep_priority
+        } else {
+            existing.keep_priority.min(STOPPED_KEEP_PRIORITY_MAX)
+        };
+        ExistingContainer { keep_priority, ..existing }
+    };
+    records.iter().map(ranked_container).collect()
+}
+
+/// The request to the scheduler for a group of services.
+pub(super) fn placement_group<'a>(
+    parsed: &'a ParsedProject,
+    inputs: &'a [PlacementInput],
+    colocated: bool,
+) -> PlacementGroup<'a> {
+    PlacementGroup {
+        requests: inputs.iter().filter_map(|input| placement_request(parsed, input)).collect(),
+        colocated,
+    }
+}
+
+fn placement_request<'a>(
+    parsed: &'a ParsedProject,
+    input: &'a PlacementInput,
+) -> Option<PlacementRequest<'a>> {
+    let PlacementInput { key, record, containers, target_nodes, slots_to_place, .. } = input;
+    let spec = parsed.spec.services.get(&key.service)?;
+    let count = match record.desired_state {
+        DesiredState::Run | DesiredState::Stop if spec.deploy.mode.is_global() => Count::OnePerNode,
+        DesiredState::Run | DesiredState::Stop => Count::Slots(record.replicas),
+        DesiredState::RemoveContainers { .. } | DesiredState::DeleteService { .. } => {
+            Count::Slots(0)
+        }
+    };
+    let rules = parsed.rules.get(&key.service)?;
+    let slots_to_place = slots_to_place.as_deref();
+    Some(PlacementRequest { service: key, rules, count, slots_to_place, containers, target_nodes })
+}
+
+/// A container as the scheduler sees it. Among the containers of a slot, a working one ranks above one whose node was
+/// unreachable and has not reported its containers since.
+fn existing_container(
+    container: &ContainerRecord,
+    service: &ServiceRecord,
+    has_synced: bool,
+) -> ExistingContainer {
+    let state_priority = match container.state {
+        ContainerState::Pending if container.runtime_id.is_none() => 0,
+        // Its node stops or has stopped it, although the service runs.
+        _ if container.is_withdrawn() => 1,
+        ContainerState::Pending | ContainerState::Stopped | ContainerState::Failed => 2,
+        _ if !has_synced => 3,
+        ContainerState::Unhealthy => 4,
+        ContainerState::Running | ContainerState::Healthy => 5,
+    };
+    // Of two containers in the same state, the up-to-date one has the higher priority.
+    let is_current = container.template_hash == service.template.hash;
+    let keep_priority = match state_priority {
+        0 => 0,
+        _ => 2 * state_priority + u8::from(is_current),
+    };
+    let is_current = is_current
+        && container.matches_template(&service.template)
+        && container.runtime_id.is_some();
+    ExistingContainer {
+        slot: container.slot,
+        node: container.node,
+        keep_priority,
+        is_current,
+        created: container.created,
+        id: container.id,
+    }
+}

@@ -1,0 +1,70 @@
+//! `fizz rebalance`: moves replicas to nodes that have fewer than their share, which is in proportion to their CPUs.
+//!
+//! A move is stored in the service's record, as the target node of a *slot* (replica number). A *colocation group* is a
+//! set of services that must share a node.
+
+use fizz_model::{NodeId, ProjectName, ServiceKey, Slot};
+use fizz_scheduler::{self as scheduler, PlacementGroup};
+
+use super::{
+    data_waits::used_anonymous_volumes,
+    inputs::{PlacementInput, placement_group, placement_inputs},
+    services::colocation_groups,
+};
+use crate::{Now, Response, projects::parsed_project::ParsedProject, store::Store};
+
+/// Moves replicas to nodes that have fewer than their share, such as new ones. Returns the moves, and requests them
+/// unless it is a dry run.
+pub(crate) fn rebalance(store: &mut Store, dry_run: bool, now: Now) -> Response {
+    let mut inputs_by_project: Vec<(&ParsedProject, Vec<PlacementInput>)> = vec![];
+    for (name, parsed) in store.projects.iter() {
+        for group in colocation_groups(store, name, parsed).iter() {
+            inputs_by_project.push((parsed, placement_inputs(store, name, group, now)));
+        }
+    }
+    let groups = inputs_by_project
+        .iter()
+        .map(|(parsed, inputs)| placement_group(parsed, inputs, 1 < inputs.len()));
+    let groups: Vec<PlacementGroup<'_>> = groups.collect();
+    let mut moves =
+        scheduler::rebalance(&groups, store.node_cache.nodes(), store.containers.usage());
+    // Anonymous volumes do not move, so neither do their replicas, nor the services that share a node with these.
+    for (_, inputs) in &inputs_by_project {
+        for (slot, _) in inputs.iter().flat_map(|input| used_anonymous_volumes(store, &input.key)) {
+            moves.retain(|replica| {
+                !inputs.iter().any(|input| input.key == replica.service)
+                    || (inputs.len() == 1 && replica.slot != slot)
+            });
+        }
+    }
+    if !dry_run {
+        for relocation in &moves {
+            store.update_service(&relocation.service, now, |record| {
+                record.target_nodes.insert(relocation.slot, relocation.to);
+            });
+        }
+    }
+    Response::Moves(moves)
+}
+
+/// Drops requested moves that are finished or impossible, so that a replica does not move again when its old node
+/// returns.
+pub(crate) fn drop_finished_replica_moves(store: &mut Store, project: &ProjectName, now: Now) {
+    let moves = store.state.services_of(project).flat_map(|(key, service)| {
+        service.target_nodes.iter().map(move |(slot, to)| (key.clone(), *slot, *to))
+    });
+    let is_finished = |(key, slot, to): &(ServiceKey, Slot, NodeId)| {
+        let replicas = || {
+            let containers = store.containers.of_service(key);
+            containers.filter(|container| container.slot == *slot && container.one_off.is_none())
+        };
+        !store.node_cache.may_accept_containers(*to)
+            || (replicas().all(|replica| replica.node == *to) && replicas().next().is_some())
+    };
+    let finished: Vec<_> = moves.filter(is_finished).collect();
+    for (key, slot, _) in finished {
+        store.update_service_status(&key, now, |record| {
+            record.target_nodes.remove(&slot);
+        });
+    }
+}

@@ -1,0 +1,92 @@
+//! A Compose model (a project's merged and normalized files) that was parsed before its deployment, with everything
+//! that depends on the model alone. For a thousand services, parsing takes longer than the event loop may block. So the
+//! caller parses the model before it sends the request, and drops it after the answer.
+//!
+//! A *slot* is the number of a replica, as in `web-1`. A *cluster image* is stored by the nodes themselves, without a
+//! registry.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use fizz_compose::{diff::DefinitionHasher, init};
+use fizz_model::{
+    ClusterImage, ImageId, ServiceKey, ServiceName, Slot, TemplateHash, spec::ProjectSpec,
+};
+use serde_json::Value;
+
+use super::{definition, parsed_project::ParsedProject};
+use crate::Refusal;
+
+/// A model that was parsed before its deployment.
+#[derive(Clone, Debug)]
+pub struct ParsedCompose {
+    /// The specs that the model decodes to.
+    pub project: Arc<ProjectSpec>,
+    /// The model without its services.
+    pub(crate) model_without_services: Value,
+    pub(crate) definitions: BTreeMap<ServiceName, Definition>,
+    /// The project parsed twice: with the runtime's local networks, and with overlay networks. `None` if images are
+    /// built or never pulled, because the result then depends on the nodes' local images, too.
+    parsed_projects: Option<[ParsedProject; 2]>,
+}
+
+/// A service's definition in the model.
+#[derive(Clone, Debug)]
+pub(crate) struct Definition {
+    /// The definition as JSON.
+    pub(crate) text: Arc<str>,
+    /// Has hashed the definition, and can continue with the contents of configs and secrets.
+    pub(crate) hasher: DefinitionHasher,
+    /// The hash that decides whether its containers are replaced, if the service mounts no configs and no secrets.
+    pub(crate) template_hash: TemplateHash,
+    /// Why its containers cannot be named, if so.
+    pub(crate) name_error: Option<String>,
+}
+
+impl ParsedCompose {
+    /// Parses a canonical model and adds jobs for its init containers. The error lists all problems of the model.
+    pub fn parse(model: &Value) -> Result<Self, Refusal> {
+        let model_without_services = definition::without_services(model);
+        let with_jobs = init::with_jobs(model);
+        let model = with_jobs.as_ref().unwrap_or(model);
+        let project = Arc::new(definition::decode_project(model)?);
+        let definitions = model.get("services").and_then(Value::as_object);
+        let definitions = definitions.into_iter().flatten().filter_map(|(name, value)| {
+            let service = name.parse::<ServiceName>().ok()?;
+            Some((service.clone(), Definition::of(service, value, &project)))
+        });
+        let definitions = definitions.collect();
+        let has_local_images = project.services.values().any(|service| service.needs_local_image());
+        let parse_project =
+            |overlay| ParsedProject::from_spec(Arc::clone(&project), &BTreeMap::new(), overlay);
+        let parsed_projects = (!has_local_images).then(|| [false, true].map(parse_project));
+        Ok(Self { project, model_without_services, definitions, parsed_projects })
+    }
+
+    /// The parsed project. `images` are the images that its services are pinned to.
+    pub(crate) fn parsed_project(
+        &self,
+        images: &BTreeMap<&ServiceName, &ImageId>,
+        overlay: bool,
+    ) -> ParsedProject {
+        let has_cluster_images = images.values().any(|image| ClusterImage::has_id_prefix(image));
+        match self.parsed_projects.as_ref().filter(|_| !has_cluster_images) {
+            Some(projects) => projects[usize::from(overlay)].clone(),
+            None => ParsedProject::from_spec(Arc::clone(&self.project), images, overlay),
+        }
+    }
+}
+
+impl Definition {
+    fn of(service: ServiceName, value: &Value, project: &ProjectSpec) -> Self {
+        let spec = project.services.get(&service);
+        let key = ServiceKey { project: project.name.clone(), service };
+        let name = spec.map(|spec| definition::container_name(&key, Slot(u32::MAX), spec));
+        let hasher = DefinitionHasher::of(value);
+        Self {
+            text: value.to_string().into(),
+            template_hash: hasher.template_hash(std::iter::empty()),
+            hasher,
+            name_error: name.and_then(Result::err).map(|error| error.to_string()),
+        }
+    }
+}

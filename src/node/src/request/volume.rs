@@ -1,0 +1,128 @@
+//! Requests about local data, and the tasks that the daemon carries out with it. A *volume* here is a local volume by
+//! its name, or the data of bind mounts by its path. Its *owner* is the node that has the data. A move copies the data
+//! in *passes*, like repeated runs of rsync.
+
+use fizz_cluster::state::{BackupStatus, CopyProgress};
+use fizz_model::{Millis, NodeId, ProjectName, ServiceKey, WallTime};
+
+/// A request about local data.
+#[derive(Clone, Debug)]
+pub enum VolumeRequest {
+    /// Move a volume of this node, with everything that must stay with it. If `to` is this node, cancel its move.
+    Move {
+        /// The volume's name or path.
+        volume: String,
+        /// The node that gets it.
+        to: NodeId,
+    },
+    /// Report that this node has restored a volume from a backup. It takes the volume over if the owner is dead.
+    Restored(String),
+    /// Use the data that this node has under a name, and no longer that of other nodes.
+    Adopt {
+        /// The volume's name or path.
+        volume: String,
+        /// The project that the volume's labels name, if any.
+        project: Option<ProjectName>,
+    },
+    /// Give up lost data, so that its services start empty.
+    Reset {
+        /// The volume's name or path.
+        volume: String,
+        /// The node that has lost it, or `None` for all that have.
+        node: Option<NodeId>,
+    },
+    /// Report the backups of data that this node has.
+    BackupStatus {
+        /// The volume's name or path.
+        volume: String,
+        /// The new status.
+        status: BackupStatus,
+    },
+    /// Report why the node that gets a standby copy could not start the services. Another node may get the copy.
+    UnsuitableHolder(VolumeTask, String),
+    /// Report the progress of a task.
+    Progress(VolumeTask, CopyProgress),
+    /// Report that a task has ended: with the time of the copy that it made or of its end, or with the reason why it
+    /// failed. Reports of tasks that are no longer wanted are ignored.
+    Finished(VolumeTask, Result<WallTime, String>),
+}
+
+impl VolumeRequest {
+    /// Whether it needs a disk that accepts writes. A failure does not: the services must start again in any case.
+    pub(super) fn is_mutation(&self) -> bool {
+        !matches!(self, Self::Finished(_, Err(_)) | Self::UnsuitableHolder(..))
+    }
+
+    /// Whether a user makes it.
+    pub(crate) fn is_user_change(&self) -> bool {
+        matches!(self, Self::Move { .. } | Self::Adopt { .. } | Self::Reset { .. })
+    }
+}
+
+/// Work on local data. The node lists its tasks in its snapshot for readers, the
+/// [`NodeView`](crate::NodeView). The daemon runs each of them once while it is listed, and ends a copy
+/// that is no longer listed. A task may be repeated after a restart.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct VolumeTask {
+    /// The volumes that the task is for, sorted.
+    pub group: Vec<String>,
+    /// Those of them that have files of their own, unlike a path below another one.
+    pub volumes_with_files: Vec<String>,
+    /// What to do.
+    pub action: VolumeAction,
+}
+
+/// What a task does.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum VolumeAction {
+    /// Copy the files to a node while the services run, until little is left.
+    Precopy {
+        /// The receiving node.
+        to: NodeId,
+        /// When the move was requested.
+        started: WallTime,
+    },
+    /// Copy the rest after the services have stopped, and complete the copy.
+    LastPass {
+        /// The receiving node.
+        to: NodeId,
+        /// When the move was requested.
+        started: WallTime,
+        /// When a container of the services last started. If another one starts during the pass, a new task replaces
+        /// this one.
+        last_start: WallTime,
+    },
+    /// Update the standby copy that another node keeps for a failover, when that is due. The services are paused for
+    /// its last pass.
+    Refresh {
+        /// The node that keeps the copy.
+        to: NodeId,
+        /// The time of the complete copy that it has.
+        previous: Option<WallTime>,
+        /// The time from one copy to the next.
+        every: Millis,
+        /// The services that may write to the files.
+        services: Vec<ServiceKey>,
+    },
+    /// Put a complete copy into the place of the data.
+    Install {
+        /// The time of the copy.
+        copy: WallTime,
+    },
+    /// Rename data that another node owns now to its [`leftover_data_name`].
+    SetAside {
+        /// When the other node got it.
+        since: WallTime,
+    },
+    /// Remove the copies that this node has received, if there are any.
+    DiscardCopies {
+        /// When the last move was requested. Each move may leave new copies.
+        last_move: Option<WallTime>,
+    },
+}
+
+/// The name or path under which a former owner keeps its data: `shop_data.before-20260102T132300Z`.
+#[must_use]
+pub fn leftover_data_name(volume: &str, since: WallTime) -> String {
+    format!("{volume}.before-{}", since.utc().strftime("%Y%m%dT%H%M%SZ"))
+}

@@ -1,0 +1,400 @@
+//! Secrets that services mount: the value that a container gets, the earlier values that are kept, and rotation.
+//!
+//! A stored model (a project's Compose files in canonical form) pins the version of each of its secrets
+//! ([`SECRET_VERSION`]). So a service that is rolled back gets the earlier value, and replicas that a rollout has not
+//! updated yet keep theirs.
+//!
+//! An *external secret* is one that `fizz secret create` stores. Compose files refer to it as `external`. A *sealed*
+//! value is an encrypted one. A *template* is one version of a service's definition and image, like a pod template. To
+//! *wrap* a secret is to encrypt it a second time, with the cluster's key.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use fizz_cluster::state::{
+    Change, ClusterState, DesiredState, MountedSecret, SealedSecret, SecretPath, ServiceRecord,
+    Template,
+};
+use fizz_compose::{decode::SECRET_VERSION, suggest};
+use fizz_model::{
+    ProjectName, SecretName, SecretScope, SecretVersion, ServiceKey, ServiceName,
+    spec::{ProjectSpec, SecretSpec},
+};
+use serde_json::Value;
+
+use super::wrapping::{require_secrets_lock_key, wrap_secret};
+use crate::{
+    DeployRequest, EXTERNAL_SECRETS, FieldError, Now, ParsedCompose, Refusal, projects::definition,
+    store::Store,
+};
+
+/// The changes that store the secrets of a deployment request, if they differ from the stored ones.
+pub(crate) fn secret_changes(
+    store: &Store,
+    name: &ProjectName,
+    request: &DeployRequest,
+) -> Result<Vec<Change>, Refusal> {
+    let secret = |key: &String| SecretPath::Project(name.clone(), key.clone());
+    let secrets = request.secrets.iter().map(|(key, sealed)| (secret(key), sealed));
+    let registry = |host: &String| SecretPath::Registry(host.clone());
+    let registries = request.credentials.iter().map(|(host, sealed)| (registry(host), sealed));
+    let sealed_secrets = secrets.chain(registries);
+    let changes: Vec<Change> = sealed_secrets
+        .flat_map(|(path, sealed)| with_earlier_value(store, &path, sealed))
+        .collect();
+    if !changes.is_empty() {
+        require_secrets_lock_key(store)?;
+    }
+    Ok(changes)
+}
+
+/// The changes that store a secret's new value and keep its current one for rollbacks. Empty if the value does not
+/// change.
+pub(super) fn with_earlier_value(
+    store: &Store,
+    path: &SecretPath,
+    sealed: &SealedSecret,
+) -> Vec<Change> {
+    let current = store.state.secrets().get(path);
+    // The ciphertext differs each time a value is sealed, so the versions are compared.
+    if current.is_some_and(|current| current.version() == sealed.version()) {
+        return vec![];
+    }
+    let keeps_earlier = store.state.supports(EXTERNAL_SECRETS).is_ok();
+    let earlier =
+        current.zip(path.mounted_secret()).filter(|_| keeps_earlier).map(|(current, secret)| {
+            let path = SecretPath::PastVersion(secret, current.version());
+            Change::Secret(path, Some(Arc::clone(current)))
+        });
+    let sealed = wrap_secret(store, path, sealed.clone());
+    let new = Change::Secret(path.clone(), Some(Arc::new(sealed)));
+    earlier.into_iter().chain([new]).collect()
+}
+
+/// Removes the earlier values of secrets that no deployment uses, either now or in its history.
+pub(crate) fn drop_unused_secrets(store: &mut Store, now: Now) {
+    let paths = store.state.secrets().iter().map(|(path, _)| path);
+    let unused = paths.filter(|path| {
+        path.past_version()
+            .is_some_and(|(_, version)| !is_in_use(&store.state, &version.to_string()))
+    });
+    let unused: Vec<Change> = unused.map(|path| Change::Secret(path.clone(), None)).collect();
+    store.write_batch(unused, now);
+}
+
+/// Errors for services that mount an external secret which does not exist or is not available to them.
+pub(crate) fn secret_errors(
+    store: &Store,
+    project: &ProjectSpec,
+    selected: &BTreeSet<ServiceName>,
+) -> Vec<FieldError> {
+    let mut errors: Vec<FieldError> = vec![];
+    for (service, source, secret) in external_mounts(project, selected) {
+        let name = secret.name.as_str();
+        let error = match external_secret(&store.state, &project.name, name) {
+            None => FieldError::new(&["secrets", source], no_secret(store, name)),
+            Some((scope, _)) if !scope.allows(&service) => mount_error(
+                &service,
+                format!("the secret `{name}` is for {scope} alone; make another"),
+            ),
+            Some(_) => continue,
+        };
+        if !errors.contains(&error) {
+            errors.push(error);
+        }
+    }
+    errors
+}
+
+/// Errors for the services of an earlier version that mount an external secret which was removed since. Its earlier
+/// values were removed with it.
+pub(crate) fn lost_secret_errors(
+    state: &ClusterState,
+    project: &ProjectSpec,
+    selected: &BTreeSet<ServiceName>,
+) -> Vec<FieldError> {
+    let errors = external_mounts(project, selected).filter_map(|(service, source, secret)| {
+        let reason = secret_of_container(state, &service, source, secret).err()?;
+        Some(mount_error(&service, reason))
+    });
+    errors.collect()
+}
+
+/// The external secrets that the selected services mount: the service, the secret's key in the project, and its spec.
+fn external_mounts<'a>(
+    project: &'a ProjectSpec,
+    selected: &'a BTreeSet<ServiceName>,
+) -> impl Iterator<Item = (ServiceKey, &'a str, &'a SecretSpec)> {
+    selected.iter().filter_map(|service| project.services.get(service)).flat_map(move |service| {
+        service.container.secrets.iter().filter_map(move |mount| {
+            let secret = project.secrets.get(&mount.source).filter(|secret| secret.external)?;
+            let key = ServiceKey { project: project.name.clone(), service: service.name.clone() };
+            Some((key, mount.source.as_str(), secret))
+        })
+    })
+}
+
+fn mount_error(service: &ServiceKey, reason: String) -> FieldError {
+    FieldError::new(&["services", service.service.as_str(), "secrets"], reason)
+}
+
+fn no_secret(store: &Store, name: &str) -> String {
+    if let Err(error) = store.state.supports(EXTERNAL_SECRETS) {
+        return error.to_string();
+    }
+    let names = external_secrets(&store.state).map(|(_, name)| name.as_str());
+    let suggestion = suggest::did_you_mean(name, names);
+    format!(
+        "there is no secret `{name}`{suggestion}; make it with `fizz secret create {name} < FILE`"
+    )
+}
+
+/// The value that a service's containers get for a secret, and the path where it is stored. The error says why there is
+/// none.
+pub fn secret_of_container<'a>(
+    state: &'a ClusterState,
+    service: &ServiceKey,
+    key: &str,
+    secret: &SecretSpec,
+) -> Result<(SecretPath, &'a Arc<SealedSecret>), String> {
+    let mounted = if secret.external {
+        let name = &secret.name;
+        let Some((scope, name)) = external_secret(state, &service.project, name) else {
+            return Err(format!(
+                "there is no secret `{name}` any more: make it with `fizz secret create`"
+            ));
+        };
+        if !scope.allows(service) {
+            return Err(format!("the secret `{name}` is for {scope} alone"));
+        }
+        MountedSecret::External(scope.clone(), name.clone())
+    } else {
+        MountedSecret::Project(service.project.clone(), key.to_owned())
+    };
+    let current = mounted.current_path();
+    let sealed = state.secrets().get(&current);
+    if let Some(version) = secret.version
+        && sealed.is_none_or(|sealed| sealed.version() != version)
+    {
+        let past_version = SecretPath::PastVersion(mounted, version);
+        let sealed = state.secrets().get(&past_version).ok_or_else(|| {
+            format!("the value that the secret `{key}` had in this version of {service} is gone: deploy it again")
+        })?;
+        return Ok((past_version, sealed));
+    }
+    let missing = || format!("the secret `{key}` has no value on this node: deploy it again");
+    Ok((current, sealed.ok_or_else(missing)?))
+}
+
+/// The external secret that a project refers to by `name`. If several are available in the project, the one with the
+/// narrowest scope (service, project, cluster) wins.
+pub(super) fn external_secret<'a>(
+    state: &'a ClusterState,
+    project: &ProjectName,
+    name: &str,
+) -> Option<(&'a SecretScope, &'a SecretName)> {
+    external_secrets(state)
+        .filter(|(scope, secret_name)| {
+            secret_name.as_str() == name && scope.is_available_in(project)
+        })
+        .max()
+}
+
+/// Whether there is an external secret that a project can refer to by `name`.
+pub(crate) fn has_external_secret(state: &ClusterState, project: &ProjectName, name: &str) -> bool {
+    external_secret(state, project, name).is_some()
+}
+
+/// All external secrets.
+pub fn external_secrets(state: &ClusterState) -> impl Iterator<Item = (&SecretScope, &SecretName)> {
+    state.secrets().iter().filter_map(|(path, _)| match path {
+        SecretPath::External(scope, name) => Some((scope, name)),
+        SecretPath::Project(..)
+        | SecretPath::Registry(_)
+        | SecretPath::JoinToken(_)
+        | SecretPath::ClusterKey(..)
+        | SecretPath::PastVersion(..)
+        | SecretPath::Lock(_)
+        | SecretPath::Certificate(_)
+        | SecretPath::AcmeAccount => None,
+    })
+}
+
+/// Writes the version of each secret into a model: that of the value in the request, or else of the current value.
+/// Writes none while a node runs an earlier Fizz release, which would not keep earlier values.
+pub fn pin_secret_versions(
+    state: &ClusterState,
+    project: &ProjectName,
+    model: &mut Value,
+    request_secrets: &BTreeMap<String, SealedSecret>,
+) {
+    let keeps_earlier = state.supports(EXTERNAL_SECRETS).is_ok();
+    let secrets = model.get_mut("secrets").and_then(Value::as_object_mut);
+    for (key, secret) in secrets.into_iter().flatten() {
+        let Some(secret) = secret.as_object_mut() else { continue };
+        secret.remove(SECRET_VERSION);
+        let stored = |path| state.secrets().get(&path).map(AsRef::as_ref);
+        let sealed = match external_name(key, secret) {
+            Some(name) => external_secret(state, project, name).and_then(|(scope, name)| {
+                stored(SecretPath::External(scope.clone(), name.clone()))
+            }),
+            None => request_secrets
+                .get(key)
+                .or_else(|| stored(SecretPath::Project(project.clone(), key.clone()))),
+        };
+        if let Some(sealed) = sealed.filter(|_| keeps_earlier) {
+            secret.insert(SECRET_VERSION.to_owned(), sealed.version().to_string().into());
+        }
+    }
+}
+
+/// The name of the external secret that an entry of a model refers to, if the entry is external.
+fn external_name<'a>(key: &'a str, secret: &'a serde_json::Map<String, Value>) -> Option<&'a str> {
+    let is_external = secret.get("external").and_then(Value::as_bool).unwrap_or_default();
+    is_external.then(|| secret.get("name").and_then(Value::as_str).unwrap_or(key))
+}
+
+/// The services that mount an external secret, by project. While a rollout is in progress, the previous template counts
+/// too.
+pub fn services_using_secret(
+    state: &ClusterState,
+    scope: &SecretScope,
+    name: &SecretName,
+) -> BTreeMap<ProjectName, BTreeSet<ServiceName>> {
+    services_with_secret(state, scope, name, |record, keys| {
+        let mut templates = [&record.template].into_iter().chain(record.previous.as_deref());
+        templates.any(|template| mounts_secret(template, keys))
+    })
+}
+
+/// The services that are selected by their record and by the keys that their project has for an external secret.
+fn services_with_secret(
+    state: &ClusterState,
+    scope: &SecretScope,
+    name: &SecretName,
+    is_selected: impl Fn(&ServiceRecord, &BTreeSet<String>) -> bool,
+) -> BTreeMap<ProjectName, BTreeSet<ServiceName>> {
+    let deployments = state.deployments().iter().filter(|(_, record)| record.removal.is_none());
+    let services_by_project = deployments.filter_map(|(project, deployment)| {
+        let is_available = external_secret(state, project, name.as_str()) == Some((scope, name));
+        // Most models do not contain the name, and need not be parsed.
+        if !is_available || !deployment.model.contains(name.as_str()) {
+            return None;
+        }
+        let model: Value = deployment.model.parse().ok()?;
+        let keys = keys_of(&model, name);
+        let services = state.services_of(project).filter(|(_, record)| {
+            !matches!(record.desired_state, DesiredState::DeleteService { .. })
+                && is_selected(record, &keys)
+        });
+        let services: BTreeSet<_> = services.map(|(key, _)| key.service.clone()).collect();
+        (!services.is_empty()).then(|| (project.clone(), services))
+    });
+    services_by_project.collect()
+}
+
+/// Whether a template mounts a secret with one of these keys.
+fn mounts_secret(template: &Template, keys: &BTreeSet<String>) -> bool {
+    let definition: Value = template.definition.parse().unwrap_or_default();
+    definition::references(&definition)
+        .any(|(section, key)| section == "secrets" && keys.contains(key))
+}
+
+/// The keys of a model's entries that refer to an external secret.
+fn keys_of(model: &Value, name: &SecretName) -> BTreeSet<String> {
+    let secrets = model.get("secrets").and_then(Value::as_object).into_iter().flatten();
+    let keys = secrets.filter(|(key, secret)| {
+        secret.as_object().and_then(|secret| external_name(key, secret)) == Some(name.as_str())
+    });
+    keys.map(|(key, _)| key.clone()).collect()
+}
+
+/// The requests that deploy the new value of an external secret to each project that mounts it. It is an error if a
+/// stored model cannot be parsed, or if a request would change more than the secret.
+pub fn deployments_for_rotation(
+    state: &ClusterState,
+    scope: &SecretScope,
+    name: &SecretName,
+    version: SecretVersion,
+) -> Result<Vec<DeployRequest>, Refusal> {
+    let projects = services_with_secret(state, scope, name, |record, keys| {
+        mounts_secret(&record.template, keys)
+    });
+    let requests = projects.into_iter().filter_map(|(project, services)| {
+        let deployment = state.deployments().get(&project)?;
+        let mut model: Value = deployment.model.parse().unwrap_or_default();
+        let keys = keys_of(&model, name);
+        if let Err(refusal) = refuse_other_changes(state, &project, &services, &keys) {
+            return Some(Err(refusal));
+        }
+        for key in &keys {
+            model["secrets"][key][SECRET_VERSION] = version.to_string().into();
+        }
+        let records = state.services_of(&project);
+        let records = records.filter(|(_, record)| {
+            !matches!(record.desired_state, DesiredState::DeleteService { .. })
+        });
+        let definitions = records.map(|(key, record)| {
+            let definition = record.template.definition.parse().unwrap_or_default();
+            (key.service.to_string(), definition)
+        });
+        model["services"] = Value::Object(definitions.collect());
+        let request = |parsed_compose| DeployRequest {
+            parsed_compose: Some(Arc::new(parsed_compose)),
+            working_dir: deployment.working_dir.clone(),
+            files: deployment.files.clone(),
+            services: services.into_iter().collect(),
+            no_deps: true,
+            only_secrets: true,
+            if_version: Some(deployment.version),
+            ..DeployRequest::default()
+        };
+        Some(ParsedCompose::parse(&model).map(request))
+    });
+    requests.collect()
+}
+
+/// Refuses a rotation that would also give services other definitions than those of the secret's `keys`. A service has
+/// definitions of its own after its rollout was rolled back, or after only other services were deployed.
+fn refuse_other_changes(
+    state: &ClusterState,
+    project: &ProjectName,
+    services: &BTreeSet<ServiceName>,
+    keys: &BTreeSet<String>,
+) -> Result<(), Refusal> {
+    type Sections = BTreeMap<String, BTreeMap<String, Value>>;
+    for (service, record) in
+        state.services_of(project).filter(|(key, _)| services.contains(&key.service))
+    {
+        let own = record.template.old_resource_definitions.as_deref();
+        let own: Sections =
+            own.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
+        let mut own =
+            own.iter().flat_map(|(section, entries)| entries.keys().map(move |key| (section, key)));
+        if let Some((section, key)) =
+            own.find(|(section, key)| *section != "secrets" || !keys.contains(*key))
+        {
+            return Err(Refusal::Conflict(format!(
+                "{service} runs with another `{section}.{key}` than its project's last deployment has, and a rotation \
+                 would change that too: settle it with `fizz up` or `fizz rollback` first"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Whether a deployment uses this version of a secret, either now or in its history.
+fn is_in_use(state: &ClusterState, version: &str) -> bool {
+    let contains = |json: &str| json.contains(version);
+    let has_version =
+        |template: &Template| template.old_resource_definitions.as_deref().is_some_and(contains);
+    state.deployments().iter().any(|(_, deployment)| contains(&deployment.model))
+        || state.services().iter().any(|(_, service)| {
+            has_version(&service.template) || service.previous.as_deref().is_some_and(has_version)
+        })
+        || state.revisions().iter().any(|(_, revision)| {
+            contains(&revision.model) || revision.services.values().any(has_version)
+        })
+}

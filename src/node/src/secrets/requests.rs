@@ -1,0 +1,144 @@
+//! Requests that store, remove and rotate secrets. Values arrive *sealed*: the daemon has already encrypted them.
+//!
+//! A *named* secret is one of `fizz secret create`. *Wrapping* encrypts a value again, with the cluster's key. While
+//! `fizz secret lock` is in effect, this also needs the lock's key.
+
+use std::sync::Arc;
+
+use fizz_cluster::state::{Change, SealedSecret, SecretPath};
+use fizz_model::{ProjectName, SecretName, SecretScope, ServiceName, spec::BackupCredential};
+
+use super::{
+    mounts::{drop_unused_secrets, external_secret, with_earlier_value},
+    wrapping::{is_wrapped_by_keys, require_secrets_lock_key, wrap_secret},
+};
+use crate::{
+    BackupSource, DeployRequest, DeploymentPlan, EXTERNAL_SECRETS, Now, Refusal, Response,
+    RotateSecretRequest, deployments::deploy::deploy, preflight, services_using_secret,
+    store::Store, volumes::backups::backup_using_secret,
+};
+
+/// Stores a sealed secret, or removes it with its earlier values.
+pub(crate) fn put_secret(
+    store: &mut Store,
+    path: SecretPath,
+    sealed: Option<SealedSecret>,
+    now: Now,
+) -> Result<Response, Refusal> {
+    if sealed.is_some() && is_wrapped_by_keys(&path) {
+        require_secrets_lock_key(store)?;
+    }
+    // The node may have been removed while the daemon encrypted the key for it.
+    if let SecretPath::ClusterKey(_, node) = path
+        && !store.state.is_admitted(node)
+    {
+        return Err(Refusal::NotFound { what: "node", name: node.to_string() });
+    }
+    if let SecretPath::External(scope, name) = &path {
+        store
+            .state
+            .supports(EXTERNAL_SECRETS)
+            .map_err(|error| Refusal::Conflict(error.to_string()))?;
+        let services_by_project = services_using_secret(&store.state, scope, name);
+        if let Some((project, services)) =
+            services_by_project.first_key_value().filter(|_| sealed.is_none())
+        {
+            let services: Vec<&str> = services.iter().map(ServiceName::as_str).collect();
+            return Err(Refusal::Conflict(format!(
+                "the secret `{name}` is used by {} of `{project}`: take it out of them, and let that rollout end",
+                services.join(", ")
+            )));
+        }
+        if sealed.is_none()
+            && let Some(source) = backup_using(store, scope, name, |_| true)
+        {
+            return Err(Refusal::Conflict(format!(
+                "the secret `{name}` is used by the backup of `{source}`: take it out of that first"
+            )));
+        }
+    }
+    let mut changes = vec![];
+    if sealed.is_none() {
+        let secret = path.mounted_secret();
+        let past_versions = store.state.secrets().iter().map(|(path, _)| path);
+        let past_versions = past_versions.filter(|path| {
+            path.past_version().is_some_and(|(mounted, _)| Some(mounted) == secret.as_ref())
+        });
+        changes.extend(past_versions.map(|path| Change::Secret(path.clone(), None)));
+    }
+    let sealed = sealed.map(|sealed| Arc::new(wrap_secret(store, &path, sealed)));
+    changes.push(Change::Secret(path, sealed));
+    store.write_batch(changes, now);
+    Ok(Response::Done)
+}
+
+/// Gives a secret a new value, and rolls out the services that mount it. If any of them cannot be deployed, nothing
+/// changes.
+pub(crate) fn rotate_secret(
+    store: &mut Store,
+    request: &RotateSecretRequest,
+    now: Now,
+) -> Result<Response, Refusal> {
+    if store.state.secrets().get(&request.secret).is_none() {
+        let reason = "the secret was removed meanwhile: make it with `fizz secret create`";
+        return Err(Refusal::Conflict(reason.to_owned()));
+    }
+    if let SecretPath::External(scope, name) = &request.secret
+        && let Some(source) =
+            backup_using(store, scope, name, |credential| credential == BackupCredential::Password)
+    {
+        return Err(Refusal::Conflict(format!(
+            "the secret `{name}` is the password of the backups of `{source}`, which no other value opens: add a password \
+             with `restic key add`, store it as a new secret, and name that one in `x-fizz.backup`"
+        )));
+    }
+    require_secrets_lock_key(store)?;
+    let mut plans = vec![];
+    for deployment in &request.deployments {
+        plans.push(deploy_project(
+            store,
+            &DeployRequest { dry_run: true, ..deployment.clone() },
+            now,
+        )?);
+    }
+    if request.dry_run {
+        return Ok(Response::SecretRotated(plans));
+    }
+    for (_, plan) in &plans {
+        preflight::refuse_errors(&plan.errors)?;
+    }
+    let changes = with_earlier_value(store, &request.secret, &request.sealed);
+    store.write_batch(changes, now);
+    plans.clear();
+    for deployment in &request.deployments {
+        plans.push(deploy_project(store, deployment, now)?);
+    }
+    drop_unused_secrets(store, now);
+    Ok(Response::SecretRotated(plans))
+}
+
+/// The data whose backup needs an external secret for a selected credential, if there is any.
+fn backup_using(
+    store: &Store,
+    scope: &SecretScope,
+    name: &SecretName,
+    is_selected: fn(BackupCredential) -> bool,
+) -> Option<BackupSource> {
+    let mut projects = store.projects.iter().filter(|(project, _)| {
+        external_secret(&store.state, project, name.as_str()) == Some((scope, name))
+    });
+    projects.find_map(|(_, parsed)| backup_using_secret(&parsed.spec, name.as_str(), is_selected))
+}
+
+/// Handles the deployment of one project, and returns its plan.
+fn deploy_project(
+    store: &mut Store,
+    request: &DeployRequest,
+    now: Now,
+) -> Result<(ProjectName, DeploymentPlan), Refusal> {
+    let project = request.parsed_compose.as_ref().map(|parsed| parsed.project.name.clone());
+    match (project, deploy(store, request, now)?) {
+        (Some(project), Response::Planned(plan)) => Ok((project, *plan)),
+        (_, other) => Err(Refusal::Conflict(format!("this is no plan: {other:?}"))),
+    }
+}

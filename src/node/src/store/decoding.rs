@@ -1,0 +1,78 @@
+//! Decodes the Compose definitions of deployments from their stored JSON, as they are needed for reconciling. A large
+//! deployment of another node is decoded over several steps of the event loop.
+
+use std::sync::Arc;
+
+use fizz_model::ProjectName;
+
+use super::Store;
+use crate::{
+    Now,
+    projects::{DEFINITIONS_MAX, Decoding},
+};
+
+/// The number of services from which parsing a project takes a whole step.
+const LARGE_PROJECT_SERVICES: usize = 256;
+
+impl Store {
+    /// Decodes projects that other nodes have changed, up to [`DEFINITIONS_MAX`] definitions. Rate-limited projects are
+    /// left out. Returns whether this step has time left to reconcile, which it has not after a large project was parsed.
+    pub(crate) fn decode_due_projects(&mut self, now: Now) -> bool {
+        let is_rate_limited =
+            |name: &ProjectName| self.work_queue.rate_limited_until(name, now.monotonic).is_some();
+        let due: Vec<ProjectName> = self
+            .projects
+            .awaiting_decode()
+            .filter(|project| !is_rate_limited(project))
+            .cloned()
+            .collect();
+        let mut budget = DEFINITIONS_MAX;
+        for name in due {
+            if budget == 0 {
+                break;
+            }
+            let decoding = self.decode_within_budget(&name, &mut budget);
+            if !matches!(decoding, Decoding::Partial) {
+                self.projects.mark_clean(&name);
+            }
+            let services = self.projects.get(&name).map_or(0, |parsed| parsed.spec.services.len());
+            if matches!(decoding, Decoding::Changed) && LARGE_PROJECT_SERVICES <= services {
+                self.work_queue.enqueue(&name);
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Decodes all projects that have changed.
+    pub(crate) fn decode_changed_projects(&mut self) {
+        for name in self.projects.take_dirty() {
+            self.reparse_project(&name);
+        }
+    }
+
+    /// Decodes a project from its current records.
+    pub(crate) fn reparse_project(&mut self, name: &ProjectName) {
+        let mut unlimited = usize::MAX;
+        self.decode_within_budget(name, &mut unlimited);
+    }
+
+    /// Decodes at most `budget` definitions of a deployment, and subtracts their number from it.
+    fn decode_within_budget(&mut self, name: &ProjectName, budget: &mut usize) -> Decoding {
+        let decoding = self.projects.decode(&self.state, name, budget);
+        match &decoding {
+            Decoding::Partial => return decoding,
+            Decoding::Unchanged => {}
+            Decoding::Changed => self.host.advertised_inventory.recompute(&self.projects),
+            Decoding::Unreadable(refusal) => {
+                let reason: Arc<str> = format!("this fizz cannot read it: {refusal}").into();
+                for (key, _) in self.state.services_of(name) {
+                    self.last_published_status.service_unreadable(key, &reason);
+                }
+                self.host.advertised_inventory.recompute(&self.projects);
+            }
+        }
+        self.update_resource_claims(name);
+        decoding
+    }
+}

@@ -1,0 +1,189 @@
+//! This node's writes to the replicated state, and the API events that report them.
+//!
+//! A *grant* is the stored permissions of an access token. A *revision* is a stored version of a deployed project, for
+//! rollbacks.
+
+use std::sync::Arc;
+
+use fizz_cluster::state::{Change, ClusterState, ContainerRecord, StateUpdate};
+use fizz_model::{ContainerEvent, ContainerId, ContainerState, NodeId, NodeState};
+
+use super::Store;
+use crate::{Activity, ApiEvent, EventSubject, Now};
+
+impl Store {
+    /// The replicated state, for a change. Existing snapshots keep the old state.
+    pub(crate) fn state_mut(&mut self) -> &mut ClusterState {
+        Arc::make_mut(&mut self.state)
+    }
+
+    /// Writes a change.
+    pub(crate) fn write(&mut self, change: Change, now: Now) {
+        self.write_batch(vec![change], now);
+    }
+
+    /// Writes several changes with the same timestamp. If two nodes write batches concurrently, the same batch wins for
+    /// every key that both change.
+    pub(crate) fn write_batch(&mut self, changes: Vec<Change>, now: Now) {
+        if changes.is_empty() {
+            return;
+        }
+        let api_events = self.prepare_write(&changes);
+        let update = self.state_mut().write_batch(changes, now.wall);
+        self.finish_write(update, api_events, now);
+    }
+
+    /// Writes a change that a node has computed by itself, such as a status. A concurrent write for a user's request
+    /// wins over it.
+    pub(crate) fn write_low_priority(&mut self, change: Change, now: Now) {
+        let api_events = self.prepare_write(std::slice::from_ref(&change));
+        let update = self.state_mut().write_low_priority(change, now.wall);
+        self.finish_write(update, api_events, now);
+    }
+
+    /// Marks what the changes affect, before they are written. Returns the API events that report them.
+    fn prepare_write(&mut self, changes: &[Change]) -> Vec<ApiEvent> {
+        let mut api_events = vec![];
+        for change in changes {
+            match change {
+                Change::Node(id, _) => {
+                    self.pending_output.note_node_written(*id);
+                    self.node_cache.mark_dirty([*id]);
+                }
+                Change::Service(key, new_record) => {
+                    let current = self.state.services().get(key).map(AsRef::as_ref);
+                    api_events.extend(self.last_published_status.service_written(
+                        key,
+                        current,
+                        new_record.as_deref(),
+                    ));
+                    self.work_queue.enqueue(&key.project);
+                }
+                Change::Deployment(project, _) => self.work_queue.enqueue(project),
+                Change::Secret(path, _) => {
+                    path.project().into_iter().for_each(|name| self.work_queue.enqueue(name));
+                }
+                Change::Volume(name, _) => self.volume_changed(name),
+                Change::Container(..)
+                | Change::Data(..)
+                | Change::Revision(..)
+                | Change::IpAllocation(..)
+                | Change::Upgrade(_)
+                | Change::Grant(..)
+                | Change::Certificate(..) => {}
+            }
+        }
+        api_events
+    }
+
+    /// Handles an update of the state that this node has written: makes it durable, sends it to the other nodes by
+    /// gossip, and publishes its API events.
+    fn finish_write(&mut self, update: StateUpdate, api_events: Vec<ApiEvent>, now: Now) {
+        for write in update.writes() {
+            if let Change::Container(id, _) = write.change {
+                self.update_cluster_container(id, now.monotonic);
+            }
+            if let Change::Data(key, _) = &write.change {
+                self.data_changed(key);
+            }
+        }
+        self.pending_output.report(self.last_published_status.state_updated(
+            &update,
+            &self.state,
+            self.me,
+        ));
+        self.pending_output.report(api_events);
+        if self.cluster.is_joined() {
+            self.pending_output.queue_for_gossip(update.writes());
+        }
+        self.pending_output.persist(update);
+    }
+
+    /// Writes a container's record if `change` changes anything.
+    pub(crate) fn update_container_record(
+        &mut self,
+        id: ContainerId,
+        now: Now,
+        change: impl FnOnce(&mut ContainerRecord),
+    ) {
+        let Some(current) = self.state.container(id) else { return };
+        let mut record = (**current).clone();
+        change(&mut record);
+        if record != **current {
+            self.write(Change::Container(id, Some(Arc::new(record))), now);
+        }
+    }
+
+    /// Applies an event to a container's state. Events that the state machine does not allow are ignored, as reports
+    /// may be late.
+    pub(crate) fn transition(
+        &mut self,
+        id: ContainerId,
+        event: ContainerEvent,
+        reason: Option<Arc<str>>,
+        now: Now,
+    ) {
+        let reason = reason.map(join_lines);
+        let Some(record) = self.state.container(id) else { return };
+        if (record.state, event) == (ContainerState::Healthy, ContainerEvent::Failed) {
+            // The state machine has no transition from healthy to failed, so the container becomes unhealthy first.
+            self.transition(id, ContainerEvent::BecameUnhealthy, reason.clone(), now);
+        }
+        let Some(record) = self.state.container(id) else { return };
+        let Ok(state) = record.state.next(event) else { return };
+        if state == record.state {
+            return;
+        }
+        self.update_container_record(id, now, |record| {
+            (record.state, record.state_since, record.reason) = (state, now.wall, reason.clone());
+        });
+        self.notify_container_state(id, state, reason);
+    }
+
+    /// Publishes a container's new state.
+    pub(crate) fn notify_container_state(
+        &mut self,
+        id: ContainerId,
+        state: ContainerState,
+        reason: Option<Arc<str>>,
+    ) {
+        let Some(record) = self.state.container(id) else { return };
+        let subject = EventSubject::container(record);
+        let exit_code = record.exit_code.filter(|_| state.has_ended());
+        let api_event = ApiEvent::container_state(subject, state, reason, exit_code);
+        self.pending_output.report([api_event]);
+    }
+
+    /// Publishes what is being done with a container now: pulling, starting, waiting.
+    pub(crate) fn notify_activity(&mut self, id: ContainerId, activity: Activity) {
+        if let Some(subject) = self.event_subject(id) {
+            self.pending_output.report([ApiEvent::container_activity(subject, activity)]);
+        }
+    }
+
+    /// Publishes the new state of another node.
+    pub(crate) fn notify_node_state(&mut self, node: NodeId, state: NodeState) {
+        let name = self.state.nodes().get(&node).map(|node| node.name.clone());
+        let Some(name) = name else { return };
+        self.pending_output.notify(
+            "node.state",
+            EventSubject::Peer(node, name),
+            Some(state.to_string()),
+            None,
+        );
+    }
+
+    /// A container as the subject of an API event.
+    pub(crate) fn event_subject(&self, id: ContainerId) -> Option<EventSubject> {
+        self.state.container(id).map(|container| EventSubject::container(container))
+    }
+}
+
+/// Joins the lines of a reason, as listings show only one line. Health checks and runtimes often report several.
+fn join_lines(reason: Arc<str>) -> Arc<str> {
+    if !reason.contains('\n') {
+        return reason;
+    }
+    let lines = reason.lines().map(str::trim).filter(|line| !line.is_empty());
+    lines.collect::<Vec<_>>().join("; ").into()
+}

@@ -1,0 +1,309 @@
+//! Time, faults of the runtime, the daemon and the machine, and late or repeated reports.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use fizz_cluster::state::{self, ClusterState, StateUpdate, WriterId};
+use fizz_model::{
+    ContainerState, ImageId, Millis, ObservedContainer, RuntimeId, RuntimeState, WallTime,
+};
+
+use super::{Harness, ME, shop, startup_record};
+use crate::{Event, Node, Observation};
+
+impl Harness {
+    /// Advances the time, and lets the node handle everything that becomes due.
+    pub(crate) fn advance(&mut self, millis: u64) {
+        let end = self.now.monotonic + Millis(millis);
+        let mut ticks = 0;
+        while let Some(due) = self.node.next_wake().filter(|due| *due <= end) {
+            ticks += 1;
+            assert!(ticks <= millis + 1_000, "the node is never idle");
+            let due = due.max(self.now.monotonic);
+            self.now.wall.0 += (due - self.now.monotonic).0;
+            self.now.monotonic = due;
+            self.events.push_back(Event::Tick);
+            self.handle_events();
+        }
+        self.now.wall.0 += (end - self.now.monotonic).0;
+        self.now.monotonic = end;
+    }
+
+    /// Sets whether the health checks of a service pass.
+    pub(crate) fn set_healthy(&mut self, service: &str, is_healthy: bool) {
+        self.healthy.insert(service.to_owned(), is_healthy);
+    }
+
+    /// From now on, the service's processes exit at once with this code.
+    pub(crate) fn exit_immediately(&mut self, service: &str, code: i64) {
+        self.exit_codes.insert(service.to_owned(), code);
+    }
+
+    /// From now on, the service's processes exit with this code when they are stopped.
+    pub(crate) fn set_stop_exit_code(&mut self, service: &str, code: i64) {
+        self.stop_codes.insert(service.to_owned(), code);
+    }
+
+    /// From now on, the service's processes keep running.
+    pub(crate) fn keep_running(&mut self, service: &str) {
+        self.exit_codes.remove(service);
+    }
+
+    /// From now on, the runtime cannot create containers from an image.
+    pub(crate) fn refuse_image(&mut self, image: &str) {
+        self.refused_images.insert(image.to_owned());
+    }
+
+    /// Sets whether the service's `post_start` hooks fail.
+    pub(crate) fn fail_hooks(&mut self, service: &str, fails: bool) {
+        match fails {
+            true => self.failing_hooks.insert(service.to_owned()),
+            false => self.failing_hooks.remove(service),
+        };
+    }
+
+    /// Removes an image from the runtime.
+    pub(crate) fn remove_image(&mut self, image: &ImageId) {
+        self.removed_images.insert(image.clone());
+    }
+
+    /// From now on, processes do not stop until [`Self::finish_stops`].
+    pub(crate) fn hang_stops(&mut self) {
+        self.stops_hang = true;
+    }
+
+    /// Disconnects a container from its networks. `can_reconnect`: whether the runtime can reconnect it.
+    pub(crate) fn disconnect(&mut self, name: &str, can_reconnect: bool) {
+        self.can_reconnect = can_reconnect;
+        let id = self.record(name).runtime_id.unwrap();
+        self.containers.get_mut(&id).unwrap().networks = Some(BTreeSet::new());
+        self.report_container(&id);
+        self.handle_events();
+    }
+
+    /// Sets whether the removal of projects' networks and volumes fails.
+    pub(crate) fn fail_teardowns(&mut self, fails: bool) {
+        self.teardowns_fail = fails;
+    }
+
+    /// Stops the processes that were asked to stop, and all later ones at once.
+    pub(crate) fn finish_stops(&mut self) {
+        self.stops_hang = false;
+        for (container, id) in std::mem::take(&mut self.hanging_stops) {
+            self.exit(&id, 143);
+            self.finish_operation(container, Ok(()), Some(&id));
+        }
+        self.handle_events();
+    }
+
+    /// Pauses or resumes a container's process.
+    pub(crate) fn set_paused(&mut self, name: &str, is_paused: bool) {
+        let id = self.record(name).runtime_id.unwrap();
+        if let RuntimeState::Running { paused, .. } =
+            &mut self.containers.get_mut(&id).unwrap().state
+        {
+            *paused = is_paused;
+        }
+        self.report_container(&id);
+        self.handle_events();
+    }
+
+    /// Sets the wall clock.
+    pub(crate) fn set_clock(&mut self, wall: WallTime) {
+        self.now.wall = wall;
+    }
+
+    /// The names and recorded states of a service's containers.
+    pub(crate) fn container_states(&self, service: &str) -> Vec<(String, ContainerState)> {
+        let view = self.view();
+        let containers = view
+            .state
+            .containers()
+            .filter(|container| container.service.service.as_str() == service);
+        let mut states: Vec<_> =
+            containers.map(|container| (container.name.to_string(), container.state)).collect();
+        states.sort();
+        states
+    }
+
+    /// Sets the wall clock back.
+    pub(crate) fn turn_clock_back(&mut self, millis: u64) {
+        self.now.wall.0 -= millis;
+    }
+
+    /// An event that reports the current state of a container, to deliver later.
+    pub(crate) fn observation_event(&self, name: &str) -> Event {
+        let record = self.record(name);
+        let container =
+            record.runtime_id.and_then(|runtime_id| self.containers.get(&runtime_id)).cloned();
+        Event::ContainerObserved(
+            record.id,
+            Observation { container: container.map(Box::new), image_health: None },
+        )
+    }
+
+    /// An event that lists all containers in their current state, to deliver later.
+    pub(crate) fn listing(&self) -> Event {
+        Event::ContainersListed(self.containers.values().cloned().collect(), BTreeMap::new())
+    }
+
+    /// Events that report the current state of each container, to deliver later.
+    pub(crate) fn observation_events(&self) -> Vec<Event> {
+        self.containers.keys().map(|id| self.observation_event_of(id)).collect()
+    }
+
+    fn observation_event_of(&self, id: &RuntimeId) -> Event {
+        let observed = self.containers[id].clone();
+        let observation =
+            Observation { container: Some(Box::new(observed.clone())), image_health: None };
+        Event::ContainerObserved(observed.container, observation)
+    }
+
+    /// Delivers a copy of an earlier event, unless the runtime is lost.
+    pub(crate) fn replay(&mut self, event: &Event) {
+        if self.runtime_lost {
+            return;
+        }
+        if let Event::ContainerObserved(id, observation) = event {
+            self.deliver(Event::ContainerObserved(*id, observation.clone()));
+        } else if let Event::ContainersListed(list, health) = event {
+            self.deliver(Event::ContainersListed(list.clone(), health.clone()));
+        }
+    }
+
+    /// Lets the node handle an event.
+    pub(crate) fn deliver(&mut self, event: Event) {
+        self.events.push_back(event);
+        self.handle_events();
+    }
+
+    /// Stops the runtime without an event.
+    pub(crate) fn lose_runtime_unnoticed(&mut self) {
+        self.runtime_lost = true;
+    }
+
+    /// Makes the deployment undecodable, as if a later version of Fizz had written it, and restarts the daemon.
+    pub(crate) fn make_undecodable(&mut self) {
+        let view = self.view();
+        let mut state = (*view.state).clone();
+        let mut record = (**state.deployments().get(&shop()).unwrap()).clone();
+        record.model = "of a later version".into();
+        let update =
+            state.write(state::Change::Deployment(shop(), Some(Arc::new(record))), self.now.wall);
+        self.persist(&[update]);
+        self.restart_daemon();
+    }
+
+    /// Writes updates to the simulated disk.
+    pub(super) fn persist(&mut self, updates: &[StateUpdate]) {
+        self.update_sizes.extend(updates.iter().map(|update| update.writes().len()));
+        for row in updates.iter().flat_map(|update| state::encode_rows(update).unwrap()) {
+            match row.value {
+                Some(value) => self.disk_rows.insert(row.key, value),
+                None => self.disk_rows.remove(&row.key),
+            };
+        }
+    }
+
+    /// Ends [`Self::refuse_image`].
+    pub(crate) fn allow_image(&mut self, image: &str) {
+        self.refused_images.remove(image);
+    }
+
+    /// Ends a container's process.
+    pub(crate) fn exit_container(&mut self, name: &str, code: i64) {
+        self.now.wall.0 += 1;
+        let id = self.record(name).runtime_id.unwrap();
+        self.exit(&id, code);
+        self.report_container(&id);
+        self.handle_events();
+    }
+
+    /// Removes a container from the runtime, as a user does.
+    pub(crate) fn remove_externally(&mut self, name: &str) {
+        let record = self.record(name);
+        self.containers.remove(&record.runtime_id.unwrap());
+        self.events.push_back(Event::ContainerObserved(record.id, Observation::default()));
+        self.handle_events();
+    }
+
+    /// Ends the process of one of the running containers, if there is any.
+    pub(crate) fn exit_any(&mut self, choice: u8, code: i64) {
+        let running = |container: &&ObservedContainer| {
+            matches!(container.state, RuntimeState::Running { .. })
+        };
+        let running: Vec<RuntimeId> = self
+            .containers
+            .values()
+            .filter(running)
+            .map(|container| container.runtime_id.clone())
+            .collect();
+        if let Some(id) = running.get(usize::from(choice) % running.len().max(1)) {
+            self.now.wall.0 += 1;
+            self.exit(id, code);
+            if !self.runtime_lost {
+                self.report_container(id);
+            }
+            self.handle_events();
+        }
+    }
+
+    /// Removes one of the containers from the runtime, as a user does, if there is any.
+    pub(crate) fn remove_any_externally(&mut self, choice: u8) {
+        let ids: Vec<RuntimeId> = self.containers.keys().cloned().collect();
+        if let Some(id) = ids.get(usize::from(choice) % ids.len().max(1))
+            && let Some(container) = self.containers.remove(id)
+            && !self.runtime_lost
+        {
+            self.events
+                .push_back(Event::ContainerObserved(container.container, Observation::default()));
+            self.handle_events();
+        }
+    }
+
+    /// Stops the runtime.
+    pub(crate) fn lose_runtime(&mut self) {
+        self.runtime_lost = true;
+        self.events.push_back(Event::RuntimeLost("gone".into()));
+        self.handle_events();
+    }
+
+    /// Starts the runtime again.
+    pub(crate) fn restore_runtime(&mut self) {
+        self.runtime_lost = false;
+        self.events.push_back(Event::RuntimeFound("docker 1".into()));
+        self.report_all_containers();
+        self.handle_events();
+    }
+
+    /// Kills the daemon after this many more effects. `is_carried_out`: whether the next effect is still carried out.
+    pub(crate) fn kill_daemon_at(&mut self, effects: usize, is_carried_out: bool) {
+        self.kill_at_effect = Some((self.effect_count + effects, is_carried_out));
+    }
+
+    /// Restarts the machine.
+    pub(crate) fn reboot(&mut self) {
+        self.now.wall.0 += 1;
+        let ids: Vec<RuntimeId> = self.containers.keys().cloned().collect();
+        ids.iter().for_each(|runtime_id| self.exit(runtime_id, 255));
+        self.restart_daemon();
+    }
+
+    /// Restarts the daemon with the state from the simulated disk.
+    pub(crate) fn restart_daemon(&mut self) {
+        let mut state = ClusterState::new(WriterId(1));
+        for (key, value) in &self.disk_rows {
+            state::decode_row(&mut state, key, value).unwrap();
+        }
+        self.events.clear();
+        let seed = 1_000 + u64::try_from(self.effect_count).unwrap();
+        self.node = Node::new(ME, startup_record(), state, seed);
+        if !self.runtime_lost {
+            self.events.push_back(Event::RuntimeFound("docker 1".into()));
+            self.report_all_containers();
+        }
+        self.handle_events();
+    }
+}

@@ -1,0 +1,407 @@
+//! A test harness for one node, with a simulated runtime, disk and clock. All effects are carried out at once.
+
+mod faults;
+mod observations;
+mod requests;
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
+
+use fizz_cluster::state::{ClusterState, EncodingVersion, NodeRecord, SealedSecret, WriterId};
+use fizz_model::{
+    ContainerId, ImageId, MonotonicTime, NodeId, NodeState, ObservedContainer, ProjectName,
+    RuntimeId, RuntimeState, WallTime, spec::FileMount,
+};
+use serde_json::{Value, json};
+
+use crate::{
+    Effect, Event, Failure, HealthCheckResult, Launch, Node, Now, Observation, Refusal, Response,
+    secret_of_container,
+};
+
+const ME: NodeId = NodeId(7);
+
+pub(super) struct Harness {
+    node: Node,
+    now: Now,
+    disk_rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    containers: BTreeMap<RuntimeId, ObservedContainer>,
+    /// The image name of each container, as its spec has it.
+    images: BTreeMap<RuntimeId, String>,
+    /// The contents of each container's configs at its last start, by container name.
+    configs: BTreeMap<String, String>,
+    /// The values of each container's secrets at its last start, by container name.
+    secrets: BTreeMap<String, Vec<String>>,
+    start_counts: BTreeMap<RuntimeId, u32>,
+    /// The number of created containers.
+    created_count: u32,
+    /// The events that the node has not handled yet.
+    events: VecDeque<Event>,
+    reply: Option<Result<Response, Refusal>>,
+    /// Whether the health checks of a service pass. By default they do.
+    healthy: BTreeMap<String, bool>,
+    /// The exit codes of services whose processes exit at once.
+    exit_codes: BTreeMap<String, i64>,
+    /// The exit codes of services whose processes are stopped. The default is 143.
+    stop_codes: BTreeMap<String, i64>,
+    refused_images: BTreeSet<String>,
+    /// The services whose `post_start` hooks fail.
+    failing_hooks: BTreeSet<String>,
+    /// The images that were removed from the runtime.
+    removed_images: BTreeSet<ImageId>,
+    stops_hang: bool,
+    teardowns_fail: bool,
+    can_reconnect: bool,
+    hanging_stops: Vec<(ContainerId, RuntimeId)>,
+    /// The operations of the runtime, in order.
+    log: Vec<String>,
+    /// The number of writes in each durable update.
+    update_sizes: Vec<usize>,
+    /// The services of the last deployment.
+    last_services: Value,
+    /// The number of effects so far.
+    effect_count: usize,
+    /// The number of the effect at which the daemon is killed, and whether that effect is still carried out.
+    kill_at_effect: Option<(usize, bool)>,
+    was_killed: bool,
+    /// Whether two containers with the same name ever ran at once.
+    ran_twice: bool,
+    runtime_lost: bool,
+}
+
+fn startup_record() -> NodeRecord {
+    NodeRecord {
+        writer: WriterId(1),
+        version: EncodingVersion::NEWEST.advertised_version("0"),
+        cpus: 1,
+        memory_bytes: 1,
+        architecture: "x86_64".into(),
+        kernel: "6".into(),
+        ..NodeRecord::without_machine_facts("here".parse().unwrap(), NodeState::Alive, WallTime(0))
+    }
+}
+
+/// A secret that is not encrypted. Each value has its own version.
+pub(super) fn sealed(value: &str) -> SealedSecret {
+    let mut fingerprint = [0; 16];
+    fingerprint[..value.len()].copy_from_slice(value.as_bytes());
+    SealedSecret { ciphertext: value.into(), fingerprint }
+}
+
+fn secret_value(sealed: &SealedSecret) -> String {
+    String::from_utf8(sealed.ciphertext.clone()).unwrap()
+}
+
+fn shop() -> ProjectName {
+    "shop".parse().unwrap()
+}
+
+fn model(services: Value) -> Value {
+    json!({"name": "shop", "services": services, "networks": {"default": {"name": "shop_default"}}})
+}
+
+impl Harness {
+    pub(super) fn new() -> Self {
+        let node = Node::new(ME, startup_record(), ClusterState::new(WriterId(1)), 1);
+        let now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
+        let mut harness = Self {
+            node,
+            now,
+            disk_rows: BTreeMap::new(),
+            containers: BTreeMap::new(),
+            images: BTreeMap::new(),
+            configs: BTreeMap::new(),
+            secrets: BTreeMap::new(),
+            start_counts: BTreeMap::new(),
+            created_count: 0,
+            events: VecDeque::new(),
+            reply: None,
+            healthy: BTreeMap::new(),
+            exit_codes: BTreeMap::new(),
+            stop_codes: BTreeMap::new(),
+            refused_images: BTreeSet::new(),
+            failing_hooks: BTreeSet::new(),
+            removed_images: BTreeSet::new(),
+            stops_hang: false,
+            teardowns_fail: false,
+            can_reconnect: true,
+            hanging_stops: vec![],
+            log: vec![],
+            update_sizes: vec![],
+            last_services: Value::Null,
+            effect_count: 0,
+            kill_at_effect: None,
+            was_killed: false,
+            ran_twice: false,
+            runtime_lost: false,
+        };
+        harness.restore_runtime();
+        harness
+    }
+
+    /// Lets the node handle all pending events, and carries out its effects.
+    fn handle_events(&mut self) {
+        while let Some(event) = self.events.pop_front() {
+            self.now.wall.0 += 1;
+            for effect in self.node.handle(event, self.now) {
+                let kill = self.kill_at_effect.filter(|(number, _)| *number == self.effect_count);
+                self.effect_count += 1;
+                if let Some((_, is_carried_out)) = kill {
+                    self.was_killed = true;
+                    self.kill_at_effect = None;
+                    if is_carried_out {
+                        self.carry_out(effect);
+                    }
+                    self.restart_daemon();
+                    return;
+                }
+                self.carry_out(effect);
+            }
+        }
+    }
+
+    /// Carries out an effect. While the runtime is lost, operations that need it fail temporarily.
+    fn carry_out(&mut self, effect: Effect) {
+        let failed = || Err(Failure { reason: "the runtime is away".into(), is_transient: true });
+        let is_lost = self.runtime_lost;
+        match effect {
+            Effect::Launch(launch) | Effect::Start(launch) | Effect::ReconnectNetworks(launch)
+                if is_lost =>
+            {
+                self.events.push_back(Event::OperationFinished(launch.container, failed(), None));
+            }
+            Effect::Stop { container, .. } | Effect::Remove { container, .. } if is_lost => {
+                self.events.push_back(Event::OperationFinished(container, failed(), None));
+            }
+            Effect::Signal { .. } | Effect::Inspect(..) if is_lost => {}
+            Effect::TearDown { project, .. } if is_lost || self.teardowns_fail => {
+                self.events.push_back(Event::TornDown(project, failed()));
+            }
+            Effect::Persist(updates) => self.persist(&updates),
+            Effect::Reply(_, reply) => self.reply = Some(reply),
+            Effect::Notify(_) => {}
+            Effect::Send { .. }
+            | Effect::Fetch(_)
+            | Effect::UnwrapKey(..)
+            | Effect::ReattachOverlay { .. }
+            | Effect::WrapKey(..)
+            | Effect::RotateKey
+            | Effect::FetchLockKey(_)
+            | Effect::SetSecretsKey(_)
+            | Effect::LeftCluster => unreachable!("the node is in no cluster"),
+            Effect::Launch(launch) => self.launch(&launch),
+            Effect::Start(launch) => self.restart(&launch),
+            Effect::ReconnectNetworks(launch) => self.connect(&launch),
+            Effect::Stop { container, runtime_id, .. } if self.stops_hang => {
+                self.hanging_stops.push((container, runtime_id));
+            }
+            Effect::Stop { container, runtime_id, hooks, grace, .. } => {
+                self.log.extend(grace.map(|grace| format!("grace {}", grace.0)));
+                let hooks = hooks.iter().map(|hook| format!("hook {}", hook.command.join(" ")));
+                self.log.extend(hooks);
+                self.log.push(format!("stop {runtime_id}"));
+                let service = self.containers.get(&runtime_id).map(|c| c.service.clone());
+                let code = service.and_then(|name| self.stop_codes.get(name.as_str()).copied());
+                self.exit(&runtime_id, code.unwrap_or(143));
+                self.finish_operation(container, Ok(()), Some(&runtime_id));
+            }
+            // Most programs reload their settings on SIGHUP.
+            Effect::Signal { signal, .. } if signal == "SIGHUP" => {}
+            Effect::Signal { container, runtime_id, .. } => {
+                self.exit(&runtime_id, 137);
+                self.inspect(container, &runtime_id);
+            }
+            Effect::Remove { container, runtime_id, .. } => {
+                let by_label = self.containers.values().find(|c| c.container == container);
+                let id = runtime_id.or_else(|| by_label.map(|c| c.runtime_id.clone()));
+                if let Some(id) = id {
+                    self.log.push(format!("remove {id}"));
+                    self.containers.remove(&id);
+                }
+                self.finish_operation(container, Ok(()), None);
+            }
+            Effect::TearDown { project, .. } => {
+                self.log.push(format!("clear {project}"));
+                self.events.push_back(Event::TornDown(project, Ok(())));
+            }
+            Effect::Probe { container, .. } => {
+                let service = self.view().state.container(container).unwrap().service.clone();
+                let passed = self.healthy.get(service.service.as_str()).copied().unwrap_or(true);
+                let output = if passed { "ok" } else { "connecting to web\n  refused\n" }.into();
+                let result = (!is_lost).then_some(HealthCheckResult { passed, output });
+                self.events.push_back(Event::HealthChecked(container, result));
+            }
+            Effect::Inspect(container, id) => self.inspect(container, &id),
+        }
+    }
+
+    /// Starts an existing container.
+    fn restart(&mut self, launch: &Launch) {
+        let id = launch.runtime_id.clone().unwrap();
+        let not_found = Failure { reason: "it is not there".into(), is_transient: false };
+        let exists = self.containers.contains_key(&id);
+        let result = if exists { self.start(&id, launch) } else { Err(not_found) };
+        self.finish_operation(launch.container, result, Some(&id));
+    }
+
+    /// Creates a container if it does not exist, and starts it unless it must only be created.
+    fn launch(&mut self, launch: &Launch) {
+        if self.refused_images.contains(&launch.spec.image) {
+            let reason: Arc<str> = "no such image".into();
+            let failure = Failure { reason, is_transient: false };
+            self.log.push(format!("refuse {}", launch.name));
+            return self.finish_operation(launch.container, Err(failure), None);
+        }
+        let existing =
+            self.containers.values().find(|container| container.container == launch.container);
+        let id = match existing {
+            Some(container) => container.runtime_id.clone(),
+            None => self.create(launch),
+        };
+        let result = if launch.no_start {
+            self.log.push(format!("make {}", launch.name));
+            Ok(())
+        } else {
+            self.start(&id, launch)
+        };
+        self.finish_operation(launch.container, result, Some(&id));
+    }
+
+    fn connect(&mut self, launch: &Launch) {
+        self.log.push(format!("connect {}", launch.name));
+        let id = launch.runtime_id.clone().unwrap();
+        let result = match self.can_reconnect {
+            true => Ok(()),
+            false => Err(Failure { reason: "the address is taken".into(), is_transient: false }),
+        };
+        if result.is_ok() {
+            self.containers.get_mut(&id).unwrap().networks = Some(["shop_default".into()].into());
+        }
+        self.finish_operation(launch.container, result, Some(&id));
+    }
+
+    fn create(&mut self, launch: &Launch) -> RuntimeId {
+        self.created_count += 1;
+        let id = RuntimeId(self.created_count.to_string().into());
+        let name = match launch.has_temporary_name {
+            true => format!("{}-{}", launch.name, launch.container.short()),
+            false => launch.name.to_string(),
+        };
+        assert!(
+            self.containers.values().all(|container| container.name != name),
+            "{name} is taken"
+        );
+        let is_linked = |service| launch.links.iter().any(|(known, _)| known == service);
+        assert!(
+            launch.spec.links.iter().all(|(service, _)| is_linked(service)),
+            "a link leads nowhere"
+        );
+        let pinned_image =
+            launch.image.clone().filter(|image| !self.removed_images.contains(image));
+        let image = ImageId(format!("sha256:{}", launch.spec.image).into());
+        let image = pinned_image.unwrap_or(image);
+        let observed = ObservedContainer {
+            command: String::new(),
+            runtime_id: id.clone(),
+            name,
+            container: launch.container,
+            project: launch.service.project.clone(),
+            service: launch.service.service.clone(),
+            slot: launch.slot,
+            template_hash: launch.template_hash,
+            one_off: launch.one_off,
+            image,
+            state: RuntimeState::Created,
+            created: self.now.wall,
+            addresses: BTreeMap::new(),
+            networks: None,
+            ports: vec![],
+            namespace_owners: launch.namespace_owners.iter().map(|(_, id)| id.clone()).collect(),
+        };
+        self.containers.insert(id.clone(), observed);
+        self.images.insert(id.clone(), launch.spec.image.clone());
+        id
+    }
+
+    /// Starts a container, and runs its hooks.
+    fn start(&mut self, id: &RuntimeId, launch: &Launch) -> Result<(), Failure> {
+        self.log.push(format!("start {}", launch.name));
+        let content = |key: &String| launch.project.configs.get(key)?.content.as_deref();
+        let configs = launch.spec.configs.iter().filter_map(|config| content(&config.source));
+        let configs = String::from_utf8(configs.flatten().copied().collect()).unwrap();
+        self.configs.insert(launch.name.to_string(), configs);
+        let state = self.view().state;
+        let secret = |mount: &FileMount| {
+            let spec = &launch.project.secrets[&mount.source];
+            let value = secret_of_container(&state, &launch.service, &mount.source, spec);
+            value.map_or_else(|error| error, |(_, sealed)| secret_value(sealed))
+        };
+        let secrets = launch.spec.secrets.iter().map(secret).collect();
+        self.secrets.insert(launch.name.to_string(), secrets);
+        let is_duplicate = self.containers.values().any(|container| {
+            let is_running = matches!(container.state, RuntimeState::Running { .. });
+            container.name == launch.name.as_str() && container.runtime_id != *id && is_running
+        });
+        self.ran_twice |= is_duplicate;
+        *self.start_counts.entry(id.clone()).or_default() += 1;
+        let started_at = self.now.wall;
+        let container = self.containers.get_mut(id).unwrap();
+        container.name = launch.name.to_string();
+        container.state = RuntimeState::Running { started_at, paused: false };
+        if let Some(&code) = self.exit_codes.get(container.service.as_str()) {
+            self.now.wall.0 += 1;
+            self.exit(id, code);
+        }
+        let hook_fails = self.failing_hooks.contains(launch.service.service.as_str());
+        match launch.spec.post_start.first().filter(|_| hook_fails) {
+            Some(hook) => {
+                let reason = format!("post_start hook `{}` failed", hook.command.join(" "));
+                Err(Failure { reason: reason.into(), is_transient: false })
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn exit(&mut self, id: &RuntimeId, code: i64) {
+        let finished_at = self.now.wall;
+        if let Some(container) = self.containers.get_mut(id)
+            && matches!(container.state, RuntimeState::Running { .. })
+        {
+            container.state = RuntimeState::Exited { code, oom_killed: false, finished_at };
+        }
+    }
+
+    fn finish_operation(
+        &mut self,
+        id: ContainerId,
+        result: Result<(), Failure>,
+        runtime_id: Option<&RuntimeId>,
+    ) {
+        let container = runtime_id
+            .and_then(|runtime_id| self.containers.get(runtime_id))
+            .cloned()
+            .map(Box::new);
+        let observation = Some(Observation { container, image_health: None });
+        self.events.push_back(Event::OperationFinished(id, result, observation));
+    }
+
+    fn inspect(&mut self, id: ContainerId, runtime_id: &RuntimeId) {
+        let container = self.containers.get(runtime_id).cloned().map(Box::new);
+        let observation = Observation { container, image_health: None };
+        self.events.push_back(Event::ContainerObserved(id, observation));
+    }
+
+    fn report_container(&mut self, id: &RuntimeId) {
+        let Some(observed) = self.containers.get(id).cloned() else { return };
+        let observation =
+            Observation { container: Some(Box::new(observed.clone())), image_health: None };
+        self.events.push_back(Event::ContainerObserved(observed.container, observation));
+    }
+
+    fn report_all_containers(&mut self) {
+        let list = self.containers.values().cloned().collect();
+        self.events.push_back(Event::ContainersListed(list, BTreeMap::new()));
+    }
+}

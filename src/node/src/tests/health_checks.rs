@@ -1,0 +1,111 @@
+//! Health checks of containers.
+
+use fizz_model::ContainerState as S;
+use serde_json::{Value, json};
+
+use super::harness::Harness;
+
+fn web(retries: u32) -> Value {
+    let check = json!({"test": ["CMD", "ok"], "interval": "1s", "retries": retries});
+    json!({"web": {"image": "web", "healthcheck": check}})
+}
+
+#[test]
+fn a_health_check_is_added_changed_and_removed_without_a_restart() {
+    let mut harness = Harness::new();
+    harness.up(json!({"web": {"image": "web"}}));
+    harness.set_healthy("web", false);
+    harness.up(web(99));
+    harness.advance(5_000);
+    assert!(!harness.is_ready("web"));
+    harness.set_healthy("web", true);
+    harness.advance(2_000);
+    assert!(harness.is_ready("web"));
+    assert_eq!(harness.state("shop-web-1"), S::Healthy);
+    harness.set_healthy("web", false);
+    harness.advance(10_000);
+    assert_eq!(harness.state("shop-web-1"), S::Healthy);
+    harness.up(web(3));
+    harness.advance(3_000);
+    assert_eq!(harness.state("shop-web-1"), S::Unhealthy);
+    let view = harness.view();
+    let reasons: Vec<&str> =
+        view.state.containers().filter_map(|container| container.reason.as_deref()).collect();
+    assert_eq!(reasons, ["health check failed: connecting to web; refused"]);
+    harness.up(json!({"web": {"image": "web"}}));
+    harness.advance(120_000);
+    assert!(harness.is_ready("web"));
+    assert_eq!((harness.created_count(), harness.start_count("shop-web-1")), (1, 1));
+}
+
+#[test]
+fn the_start_period_outlives_the_daemon() {
+    let mut harness = Harness::new();
+    harness.set_healthy("web", false);
+    let check =
+        json!({"test": ["CMD", "ok"], "interval": "1s", "retries": 5, "start_period": "60s"});
+    harness.up(json!({"web": {"image": "web", "healthcheck": check}}));
+    harness.advance(5_000);
+    harness.restart_daemon();
+    harness.advance(50_000);
+    assert_eq!((harness.state("shop-web-1"), harness.created_count()), (S::Running, 1));
+    harness.advance(12_000);
+    assert_eq!(harness.state("shop-web-1"), S::Unhealthy);
+}
+
+#[test]
+fn a_paused_container_is_not_checked() {
+    let mut harness = Harness::new();
+    harness.up(web(2));
+    harness.advance(2_000);
+    harness.set_paused("shop-web-1", true);
+    harness.set_healthy("web", false);
+    harness.advance(60_000);
+    assert_eq!((harness.state("shop-web-1"), harness.created_count()), (S::Healthy, 1));
+    harness.set_paused("shop-web-1", false);
+    harness.advance(2_000);
+    assert_eq!(harness.state("shop-web-1"), S::Unhealthy);
+}
+
+#[test]
+fn a_one_off_container_is_never_replaced() {
+    let mut harness = Harness::new();
+    harness.set_healthy("web", false);
+    let mut web = web(2);
+    web["web"]["scale"] = json!(0);
+    harness.up(web);
+    let id = harness.run_one_off("web", false);
+    harness.advance(60_000);
+    assert_eq!(harness.view().state.container(id).unwrap().state, S::Unhealthy);
+    assert_eq!(harness.running().len(), 1);
+}
+
+#[test]
+fn a_stopping_container_is_not_checked() {
+    let mut harness = Harness::new();
+    harness.up(web(1));
+    harness.advance(2_000);
+    harness.hang_stops();
+    harness.set_healthy("web", false);
+    harness.down();
+    harness.advance(30_000);
+    assert_eq!(harness.state("shop-web-1"), S::Healthy);
+}
+
+#[test]
+fn a_rollout_that_ignores_failures_succeeds_once_all_replicas_are_healthy() {
+    let mut harness = Harness::new();
+    let web = |image: &str| {
+        let update = json!({"failure_action": "continue", "monitor": "2s"});
+        json!({"web": {"image": image, "restart": "always", "deploy": {"update_config": update}}})
+    };
+    harness.up(web("web:1"));
+    harness.advance(5_000);
+    harness.up(web("web:2"));
+    harness.exit_container("shop-web-1", 1);
+    harness.advance(20_000);
+    let view = harness.view();
+    let (_, record) = view.state.services().iter().next().unwrap();
+    assert_eq!(harness.images("web"), ["web:2"]);
+    assert_eq!(record.rollout.stage, fizz_cluster::state::Stage::Done);
+}

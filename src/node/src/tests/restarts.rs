@@ -1,0 +1,115 @@
+//! Restarts of containers that exit, are unhealthy or cannot start.
+
+use fizz_model::ContainerState as S;
+use serde_json::json;
+
+use super::harness::Harness;
+
+#[test]
+fn a_crashed_container_restarts_after_delays_that_double() {
+    let mut harness = Harness::new();
+    harness.up(json!({"web": {"image": "web", "restart": "always"}}));
+    for delay in [100, 200, 400] {
+        harness.exit_container("shop-web-1", 1);
+        assert_eq!(harness.state("shop-web-1"), S::Failed);
+        harness.advance(delay - 1);
+        assert_eq!(harness.state("shop-web-1"), S::Failed);
+        harness.advance(1);
+        assert_eq!(harness.state("shop-web-1"), S::Running);
+    }
+    harness.advance(10_000);
+    harness.exit_container("shop-web-1", 1);
+    harness.advance(100);
+    assert_eq!(harness.state("shop-web-1"), S::Running);
+    assert_eq!(harness.record("shop-web-1").restart_count, 4);
+}
+
+#[test]
+fn a_container_that_cannot_start_is_retried_and_reported_as_stuck() {
+    let mut harness = Harness::new();
+    harness.refuse_image("missing");
+    harness.up(json!({"web": {"image": "missing", "restart": "always"}}));
+    assert_eq!(harness.stuck_reason("web"), "", "the next attempt may succeed");
+    harness.advance(1_000);
+    assert!(harness.stuck_reason("web").contains("no such image"));
+    harness.advance(60_000);
+    assert!(harness.stuck_reason("web").contains("no such image"));
+    harness.allow_image("missing");
+    harness.advance(60_000);
+    assert_eq!(
+        (harness.running(), harness.stuck_reason("web")),
+        (vec!["shop-web-1".into()], String::new())
+    );
+}
+
+#[test]
+fn the_policy_on_failure_has_a_limit_and_does_not_restart_a_completed_container() {
+    let mut harness = Harness::new();
+    harness.up(json!({"web": {"image": "web", "restart": "on-failure:2"}}));
+    for _ in 0..3 {
+        harness.exit_container("shop-web-1", 7);
+        harness.advance(5_000);
+    }
+    assert_eq!(harness.state("shop-web-1"), S::Failed);
+    assert!(harness.stuck_reason("web").contains("ended with status 7"));
+    harness.up_again();
+    assert_eq!(harness.state("shop-web-1"), S::Running);
+    harness.exit_container("shop-web-1", 0);
+    harness.advance(60_000);
+    assert_eq!(harness.state("shop-web-1"), S::Stopped);
+}
+
+#[test]
+fn a_crashed_container_without_a_restart_policy_stays_failed_until_the_next_up() {
+    let mut harness = Harness::new();
+    harness.up(json!({"web": {"image": "web"}}));
+    harness.exit_container("shop-web-1", 2);
+    harness.advance(120_000);
+    assert_eq!(harness.state("shop-web-1"), S::Failed);
+    let before = harness.runtime_ids();
+    harness.up_again();
+    assert_eq!((harness.state("shop-web-1"), harness.runtime_ids()), (S::Running, before));
+}
+
+#[test]
+fn a_container_that_stays_unhealthy_is_replaced() {
+    let mut harness = Harness::new();
+    let check = json!({"test": ["CMD", "ok"], "interval": "1s", "retries": 2});
+    harness.set_healthy("web", true);
+    harness.up(json!({"web": {"image": "web", "healthcheck": check}}));
+    harness.advance(1_000);
+    assert_eq!(harness.state("shop-web-1"), S::Healthy);
+    let before = harness.runtime_ids();
+    harness.set_healthy("web", false);
+    harness.advance(2_000);
+    assert_eq!(harness.state("shop-web-1"), S::Unhealthy);
+    harness.set_healthy("web", true);
+    harness.advance(1_000);
+    assert_eq!(harness.state("shop-web-1"), S::Healthy);
+    harness.set_healthy("web", false);
+    harness.advance(4_000);
+    harness.set_healthy("web", true);
+    harness.advance(4_000);
+    assert_eq!(harness.state("shop-web-1"), S::Healthy);
+    assert!(harness.runtime_ids().is_disjoint(&before));
+}
+
+#[test]
+fn with_restart_no_an_unhealthy_container_is_not_replaced() {
+    let mut harness = Harness::new();
+    let check = json!({"test": ["CMD", "ok"], "interval": "1s", "retries": 1});
+    harness.set_healthy("web", false);
+    harness.up(json!({"web": {"image": "web", "restart": "no", "healthcheck": check}}));
+    harness.advance(30_000);
+    assert_eq!(harness.state("shop-web-1"), S::Failed);
+    assert_eq!(harness.created_count(), 1);
+    assert!(harness.running().is_empty());
+}
+
+#[test]
+fn an_externally_removed_container_is_recreated() {
+    let mut harness = Harness::new();
+    harness.up(json!({"web": {"image": "web"}}));
+    harness.remove_externally("shop-web-1");
+    assert_eq!((harness.running(), harness.created_count()), (vec!["shop-web-1".to_owned()], 2));
+}

@@ -1,0 +1,144 @@
+//! Rollbacks to earlier versions of deployments.
+
+use serde_json::{Value, json};
+
+use super::harness::Harness;
+use crate::{Refusal, Request, RolloutVerb};
+
+/// A service with an image and a config.
+fn web(image: &str, config: &str) -> Value {
+    let update = json!({"failure_action": "rollback", "monitor": "1s"});
+    json!({"image": image, "restart": "always", "configs": [{"source": config}],
+        "deploy": {"update_config": update, "rollback_config": {"monitor": "1s"}}})
+}
+
+/// Deploys these services with one config, and waits until the rollout has ended.
+fn up(harness: &mut Harness, services: Value, config: &str, content: &str) {
+    let configs = json!({config: {"name": format!("shop_{config}"), "content": content}});
+    harness.deploy(services, |request| request.model["configs"] = configs).unwrap();
+    harness.advance(10_000);
+}
+
+#[test]
+fn a_rollback_restores_the_earlier_configs() {
+    for (name, content) in [("two", "other"), ("one", "other")] {
+        let mut harness = Harness::new();
+        up(&mut harness, json!({"web": web("web:1", "one")}), "one", "first");
+        harness.refuse_image("web:2");
+        up(&mut harness, json!({"web": web("web:2", name)}), name, content);
+        harness.advance(60_000);
+        assert_eq!(harness.images("web"), ["web:1"], "{:?}", harness.log());
+        assert_eq!((harness.is_ready("web"), harness.stuck_reason("web")), (true, String::new()));
+        harness.exit_container("shop-web-1", 1);
+        harness.advance(10_000);
+        assert_eq!(harness.running(), ["shop-web-1"]);
+        assert_eq!(harness.configs("shop-web-1"), "first");
+    }
+}
+
+#[test]
+fn a_rollback_of_one_service_keeps_the_configs_of_the_others() {
+    let mut harness = Harness::new();
+    let services = |version: u32| json!({"web": web(&format!("web:{version}"), "one"), "api": web("api", "one")});
+    up(&mut harness, services(1), "one", "first");
+    up(&mut harness, services(2), "one", "second");
+    harness.roll_back(Some("web"), None).unwrap();
+    harness.advance(10_000);
+    for name in ["shop-web-1", "shop-api-1"] {
+        harness.exit_container(name, 1);
+    }
+    harness.advance(10_000);
+    assert_eq!(harness.images("web"), ["web:1"]);
+    assert_eq!((harness.configs("shop-web-1"), harness.configs("shop-api-1")), ("first", "second"));
+}
+
+#[test]
+fn no_rollback_restores_a_version_that_has_just_failed() {
+    let mut harness = Harness::new();
+    for version in 1..=3 {
+        if version == 3 {
+            harness.refuse_image("web:3");
+        }
+        up(&mut harness, json!({"web": web(&format!("web:{version}"), "one")}), "one", "");
+    }
+    harness.advance(60_000);
+    assert_eq!(harness.images("web"), ["web:2"], "{:?}", harness.log());
+    harness.roll_back(Some("web"), None).unwrap();
+    harness.advance(10_000);
+    assert_eq!(harness.images("web"), ["web:1"]);
+}
+
+#[test]
+fn a_rollback_after_a_failed_build_restores_the_last_image_that_worked() {
+    let services = json!({"web": {"image": "web", "restart": "always", "healthcheck": {"test": ["CMD", "true"]}}});
+    let mut harness = Harness::new();
+    let working = harness.up_with_build(services.clone(), 'a');
+    harness.advance(60_000);
+    harness.set_healthy("web", false);
+    harness.up_with_build(services, 'b');
+    harness.advance(300_000);
+    let record =
+        |harness: &Harness| harness.view().state.services().iter().next().unwrap().1.clone();
+    assert!(record(&harness).rollout.last_failure.is_some());
+    harness.roll_back(Some("web"), None).unwrap();
+    assert_eq!(record(&harness).template.image, Some(working));
+}
+
+#[test]
+fn a_rollout_without_an_earlier_version_is_not_aborted() {
+    let mut harness = Harness::new();
+    harness.up(json!({"migrate": {"image": "migrate", "x-fizz": {"job": {}}}}));
+    let abort = Request::Rollout("shop".parse().unwrap(), vec![], RolloutVerb::Abort);
+    let refusal = harness.request(abort).unwrap_err().to_string();
+    assert!(refusal.contains("is being updated from an earlier version"), "{refusal}");
+}
+
+#[test]
+fn a_rollback_of_a_deployment_reverts_added_and_removed_services() {
+    let mut harness = Harness::new();
+    harness.up(json!({"web": {"image": "web"}, "old": {"image": "old"}}));
+    harness
+        .deploy(json!({"web": {"image": "web"}, "new": {"image": "new"}}), |request| {
+            request.remove_orphans = true;
+        })
+        .unwrap();
+    assert_eq!(harness.running(), ["shop-new-1", "shop-web-1"]);
+    let refused = harness.roll_back(Some("new"), Some(1));
+    assert!(
+        matches!(&refused, Err(Refusal::Conflict(reason)) if reason.contains("has no service `new`"))
+    );
+    harness.roll_back(None, None).unwrap();
+    assert_eq!(harness.running(), ["shop-old-1", "shop-web-1"]);
+}
+
+#[test]
+fn an_unchanged_deployment_keeps_the_previous_version() {
+    let mut harness = Harness::new();
+    harness.up(json!({"web": {"image": "web:1"}}));
+    harness.up(json!({"web": {"image": "web:2"}}));
+    (0..12).for_each(|_| harness.up_again());
+    harness.roll_back(None, None).unwrap();
+    assert_eq!(harness.images("web"), ["web:1"]);
+}
+
+#[test]
+fn a_paused_canary_resumes_as_a_canary() {
+    let mut harness = Harness::new();
+    let web = |version: u32| {
+        json!({"web": {"image": format!("web:{version}"), "scale": 3,
+            "x-fizz": {"update": {"canary": 1}}}})
+    };
+    harness.up(web(1));
+    harness.advance(10_000);
+    harness.up(web(2));
+    harness.advance(10_000);
+    let images_with_canary = ["web:1", "web:1", "web:2"];
+    assert_eq!(harness.images("web"), images_with_canary);
+    harness.control_rollout(RolloutVerb::Pause);
+    harness.control_rollout(RolloutVerb::Resume);
+    harness.advance(60_000);
+    assert_eq!(harness.images("web"), images_with_canary);
+    harness.control_rollout(RolloutVerb::Promote);
+    harness.advance(60_000);
+    assert_eq!(harness.images("web"), ["web:2"; 3]);
+}

@@ -1,0 +1,64 @@
+//! What a node would launch for a service that it does not run yet. The daemon checks with it that the node could take
+//! over the service's data.
+
+use std::sync::Arc;
+
+use fizz_model::{
+    ContainerId, ServiceKey, Slot,
+    spec::{PullPolicy, ServiceSpec},
+};
+use fizz_scheduler::local_image_key;
+
+use super::{Launch, NodeView, projects::parsed_project::local_image_services};
+
+/// When a node pulls a service's image, and whether it needs exactly the pinned image. `is_built` is set if that image
+/// was built, and is in no registry.
+///
+/// `fizz up` has already asked the registry if the policy requires that, so a node pulls only a missing image. It never
+/// pulls a built image: a registry may have a different image of the same name.
+pub(super) fn image_policy(service: &ServiceSpec, is_built: bool) -> (PullPolicy, bool) {
+    let is_never_pulled = service.pull == PullPolicy::Never;
+    let pull = match (is_never_pulled, is_built) {
+        (true, _) => PullPolicy::Never,
+        (false, true) => PullPolicy::Build,
+        (false, false) => PullPolicy::Missing,
+    };
+    (pull, is_built && (service.has_build || !is_never_pulled))
+}
+
+impl NodeView {
+    /// The launch of a trial container of a service, which is never started. Its id and name are the same for all
+    /// services. `None` if the service's definition is not decoded.
+    #[must_use]
+    pub fn trial_launch(&self, key: &ServiceKey) -> Option<Launch> {
+        let template = &self.state.services().get(key)?.template;
+        let project = self.projects.get(&key.project)?;
+        let service = project.services.get(&key.service)?;
+        let image = template.image.as_ref();
+        let is_built = image.and_then(local_image_key).is_some()
+            && local_image_services(project, |_| image).contains(&key.service);
+        let (pull, requires_exact_image) = image_policy(service, is_built);
+        let container = ContainerId(self.me.0);
+        Some(Launch {
+            container,
+            name: format!("fizz-trial-{}", container.short()).parse().ok()?,
+            service: key.clone(),
+            slot: Slot(1),
+            template_hash: template.hash,
+            one_off: true,
+            no_start: true,
+            spec: Arc::new(service.container.clone()),
+            project: Arc::clone(project),
+            pull,
+            image: image.cloned(),
+            requires_exact_image,
+            address: None,
+            runtime_id: None,
+            replaced_container: None,
+            has_temporary_name: false,
+            keep_volumes: false,
+            namespace_owners: vec![],
+            links: vec![],
+        })
+    }
+}

@@ -1,0 +1,212 @@
+//! An immutable snapshot of a node for readers such as the API. The daemon takes a new one after each change. A
+//! *member* is a node of the cluster.
+
+use std::{borrow::Cow, collections::BTreeMap, net::SocketAddr, sync::Arc};
+
+use fizz_cluster::{
+    gossip::{Epoch, Keyring, RejectReason},
+    secrets::{self, LockKeys, VaultError, WrappingKeys},
+    state::{ClusterState, ContainerRecord, SealedSecret},
+    topology::{AddressLayout, TemplateSpecs},
+};
+use fizz_model::{
+    ContainerId, Millis, MonotonicTime, NodeId, NodeState, ProjectName, ServiceKey, WallTime,
+    spec::ProjectSpec,
+};
+use rpds::RedBlackTreeSetSync;
+
+use super::{Activity, RuntimeStatus, VolumeTask, host::container_runtime::RUNTIME_UNAVAILABLE};
+
+/// An immutable snapshot of a node for readers.
+#[derive(Clone, Debug)]
+pub struct NodeView {
+    /// The node's id.
+    pub me: NodeId,
+    /// The replicated state, as this node knows it.
+    pub state: Arc<ClusterState>,
+    /// The decoded Compose definitions (specs) of the deployments.
+    pub projects: BTreeMap<ProjectName, Arc<ProjectSpec>>,
+    /// The specs of earlier versions of services with HTTP routes, as containers of these versions may still run.
+    pub old_specs_with_routes: TemplateSpecs,
+    /// What is being done with each container, if anything: pulling, starting, waiting.
+    pub activities: BTreeMap<ContainerId, Activity>,
+    /// The last health checks of each container, the newest last.
+    pub checks: BTreeMap<ContainerId, Arc<[CheckResult]>>,
+    /// The services that will not become ready without a user's help, with the reasons.
+    pub stuck: BTreeMap<ServiceKey, Arc<str>>,
+    /// The services that are ready.
+    pub ready: RedBlackTreeSetSync<ServiceKey>,
+    /// The status of the container runtime.
+    pub runtime: RuntimeStatus,
+    /// The address ranges of the containers' overlay network, if this node is in the WireGuard mesh.
+    pub address_plan: Option<AddressLayout>,
+    /// This node's view of the cluster, if it is in one.
+    pub cluster: Option<ClusterView>,
+    /// The keys of `fizz secret lock` that this node has in memory.
+    pub lock_keys: LockKeys,
+    /// The copies and renames of volumes that the daemon is to make now.
+    pub volume_tasks: Vec<VolumeTask>,
+}
+
+impl NodeView {
+    /// A node's name, or its id if the node is not known.
+    #[must_use]
+    pub fn name_of(&self, id: NodeId) -> String {
+        self.state.node_name(id)
+    }
+
+    /// Decrypts the outer layer of a secret, which uses the cluster's keys. The daemon decrypts the inner one.
+    pub fn unwrap_secret<'a>(
+        &self,
+        sealed: &'a SealedSecret,
+    ) -> Result<Cow<'a, SealedSecret>, VaultError> {
+        match &self.cluster {
+            Some(cluster) => {
+                let keys = WrappingKeys { cluster: &cluster.keys, locks: &self.lock_keys };
+                secrets::unwrap_secret(keys, sealed)
+            }
+            None => Ok(Cow::Borrowed(sealed)),
+        }
+    }
+
+    /// The other members that are alive.
+    #[must_use]
+    pub fn alive_peers(&self) -> Vec<NodeId> {
+        let members = self.cluster.iter().flat_map(|cluster| &cluster.members);
+        let alive = members.filter(|(_, member)| member.state == NodeState::Alive);
+        alive.map(|(id, _)| *id).filter(|id| *id != self.me).collect()
+    }
+
+    /// The nodes that are unreachable or dead.
+    pub fn unreachable(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let nodes = self.state.nodes().iter().map(|(id, _)| *id);
+        nodes.filter(|node| self.unreachable_state(*node).is_some())
+    }
+
+    /// Whether a node is dead.
+    #[must_use]
+    pub fn is_dead(&self, node: NodeId) -> bool {
+        self.unreachable_state(node) == Some(NodeState::Dead)
+    }
+
+    /// Whether a container accepts new connections, as far as this node knows. Containers of dead nodes are still in
+    /// the replicated state.
+    #[must_use]
+    pub fn is_serving(&self, container: &ContainerRecord) -> bool {
+        container.is_serving() && !self.is_dead(container.node)
+    }
+
+    /// Whether a node's container runtime does not answer, so that the state of its containers may be outdated.
+    #[must_use]
+    pub fn is_runtime_down(&self, node: NodeId) -> bool {
+        if node == self.me {
+            return matches!(self.runtime, RuntimeStatus::Down(_));
+        }
+        let runtime = self.state.nodes().get(&node).map(|node| node.runtime.as_deref());
+        runtime.is_some_and(|runtime| runtime.is_none_or(|text| text == RUNTIME_UNAVAILABLE))
+    }
+
+    /// A node's state, if it is unreachable or dead.
+    #[must_use]
+    pub fn unreachable_state(&self, node: NodeId) -> Option<NodeState> {
+        let member = self.cluster.as_ref()?.members.get(&node)?;
+        match member.state {
+            NodeState::Unreachable | NodeState::Dead => Some(member.state),
+            NodeState::Joining | NodeState::Alive | NodeState::Left | NodeState::JoinFailed => None,
+        }
+    }
+}
+
+/// This node's view of the cluster.
+#[derive(Clone, Debug)]
+pub struct ClusterView {
+    /// The status of the other members.
+    pub members: BTreeMap<NodeId, MemberStatus>,
+    /// The cluster's keys.
+    pub keys: Keyring,
+    /// Whether this node has synchronized its state with the other members, so that it may write.
+    pub ready: bool,
+    /// This node's local health score, from the Lifeguard extension of the SWIM failure detector: 0 is healthy, 8 is
+    /// the worst.
+    pub local_health_score: u64,
+    /// The difference between this node's clock and those of the others, in milliseconds. Positive if it is ahead.
+    pub clock_error_ms: Option<i64>,
+    /// When another member was last seen to have the same state as this node.
+    pub last_in_sync: MonotonicTime,
+    /// Counts of sent and received datagrams, and of events that this node has seen.
+    pub traffic: Traffic,
+    /// The address of each member's last datagram.
+    pub endpoints: BTreeMap<NodeId, SocketAddr>,
+    /// What this node has received from each member.
+    pub contacts: BTreeMap<NodeId, LastContact>,
+    /// For each member, the newest epoch (generation) of the cluster's key that both it and this node are known to
+    /// have.
+    pub epochs: BTreeMap<NodeId, Epoch>,
+}
+
+impl ClusterView {
+    /// The cluster key with which this node opens a stream to a member.
+    #[must_use]
+    pub fn epoch_with(&self, node: NodeId) -> Epoch {
+        self.epochs.get(&node).copied().unwrap_or_else(|| self.keys.newest())
+    }
+}
+
+/// What this node has received from a member.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LastContact {
+    /// When its last datagram arrived.
+    pub last_datagram: Option<MonotonicTime>,
+    /// When this node sent the last ping that the member has acknowledged directly.
+    pub last_acked_ping: Option<MonotonicTime>,
+    /// The addresses that sent datagrams of an earlier start of the member's daemon, as a copy of its machine does,
+    /// with the arrival of the last one. Such datagrams may be replayed, so the sender is not proven.
+    pub replay_sources: BTreeMap<SocketAddr, MonotonicTime>,
+    /// The addresses of machines that have proven to have a copy of its data directory, and when they last did.
+    pub duplicates: BTreeMap<std::net::IpAddr, MonotonicTime>,
+}
+
+/// The status of a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemberStatus {
+    /// The member's state.
+    pub state: NodeState,
+    /// When it entered its state.
+    pub state_since: WallTime,
+    /// The round-trip time to the member.
+    pub round_trip: Option<Millis>,
+}
+
+/// Counters since the node was started.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Traffic {
+    /// Sent datagrams.
+    pub sent: u64,
+    /// The bytes of the sent datagrams.
+    pub sent_bytes: u64,
+    /// Received datagrams.
+    pub received: u64,
+    /// The bytes of the received datagrams.
+    pub received_bytes: u64,
+    /// Received datagrams that were rejected, by reason.
+    pub rejected: BTreeMap<RejectReason, u64>,
+    /// Members that became unreachable.
+    pub suspicions: u64,
+    /// Unreachable members that became alive again.
+    pub refutations: u64,
+    /// State comparisons that this node started.
+    pub comparisons: u64,
+    /// Streams by which this node fetched state.
+    pub fetches: u64,
+}
+
+/// The result of a health check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CheckResult {
+    /// When the check ended.
+    pub at: WallTime,
+    /// Whether it passed.
+    pub passed: bool,
+    /// The output of the check.
+    pub output: Arc<str>,
+}

@@ -1,0 +1,275 @@
+//! Volume groups: volumes, writable bind mounts and services that must be on one node, and so move together.
+//!
+//! A volume's record in the replicated state names its *owner*, the node whose copy counts.
+//!
+//! A *slot* is the number of a replica, as in `web-1`. To *install* a received copy is to make it the live data.
+
+use std::{collections::BTreeSet, path::Path, sync::Arc};
+
+use fizz_cluster::state::{Change, ContainerRecord, VolumeRecord};
+use fizz_model::{NodeId, ProjectName, ServiceKey, ServiceName, is_path};
+use fizz_scheduler::{PlacementRules, RuntimeAvailability, Schedulability, data_mounts};
+
+use crate::{
+    Now,
+    placement::services::{colocation_groups, simulate_placement},
+    store::Store,
+};
+
+/// The maximum number of volumes and paths in a group, as the record of each names them all.
+const GROUP_VOLUMES_MAX: usize = 64;
+
+/// Volumes and paths of one node, with the services that use them.
+#[derive(Debug)]
+pub(crate) struct VolumeGroup {
+    /// The names and paths, sorted.
+    pub(crate) volumes: Vec<String>,
+    /// The colocation groups (services that must share a node) that use the data, of any project.
+    colocation_groups: BTreeSet<(ProjectName, Vec<ServiceName>)>,
+}
+
+impl VolumeGroup {
+    /// The services that use the data, or must share a node with one that does.
+    pub(crate) fn services(&self) -> impl Iterator<Item = ServiceKey> + '_ {
+        self.colocation_groups.iter().flat_map(|(project, services)| keys(project, services))
+    }
+}
+
+/// The group of a volume that a node has.
+pub(crate) fn volume_group(store: &Store, volume: &str, node: NodeId) -> VolumeGroup {
+    let is_on_node =
+        |name: &&String| store.node_cache.nodes_with_data_or_image(name).any(|id| id == node);
+    let mut candidates = vec![];
+    for (project, parsed) in store.projects.iter() {
+        for services in colocation_groups(store, project, parsed).iter() {
+            let rules = services.iter().filter_map(|service| parsed.rules.get(service));
+            let data: Vec<&String> = rules
+                .flat_map(PlacementRules::local_volumes_and_paths)
+                .filter(is_on_node)
+                .collect();
+            candidates.extend((!data.is_empty()).then(|| (project, services.clone(), data)));
+        }
+    }
+    let (mut volumes, mut colocation_groups) = (BTreeSet::from([volume]), BTreeSet::new());
+    let overlaps = |data: &[&String], volumes: &BTreeSet<&str>| {
+        data.iter().any(|a| volumes.iter().any(|b| is_within(a, b) || is_within(b, a)))
+    };
+    while let Some(index) = candidates.iter().position(|(.., data)| overlaps(data, &volumes)) {
+        let (project, services, data) = candidates.swap_remove(index);
+        volumes.extend(data.into_iter().map(String::as_str));
+        colocation_groups.insert((project.clone(), services));
+    }
+    VolumeGroup { volumes: volumes.into_iter().map(str::to_owned).collect(), colocation_groups }
+}
+
+/// The containers of a group's services on this node.
+pub(crate) fn own_containers_of(store: &Store, group: &VolumeGroup) -> Vec<Arc<ContainerRecord>> {
+    let mut containers = vec![];
+    for key in group.services() {
+        let own = store.containers.of_service(&key).filter(|container| container.node == store.me);
+        containers.extend(own.cloned());
+    }
+    containers
+}
+
+/// A global service that mounts a volume, if there is one. It has a volume of that name on each node.
+pub(super) fn global_user_of(store: &Store, volume: &str) -> Option<ServiceKey> {
+    store.projects.iter().find_map(|(project, parsed)| {
+        let mut globals = parsed.spec.services.values().filter(|spec| spec.deploy.mode.is_global());
+        let user = globals.find(|spec| {
+            let rules = parsed.rules.get(&spec.name);
+            rules.is_some_and(|rules| rules.local_volumes_and_paths().any(|name| name == volume))
+        });
+        user.map(|spec| ServiceKey { project: project.clone(), service: spec.name.clone() })
+    })
+}
+
+/// Checks that no service outside a group runs on this node with a mount of the group's paths: after a move it would
+/// keep the old files. A global service may read them, as it reads the files of each node.
+pub(super) fn check_other_users(store: &Store, group: &VolumeGroup) -> Result<(), String> {
+    let group_services: BTreeSet<ServiceKey> = group.services().collect();
+    for (project, parsed) in store.projects.iter() {
+        for spec in parsed.spec.services.values() {
+            let key = ServiceKey { project: project.clone(), service: spec.name.clone() };
+            let mut mounts = data_mounts(spec, &parsed.spec)
+                .filter(|(_, is_written)| *is_written || !spec.deploy.mode.is_global());
+            let mount =
+                mounts.find(|(path, _)| group.volumes.iter().any(|outer| is_within(path, outer)));
+            let Some((path, _)) = mount.filter(|_| !group_services.contains(&key)) else {
+                continue;
+            };
+            if store
+                .containers
+                .of_service(&key)
+                .any(|container| container.node == store.me && container.state.is_up())
+            {
+                return Err(format!(
+                    "{key} mounts `{path}` and does not move with it, so it would keep the old files: stop it with \
+                     `fizz -p {project} stop {}`, or remove that mount",
+                    key.service
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The records of a group of this node, new ones included, or the reason why the group cannot be copied.
+pub(super) fn records_for(
+    store: &Store,
+    group: &VolumeGroup,
+    now: Now,
+) -> Result<Vec<(String, VolumeRecord)>, String> {
+    if GROUP_VOLUMES_MAX < group.volumes.len() {
+        return Err(format!("more than {GROUP_VOLUMES_MAX} volumes and paths must stay together"));
+    }
+    let record_for = |volume: &String| {
+        if let Some(service) = global_user_of(store, volume) {
+            return Err(format!("`{volume}` belongs to {service}, which has its own on each node"));
+        }
+        // Once the data has a record, other nodes set theirs aside.
+        let members = store.state.members().map(|(id, _)| id);
+        let mut others =
+            members.filter(|id| *id != store.me && store.state.volume(volume).is_none());
+        if let Some(other) = others.find(|id| advertises(store, *id, volume)) {
+            return Err(format!(
+                "both {} and {} have data `{volume}`, and Fizz neither merges nor overwrites data: remove or \
+                 rename the one that is not needed",
+                store.state.node_name(store.me),
+                store.state.node_name(other)
+            ));
+        }
+        let current = store.state.volume(volume).map(|record| VolumeRecord::clone(record));
+        let record = current.unwrap_or_else(|| VolumeRecord::new(store.me, now.wall));
+        let has_files = has_files(store, volume, group)?;
+        Ok((volume.clone(), VolumeRecord { group: group.volumes.clone(), has_files, ..record }))
+    };
+    group.volumes.iter().map(record_for).collect()
+}
+
+/// Whether a volume has files that no other one of its group includes. An error if they cannot be copied.
+fn has_files(store: &Store, volume: &str, group: &VolumeGroup) -> Result<bool, String> {
+    if is_path(volume) {
+        return Ok(!group.volumes.iter().any(|outer| outer != volume && is_within(volume, outer)));
+    }
+    let mut specs = store.projects.iter().flat_map(|(_, parsed)| parsed.spec.volumes.values());
+    let Some(spec) = specs.find(|spec| spec.name == volume && !spec.driver_options.is_empty())
+    else {
+        return Ok(true);
+    };
+    let is_tmpfs = spec.driver_options.get("type").is_some_and(|kind| kind == "tmpfs");
+    if is_tmpfs || spec.bind_source().is_some() {
+        return Ok(false);
+    }
+    Err(format!("`{volume}` mounts a device by its `driver_opts`, which can't be copied"))
+}
+
+/// Checks that a group's services could run on the node `to`, if it had the data instead of `from`.
+pub(super) fn check_destination(
+    store: &Store,
+    group: &VolumeGroup,
+    (from, to): (NodeId, NodeId),
+    now: Now,
+) -> Result<(), String> {
+    let (mut table, name) = (store.node_cache.nodes().clone(), store.state.node_name(to));
+    let mut destination = table.get(to).cloned().ok_or_else(|| format!("{name} is no member"))?;
+    if destination.schedulability == Schedulability::Unreachable {
+        // A suspected node counts as schedulable, as the suspicion is soon refuted or confirmed.
+        destination.schedulability = Schedulability::Schedulable;
+    }
+    if destination.schedulability != Schedulability::Schedulable {
+        return Err(format!("{name} is {}", destination.schedulability));
+    }
+    if destination.runtime != RuntimeAvailability::Available {
+        return Err(format!("{name} can't take data: {}", destination.runtime));
+    }
+    destination.local_resources.extend(group.volumes.iter().cloned());
+    table.set(to, Some(destination));
+    if let Some(mut source) = table.get(from).cloned() {
+        source.local_resources.retain(|resource| !group.volumes.contains(resource));
+        // Pretend that the source has no runtime, so that the scheduler keeps no container there.
+        source.runtime = RuntimeAvailability::Unavailable;
+        table.set(from, Some(source));
+    }
+    for (project, services) in &group.colocation_groups {
+        let Some(parsed) = store.projects.get(project) else { continue };
+        let records = keys(project, services)
+            .filter_map(|key| Some((key.clone(), store.state.services().get(&key)?.clone())));
+        let placement = simulate_placement(store, parsed, records.collect(), &table, now);
+        if let Some(slot) = placement.unplaced.first() {
+            let rejection = slot.rejections.iter().find(|(node, _)| *node == to);
+            let reason = rejection.map(|(_, rejection)| format!(": {rejection}"));
+            let (service, reason) = (&slot.service, reason.unwrap_or_default());
+            return Err(format!("{project}/{service} can't run on {name}{reason}"));
+        }
+    }
+    Ok(())
+}
+
+/// Writes those records that differ from the current ones, in one batch.
+pub(super) fn write_volumes(store: &mut Store, records: Vec<(String, VolumeRecord)>, now: Now) {
+    let changed = records
+        .into_iter()
+        .filter(|(name, record)| store.state.volume(name).is_none_or(|old| **old != *record));
+    let changes = changed.map(|(name, record)| {
+        Change::Volume(
+            name,
+            Some(Arc::new(VolumeRecord { revision: record.revision + 1, ..record })),
+        )
+    });
+    store.write_batch(changes.collect(), now);
+}
+
+/// Changes the records of those volumes that this node owns.
+pub(crate) fn update_volumes(
+    store: &mut Store,
+    volumes: &[String],
+    now: Now,
+    change: impl Fn(&mut VolumeRecord),
+) {
+    let records = volumes.iter().filter_map(|name| {
+        let current = store.state.volume(name).filter(|record| record.owner == store.me)?;
+        let mut record = VolumeRecord::clone(current);
+        change(&mut record);
+        Some((name.clone(), record))
+    });
+    write_volumes(store, records.collect(), now);
+}
+
+/// Whether a node advertises data of this name, regardless of its owner.
+pub(super) fn advertises(store: &Store, node: NodeId, name: &str) -> bool {
+    store.state.joined_node(node).is_some_and(|record| record.local_resources.contains(name))
+}
+
+/// The volumes of a group that have files of their own. `None` unless this node owns the group and `name` is its first
+/// volume, so that a group gets one task. Also `None` until the group's records agree, as they may arrive one by one.
+pub(super) fn volumes_with_files(
+    store: &Store,
+    name: &String,
+    record: &VolumeRecord,
+) -> Option<Vec<String>> {
+    if record.owner != store.me || record.group.first() != Some(name) {
+        return None;
+    }
+    let mut volumes_with_files = vec![];
+    for volume in &record.group {
+        let other = store.state.volume(volume)?;
+        if (other.owner, other.copy_to_install) != (record.owner, record.copy_to_install) {
+            return None;
+        }
+        volumes_with_files.extend(other.has_files.then(|| volume.clone()));
+    }
+    Some(volumes_with_files)
+}
+
+fn keys<'a>(
+    project: &'a ProjectName,
+    services: &'a [ServiceName],
+) -> impl Iterator<Item = ServiceKey> + 'a {
+    services.iter().map(|service| ServiceKey { project: project.clone(), service: service.clone() })
+}
+
+/// Whether `volume` is `outer`, or a path below it.
+fn is_within(volume: &str, outer: &str) -> bool {
+    volume == outer || (is_path(outer) && Path::new(volume).starts_with(outer))
+}

@@ -1,0 +1,374 @@
+//! Standby copies (`x-fizz.standby`): which nodes keep a copy of a volume, and when one of them takes over. The copies
+//! are updated at an interval.
+//!
+//! The *owner* is the node whose data counts, and a *holder* is a node that keeps a copy. The services of such a volume
+//! are *singletons*: they run only on a node that is part of a quorum (more than half of the nodes). A holder takes
+//! over only when it could start a singleton, so the old owner has stopped the services by then. A takeover begins a
+//! new *term* of the volume's record. As in Raft, a write of a later term wins.
+//! `docs/decisions/031-data-has-one-owner.md` has the reasons.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fizz_cluster::state::{MovePhase, Term, VolumeRecord};
+use fizz_model::{NodeId, NodeState, WallTime, spec::StandbyCopySpec};
+
+use super::{
+    VolumeController,
+    group::{
+        VolumeGroup, advertises, check_destination, global_user_of, records_for, update_volumes,
+        volume_group, volumes_with_files, write_volumes,
+    },
+    lost::{fail_over_lost_data, is_any_lost},
+    standby_specs::{STANDBY, standby_spec_of, standby_specs, takes_part_in_volume_failover},
+};
+use crate::{
+    Now, VolumeAction, VolumeTask, agent::ContainerAgent, placement::inputs::is_owner_alive,
+    store::Store,
+};
+
+/// The nodes that keep copies, each with the time of its complete copy, if it has one.
+type Holders = BTreeMap<NodeId, Option<WallTime>>;
+
+impl VolumeController {
+    /// Chooses the nodes for the copies of this node's volumes, and takes over the volumes of dead nodes.
+    pub(crate) fn reconcile_standby_copies(
+        &mut self,
+        store: &mut Store,
+        agent: &ContainerAgent,
+        now: Now,
+    ) {
+        let is_needed =
+            standby_specs(store).next().is_some() || takes_part_in_volume_failover(store);
+        let is_ready = store.cluster.is_joined()
+            && store.host.runtime.is_up()
+            && store.projects.awaiting_decode().next().is_none();
+        if !is_needed || !is_ready || !self.tasks.take_due_standby_check(now.monotonic) {
+            return;
+        }
+        store.refresh_node_cache();
+        let mut wanted = BTreeSet::new();
+        for volume in standby_specs(store).map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+            match store.state.volume(&volume).cloned() {
+                _ if wanted.contains(&volume) => {}
+                None => claim_volume(store, &volume, now),
+                Some(record) if record.owner == store.me => {
+                    let group = volume_group(store, &volume, store.me);
+                    let unsuitable = self.tasks.unsuitable(&group.volumes, now.monotonic);
+                    match is_any_lost(store, &record.group) {
+                        true => fail_over_lost_data(store, &record, &group, now),
+                        false => choose_holders(store, agent, &volume, &group, &unsuitable, now),
+                    }
+                    wanted.extend(group.volumes);
+                }
+                Some(record) if !is_owner_alive(store, &record) => {
+                    take_over(store, agent, &volume, &record, now)
+                }
+                Some(_) => {}
+            }
+        }
+        let unwanted = store.state.volumes().filter(|(name, record)| {
+            !wanted.contains(*name)
+                && record.has_stable_owner()
+                && !is_any_lost(store, &record.group)
+        });
+        let unwanted: Vec<String> = unwanted.map(|(name, _)| name.clone()).collect();
+        update_volumes(store, &unwanted, now, |record| {
+            (record.standby, record.standby_copy_failure) = (Holders::new(), None);
+        });
+    }
+}
+
+/// Writes the first record of a volume, once a container runs with it here. The volume's existence is not enough: a
+/// runtime creates an empty volume even for a container that never starts.
+fn claim_volume(store: &mut Store, volume: &str, now: Now) {
+    if !advertises(store, store.me, volume) || store.state.supports(STANDBY).is_err() {
+        return;
+    }
+    let group = volume_group(store, volume, store.me);
+    let mut running_on = BTreeSet::new();
+    for key in group.services() {
+        let replicas =
+            store.containers.of_service(&key).filter(|container| container.one_off.is_none());
+        running_on.extend(
+            replicas.filter(|container| container.state.is_up()).map(|container| container.node),
+        );
+    }
+    if running_on == [store.me].into() && global_user_of(store, volume).is_none() {
+        let record = VolumeRecord {
+            group: vec![volume.to_owned()],
+            ..VolumeRecord::new(store.me, now.wall)
+        };
+        write_volumes(store, vec![(volume.to_owned(), record)], now);
+    }
+}
+
+/// Updates the nodes that keep copies of a *group* of this node: volumes and paths that must be on one node.
+fn choose_holders(
+    store: &mut Store,
+    agent: &ContainerAgent,
+    volume: &str,
+    group: &VolumeGroup,
+    unsuitable: &BTreeSet<NodeId>,
+    now: Now,
+) {
+    let Some(spec) = standby_spec_of(store, &group.volumes) else { return };
+    let non_singleton = group.services().find(|key| !store.projects.is_singleton(key));
+    let records = records_for(store, group, now).and_then(|records| match non_singleton {
+        Some(key) => Err(format!(
+            "{key} shares the data and is no singleton: give it `x-fizz.partition: singleton`"
+        )),
+        None => Ok(records),
+    });
+    let mut records = match records {
+        Ok(records) if records.iter().all(|(_, record)| record.has_stable_owner()) => records,
+        Ok(_) => return,
+        Err(reason) => {
+            return update_volumes(store, &[volume.to_owned()], now, |record| {
+                (record.standby, record.standby_copy_failure) =
+                    (Holders::new(), Some(reason.as_str().into()));
+            });
+        }
+    };
+    let mut holders = common_holders(records.iter().map(|(_, record)| record));
+    // A dead holder may have taken over just before it died, without any other node receiving that write. A new term
+    // overrules that.
+    let has_lost_holder = holders.keys().any(|node| !store.cluster.is_alive(*node))
+        && agent.is_minority_fenced(store, now);
+    let term = has_lost_holder.then(|| next_term(records.iter().map(|(_, record)| record), now));
+    holders.retain(|node, _| term.is_none() || store.cluster.is_alive(*node));
+    let had_none = holders.is_empty();
+    let last_rejection = adjust_holders(store, &mut holders, group, spec, unsuitable, now);
+    for (_, record) in &mut records {
+        (record.standby, record.term) = (holders.clone(), term.unwrap_or(record.term));
+        if had_none {
+            let last_rejection = last_rejection.as_deref().unwrap_or("there is no other node");
+            record.standby_copy_failure = holders
+                .is_empty()
+                .then(|| format!("no node can keep a copy: {last_rejection}").into());
+        }
+    }
+    write_volumes(store, records, now);
+}
+
+/// Adds holders until there are enough suitable ones. Drops the other holders once all suitable ones have a complete
+/// copy. The nodes in `unsuitable` could not start the services. Returns why the last rejected node is unsuitable.
+fn adjust_holders(
+    store: &Store,
+    holders: &mut Holders,
+    group: &VolumeGroup,
+    spec: StandbyCopySpec,
+    unsuitable: &BTreeSet<NodeId>,
+    now: Now,
+) -> Option<String> {
+    let mut last_rejection = None;
+    let mut is_suitable = |node: NodeId| {
+        let checked = match group.volumes.iter().find(|volume| advertises(store, node, volume)) {
+            Some(volume) => Err(format!("{} still has `{volume}`", store.state.node_name(node))),
+            None if unsuitable.contains(&node) => {
+                Err(format!("{} could not start the services", store.state.node_name(node)))
+            }
+            None => check_destination(store, group, (store.me, node), now),
+        };
+        checked.map_err(|reason| last_rejection = Some(reason)).is_ok()
+    };
+    let wanted = usize::from(spec.copies);
+    // A dead holder may soon return, so it counts as suitable. Only a new term removes it.
+    let suitable =
+        holders.keys().copied().filter(|node| !store.cluster.is_alive(*node) || is_suitable(*node));
+    let mut chosen: Vec<NodeId> = suitable.take(wanted).collect();
+    if chosen.len() < wanted {
+        let copies_on = |node: NodeId| {
+            store.state.volumes().filter(|(_, record)| record.standby.contains_key(&node)).count()
+        };
+        let others =
+            store.state.nodes().iter().map(|(id, _)| *id).filter(|id| !holders.contains_key(id));
+        let living = others.filter(|id| {
+            *id != store.me && store.cluster.node_state(*id) == Some(NodeState::Alive)
+        });
+        let by_load: BTreeSet<(usize, NodeId)> = living.map(|id| (copies_on(id), id)).collect();
+        let added = by_load.into_iter().map(|(_, id)| id).filter(|id| is_suitable(*id));
+        chosen.extend(added.take(wanted - chosen.len()).collect::<Vec<_>>());
+    }
+    for node in &chosen {
+        holders.entry(*node).or_default();
+    }
+    if chosen.len() == wanted {
+        // A replaced holder without a copy would only repeat its failure.
+        holders.retain(|node, copy| {
+            copy.is_some() || !unsuitable.contains(node) || !store.cluster.is_alive(*node)
+        });
+    }
+    let is_complete = chosen.len() == wanted && chosen.iter().all(|node| holders[node].is_some());
+    holders
+        .retain(|node, _| !is_complete || chosen.contains(node) || !store.cluster.is_alive(*node));
+    last_rejection
+}
+
+/// Takes over the group of a volume whose owner is dead, if this node has the newest data and no other node can
+/// still write to it.
+fn take_over(
+    store: &mut Store,
+    agent: &ContainerAgent,
+    volume: &str,
+    record: &VolumeRecord,
+    now: Now,
+) {
+    let records = record
+        .group
+        .iter()
+        .map(|name| store.state.volume(name).filter(|other| other.owner == record.owner));
+    let Some(records) = records.collect::<Option<Vec<_>>>() else { return };
+    if !agent.is_minority_fenced(store, now)
+        || store.cluster.partition_recovery_until(now.monotonic).is_some()
+    {
+        return;
+    }
+    let group = volume_group(store, volume, record.owner);
+    if !group.volumes.iter().all(|volume| record.group.contains(volume)) {
+        return;
+    }
+    let is_alive = |node: NodeId| node == store.me || store.cluster.is_alive(node);
+    let mut holders = common_holders(records.iter().map(|record| &***record));
+    holders.retain(|node, _| is_alive(*node));
+    // The previous owner keeps its data until the new owner has installed the copy, by renaming it into place. Until
+    // then its data is the newest.
+    let uninstalled = records.iter().all(|record| record.copy_to_install.is_some());
+    let previous = record
+        .previous_owner
+        .filter(|node| uninstalled && is_alive(*node) && advertises(store, *node, volume));
+    let complete =
+        holders.iter().filter(|(_, copy)| copy.is_some()).map(|(node, copy)| (*copy, *node));
+    let newest = complete
+        .filter(|(_, node)| check_destination(store, &group, (record.owner, *node), now).is_ok())
+        .max();
+    let successor = previous.map(|node| (None, node)).or(newest);
+    let Some((copy, _)) = successor.filter(|(_, node)| *node == store.me) else { return };
+    let term = next_term(records.iter().map(|record| &***record), now);
+    let failure =
+        MovePhase::Failed(format!("{} is dead", store.state.node_name(record.owner)).into());
+    let taken = records.into_iter().map(|record| {
+        let mut taken = VolumeRecord {
+            term,
+            standby: holders.clone(),
+            standby_copy_failure: None,
+            ..(**record).clone()
+        };
+        if let Some(last_move) = taken
+            .last_move
+            .as_mut()
+            .filter(|_| !record.has_stable_owner() && record.failover_copy_time.is_none())
+        {
+            last_move.phase = failure.clone();
+        }
+        taken.hand_over(store.me, copy, now.wall);
+        VolumeRecord { failover_copy_time: copy, ..taken }
+    });
+    write_volumes(store, record.group.iter().cloned().zip(taken).collect(), now);
+}
+
+/// The tasks that renew the copies of a group of this node, one for each living holder.
+pub(super) fn refresh_tasks(
+    store: &Store,
+    volume: &String,
+    record: &VolumeRecord,
+) -> Vec<VolumeTask> {
+    let is_due = record.owner == store.me
+        && record.has_stable_owner()
+        && !record.standby.is_empty()
+        && !is_any_lost(store, &record.group);
+    let Some(spec) = standby_spec_of(store, &record.group).filter(|_| is_due) else {
+        return vec![];
+    };
+    let Some(volumes_with_files) = volumes_with_files(store, volume, record) else { return vec![] };
+    let services: Vec<_> = volume_group(store, volume, store.me).services().collect();
+    let task = |(to, previous): (&NodeId, &Option<WallTime>)| VolumeTask {
+        group: record.group.clone(),
+        volumes_with_files: volumes_with_files.clone(),
+        action: VolumeAction::Refresh {
+            to: *to,
+            previous: *previous,
+            every: spec.every,
+            services: services.clone(),
+        },
+    };
+    record.standby.iter().filter(|(node, _)| store.cluster.is_alive(**node)).map(task).collect()
+}
+
+/// Records a holder's new complete copy, or why there is none.
+pub(super) fn refresh_finished(
+    store: &mut Store,
+    volumes: &[String],
+    to: NodeId,
+    result: &Result<WallTime, String>,
+    now: Now,
+) {
+    let living: BTreeSet<NodeId> =
+        store.state.members().map(|(id, _)| id).filter(|id| store.cluster.is_alive(*id)).collect();
+    update_volumes(store, volumes, now, |record| match result {
+        Ok(time) => record_copy(record, to, *time, &living),
+        Err(reason) => record.standby_copy_failure = Some(reason.as_str().into()),
+    });
+}
+
+/// Records a holder's new copy.
+///
+/// A failure stays while another living holder has missed a whole round, as it may be about that one.
+fn record_copy(record: &mut VolumeRecord, to: NodeId, time: WallTime, living: &BTreeSet<NodeId>) {
+    let previous = record.standby.insert(to, Some(time)).flatten();
+    let mut holders = record.standby.iter().filter(|(node, _)| living.contains(node));
+    if !holders.any(|(_, copy)| copy.is_none() || *copy < previous) {
+        record.standby_copy_failure = None;
+    }
+}
+
+/// The holders of any of a group's volumes. A copy is complete only if all volumes have it, of the same time.
+fn common_holders<'a>(records: impl Iterator<Item = &'a VolumeRecord> + Clone) -> Holders {
+    let all = records.clone().flat_map(|record| &record.standby);
+    all.map(|(node, copy)| {
+        (
+            *node,
+            copy.filter(|_| records.clone().all(|record| record.standby.get(node) == Some(copy))),
+        )
+    })
+    .collect()
+}
+
+fn next_term<'a>(records: impl Iterator<Item = &'a VolumeRecord>, now: Now) -> Term {
+    Term {
+        number: records.map(|record| record.term.number + 1).max().unwrap_or(0),
+        began: now.wall,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_counts_only_if_it_has_all_volumes_of_one_time() {
+        let record = |copies: &[(u128, u64)]| VolumeRecord {
+            standby: copies
+                .iter()
+                .map(|(node, time)| (NodeId(*node), Some(WallTime(*time))))
+                .collect(),
+            ..VolumeRecord::new(NodeId(0), WallTime(0))
+        };
+        let records = [record(&[(1, 5), (2, 5), (3, 5)]), record(&[(1, 5), (2, 6)])];
+        let expected = [(NodeId(1), Some(WallTime(5))), (NodeId(2), None), (NodeId(3), None)];
+        assert_eq!(common_holders(records.iter()), expected.into());
+    }
+
+    #[test]
+    fn one_holders_copy_does_not_hide_anothers_failure() {
+        let (working, failing) = (NodeId(1), NodeId(2));
+        let mut record = VolumeRecord {
+            standby: [(working, Some(WallTime(20))), (failing, Some(WallTime(10)))].into(),
+            standby_copy_failure: Some("no space left".into()),
+            ..VolumeRecord::new(NodeId(0), WallTime(0))
+        };
+        record_copy(&mut record, working, WallTime(30), &[working, failing].into());
+        assert!(record.standby_copy_failure.is_some());
+        record_copy(&mut record, failing, WallTime(31), &[working, failing].into());
+        assert_eq!(record.standby_copy_failure, None);
+    }
+}

@@ -1,0 +1,217 @@
+//! Derives this node's tasks with volumes (copy, put in place, rename, discard) from the volumes' records in the
+//! replicated state, and handles their results. The daemon carries them out.
+//!
+//! A volume's *owner* is the node whose copy counts. A *group* is a set of volumes and paths that must be on one node.
+//! A *standby copy* is a regularly updated copy of a volume on another node, for a failover.
+
+use fizz_cluster::state::{Change, DataKey, DataKind, DataRecord, MovePhase, VolumeRecord};
+use fizz_model::{NodeId, WallTime, copied_data_name, is_path};
+
+use super::{
+    VolumeController,
+    group::{advertises, global_user_of, own_containers_of, volume_group, volumes_with_files},
+    moves::{
+        fail_move, install_finished, last_pass_finished, precopy_finished, take_over_moved_data,
+        update_moves,
+    },
+    restore::{adopt, volume_restored},
+    standby::{refresh_finished, refresh_tasks},
+};
+use crate::{
+    Now, Refusal, Response, VolumeAction, VolumeRequest, VolumeTask,
+    agent::ContainerAgent,
+    data::requests::{reset_data, set_backup_status},
+    placement::inputs::is_owner_alive,
+    store::Store,
+};
+
+impl VolumeController {
+    /// Carries out a request about local data.
+    pub(crate) fn handle_volume_request(
+        &mut self,
+        store: &mut Store,
+        agent: &ContainerAgent,
+        request: VolumeRequest,
+        now: Now,
+    ) -> Result<Response, Refusal> {
+        match request {
+            VolumeRequest::Move { volume, to } => return self.start_move(store, &volume, to, now),
+            VolumeRequest::Restored(volume) => return volume_restored(store, &volume, now),
+            VolumeRequest::Adopt { volume, project } => return adopt(store, &volume, project, now),
+            VolumeRequest::Reset { volume, node } => return reset_data(store, &volume, node, now),
+            VolumeRequest::BackupStatus { volume, status } => {
+                set_backup_status(store, &volume, status, now)
+            }
+            VolumeRequest::Progress(task, progress) if self.is_wanted(store, agent, &task) => {
+                update_moves(store, &task.group, now, |moving| moving.progress = progress);
+            }
+            VolumeRequest::Finished(task, result) if self.is_wanted(store, agent, &task) => {
+                if let (VolumeAction::Refresh { to, .. }, Ok(_)) = (&task.action, &result) {
+                    self.tasks.note_suitable(&task.group, *to);
+                }
+                volume_task_finished(store, task, result, now);
+            }
+            VolumeRequest::UnsuitableHolder(task, why) if self.is_wanted(store, agent, &task) => {
+                if let VolumeAction::Refresh { to, .. } = task.action {
+                    self.tasks.note_unsuitable(&task.group, to, now.monotonic);
+                }
+                volume_task_finished(store, task, Err(why), now);
+            }
+            VolumeRequest::Progress(..)
+            | VolumeRequest::Finished(..)
+            | VolumeRequest::UnsuitableHolder(..) => {}
+        }
+        Ok(Response::Done)
+    }
+
+    fn is_wanted(&mut self, store: &mut Store, agent: &ContainerAgent, task: &VolumeTask) -> bool {
+        store.refresh_node_cache();
+        self.update_volume_tasks(store, agent);
+        self.tasks.current().contains(task)
+    }
+
+    /// Fails the moves that can't succeed, and removes obsolete records of volumes.
+    pub(crate) fn reconcile_volumes(&self, store: &mut Store, now: Now) {
+        if store.state.volumes().next().is_none() {
+            return;
+        }
+        store.refresh_node_cache();
+        self.fail_impossible_moves(store, now);
+        // A node that gets data back installs nothing, and its record may have been taken over already.
+        let unrecorded = store.state.volumes().filter(|(name, record)| {
+            record.is_usable_on(store.me) && store.state.data(name, store.me).is_none()
+        });
+        for name in unrecorded.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+            take_over_moved_data(store, &name, now);
+        }
+        let obsolete =
+            store.state.volumes().filter(|(name, record)| is_obsolete(store, name, record));
+        let removals = obsolete.map(|(name, _)| Change::Volume(name.clone(), None)).collect();
+        store.write_batch(removals, now);
+    }
+
+    /// Computes this node's tasks.
+    pub(crate) fn update_volume_tasks(&mut self, store: &Store, agent: &ContainerAgent) {
+        let mut tasks = vec![];
+        for (name, record) in store.state.volumes().filter(|_| store.host.runtime.is_up()) {
+            tasks.extend(group_task(store, agent, name, record));
+            tasks.extend(refresh_tasks(store, name, record));
+            tasks.extend(cleanup_task(store, name, record));
+        }
+        let data = store.state.all_data().filter(|_| store.host.runtime.is_up());
+        tasks.extend(data.filter_map(|(key, record)| discard_task(store, key, record)));
+        self.tasks.set(tasks);
+    }
+}
+
+fn volume_task_finished(
+    store: &mut Store,
+    task: VolumeTask,
+    result: Result<WallTime, String>,
+    now: Now,
+) {
+    let volumes = &task.group;
+    match (task.action, result) {
+        (VolumeAction::Precopy { to, .. }, Ok(_)) => precopy_finished(store, volumes, to, now),
+        // The last pass is the final copy, with the services stopped.
+        (VolumeAction::LastPass { to, .. }, Ok(copy)) => {
+            last_pass_finished(store, volumes, to, copy, now);
+        }
+        (VolumeAction::Precopy { .. } | VolumeAction::LastPass { .. }, Err(reason)) => {
+            fail_move(store, volumes, &reason, now);
+        }
+        (VolumeAction::Refresh { to, .. }, result) => {
+            refresh_finished(store, volumes, to, &result, now)
+        }
+        (VolumeAction::Install { .. }, result) => {
+            install_finished(store, volumes, result.map(drop).map_err(Into::into), now);
+        }
+        (VolumeAction::SetAside { .. }, Ok(_)) => {
+            for volume in volumes {
+                store.host.advertised_inventory.volume_removed(volume, &store.projects);
+            }
+        }
+        // The daemon tries these again.
+        (VolumeAction::SetAside { .. }, Err(_)) | (VolumeAction::DiscardCopies { .. }, _) => {}
+    }
+}
+
+/// Whether this node is to remove a record: its data is gone, or no longer belongs to one node.
+fn is_obsolete(store: &Store, name: &str, record: &VolumeRecord) -> bool {
+    let is_gone =
+        |node: NodeId| store.state.has_left(node) || store.state.nodes().get(&node).is_none();
+    if is_gone(record.owner) {
+        let has_copy =
+            |(node, copy): (&NodeId, &Option<WallTime>)| copy.is_some() && !is_gone(*node);
+        return store.cluster.has_lowest_live_id() && !record.standby.iter().any(has_copy);
+    }
+    let is_known = store.host.advertised_inventory.has_runtime_report()
+        && store.projects.awaiting_decode().next().is_none();
+    if record.owner != store.me || !record.has_stable_owner() || !is_known {
+        return false;
+    }
+    let is_advertised = || store.state.nodes().iter().any(|(id, _)| advertises(store, *id, name));
+    let is_used = store.state.data(name, store.me).is_some_and(|data| data.is_needed());
+    global_user_of(store, name).is_some()
+        || !(is_used || store.projects.is_needed(name) || is_advertised())
+}
+
+/// The task that moves or installs a group of this node.
+fn group_task(
+    store: &Store,
+    agent: &ContainerAgent,
+    name: &String,
+    record: &VolumeRecord,
+) -> Option<VolumeTask> {
+    let volumes_with_files = volumes_with_files(store, name, record)?;
+    let action = match (record.copy_to_install, record.outgoing_move()) {
+        (Some(copy), _) => VolumeAction::Install { copy },
+        (None, Some(moving)) if moving.phase == MovePhase::Precopy => {
+            VolumeAction::Precopy { to: moving.to, started: moving.started }
+        }
+        (None, Some(moving)) => {
+            let last_start = agent.last_start_if_all_stopped(store, name)?;
+            VolumeAction::LastPass { to: moving.to, started: moving.started, last_start }
+        }
+        (None, None) => return None,
+    };
+    Some(VolumeTask { group: record.group.clone(), volumes_with_files, action })
+}
+
+/// The task that removes what this node no longer needs of a volume. Nothing is touched while the owner is dead.
+fn cleanup_task(store: &Store, name: &str, record: &VolumeRecord) -> Option<VolumeTask> {
+    if !is_owner_alive(store, record) || record.copy_to_install.is_some() {
+        return None;
+    }
+    let action = if record.owner != store.me && advertises(store, store.me, name) {
+        let is_unused =
+            own_containers_of(store, &volume_group(store, name, record.owner)).is_empty();
+        let may_rename = is_unused && global_user_of(store, name).is_none();
+        may_rename.then_some(VolumeAction::SetAside { since: record.since })?
+    } else if record.is_copied_to(store.me) {
+        return None;
+    } else {
+        let last_move = record.last_move.as_ref().map(|last_move| last_move.started);
+        VolumeAction::DiscardCopies { last_move }
+    };
+    // A path below another one is renamed with that. A volume without files must still be removed.
+    let volumes_with_files = (record.has_files || !is_path(name)).then(|| name.to_owned());
+    let (group, volumes_with_files) =
+        (vec![name.to_owned()], volumes_with_files.into_iter().collect());
+    Some(VolumeTask { group, volumes_with_files, action })
+}
+
+/// The task that removes this node's standby copies of a volume that a user has deleted.
+fn discard_task(store: &Store, key: &DataKey, record: &DataRecord) -> Option<VolumeTask> {
+    let is_own = record.kind == DataKind::StandbyCopies && key.node == store.me;
+    let name = is_own.then(|| copied_data_name(&key.name))??;
+    let is_in_use = store
+        .state
+        .volume(name)
+        .is_some_and(|volume| volume.is_copied_to(store.me) || volume.copy_to_install.is_some());
+    (!is_in_use).then(|| VolumeTask {
+        group: vec![name.to_owned()],
+        volumes_with_files: vec![name.to_owned()],
+        action: VolumeAction::DiscardCopies { last_move: Some(record.since) },
+    })
+}

@@ -1,0 +1,143 @@
+//! The threads that serve connections, and the tasks that accept connections for them.
+//!
+//! As in nginx and Envoy, each worker has its own event loop and its own connections to backends, and a connection
+//! stays with its worker. So a request wakes no other thread, which a work-stealing runtime does all the time.
+
+use std::{
+    future::pending,
+    io,
+    net::{SocketAddr, TcpListener, TcpStream},
+    os::fd::{AsRawFd, RawFd},
+    sync::Arc,
+    thread,
+    time::Duration,
+};
+
+use tokio::{
+    io::{Interest, unix::AsyncFd},
+    runtime::{self, Handle},
+    sync::Semaphore,
+    task::JoinSet,
+    time::sleep,
+};
+
+use crate::{
+    config::Scheme,
+    server::{ConnectionPermit, Server, serve_connection},
+};
+
+/// The pause after `accept` has failed, as it does while descriptors or memory are short.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
+
+pub(super) struct Workers {
+    server: &'static Server,
+    /// At least one.
+    workers: Vec<Worker>,
+    /// One permit for each client connection that may still be accepted.
+    capacity: Arc<Semaphore>,
+    connections_max: u32,
+}
+
+struct Worker {
+    runtime: Handle,
+    /// Each of the worker's connections holds a clone, so the reference count is its load.
+    load: Arc<()>,
+}
+
+impl Worker {
+    fn start(index: usize) -> io::Result<Self> {
+        let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+        let worker = Self { runtime: runtime.handle().clone(), load: Arc::default() };
+        let thread = thread::Builder::new().name(format!("http-worker-{index}"));
+        thread.spawn(move || runtime.block_on(pending::<()>()))?;
+        Ok(worker)
+    }
+
+    fn connections(&self) -> usize {
+        Arc::strong_count(&self.load) - 1
+    }
+}
+
+impl Workers {
+    pub(super) fn start(server: &'static Server, connections_max: u32) -> io::Result<Self> {
+        let workers = (0..server.workers()).map(Worker::start).collect::<io::Result<_>>()?;
+        let capacity = Arc::new(Semaphore::new(connections_max as usize));
+        Ok(Self { server, workers, capacity, connections_max })
+    }
+
+    pub(super) fn connections(&self) -> u64 {
+        self.workers.iter().map(|worker| worker.connections() as u64).sum()
+    }
+
+    /// Returns once each worker has run a task.
+    pub(super) async fn ping(&self) {
+        for worker in &self.workers {
+            let _ = worker.runtime.spawn(async {}).await;
+        }
+    }
+
+    /// Returns once all connections have ended. No listener may be left.
+    pub(super) async fn wait_until_idle(&self) {
+        let _ = self.capacity.acquire_many(self.connections_max).await;
+    }
+
+    async fn accept(&self, listener: AsyncFd<Arc<TcpListener>>, scheme: Scheme) {
+        // At the limit, connections wait in the kernel's queue.
+        while let Ok(permit) = Arc::clone(&self.capacity).acquire_owned().await {
+            let accepted = listener.async_io(Interest::READABLE, |listener| accept(listener));
+            let Ok((stream, peer)) = accepted.await else {
+                sleep(ACCEPT_BACKOFF).await;
+                continue;
+            };
+            let indices = 0..self.workers.len();
+            let index = indices.min_by_key(|index| self.workers[*index].connections()).unwrap_or(0);
+            let worker = &self.workers[index];
+            let permit = ConnectionPermit::new(index, permit, Arc::clone(&worker.load));
+            worker.runtime.spawn(serve_connection(self.server, permit, scheme, stream, peer));
+        }
+    }
+}
+
+/// Accepts a connection without registering it with this thread's event loop, which tokio's listener would do.
+fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
+    let (stream, peer) = listener.accept()?;
+    stream.set_nonblocking(true)?;
+    Ok((stream, peer))
+}
+
+/// The listening sockets, and a task for each.
+#[derive(Default)]
+pub(super) struct Acceptors {
+    listeners: Vec<Arc<TcpListener>>,
+    tasks: JoinSet<()>,
+}
+
+impl Acceptors {
+    /// Accepts connections at a socket. The first worker does that, so that a proxy with little load uses one thread
+    /// only.
+    pub(super) fn add(
+        &mut self,
+        workers: &'static Workers,
+        listener: TcpListener,
+        scheme: Scheme,
+    ) -> io::Result<()> {
+        let _context = workers.workers[0].runtime.enter();
+        let listener = Arc::new(listener);
+        // SAFETY: the `Arc` keeps the one descriptor of the listener open for as long as it is registered.
+        let registered =
+            unsafe { AsyncFd::register_with_interest(Arc::clone(&listener), Interest::READABLE) }?;
+        self.tasks.spawn(workers.accept(registered, scheme));
+        self.listeners.push(listener);
+        Ok(())
+    }
+
+    /// Closes all sockets. Every connection that was accepted is served.
+    pub(super) async fn close(&mut self) {
+        self.tasks.shutdown().await;
+        self.listeners.clear();
+    }
+
+    pub(super) fn descriptors(&self) -> Vec<RawFd> {
+        self.listeners.iter().map(AsRawFd::as_raw_fd).collect()
+    }
+}

@@ -1,0 +1,186 @@
+//! Decides what becomes of a request: an error, the answer to an ACME challenge, a redirect, or a backend's response.
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use futures_util::future::BoxFuture;
+use hyper::{
+    Method, Request, Response, StatusCode, Uri, Version,
+    body::{Body, Incoming},
+    header::{AUTHORIZATION, CONNECTION, HeaderValue, LOCATION, TRANSFER_ENCODING},
+    http::request::Parts,
+    service::Service,
+};
+use tokio::time::Instant;
+
+use super::{
+    downstream::{Downstream, OpenRequest},
+    error::Error,
+    forward::{Forward, with_path},
+    headers::{self, Origin},
+    host::Host,
+    path,
+    response::{self, Content, ResponseBody},
+    router::Router,
+    state::Server,
+    telemetry::Record,
+};
+use crate::config::Scheme;
+
+const ACME_CHALLENGE_PREFIX: &str = "/.well-known/acme-challenge/";
+
+/// The status that nginx logs if a client leaves before the response.
+const CLIENT_CLOSED_REQUEST: u16 = 499;
+
+/// The service for the requests of one connection.
+pub(super) struct Handler {
+    pub(super) server: &'static Server,
+    pub(super) downstream: Arc<Downstream>,
+}
+
+impl Service<Request<Incoming>> for Handler {
+    type Response = Response<ResponseBody>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+
+    fn call(&self, request: Request<Incoming>) -> Self::Future {
+        Box::pin(handle(self.server, Arc::clone(&self.downstream), request))
+    }
+}
+
+async fn handle(
+    server: &'static Server,
+    downstream: Arc<Downstream>,
+    request: Request<Incoming>,
+) -> Result<Response<ResponseBody>, Infallible> {
+    let (head, body) = request.into_parts();
+    let is_http1 = head.version < Version::HTTP_2;
+    let is_head = head.method == Method::HEAD;
+    let mut exchange = Exchange::begin(server, &downstream, &head);
+    let request = OpenRequest::new(downstream, !body.is_end_stream(), exchange.record.started);
+    let result = exchange.respond(request.downstream(), head, body).await;
+    let mut must_close = server.draining_since.get().is_some();
+    let mut response = result.unwrap_or_else(|error| {
+        // After a malformed request, the client and the proxy may disagree on where the next one begins.
+        must_close |= matches!(error.status().as_u16(), 400 | 405 | 408 | 501);
+        exchange.record.error = Some(error.detail());
+        // hyper omits the body for HTTP/1 only.
+        let omit = |content| if is_head && !is_http1 { Content::Text("".into()) } else { content };
+        response::for_error(&error).map(omit)
+    });
+    exchange.record.status = response.status().as_u16();
+    if must_close && is_http1 && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    Ok(response.map(|content| ResponseBody { content, request }))
+}
+
+/// A request until its response begins. It is logged when it is dropped, which also happens if the client leaves.
+struct Exchange {
+    server: &'static Server,
+    record: Record,
+    uri: Uri,
+    host: Option<Host>,
+}
+
+impl Exchange {
+    fn begin(server: &'static Server, downstream: &Downstream, head: &Parts) -> Self {
+        let record = Record {
+            started: Instant::now(),
+            duration: Duration::ZERO,
+            client: downstream.peer.ip(),
+            scheme: downstream.scheme,
+            version: head.version,
+            method: head.method.clone(),
+            status: CLIENT_CLOSED_REQUEST,
+            route: None,
+            backend: None,
+            error: None,
+        };
+        Self { server, record, uri: head.uri.clone(), host: None }
+    }
+
+    async fn respond(
+        &mut self,
+        downstream: &Arc<Downstream>,
+        head: Parts,
+        body: Incoming,
+    ) -> Result<Response<Content>, Error> {
+        let server = self.server;
+        let host = &*self.host.insert(Host::of_request(&head)?);
+        check_framing(&head)?;
+        let path = &*path::normalize(self.uri.path())?;
+
+        let router = server.router.load();
+        let origin = Origin::of_peer(downstream).resolve(&head.headers, &router.trusted_proxies);
+        self.record.client = origin.client;
+        if let Some(answer) = answer_challenge(server, &router, &host.name, path) {
+            return Ok(response::text(StatusCode::OK, answer));
+        }
+        let route = Arc::clone(router.find(downstream.scheme, &host.name, path)?);
+        self.record.route = Some(Arc::clone(&route.counters));
+        if !route.allows(origin.client) {
+            return Err(Error::Forbidden);
+        }
+        if origin.scheme == Scheme::Http && !route.tls.forwards_http() {
+            return redirect(&host.name, router.https_port, &self.uri);
+        }
+        // A slow request must not keep a whole routing table alive.
+        drop(router);
+        if !route.basic_auth.is_empty() {
+            let credentials = head.headers.get(AUTHORIZATION);
+            Box::pin(server.authenticator.check(&route.basic_auth, credentials)).await?;
+        }
+
+        let backend = &mut self.record.backend;
+        let forward = Forward { server, downstream, route: &route, origin, host, path, backend };
+        let mut response = forward.run(head, body).await?;
+        route.response_headers.apply(response.headers_mut());
+        Ok(response)
+    }
+}
+
+impl Drop for Exchange {
+    fn drop(&mut self) {
+        let record = Record { duration: self.record.started.elapsed(), ..self.record.clone() };
+        let host = self.host.as_ref().map_or("", |host| &host.name);
+        self.server.record(record, host, self.uri.path());
+    }
+}
+
+/// Refuses what hyper accepts but the proxy cannot forward faithfully.
+fn check_framing(head: &Parts) -> Result<(), Error> {
+    if head.method == Method::CONNECT {
+        return Err(Error::ConnectMethod);
+    }
+    // hyper has checked that the last coding is chunked.
+    match headers::elements(&head.headers, &TRANSFER_ENCODING).nth(1) {
+        Some(_) => Err(Error::TransferCoding),
+        None => Ok(()),
+    }
+}
+
+/// The key authorization for an HTTP-01 challenge (RFC 8555, section 8.3). It does not depend on the certificate's
+/// order, so every node can answer.
+fn answer_challenge(server: &Server, router: &Router, host: &str, path: &str) -> Option<String> {
+    let token = path.strip_prefix(ACME_CHALLENGE_PREFIX)?;
+    // The token is echoed, so it must not be markup.
+    let is_base64url = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    if token.is_empty() || !token.bytes().all(is_base64url) || !router.needs_certificate(host) {
+        return None;
+    }
+    let certificates = server.certificates.load();
+    Some(format!("{token}.{}", certificates.config.account_thumbprint.as_ref()?))
+}
+
+/// Status 308 keeps the method and the body (RFC 9110, section 15.4.9).
+fn redirect(host: &str, https_port: u16, uri: &Uri) -> Result<Response<Content>, Error> {
+    let target = with_path(uri, uri.path())?;
+    let location = match (host, https_port) {
+        ("", _) => return Err(Error::InvalidHost),
+        (_, 443) => format!("https://{host}{target}"),
+        (_, port) => format!("https://{host}:{port}{target}"),
+    };
+    let mut response = response::text(StatusCode::PERMANENT_REDIRECT, String::new());
+    response.headers_mut().insert(LOCATION, location.try_into().map_err(|_| Error::InvalidPath)?);
+    Ok(response)
+}

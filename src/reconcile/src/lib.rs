@@ -1,0 +1,128 @@
+//! Compares the desired state with the observed state and returns this node's next steps.
+//!
+//! Pure and level-triggered: the steps depend only on the current state, and a step that is under way is not returned
+//! again. A container has at most one step at a time. Each node plans the whole project and carries out its own part of
+//! the plan. So decisions that all nodes must agree on, such as which replica is replaced next, are a function of the
+//! replicated state.
+//!
+//! A *slot* is the number of a replica, as in `web-1`. A *template* is one version of a service's definition and image,
+//! like a pod template. A *singleton* is a service that must never run twice. A *one-off* container is one of
+//! `fizz run`.
+
+mod container_step;
+mod cron;
+mod job;
+mod job_runs;
+mod singleton_gate;
+mod container_view;
+mod order;
+mod progress;
+mod replica;
+mod rollout;
+mod service;
+#[cfg(test)]
+mod tests;
+
+pub use container_step::{StartReason, Step, TemplateVersion};
+pub use container_view::{ContainerView, SharedNamespaces};
+pub use job::{is_finished, job_runs};
+pub use job_runs::JobRuns;
+pub use order::{
+    dependencies_of, joins_external_namespace, services_needed_to_plan, shared_namespace_services,
+};
+pub use rollout::{RolloutOutcome, begin_rollout, roll_back};
+pub use service::{Plan, plan};
+pub use singleton_gate::SingletonGate;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use fizz_cluster::state::{ContainerRecord, ServiceRecord};
+use fizz_model::{NodeId, ServiceName, Slot, spec::ServiceSpec};
+
+/// A project from the view of this node.
+#[derive(Debug)]
+pub struct Project<'a> {
+    /// The id of this node, which plans its own steps.
+    pub me: NodeId,
+    /// The services to reconcile, with all services that they depend on.
+    pub services: BTreeMap<ServiceName, ServiceView<'a>>,
+}
+
+/// One service of a project.
+#[derive(Debug)]
+pub struct ServiceView<'a> {
+    /// The service's record in the replicated state.
+    pub record: &'a ServiceRecord,
+    /// The service's decoded Compose definition.
+    pub spec: &'a ServiceSpec,
+    /// Whether it is a global service, with one replica on each node.
+    pub is_global: bool,
+    /// Whether the project has overlay networks, so that its networks and published ports span the nodes.
+    pub uses_overlay: bool,
+    /// Whether it writes to a volume that only one node has, so that two of its containers must not run at once.
+    pub writes_local_volumes: bool,
+    /// For a singleton: the conditions for a start.
+    pub singleton_gate: Option<SingletonGate>,
+    /// The nodes that its replicas are assigned to, sorted.
+    pub assignments: Vec<Assignment>,
+    /// The replicas that no node can take, with the reasons.
+    pub unplaced: Vec<Unplaced>,
+    /// Its containers on nodes that are not dead, and the completed containers of a job on any node.
+    pub containers: Vec<ContainerView<'a>>,
+}
+
+/// The node that a replica is assigned to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Assignment {
+    /// The replica's slot.
+    pub slot: Slot,
+    /// The node that runs it.
+    pub node: NodeId,
+}
+
+/// A replica that no node can take.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unplaced {
+    /// The replica's slot.
+    pub slot: Slot,
+    /// For a global service: the node that should run it and cannot.
+    pub node: Option<NodeId>,
+    /// The reason against each node, as text.
+    pub reason: Arc<str>,
+    /// Whether the replica may soon be placed without a user's help, as a suitable node is only unreachable.
+    pub is_temporary: bool,
+}
+
+/// Identifies a replica: by its slot, or by its node for a global service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Replica {
+    Slot(Slot),
+    Node(NodeId),
+}
+
+impl Unplaced {
+    fn replica(&self) -> Replica {
+        self.node.map_or(Replica::Slot(self.slot), Replica::Node)
+    }
+}
+
+impl ServiceView<'_> {
+    /// Whether a container is on the node that its replica is assigned to.
+    fn has_assignment(&self, container: &ContainerRecord) -> bool {
+        self.assignments
+            .binary_search(&Assignment { slot: container.slot, node: container.node })
+            .is_ok()
+    }
+
+    /// Whether a container must stop for a restart. It keeps running if its replica has no node now, as it could not
+    /// start again.
+    fn needs_restart(&self, container: &ContainerView<'_>) -> bool {
+        let replica = self.replica(container.record.slot, container.record.node);
+        container.needs_restart(self.record)
+            && !self.unplaced.iter().any(|unplaced| unplaced.replica() == replica)
+    }
+
+    fn replica(&self, slot: Slot, node: NodeId) -> Replica {
+        if self.is_global { Replica::Node(node) } else { Replica::Slot(slot) }
+    }
+}

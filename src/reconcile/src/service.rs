@@ -1,0 +1,380 @@
+//! Plans a reconcile pass of a project: the steps of its containers, and the status of each service.
+//!
+//! A *step* is an action on a container. A *template* is one version of a service's definition and image, like a pod
+//! template. A *singleton* is a service that must never run twice. Its *gate* has the conditions for its start.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use fizz_cluster::state::{DesiredState, Stage};
+use fizz_model::{ContainerId, ContainerState, Millis, NodeId, ServiceName};
+
+use super::{
+    ContainerView, Project, RolloutOutcome, ServiceView, Step, Unplaced,
+    container_step::{self, ReplicaContext},
+    container_view, job,
+    order::{self, Blocked, JobRequirement},
+    progress::Progress,
+    replica,
+    rollout::{self, ContainersByReplica},
+};
+
+/// The number of restarts after which a service whose container cannot start is reported as stuck. The first attempts
+/// may fail for a temporary reason, such as a port that is still in use.
+const ATTEMPTS_BEFORE_STUCK: u32 = 2;
+
+/// The result of a reconcile pass.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Plan {
+    /// The steps to carry out, each with its service.
+    pub steps: Vec<(ServiceName, Step)>,
+    /// The services that are ready, sorted.
+    pub ready: Vec<ServiceName>,
+    /// The services that will not become ready without a user's help, with the reasons.
+    pub stuck: BTreeMap<ServiceName, Arc<str>>,
+    /// The outcomes of rollouts.
+    pub rollout_outcomes: Vec<(ServiceName, RolloutOutcome)>,
+    /// The time until the next pass, if nothing happens before.
+    pub wake: Option<Millis>,
+}
+
+/// Plans a reconcile pass of the services for which `is_selected` holds. The others only matter as dependencies.
+#[must_use]
+pub fn plan(project: &Project<'_>, is_selected: impl Fn(&ServiceName) -> bool) -> Plan {
+    let mut plan = Plan::default();
+    let stopping_dependents = order::stopping_dependents(project);
+    for (name, view) in project.services.iter().filter(|service| is_selected(service.0)) {
+        let blocked = order::blocked(project, view.spec, job_requirement(project.me, view));
+        let has_jobs = view.spec.pre_rollout_jobs().next().is_some();
+        let restart_blocker =
+            has_jobs.then(|| order::blocked(project, view.spec, JobRequirement::Ignored));
+        let context = ServiceContext {
+            blocked: blocked.as_ref(),
+            restart_blocker: restart_blocker.as_ref().unwrap_or(&blocked).as_ref(),
+            missing_container: order::missing_container(project, view),
+            has_running_dependents: order::has_running_dependents(
+                project,
+                &stopping_dependents,
+                name,
+            ),
+        };
+        let containers_by_replica = group_by_replica(view);
+        // The service's rollout waits for its `pre_deploy` job and its init containers.
+        let jobs_completed =
+            view.spec.pre_rollout_jobs().all(|service| order::has_completed(project, service));
+        let progress = match view.spec.deploy.mode.is_job() {
+            true => job::progress(view, &containers_by_replica),
+            false => rollout::progress(view, &containers_by_replica, jobs_completed),
+        };
+        let steps = steps(project.me, view, &context, &containers_by_replica, &progress);
+        plan.steps.extend(steps.into_iter().map(|step| (name.clone(), step)));
+        let gate_wake = view
+            .singleton_gate
+            .as_ref()
+            .and_then(|gate| gate.wake_for(project.me, &view.containers));
+        plan.wake = plan.wake.into_iter().chain(progress.wake).chain(gate_wake).min();
+        if let Some(outcome) = rollout::outcome(view, &containers_by_replica) {
+            plan.rollout_outcomes.push((name.clone(), outcome));
+        }
+        if is_ready(view) {
+            plan.ready.push(name.clone());
+        } else if let Some(reason) = stuck_reason(view, blocked.as_ref()) {
+            plan.stuck.insert(name.clone(), reason);
+        }
+    }
+    plan
+}
+
+/// Whether containers that start now must wait for the service's pre-deploy jobs and init containers.
+///
+/// After a completed rollout and during a rollback they need not: a job that runs then belongs to another version.
+/// Runs of a cron schedule always wait. A global service also waits for this node's init containers if its version has
+/// not run here yet, as on a node that joined later.
+fn job_requirement(me: NodeId, view: &ServiceView<'_>) -> JobRequirement {
+    let is_rolled_out = match view.record.rollout.stage {
+        Stage::Done | Stage::RollingBack => view.spec.x_fizz.cron.is_none(),
+        Stage::Progressing | Stage::Canary | Stage::Paused => false,
+    };
+    let mut local_records =
+        view.containers.iter().map(|container| container.record).filter(|record| record.node == me);
+    let is_initialized =
+        !view.is_global || local_records.any(|record| record.was_initialized_for(view.record));
+    match (is_rolled_out, is_initialized) {
+        (false, _) => JobRequirement::Required,
+        (true, false) => JobRequirement::InitOnNode,
+        (true, true) => JobRequirement::Ignored,
+    }
+}
+
+/// What the containers of a service wait for.
+struct ServiceContext<'a> {
+    /// What blocks the start of containers that may be updated.
+    blocked: Option<&'a Blocked>,
+    /// What blocks the start of containers that stay at the previous version.
+    restart_blocker: Option<&'a Blocked>,
+    /// Another container that must exist before these can be created, as they use its namespaces or volumes, or link to it.
+    missing_container: Option<Arc<str>>,
+    /// Whether dependents that must stop first are still running.
+    has_running_dependents: bool,
+}
+
+fn steps(
+    me: NodeId,
+    view: &ServiceView<'_>,
+    service_context: &ServiceContext<'_>,
+    containers_by_replica: &ContainersByReplica<'_>,
+    progress: &Progress,
+) -> Vec<Step> {
+    let mut steps = vec![];
+    let (prefers_stop_first, must_stop_first) =
+        (rollout::prefers_stop_first(view), rollout::must_stop_first(view));
+    for &assignment in &view.assignments {
+        let replica = view.replica(assignment.slot, assignment.node);
+        let Some(&update) = progress.updates.get(&replica) else { continue };
+        let containers = containers_by_replica.get(&replica).map_or(&[][..], Vec::as_slice);
+        let containers_on_node =
+            containers.iter().filter(|container| container.record.node == assignment.node).count();
+        // A replica may have to move to another node before the rollout lets it update. Its healthy container keeps
+        // serving meanwhile, so the order `stop-first` does not apply.
+        let only_moves = !update.may_update && containers_on_node < 2;
+        let blocked = if update.may_update {
+            service_context.blocked
+        } else {
+            service_context.restart_blocker
+        };
+        let replica_context = ReplicaContext {
+            me,
+            blocked: blocked.map(|blocked| &blocked.waiting),
+            restart_waits_for: blocked
+                .filter(|blocked| !blocked.is_permanent)
+                .map(|blocked| &blocked.waiting),
+            missing_container: service_context.missing_container.as_ref(),
+            has_running_dependents: service_context.has_running_dependents,
+            update,
+            stops_first: must_stop_first || (prefers_stop_first && !only_moves),
+            restart: view.spec.deploy.restart,
+            singleton_gate: view.singleton_gate.as_ref(),
+        };
+        steps.extend(match view.spec.deploy.mode.is_job() {
+            true => job::job_steps(assignment, view, containers, replica_context),
+            false => replica::steps(assignment, view.record, containers, replica_context),
+        });
+    }
+    let volumes = match view.record.desired_state {
+        DesiredState::Run | DesiredState::Stop => false,
+        DesiredState::RemoveContainers { volumes } | DesiredState::DeleteService { volumes } => {
+            volumes
+        }
+    };
+    let is_kept = |container: &ContainerView<'_>| {
+        let replica = view.replica(container.record.slot, container.record.node);
+        // A replica without a node keeps its container.
+        let is_unplaced = || view.unplaced.iter().any(|unplaced| unplaced.replica() == replica);
+        progress.updates.contains_key(&replica)
+            || (view.record.desired_state == DesiredState::Run && is_unplaced())
+    };
+    for container in
+        replica_containers(view, |container| container.record.node == me && !is_kept(container))
+    {
+        steps.extend(container_step::remove_step(
+            &container,
+            volumes,
+            service_context.has_running_dependents,
+        ));
+    }
+    for container in view.containers.iter().filter(|container| container.record.one_off.is_some()) {
+        if container.record.node == me {
+            steps.extend(one_off_step(view, container, service_context));
+        }
+    }
+    stop_for_restart(me, view, service_context, &mut steps);
+    steps
+}
+
+/// Adds the steps that stop containers for a restart, once their own dependents have stopped. Any other step of such a
+/// container is dropped: the services that it depends on may be waiting for it to stop.
+fn stop_for_restart(
+    me: NodeId,
+    view: &ServiceView<'_>,
+    context: &ServiceContext<'_>,
+    steps: &mut Vec<Step>,
+) {
+    let local_containers = view.containers.iter().filter(|container| container.record.node == me);
+    let restarting: Vec<&ContainerView<'_>> =
+        local_containers.filter(|container| view.needs_restart(container)).collect();
+    let ids: BTreeSet<ContainerId> =
+        restarting.iter().map(|container| container.record.id).collect();
+    steps.retain(|step| step.container().is_none_or(|container| !ids.contains(&container)));
+    if !context.has_running_dependents {
+        let stoppable = restarting.iter().filter(|container| !container.operation_pending);
+        steps.extend(stoppable.map(|container| Step::Stop(container.record.id)));
+    }
+}
+
+/// The next step of a one-off container, which `fizz run` has created.
+fn one_off_step(
+    view: &ServiceView<'_>,
+    container: &ContainerView<'_>,
+    context: &ServiceContext<'_>,
+) -> Option<Step> {
+    let one_off = container.record.one_off.as_ref()?;
+    let has_ended = container.record.state.has_ended();
+    match view.record.desired_state {
+        DesiredState::DeleteService { volumes } => {
+            container_step::remove_step(container, volumes, context.has_running_dependents)
+        }
+        DesiredState::Run | DesiredState::Stop | DesiredState::RemoveContainers { .. }
+            if container.operation_pending =>
+        {
+            None
+        }
+        DesiredState::Run | DesiredState::Stop | DesiredState::RemoveContainers { .. }
+            if has_ended =>
+        {
+            one_off.remove.then(|| container_step::remove_step(container, true, false)).flatten()
+        }
+        DesiredState::Run | DesiredState::Stop | DesiredState::RemoveContainers { .. } => {
+            let is_pending =
+                container.record.state == ContainerState::Pending && !container.backing_off;
+            let waits_for_attach =
+                container.waits_for_attach && container.record.runtime_id.is_some();
+            let blocked =
+                context.blocked.filter(|_| !one_off.no_deps).map(|blocked| &blocked.waiting);
+            (is_pending && !waits_for_attach).then(|| {
+                container_step::first_step(container, blocked, context.missing_container.as_ref())
+            })
+        }
+    }
+}
+
+/// The selected containers of a service, without one-off containers.
+fn replica_containers<'a>(
+    view: &ServiceView<'a>,
+    is_selected: impl Fn(&ContainerView<'a>) -> bool,
+) -> Vec<ContainerView<'a>> {
+    let containers = view.containers.iter().filter(|container| container.record.one_off.is_none());
+    containers.filter(|container| is_selected(container)).copied().collect()
+}
+
+/// Groups a service's containers by replica. This is done once for each pass, as a service may have hundreds.
+fn group_by_replica<'a>(view: &ServiceView<'a>) -> ContainersByReplica<'a> {
+    let mut containers_by_replica = ContainersByReplica::new();
+    for container in replica_containers(view, |_| true) {
+        let replica = view.replica(container.record.slot, container.record.node);
+        containers_by_replica.entry(replica).or_default().push(container);
+    }
+    containers_by_replica
+}
+
+/// Whether every container is up to date and healthy, or stopped if a user has stopped the service.
+fn is_ready(view: &ServiceView<'_>) -> bool {
+    let containers = replica_containers(view, |_| true);
+    match view.record.desired_state {
+        DesiredState::Run if view.spec.deploy.mode.is_job() => job::is_ready(view),
+        DesiredState::Run => {
+            let is_up_to_date = |container: &ContainerView<'_>| {
+                container.needs_no_replacement(&view.record.template, view.spec.deploy.restart)
+                    && (container.is_healthy() || container.is_done(view.spec.deploy.restart))
+                    && container.has_handled_start_and_restart_requests(view.record)
+                    && view.has_assignment(container.record)
+                    // Its `post_start` hooks may still fail.
+                    && !container.operation_pending
+            };
+            let is_complete =
+                view.unplaced.is_empty() && containers.len() == view.assignments.len();
+            is_complete && containers.iter().all(is_up_to_date)
+        }
+        DesiredState::Stop => {
+            let is_created = |container: &ContainerView<'_>| {
+                container.matches_template(&view.record.template)
+                    && container.record.runtime_id.is_some()
+            };
+            let is_stopped = |container: &ContainerView<'_>| {
+                !container.alive && !container.operation_pending && is_created(container)
+            };
+            let is_complete =
+                view.unplaced.is_empty() && containers.len() == view.assignments.len();
+            is_complete && containers.iter().all(is_stopped)
+        }
+        DesiredState::RemoveContainers { .. } | DesiredState::DeleteService { .. } => {
+            containers.is_empty()
+        }
+    }
+}
+
+/// The reason why a service will not become ready without help, if there is one.
+fn stuck_reason(view: &ServiceView<'_>, blocked: Option<&Blocked>) -> Option<Arc<str>> {
+    let restart = view.spec.deploy.restart;
+    let has_failed_for_good = |container: &ContainerView<'_>| match view.record.desired_state {
+        // A container that repeatedly fails to start is reported as stuck while it is retried. After a new start
+        // request only the new attempts count.
+        DesiredState::Run if never_started(container) => {
+            let is_retried = container_view::restarts_by_policy(container.record, restart);
+            container.has_handled_start_and_restart_requests(view.record)
+                && (!is_retried || ATTEMPTS_BEFORE_STUCK <= container.record.consecutive_restarts)
+        }
+        DesiredState::Run => {
+            container_view::has_ended_for_good(container, view.record, restart)
+                && !container.is_done(restart)
+        }
+        DesiredState::Stop => {
+            let creation_failed =
+                container.record.state.has_ended() && container.record.runtime_id.is_none();
+            creation_failed
+                && !container.operation_pending
+                && container.has_handled_start_and_restart_requests(view.record)
+        }
+        DesiredState::RemoveContainers { .. } | DesiredState::DeleteService { .. } => false,
+    };
+    // A scheduled run that failed is followed by the next.
+    let is_cron = view.spec.x_fizz.cron.is_some();
+    let is_wanted = |container: &ContainerView<'_>| {
+        !is_cron
+            && container.matches_template(&view.record.template)
+            && view.has_assignment(container.record)
+    };
+    if let Some(container) =
+        replica_containers(view, |container| is_wanted(container) && has_failed_for_good(container))
+            .first()
+    {
+        let reason = container.record.reason.clone().unwrap_or_else(|| "it failed".into());
+        return Some(format!("{}: {reason}", container.record.name).into());
+    }
+    if let Some(reason) = view
+        .singleton_gate
+        .as_ref()
+        .filter(|gate| gate.is_quorum_lost)
+        .and_then(|gate| gate.all_starts_wait_for.as_ref())
+    {
+        return Some(format!("waits for {reason}").into());
+    }
+    let mut unplaced = view.unplaced.iter().filter(|unplaced| !unplaced.is_temporary);
+    if let Some(Unplaced { slot, reason, .. }) = unplaced
+        .next()
+        .filter(|_| matches!(view.record.desired_state, DesiredState::Run | DesiredState::Stop))
+    {
+        return Some(format!("{}-{slot} has no place: {reason}", view.spec.name).into());
+    }
+    if view.record.rollout.stage == Stage::Paused {
+        let failure =
+            view.record.rollout.last_failure.as_ref().map(|(_, reason)| format!(": {reason}"));
+        let reason = failure.unwrap_or_default();
+        return Some(format!("its update is paused{reason}").into());
+    }
+    let is_to_start = |container: &ContainerView<'_>| {
+        !container.alive || !container.matches_template(&view.record.template)
+    };
+    let has_starts =
+        !replica_containers(view, is_to_start).is_empty() || view.containers.is_empty();
+    let should_run = view.record.desired_state == DesiredState::Run;
+    let blocked = blocked.filter(|blocked| blocked.is_permanent && has_starts && should_run)?;
+    Some(format!("waits for {}", blocked.waiting).into())
+}
+
+/// Whether the container's last attempt failed before its process started.
+fn never_started(container: &ContainerView<'_>) -> bool {
+    let record = container.record;
+    record.state == ContainerState::Failed && record.exit_code.is_none() && !record.liveness_failed
+}

@@ -1,0 +1,118 @@
+//! The digests that name blobs (OCI image specification, "Digests"). SHA-256 is the only algorithm.
+
+use std::{fmt, str::FromStr};
+
+use fizz_model::{BlobDigest, InvalidName};
+use ring::digest::{Context, SHA256};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+/// The SHA-256 of a blob, written as `sha256:` and 64 hexadecimal digits.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Digest(pub(super) BlobDigest);
+
+impl Digest {
+    /// The digest of these bytes.
+    #[must_use]
+    pub fn of(bytes: &[u8]) -> Self {
+        let mut hasher = Hasher::new();
+        hasher.update(bytes);
+        hasher.digest()
+    }
+
+    /// The 64 digits, without the algorithm.
+    #[must_use]
+    pub fn hex(&self) -> String {
+        self.0.to_string()
+    }
+
+    /// Parses 64 digits in lower case.
+    pub(super) fn from_hex(hex: &str) -> Option<Self> {
+        let is_lowercase = !hex.bytes().any(|digit| digit.is_ascii_uppercase());
+        hex.parse().ok().filter(|_| is_lowercase).map(Self)
+    }
+}
+
+impl From<BlobDigest> for Digest {
+    fn from(digest: BlobDigest) -> Self {
+        Self(digest)
+    }
+}
+
+impl From<&Digest> for BlobDigest {
+    fn from(digest: &Digest) -> Self {
+        digest.0
+    }
+}
+
+impl FromStr for Digest {
+    type Err = InvalidName;
+
+    fn from_str(text: &str) -> Result<Self, InvalidName> {
+        text.strip_prefix("sha256:").and_then(Self::from_hex).ok_or_else(|| InvalidName {
+            text: text.chars().take(200).collect(),
+            expected: "a digest",
+            rule: "write `sha256:` and 64 hexadecimal digits in lower case",
+        })
+    }
+}
+
+impl fmt::Display for Digest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "sha256:{}", self.0)
+    }
+}
+
+impl fmt::Debug for Digest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl Serialize for Digest {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for Digest {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
+    }
+}
+
+/// Computes the digest of bytes that arrive in parts.
+pub(super) struct Hasher(Context);
+
+impl Hasher {
+    pub(super) fn new() -> Self {
+        Self(Context::new(&SHA256))
+    }
+
+    pub(super) fn update(&mut self, bytes: &[u8]) {
+        self.0.update(bytes);
+    }
+
+    /// The digest of the bytes so far.
+    pub(super) fn digest(&self) -> Digest {
+        let mut bytes = [0; 32];
+        bytes.copy_from_slice(self.0.clone().finish().as_ref());
+        Digest(BlobDigest(bytes))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_digest_has_one_spelling() {
+        let text = "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
+        assert_eq!(Digest::of(b"").to_string(), text);
+        assert_eq!(text.parse(), Ok(Digest::of(b"")));
+        let others =
+            [&text[7..], &text[..70], &text.replace('e', "E"), &text.replace("256", "512")];
+        for invalid in others {
+            assert!(invalid.parse::<Digest>().is_err(), "{invalid}");
+        }
+    }
+}

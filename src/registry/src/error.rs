@@ -1,0 +1,76 @@
+//! The errors of the built-in image registry, and functions for blocking work and locks.
+
+use std::{
+    io,
+    path::Path,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+use fizz_model::NodeId;
+
+use super::digest::Digest;
+
+/// Why an image could not be stored, read or fetched.
+#[derive(Debug, thiserror::Error)]
+pub enum RegistryError {
+    /// No reachable node delivered a blob.
+    #[error("no reachable node has {digest}: {} asked, {} of them failed", asked.len(), failed.len())]
+    Unavailable {
+        /// The blob: the image's manifest, or one that the manifest names.
+        digest: Digest,
+        /// The nodes that were asked, including those that failed.
+        asked: Vec<NodeId>,
+        /// The nodes that did not answer or from which the download failed, each with the reason.
+        failed: Vec<(NodeId, String)>,
+    },
+    /// An archive is damaged, or of another kind.
+    #[error("invalid image archive: {0}")]
+    InvalidArchive(String),
+    /// A manifest or an index is damaged, or of an unknown kind.
+    #[error("invalid manifest: {0}")]
+    InvalidManifest(String),
+    /// The store has no image with this digest.
+    #[error("this node has no image {0}")]
+    UnknownImage(Digest),
+    /// A manifest names a blob that the store does not have, or has in another size.
+    #[error("this node has no blob {0} of the size that the manifest names")]
+    MissingBlob(Digest),
+    /// Bytes do not have the digest that names them.
+    #[error("the content does not have the digest {0}")]
+    DigestMismatch(Digest),
+    /// A limit of the store is reached.
+    #[error("{0}")]
+    Full(String),
+    /// A file or a stream failed.
+    #[error("can't {action}: {error}")]
+    Io {
+        /// What failed, such as `write /var/lib/fizz/images/partial/1`.
+        action: String,
+        /// The system's error.
+        error: io::Error,
+    },
+}
+
+impl RegistryError {
+    /// Converts the error of an operation on a file.
+    pub(super) fn file(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |error| Self::Io { action: format!("{verb} {}", path.display()), error }
+    }
+
+    pub(super) fn io(action: &str, error: io::Error) -> Self {
+        Self::Io { action: action.to_owned(), error }
+    }
+}
+
+/// Runs work with files on a thread that may block. The work goes on to its end if the future is dropped.
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, RegistryError> + Send + 'static,
+) -> Result<T, RegistryError> {
+    let result = tokio::task::spawn_blocking(work).await;
+    result.map_err(|why| RegistryError::io("work on the image store", io::Error::other(why)))?
+}
+
+/// Locks a value that is valid between any two statements, so also after a panic.
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

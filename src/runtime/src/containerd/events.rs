@@ -1,0 +1,160 @@
+//! containerd's events about the containers of this node.
+
+use std::{collections::BTreeMap, pin::Pin, sync::Arc};
+
+use fizz_model::{ContainerId, NodeId};
+use futures_util::{
+    Stream, StreamExt,
+    stream::{self, BoxStream},
+};
+use prost::Message;
+
+use super::{
+    connect::{Connection, NAMESPACE},
+    errors::{CallError, error_context, unreachable},
+    messages::{Container, Envelope, ListContainers, Subscribe, TaskEvent, TaskExit},
+    metadata,
+    reap::reap,
+};
+use crate::{RuntimeError, RuntimeEvent, RuntimeEventKind, RuntimeId, labels};
+
+/// A subscription to events.
+struct Subscription {
+    connection: Arc<Connection>,
+    node: NodeId,
+    events: Pin<Box<dyn Stream<Item = Result<Envelope, CallError>> + Send>>,
+    /// The node's containers, by their id in containerd. The labels of a removed container can no longer be queried.
+    containers: BTreeMap<String, ContainerId>,
+}
+
+pub(super) fn events(
+    connection: Arc<Connection>,
+    node: NodeId,
+) -> BoxStream<'static, Result<RuntimeEvent, RuntimeError>> {
+    stream::once(subscribe(connection, node))
+        .flat_map(|subscription| match subscription {
+            Ok(subscription) => stream::unfold(Some(subscription), async |subscription| {
+                let mut subscription = subscription?;
+                match subscription.next().await {
+                    Ok(event) => Some((Ok(event), Some(subscription))),
+                    // The stream ends with its first error.
+                    Err(error) => Some((Err(error), None)),
+                }
+            })
+            .boxed(),
+            Err(error) => stream::iter([Err(error)]).boxed(),
+        })
+        .boxed()
+}
+
+async fn subscribe(
+    connection: Arc<Connection>,
+    node: NodeId,
+) -> Result<Subscription, RuntimeError> {
+    connection.version().await?;
+    let context = error_context("listen to", "events of node", node.short());
+    let filters = ["/tasks/", "/containers/"]
+        .map(|text| format!("namespace=={NAMESPACE},topic~=\"^{text}\""))
+        .to_vec();
+    let events = connection.call_server_stream(Subscribe { filters }).await;
+    let events = Box::pin(events.map_err(|error| connection.error(error, &context))?);
+    let label = format!("labels.\"{}\"==\"{node}\"", labels::NODE);
+    let existing = connection.call(ListContainers { filters: vec![label] }).await;
+    let existing = existing.map_err(|error| connection.error(error, &context))?.containers;
+    let containers = existing
+        .iter()
+        .filter_map(|container| Some((container.id.clone(), fizz_id(container, node)?)))
+        .collect();
+    Ok(Subscription { connection, node, events, containers })
+}
+
+/// The id of a container in Fizz; `None` if this node did not create it.
+fn fizz_id(container: &Container, node: NodeId) -> Option<ContainerId> {
+    let label = |name: &str| container.labels.get(name);
+    (label(labels::NODE)? == &node.to_string()).then_some(())?;
+    label(labels::CONTAINER)?.parse().ok()
+}
+
+impl Subscription {
+    async fn next(&mut self) -> Result<RuntimeEvent, RuntimeError> {
+        loop {
+            let envelope = match self.events.next().await {
+                Some(Ok(envelope)) => envelope,
+                Some(Err(error)) => {
+                    let context = error_context("listen to", "events of node", self.node.short());
+                    return Err(self.connection.error(error, &context));
+                }
+                // containerd ends this stream only when it stops.
+                None => {
+                    let why = "it ended its events";
+                    self.connection.note_unavailable(&CallError::Unavailable(why.to_owned()));
+                    return Err(unreachable(&self.connection.address(), why));
+                }
+            };
+            let Some((id, kind)) = parse_event(&envelope) else { continue };
+            let Some(container) = self.container(&id).await else { continue };
+            match kind {
+                RuntimeEventKind::Removed => {
+                    self.containers.remove(&id);
+                }
+                // The process that writes the container's log ends only when the ended task is reaped (deleted from
+                // containerd). If that fails, the next reader of the log tries again.
+                RuntimeEventKind::Ended => {
+                    if let Err(error) = reap(&self.connection, &id).await {
+                        tracing::debug!(%error, "an ended process is deleted later");
+                    }
+                }
+                RuntimeEventKind::Started | RuntimeEventKind::Changed => {}
+            }
+            let runtime_id = RuntimeId(id.into());
+            return Ok(RuntimeEvent { runtime_id, container, kind });
+        }
+    }
+
+    async fn container(&mut self, id: &str) -> Option<ContainerId> {
+        if let Some(container) = self.containers.get(id) {
+            return Some(*container);
+        }
+        // If the container was removed meanwhile, its events are not needed.
+        let found = metadata::find(&self.connection, id).await.ok()??;
+        let container = fizz_id(&found, self.node)?;
+        self.containers.insert(id.to_owned(), container);
+        Some(container)
+    }
+}
+
+/// The id of an event's container, and the kind of the event. `None` if the event is not needed.
+fn parse_event(envelope: &Envelope) -> Option<(String, RuntimeEventKind)> {
+    let event = envelope.event.as_ref()?;
+    let kind = match envelope.topic.as_str() {
+        "/tasks/start" | "/tasks/resumed" => RuntimeEventKind::Started,
+        "/tasks/paused" | "/tasks/oom" | "/containers/create" => RuntimeEventKind::Changed,
+        "/containers/delete" => RuntimeEventKind::Removed,
+        "/tasks/exit" => {
+            let exit = TaskExit::decode(&*event.value).ok()?;
+            // The exit of an exec process is ignored.
+            return (exit.id == exit.container_id)
+                .then_some((exit.container_id, RuntimeEventKind::Ended));
+        }
+        // Fizz itself causes container updates. Task create and delete events add nothing to start and exit.
+        _ => return None,
+    };
+    Some((TaskEvent::decode(&*event.value).ok()?.container_id, kind))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::messages::Any, *};
+
+    #[test]
+    fn the_exit_of_an_exec_process_is_no_event() {
+        let event = |topic: &str, id: &str| {
+            let exit = TaskExit { container_id: "c".to_owned(), id: id.to_owned() };
+            let event = Some(Any { type_url: String::new(), value: exit.encode_to_vec() });
+            parse_event(&Envelope { topic: topic.to_owned(), event, ..Envelope::default() })
+        };
+        assert_eq!(event("/tasks/exit", "c"), Some(("c".to_owned(), RuntimeEventKind::Ended)));
+        assert_eq!(event("/tasks/exit", "exec"), None);
+        assert_eq!(event("/tasks/exec-started", "c"), None);
+    }
+}

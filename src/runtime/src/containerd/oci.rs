@@ -1,0 +1,243 @@
+//! The documents that describe an image: index, manifest and configuration.
+//!
+//! OCI image specification 1.1, and Docker's image manifest version 2, which differs in media types only.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+
+use super::messages::Descriptor;
+use crate::digest::sha256;
+
+/// The longest document that is read, in bytes.
+pub(super) const DOCUMENT_BYTES_MAX: usize = 8 << 20;
+
+/// The media types of indexes, which are lists of manifests.
+pub(super) const INDEX_TYPES: [&str; 2] = [
+    "application/vnd.oci.image.index.v1+json",
+    "application/vnd.docker.distribution.manifest.list.v2+json",
+];
+
+/// The media types of manifests.
+pub(super) const MANIFEST_TYPES: [&str; 2] = [
+    "application/vnd.oci.image.manifest.v1+json",
+    "application/vnd.docker.distribution.manifest.v2+json",
+];
+
+/// An index, which has a manifest for each platform, or a manifest.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct ImageDocument {
+    /// The document's media type.
+    pub(super) media_type: Option<String>,
+    /// The manifests of an index.
+    pub(super) manifests: Option<Vec<BlobDescriptor>>,
+    /// The configuration of a manifest's image.
+    pub(super) config: Option<BlobDescriptor>,
+    /// The layers of a manifest's image, the lowest first.
+    pub(super) layers: Vec<BlobDescriptor>,
+}
+
+/// A blob's digest, type and size.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct BlobDescriptor {
+    pub(super) media_type: String,
+    pub(super) digest: String,
+    pub(super) size: i64,
+    pub(super) platform: Option<Platform>,
+    /// Further URLs of the blob. Layers that may not be distributed are available only there.
+    pub(super) urls: Vec<String>,
+}
+
+/// The platform of an image.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub(super) struct Platform {
+    pub(super) os: String,
+    pub(super) architecture: String,
+    pub(super) variant: Option<String>,
+}
+
+/// An image's configuration.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct ImageConfig {
+    pub(super) created: Option<String>,
+    #[serde(flatten)]
+    pub(super) platform: Platform,
+    pub(super) config: Option<ContainerDefaults>,
+    pub(super) rootfs: RootFs,
+}
+
+/// The digests of the uncompressed layers.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct RootFs {
+    pub(super) diff_ids: Vec<String>,
+}
+
+/// The image's defaults for settings that a service does not have.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct ContainerDefaults {
+    pub(super) user: Option<String>,
+    pub(super) env: Option<Vec<String>>,
+    pub(super) entrypoint: Option<Vec<String>>,
+    pub(super) cmd: Option<Vec<String>>,
+    pub(super) volumes: Option<BTreeMap<String, serde_json::Value>>,
+    pub(super) working_dir: Option<String>,
+    pub(super) labels: Option<BTreeMap<String, String>>,
+    pub(super) stop_signal: Option<String>,
+    pub(super) healthcheck: Option<Healthcheck>,
+}
+
+/// Docker's `HEALTHCHECK`; times in nanoseconds.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct Healthcheck {
+    pub(super) test: Vec<String>,
+    pub(super) interval: u64,
+    pub(super) timeout: u64,
+    pub(super) start_period: u64,
+    pub(super) start_interval: u64,
+    pub(super) retries: u32,
+}
+
+impl Platform {
+    /// Parses a platform such as `linux/arm64/v8`. Alternative names of architectures are replaced by the usual ones.
+    pub(super) fn parse(text: &str) -> Self {
+        let mut parts = text.split('/');
+        let os = parts.next().unwrap_or_default().to_lowercase();
+        let mut architecture = parts.next().unwrap_or_default();
+        let mut variant = parts.next();
+        architecture = match architecture {
+            "x86_64" | "x86-64" => "amd64",
+            "aarch64" => "arm64",
+            "armhf" => {
+                variant = variant.or(Some("v7"));
+                "arm"
+            }
+            other => other,
+        };
+        Self { os, architecture: architecture.to_owned(), variant: variant.map(str::to_owned) }
+    }
+
+    /// The platform of this machine.
+    pub(super) fn current() -> Self {
+        Self::parse(&format!("linux/{}", std::env::consts::ARCH))
+    }
+
+    /// Whether an image for this platform can be used for the requested one.
+    pub(super) fn matches(&self, requested: &Self) -> bool {
+        let variant = |p: &Self| match (p.variant.as_deref(), p.architecture.as_str()) {
+            (None, "arm64") => Some("v8".to_owned()),
+            (None, "arm") => Some("v7".to_owned()),
+            (variant, _) => variant.map(str::to_owned),
+        };
+        self.os == requested.os
+            && self.architecture == requested.architecture
+            && (requested.variant.is_none() || variant(self) == variant(requested))
+    }
+}
+
+impl std::fmt::Display for Platform {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}/{}", self.os, self.architecture)?;
+        self.variant
+            .iter()
+            .filter(|text| !text.is_empty())
+            .try_for_each(|text| write!(f, "/{text}"))
+    }
+}
+
+impl BlobDescriptor {
+    /// Converts the descriptor into containerd's format.
+    pub(super) fn descriptor(&self) -> Descriptor {
+        Descriptor {
+            media_type: self.media_type.clone(),
+            digest: self.digest.clone(),
+            size: self.size,
+            annotations: BTreeMap::new(),
+        }
+    }
+}
+
+impl From<&Descriptor> for BlobDescriptor {
+    fn from(descriptor: &Descriptor) -> Self {
+        Self {
+            media_type: descriptor.media_type.clone(),
+            digest: descriptor.digest.clone(),
+            size: descriptor.size,
+            platform: None,
+            urls: Vec::new(),
+        }
+    }
+}
+
+/// Selects the manifest for a platform: the first that matches.
+pub(super) fn select_manifest<'a>(
+    manifests: &'a [BlobDescriptor],
+    requested: &Platform,
+) -> Option<&'a BlobDescriptor> {
+    let matches = |blob: &&BlobDescriptor| {
+        blob.platform.as_ref().is_none_or(|platform| platform.matches(requested))
+    };
+    // A manifest that names its platform is preferred to one that does not.
+    manifests
+        .iter()
+        .filter(|blob| blob.platform.is_some())
+        .find(matches)
+        .or_else(|| manifests.iter().find(matches))
+}
+
+/// The chain ids of an image's layers, the lowest first. Each one identifies a layer together with those below it
+/// (image specification, "Layer ChainID").
+pub(super) fn chain_ids(diff_ids: &[String]) -> Vec<String> {
+    let mut chain_ids: Vec<String> = Vec::new();
+    for id in diff_ids {
+        chain_ids.push(match chain_ids.last() {
+            None => id.clone(),
+            Some(parent) => sha256(format!("{parent} {id}").as_bytes()),
+        });
+    }
+    chain_ids
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_manifest_for_this_machine_is_found() {
+        let manifest = |platform: &str| BlobDescriptor {
+            platform: Some(Platform::parse(platform)),
+            digest: platform.to_owned(),
+            ..BlobDescriptor::default()
+        };
+        let list = [manifest("linux/amd64"), manifest("linux/arm/v7"), manifest("linux/arm64")];
+        for (requested, expected) in [
+            ("linux/x86_64", Some("linux/amd64")),
+            ("linux/arm64/v8", Some("linux/arm64")),
+            ("linux/arm", Some("linux/arm/v7")),
+            ("linux/arm/v6", None),
+            ("linux/riscv64", None),
+        ] {
+            let selected = select_manifest(&list, &Platform::parse(requested))
+                .map(|blob| blob.digest.as_str());
+            assert_eq!(selected, expected, "{requested}");
+        }
+    }
+
+    #[test]
+    fn a_chain_id_depends_on_all_lower_layers() {
+        let ids = ["sha256:a".to_owned(), "sha256:b".to_owned()];
+        let chain_ids = chain_ids(&ids);
+        assert_eq!(chain_ids[0], "sha256:a");
+        assert_eq!(chain_ids[1], sha256(b"sha256:a sha256:b"));
+        assert_eq!(
+            sha256(b""),
+            "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
+        );
+    }
+}

@@ -1,0 +1,187 @@
+//! References to images, in the short form of Docker and in the full form of containerd.
+//!
+//! The rules are Docker's (the `distribution/reference` grammar): the default registry is Docker Hub, and the default
+//! tag is `latest`.
+
+use crate::RuntimeError;
+
+/// Docker Hub's name, and the host of its API.
+const DOCKER_HUB: &str = "docker.io";
+const DOCKER_HUB_HOST: &str = "registry-1.docker.io";
+
+/// A reference to an image, with all defaults filled in.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Reference {
+    /// The registry: `docker.io`, `127.0.0.1:5000`.
+    pub(super) registry: String,
+    /// The repository in it: `library/redis`.
+    pub(super) repository: String,
+    /// The tag: `7`; `latest` where neither a tag nor a digest is named.
+    pub(super) tag: Option<String>,
+    /// The digest: `sha256:...`.
+    pub(super) digest: Option<String>,
+}
+
+impl Reference {
+    pub(super) fn parse(text: &str) -> Result<Self, RuntimeError> {
+        let invalid = |why: &str| RuntimeError::Failed {
+            operation: format!("read the image's name {text}"),
+            why: format!("{why}; write it as `registry/name:tag` or `name@sha256:...`"),
+        };
+        let (name, digest) = match text.split_once('@') {
+            Some((name, digest)) => (name, Some(digest)),
+            None => (text, None),
+        };
+        if digest.is_some_and(|digest| !is_digest(digest)) {
+            return Err(invalid("what follows `@` is not `sha256:` and 64 hexadecimal digits"));
+        }
+        let last_component = name.rfind('/').map_or(0, |slash| slash + 1);
+        let (name, tag) = match name[last_component..].find(':') {
+            Some(colon) => {
+                (&name[..last_component + colon], Some(&name[last_component + colon + 1..]))
+            }
+            None => (name, None),
+        };
+        let is_tag_character = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
+        if tag.is_some_and(|tag| {
+            tag.is_empty() || tag.len() > 128 || !tag.chars().all(is_tag_character)
+        }) {
+            return Err(invalid("its tag has other characters than letters, digits and `_.-`"));
+        }
+        let (registry, repository) = match name.split_once('/') {
+            Some((first, rest)) if first.contains(['.', ':']) || first == "localhost" => {
+                (first, rest)
+            }
+            Some(_) | None => (DOCKER_HUB, name),
+        };
+        if !is_host(registry) {
+            return Err(invalid("its registry is no host"));
+        }
+        let registry = if registry == "index.docker.io" { DOCKER_HUB } else { registry };
+        let is_official = registry == DOCKER_HUB && !repository.contains('/');
+        let repository =
+            if is_official { format!("library/{repository}") } else { repository.to_owned() };
+        let is_name_character =
+            |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_.-/".contains(c);
+        let components = || repository.split('/');
+        if components()
+            .any(|component| component.is_empty() || component == "." || component == "..")
+            || !repository.chars().all(is_name_character)
+        {
+            return Err(invalid(
+                "its name has other characters than small letters, digits and `_.-/`",
+            ));
+        }
+        let tag = match (tag, digest) {
+            (Some(tag), _) => Some(tag.to_owned()),
+            (None, None) => Some("latest".to_owned()),
+            (None, Some(_)) => None,
+        };
+        let digest = digest.map(str::to_owned);
+        Ok(Self { registry: registry.to_owned(), repository, tag, digest })
+    }
+
+    /// The full form, which is the name in containerd. It has the digest or else the tag.
+    pub(super) fn full(&self) -> String {
+        let name = format!("{}/{}", self.registry, self.repository);
+        match (&self.digest, &self.tag) {
+            (Some(digest), _) => format!("{name}@{digest}"),
+            (None, tag) => format!("{name}:{}", tag.as_deref().unwrap_or("latest")),
+        }
+    }
+
+    /// The short form, without the registry and folder that Docker adds by default.
+    pub(super) fn familiar(&self) -> String {
+        let full = self.full();
+        let short = full.strip_prefix("docker.io/").unwrap_or(&full);
+        short.strip_prefix("library/").unwrap_or(short).to_owned()
+    }
+
+    /// The same image by its digest.
+    pub(super) fn with_digest(&self, digest: &str) -> Self {
+        Self { tag: None, digest: Some(digest.to_owned()), ..self.clone() }
+    }
+
+    /// The host of its registry's API.
+    pub(super) fn host(&self) -> &str {
+        if self.registry == DOCKER_HUB { DOCKER_HUB_HOST } else { &self.registry }
+    }
+
+    /// The digest or else the tag, by which a registry identifies a manifest.
+    pub(super) fn version(&self) -> &str {
+        self.digest.as_deref().or(self.tag.as_deref()).unwrap_or("latest")
+    }
+
+    /// Whether its registry is on this machine, so that no TLS is used, as by Docker.
+    pub(super) fn is_on_loopback(&self) -> bool {
+        let host = self.registry.rsplit_once(':').map_or(&*self.registry, |(host, _)| host);
+        is_loopback(host)
+    }
+}
+
+/// Whether a text may be a host with an optional port.
+fn is_host(text: &str) -> bool {
+    let is_host_character = |c: char| c.is_ascii_alphanumeric() || "-_:[]".contains(c);
+    text.split('.').all(|label| !label.is_empty() && label.chars().all(is_host_character))
+}
+
+/// Whether a host is on the loopback interface.
+pub(super) fn is_loopback(host: &str) -> bool {
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    host == "localhost" || host.parse().is_ok_and(|address: std::net::IpAddr| address.is_loopback())
+}
+
+/// Whether a text is a SHA-256 digest: `sha256:` and 64 hexadecimal digits. Other digests are not in use.
+pub(super) fn is_digest(text: &str) -> bool {
+    let hex = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
+    text.strip_prefix("sha256:").is_some_and(|rest| rest.len() == 64 && rest.bytes().all(hex))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn references_are_parsed_as_by_docker() {
+        let digest = format!("sha256:{}", "a".repeat(64));
+        for (text, full, familiar) in [
+            ("redis", "docker.io/library/redis:latest", "redis:latest"),
+            ("redis:7", "docker.io/library/redis:7", "redis:7"),
+            ("docker.io/redis:7", "docker.io/library/redis:7", "redis:7"),
+            ("index.docker.io/redis:7", "docker.io/library/redis:7", "redis:7"),
+            ("acme/app", "docker.io/acme/app:latest", "acme/app:latest"),
+            ("localhost/app:1", "localhost/app:1", "localhost/app:1"),
+            ("127.0.0.1:5000/a/b:1", "127.0.0.1:5000/a/b:1", "127.0.0.1:5000/a/b:1"),
+            ("index.docker.io/library/x", "docker.io/library/x:latest", "x:latest"),
+        ] {
+            let reference = Reference::parse(text).unwrap();
+            assert_eq!(
+                (reference.full().as_str(), reference.familiar().as_str()),
+                (full, familiar)
+            );
+        }
+        let reference = Reference::parse(&format!("redis:7@{digest}")).unwrap();
+        assert_eq!(reference.full(), format!("docker.io/library/redis@{digest}"));
+        assert_eq!(reference.version(), digest);
+    }
+
+    #[test]
+    fn invalid_names_are_refused() {
+        for text in ["", "UPPER", "a//b", "a:", "a:b c", "a@sha256:12", "../x", "a/../b", "h:5000/"]
+        {
+            assert!(Reference::parse(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn only_local_registries_are_used_without_tls() {
+        for (text, on_loopback) in [
+            ("127.8.0.1:5000/x", true),
+            ("localhost:1/x", true),
+            ("10.0.0.1:5000/x", false),
+            ("x", false),
+        ] {
+            assert_eq!(Reference::parse(text).unwrap().is_on_loopback(), on_loopback, "{text}");
+        }
+    }
+}

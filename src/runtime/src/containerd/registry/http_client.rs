@@ -1,0 +1,302 @@
+//! An HTTP client for registries, with TLS for `https` URLs. Reading a response also drives its connection, so no task
+//! outlives the response.
+
+use std::{io, path::Path, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use fizz_model::with_causes;
+use futures_util::{
+    FutureExt, StreamExt,
+    future::{BoxFuture, Fuse},
+    stream::{self, BoxStream},
+};
+use http_body_util::{BodyExt, Full};
+use hyper::{
+    HeaderMap, Method, Request, Response, StatusCode, Uri,
+    body::Incoming,
+    client::conn::http1,
+    header::{AUTHORIZATION, HOST, HeaderValue, LOCATION, USER_AGENT},
+};
+use hyper_util::rt::TokioIo;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+    sync::OnceCell,
+};
+use tokio_rustls::{
+    TlsConnector,
+    rustls::{
+        ClientConfig, RootCertStore,
+        crypto::ring,
+        pki_types::{CertificateDer, ServerName, pem::PemObject},
+    },
+};
+
+use super::error::RegistryError;
+
+/// The timeout until a response begins.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The longest time without data within a response. After that, the response fails.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// How many redirects are followed.
+const REDIRECTS_MAX: usize = 5;
+
+/// The folders where Docker and containerd have the certificate authorities of registries, as `HOST/ca.crt`.
+const CERTIFICATE_FOLDERS: [&str; 2] = ["/etc/docker/certs.d", "/etc/containerd/certs.d"];
+
+/// The connection of a response. It must be polled while the response is read.
+type Driver = Fuse<BoxFuture<'static, hyper::Result<()>>>;
+
+trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
+
+/// A client for one registry, and for the hosts that it redirects to.
+#[derive(Default)]
+pub(super) struct HttpClient {
+    /// The TLS settings, read when they are first needed.
+    tls: OnceCell<Arc<ClientConfig>>,
+    /// The registry whose certificate authority is trusted, too.
+    registry: String,
+}
+
+/// An HTTP request.
+pub(super) struct HttpRequest {
+    pub(super) method: Method,
+    pub(super) uri: Uri,
+    pub(super) headers: HeaderMap,
+    pub(super) body: Bytes,
+}
+
+/// The error of a request without a response.
+struct SendError {
+    why: String,
+    /// Whether a retry may succeed.
+    is_temporary: bool,
+}
+
+/// An HTTP response whose body was not read yet.
+pub(super) struct HttpResponse {
+    pub(super) status: StatusCode,
+    pub(super) headers: HeaderMap,
+    body: Incoming,
+    driver: Driver,
+}
+
+impl SendError {
+    fn temporary(error: &dyn std::error::Error) -> Self {
+        Self { why: with_causes(error), is_temporary: true }
+    }
+
+    fn permanent(why: impl Into<String>) -> Self {
+        Self { why: why.into(), is_temporary: false }
+    }
+
+    fn into_registry_error(self, uri: &Uri) -> RegistryError {
+        let why = format!("{}: {}", authority(uri), self.why);
+        match self.is_temporary {
+            true => RegistryError::Temporary { why, retry_after: None },
+            false => RegistryError::Failed(why),
+        }
+    }
+}
+
+impl HttpClient {
+    pub(super) fn new(registry: &str) -> Self {
+        Self { tls: OnceCell::new(), registry: registry.to_owned() }
+    }
+
+    /// Sends a request and follows redirects. Only the first host gets the credentials.
+    pub(super) async fn send(
+        &self,
+        mut request: HttpRequest,
+    ) -> Result<HttpResponse, RegistryError> {
+        for _ in 0..=REDIRECTS_MAX {
+            let result = tokio::time::timeout(RESPONSE_TIMEOUT, self.send_once(&request)).await;
+            // This is not retried, because the wait was long already.
+            let timed_out =
+                |_| SendError::permanent(format!("no answer in {} s", RESPONSE_TIMEOUT.as_secs()));
+            let response = result
+                .map_err(timed_out)
+                .flatten()
+                .map_err(|error| error.into_registry_error(&request.uri))?;
+            if !response.status.is_redirection() {
+                return Ok(response);
+            }
+            let location = response.headers.get(LOCATION).and_then(|value| value.to_str().ok());
+            let location = location.and_then(|location| redirect_target(&request.uri, location));
+            let no_location = || {
+                RegistryError::Failed(format!(
+                    "{} redirects to an invalid address",
+                    authority(&request.uri)
+                ))
+            };
+            let location = location.ok_or_else(no_location)?;
+            if request.uri.scheme_str() == Some("https") && location.scheme_str() != Some("https") {
+                return Err(RegistryError::Failed(format!(
+                    "{} redirects to {location}, which is not safe",
+                    authority(&request.uri)
+                )));
+            }
+            if authority(&location) != authority(&request.uri) {
+                request.headers.remove(AUTHORIZATION);
+            }
+            request.uri = location;
+        }
+        let why = format!("{} redirects too often", authority(&request.uri));
+        Err(RegistryError::Failed(why))
+    }
+
+    async fn send_once(&self, request: &HttpRequest) -> Result<HttpResponse, SendError> {
+        let stream = self.connect(&request.uri).await?;
+        let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
+            .await
+            .map_err(|error| SendError::temporary(&error))?;
+        let mut driver = connection.boxed().fuse();
+        let path = request.uri.path_and_query().map_or("/", |path| path.as_str());
+        let mut http1_request = Request::builder().method(&request.method).uri(path);
+        if let Some(headers) = http1_request.headers_mut() {
+            headers.extend(request.headers.clone());
+            let host = HeaderValue::from_str(authority(&request.uri));
+            headers.insert(HOST, host.map_err(|error| SendError::permanent(error.to_string()))?);
+            headers.insert(USER_AGENT, HeaderValue::from_static("fizz"));
+        }
+        let http1_request = http1_request.body(Full::new(request.body.clone()));
+        let http1_request =
+            http1_request.map_err(|error| SendError::permanent(error.to_string()))?;
+        let mut response = std::pin::pin!(sender.send_request(http1_request));
+        let response: Response<Incoming> = loop {
+            tokio::select! {
+                response = &mut response => break response.map_err(|error| SendError::temporary(&error))?,
+                _ = &mut driver => {}
+            }
+        };
+        let (parts, body) = response.into_parts();
+        Ok(HttpResponse { status: parts.status, headers: parts.headers, body, driver })
+    }
+
+    async fn connect(&self, uri: &Uri) -> Result<Box<dyn Connection>, SendError> {
+        let is_encrypted = uri.scheme_str() == Some("https");
+        let host = uri.host().ok_or_else(|| SendError::permanent("an address without a host"))?;
+        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
+        let port = uri.port_u16().unwrap_or(if is_encrypted { 443 } else { 80 });
+        let stream = TcpStream::connect((host.as_str(), port)).await;
+        let stream = stream.map_err(|error| SendError::temporary(&error))?;
+        if !is_encrypted {
+            return Ok(Box::new(stream));
+        }
+        let tls = self.tls.get_or_try_init(|| async { tls_settings(&self.registry) }).await;
+        let tls = tls.map_err(SendError::permanent)?;
+        let name =
+            ServerName::try_from(host).map_err(|error| SendError::permanent(error.to_string()))?;
+        let stream = TlsConnector::from(Arc::clone(tls)).connect(name, stream).await;
+        let stream = stream.map_err(|error| SendError {
+            why: error.to_string(),
+            // An invalid certificate is a permanent error.
+            is_temporary: error.kind() != io::ErrorKind::InvalidData,
+        })?;
+        Ok(Box::new(stream))
+    }
+}
+
+/// The TLS settings, which trust the certificate authorities of this machine and of the registry.
+fn tls_settings(registry: &str) -> Result<Arc<ClientConfig>, String> {
+    let mut roots = RootCertStore::empty();
+    // Invalid certificates are ignored.
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    for directory in CERTIFICATE_FOLDERS {
+        let file = Path::new(directory).join(registry).join("ca.crt");
+        let Ok(certificates) = CertificateDer::pem_file_iter(file) else { continue };
+        roots.add_parsable_certificates(certificates.flatten());
+    }
+    if roots.is_empty() {
+        return Err("this node trusts no certificates; install ca-certificates".to_owned());
+    }
+    let settings = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(|error| error.to_string())?;
+    Ok(Arc::new(settings.with_root_certificates(roots).with_no_client_auth()))
+}
+
+impl HttpResponse {
+    /// Reads the whole body. An error if it is longer than `bytes_max`.
+    pub(super) async fn read_body(self, bytes_max: usize) -> Result<Bytes, RegistryError> {
+        let mut body = Vec::new();
+        let mut chunks = self.chunks();
+        while let Some(chunk) = chunks.next().await {
+            body.extend(chunk.map_err(|error| RegistryError::Temporary {
+                why: error.to_string(),
+                retry_after: None,
+            })?);
+            if body.len() > bytes_max {
+                let limit = bytes_max >> 20;
+                return Err(RegistryError::Failed(format!(
+                    "its answer is longer than {limit} MiB"
+                )));
+            }
+        }
+        Ok(body.into())
+    }
+
+    /// The body as it arrives.
+    pub(super) fn chunks(self) -> BoxStream<'static, io::Result<Bytes>> {
+        let (mut body, mut driver) = (self.body.into_data_stream(), self.driver);
+        let chunks = stream::poll_fn(move |context| {
+            // Errors of the connection reach the reader through the body.
+            let _ = driver.poll_unpin(context);
+            body.poll_next_unpin(context)
+        });
+        stream::unfold(Some(chunks), async |chunks| {
+            let mut chunks = chunks?;
+            match tokio::time::timeout(IDLE_TIMEOUT, chunks.next()).await {
+                Ok(None) => None,
+                Ok(Some(Ok(bytes))) => Some((Ok(bytes), Some(chunks))),
+                Ok(Some(Err(error))) => Some((Err(io::Error::other(with_causes(&error))), None)),
+                Err(_) => {
+                    let why = format!("nothing came for {} s", IDLE_TIMEOUT.as_secs());
+                    Some((Err(io::Error::other(why)), None))
+                }
+            }
+        })
+        .boxed()
+    }
+}
+
+/// The `host:port` of a URL.
+pub(super) fn authority(uri: &Uri) -> &str {
+    uri.authority().map_or("", |authority| authority.as_str())
+}
+
+/// The URL of a redirect. `location` may be only a path on the same host.
+fn redirect_target(uri: &Uri, location: &str) -> Option<Uri> {
+    let location: Uri = location.parse().ok()?;
+    if location.scheme().is_some() {
+        return Some(location);
+    }
+    let mut parts = uri.clone().into_parts();
+    parts.path_and_query = Some(location.path_and_query()?.clone());
+    Uri::from_parts(parts).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_redirect_has_a_path_or_another_host() {
+        let uri = "https://r.example:5000/v2/a/blobs/b?x".parse().unwrap();
+        for (location, expected) in [
+            ("/c?d=e", Some("https://r.example:5000/c?d=e")),
+            ("https://cdn.example/x", Some("https://cdn.example/x")),
+            ("", None),
+        ] {
+            assert_eq!(
+                redirect_target(&uri, location).map(|uri| uri.to_string()).as_deref(),
+                expected,
+                "{location}"
+            );
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! Builds images with the engine (Docker or Podman): with its classic builder, unless the Dockerfile needs BuildKit.
+
+use bollard::{models::BuildInfo, query_parameters::BuildImageOptions};
+use bytes::Bytes;
+use fizz_model::ImageId;
+use futures_util::{StreamExt, stream::BoxStream};
+use tokio::sync::mpsc;
+
+use super::{
+    archive::capture_error,
+    build_query::extra_query,
+    buildkit,
+    connect::Engine,
+    errors::{CallError, error_context},
+    flavour::Flavour,
+    images, podman,
+};
+use crate::{BuildRequest, Credentials, Progress, RuntimeError, progress::Reporter};
+
+pub(super) async fn build(
+    engine: &Engine,
+    request: BuildRequest,
+    context: BoxStream<'static, Result<Bytes, std::io::Error>>,
+    credentials: Vec<Credentials>,
+    progress: mpsc::Sender<Progress>,
+) -> Result<ImageId, RuntimeError> {
+    if request.shm_bytes.is_some() && engine.flavour == Flavour::Podman {
+        return Err(RuntimeError::Unsupported(format!(
+            "Podman {} can't build with `shm_size` through its service; leave it out, or build with `podman build` and name the image",
+            engine.version
+        )));
+    }
+    if request.privileged {
+        return Err(RuntimeError::Unsupported(
+            "Docker's classic builder can't build with `privileged: true`; leave it out, or build with `docker buildx` and name the image".to_owned(),
+        ));
+    }
+    // Podman's builder supports most features of BuildKit.
+    if request.buildkit && engine.flavour == Flavour::Docker {
+        return buildkit::build(engine, &request, context, credentials, progress).await;
+    }
+    let name = request.tags.first().cloned().unwrap_or_else(|| "without a name".to_owned());
+    let error_context = || error_context("build", "image", &name);
+    let mut options = options(&request);
+    if engine.flavour == Flavour::Podman {
+        let label = (podman::BUILT_LABEL.to_owned(), "true".to_owned());
+        options.labels.get_or_insert_default().extend([label]);
+    }
+    let client = engine.client_with(extra_query(engine.flavour, &request), None);
+    let credentials = credentials
+        .into_iter()
+        .map(|credentials| {
+            (
+                images::server_address(&credentials.registry).to_owned(),
+                images::docker_credentials(credentials),
+            )
+        })
+        .collect();
+    let (context, context_error) = capture_error(context);
+    let context = bollard::body_try_stream(context);
+    let mut steps = client.build_image(options, Some(credentials), Some(context)).boxed();
+    let mut reporter = Reporter::new(progress);
+    let mut output = Output::default();
+    let mut result = Ok(());
+    while let Some(step) = steps.next().await {
+        match step {
+            Ok(step) => output.report(step, &mut reporter),
+            Err(error) => {
+                result = Err(CallError::from(error));
+                break;
+            }
+        }
+    }
+    reporter.finish().await;
+    if let Err(error) = result {
+        let context_error = context_error.take(&format!("read the context of image {name}"));
+        return Err(context_error.unwrap_or_else(|| {
+            let error = output.with_step(error);
+            engine.note_unavailable(&error);
+            let image = output.base.as_deref().unwrap_or(&name);
+            error.into_image_error(&engine.identity(), image, error_context())
+        }));
+    }
+    match output.id {
+        Some(id) => Ok(id),
+        None => Err(engine.error(CallError::failed("it ended without an image"), error_context())),
+    }
+}
+
+/// The options that `bollard`, the Docker client crate, has fields for.
+fn options(request: &BuildRequest) -> BuildImageOptions {
+    let args = request.args.iter();
+    BuildImageOptions {
+        dockerfile: request.dockerfile.clone().unwrap_or_else(|| "Dockerfile".to_owned()),
+        // An argument without a value keeps the Dockerfile's default.
+        buildargs: Some(
+            args.filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect(),
+        ),
+        labels: Some(request.labels.clone().into_iter().collect()),
+        target: request.target.clone().unwrap_or_default(),
+        cachefrom: (!request.cache_from.is_empty()).then(|| request.cache_from.clone()),
+        nocache: request.no_cache,
+        pull: request.pull.then(|| "true".to_owned()),
+        platform: request.platform.clone().unwrap_or_default(),
+        networkmode: request.network.clone(),
+        rm: true,
+        forcerm: true,
+        ..BuildImageOptions::default()
+    }
+}
+
+/// The state of a build, from its output so far.
+#[derive(Default)]
+struct Output {
+    /// The image's id, once the image exists.
+    id: Option<ImageId>,
+    /// The current step: `Step 3/5 : RUN make`.
+    step: Option<String>,
+    /// The base image of the current stage.
+    base: Option<String>,
+}
+
+impl Output {
+    fn report(&mut self, info: BuildInfo, reporter: &mut Reporter) {
+        if let Some(id) = info.aux.and_then(|aux| aux.id) {
+            self.id = Some(ImageId(id.into()));
+        }
+        let detail = info.progress_detail.unwrap_or_default();
+        if let Some(status) = info.status {
+            reporter.report(Progress {
+                layer: info.id,
+                status,
+                current_bytes: images::positive(detail.current),
+                total_bytes: images::positive(detail.total),
+            });
+        }
+        for line in info.stream.unwrap_or_default().lines().filter(|line| !line.trim().is_empty()) {
+            let step = podman::build_line(line);
+            let line = step.as_deref().unwrap_or(line);
+            if line.starts_with("Step ") {
+                self.step = Some(line.trim_end().to_owned());
+                let base = line.split_once(" : FROM ").map(|(_, base)| base.split_whitespace());
+                let base = base.and_then(|mut words| words.find(|word| !word.starts_with("--")));
+                self.base = base.map(str::to_owned).or(self.base.take());
+            }
+            reporter.report(Progress {
+                layer: None,
+                status: line.to_owned(),
+                current_bytes: None,
+                total_bytes: None,
+            });
+        }
+    }
+
+    /// Adds the current step to an error.
+    fn with_step(&self, error: CallError) -> CallError {
+        match (error, &self.step) {
+            (CallError::Failed { status, message }, Some(step)) => {
+                CallError::Failed { status, message: format!("{step}: {message}") }
+            }
+            (error, _) => error,
+        }
+    }
+}

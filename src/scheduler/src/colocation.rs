@@ -1,0 +1,265 @@
+//! Places services that must share one node.
+//!
+//! A *slot* is the number of a replica, as in `web-1`.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use fizz_model::{ContainerId, NodeId, Slot};
+
+use super::{
+    hash::{Score, service_seed, slot_seed},
+    node_capacity::PlacementContext,
+    node_info::Schedulability,
+    rejection::Rejection,
+    request::{ExistingContainer, PlacementReason},
+};
+
+/// Services that must share one node, with the containers that hold their slots.
+pub(super) struct Colocation<'s, 'a> {
+    context: &'s PlacementContext<'a>,
+    /// The containers of each service's slots. In each slot, the one that should stay comes first.
+    containers: Vec<Vec<&'a ExistingContainer>>,
+}
+
+/// The replicas that fit on one node, and those that do not.
+#[derive(Default)]
+pub(super) struct FittingSlots {
+    /// The slots that fit, each with the position of its service's request.
+    pub(super) assignments: Vec<(usize, Slot)>,
+    /// The slots that do not fit, in the same form, with the reason.
+    pub(super) unplaced: Vec<(usize, Slot, Rejection)>,
+}
+
+impl<'s, 'a> Colocation<'s, 'a> {
+    pub(super) fn new(context: &'s PlacementContext<'a>) -> Self {
+        Self {
+            context,
+            containers: context.requests.iter().map(|request| request.containers()).collect(),
+        }
+    }
+
+    /// The position of the chosen node, and the reason.
+    pub(super) fn node(&self) -> Option<(usize, PlacementReason)> {
+        let requested = self.target_node().map(|index| (index, PlacementReason::Requested));
+        let kept = || {
+            self.current_node(Schedulability::keeps_containers, true)
+                .map(|index| (index, PlacementReason::Kept))
+        };
+        let chosen = || {
+            let best = if self.awaits_initial_data_node() { None } else { self.best_node() };
+            best.map(|index| (index, PlacementReason::Chosen))
+        };
+        let kept_on_draining_node = || {
+            let is_draining =
+                |schedulability: Schedulability| schedulability == Schedulability::Draining;
+            self.current_node(is_draining, false).map(|index| (index, PlacementReason::Stranded))
+        };
+        requested.or_else(kept).or_else(chosen).or_else(kept_on_draining_node)
+    }
+
+    /// Whether the volume of any service is to be created on a node that is unreachable now.
+    fn awaits_initial_data_node(&self) -> bool {
+        self.context.requests.iter().any(|request| {
+            let mut nodes = request.target_nodes.values();
+            nodes.any(|node| self.context.awaits_initial_data_node(request, *node))
+        })
+    }
+
+    /// The first target node that can take all services, unless they are there already.
+    fn target_node(&self) -> Option<usize> {
+        let nodes = self.context.requests.iter().flat_map(|request| request.target_nodes.values());
+        let mut indices = nodes.filter_map(|node| self.context.node_table.index(*node));
+        let index = indices.find(|index| {
+            self.is_eligible(*index) && self.fitting_slots(*index).unplaced.is_empty()
+        })?;
+        (self.current_node(Schedulability::keeps_containers, true) != Some(index)).then_some(index)
+    }
+
+    /// The node that has most of the slots. Of several such nodes, it is the one with the newest container; if the
+    /// services have local data, the one with the oldest. `checks_data`: whether a container that has not been started
+    /// yet counts only on a node with the services' volumes and bind-mounted data.
+    fn current_node(
+        &self,
+        may_keep: impl Fn(Schedulability) -> bool,
+        checks_data: bool,
+    ) -> Option<usize> {
+        /// The number of slots on a node, and the precedence of its best container.
+        type NodeRank = (u32, (u64, Reverse<ContainerId>));
+        let has_local_data =
+            self.context.requests.iter().any(|request| request.rules.has_local_data());
+        let mut ranks: BTreeMap<usize, NodeRank> = BTreeMap::new();
+        let mut checked_nodes: BTreeMap<NodeId, Option<usize>> = BTreeMap::new();
+        for containers in &self.containers {
+            for group in containers.chunk_by(|a, b| a.slot == b.slot) {
+                let kept = group.iter().find_map(|container| {
+                    let index = *checked_nodes.entry(container.node).or_insert_with(|| {
+                        let index = self.context.node_table.index(container.node)?;
+                        let schedulability =
+                            self.context.node_table.entries()[index].node_info.schedulability;
+                        let is_suitable = self.meets_constraints(index)
+                            && !self.lacks_image(index)
+                            && !self.lacks_devices(index)
+                            && !self.has_external_conflict(index);
+                        (may_keep(schedulability) && is_suitable).then_some(index)
+                    });
+                    let is_counted = !checks_data || container.is_created();
+                    index
+                        .filter(|index| is_counted || !self.lacks_data(*index))
+                        .zip(Some(container))
+                });
+                let Some((index, container)) = kept else { continue };
+                let precedence = (container.precedence(has_local_data), Reverse(container.id));
+                let rank = ranks.entry(index).or_insert((0, precedence));
+                *rank = (rank.0 + 1, rank.1.max(precedence));
+            }
+        }
+        ranks.into_iter().max_by_key(|(_, rank)| *rank).map(|(index, _)| index)
+    }
+
+    /// The node with the highest rendezvous-hash score where all slots fit. If there is none, the node where most slots
+    /// fit.
+    fn best_node(&self) -> Option<usize> {
+        let seed = slot_seed(service_seed(self.context.requests.first()?.service), Slot(0));
+        let entries = self.context.node_table.entries();
+        let mut nodes: Vec<(Score, usize)> = (0..entries.len())
+            .filter(|index| self.is_eligible(*index))
+            .map(|index| (Score::new(seed, entries[index].seed, entries[index].weight), index))
+            .collect();
+        nodes.sort_unstable_by(|a, b| b.0.cmp(&a.0).then(a.1.cmp(&b.1)));
+        let mut best: Option<(usize, usize)> = None;
+        for (_, index) in nodes {
+            let FittingSlots { assignments, unplaced } = self.fitting_slots(index);
+            if unplaced.is_empty() {
+                return Some(index);
+            }
+            if best.is_none_or(|(most_slots, _)| most_slots < assignments.len()) {
+                best = Some((assignments.len(), index));
+            }
+        }
+        best.filter(|(most_slots, _)| *most_slots != 0).map(|(_, index)| index)
+    }
+
+    /// Whether a node meets the rules of all services.
+    fn meets_constraints(&self, index: usize) -> bool {
+        self.context.requests.iter().all(|request| self.context.meets_constraints(request, index))
+    }
+
+    /// Whether a node has too few devices even for one container of a service that does not run there as it is.
+    fn lacks_devices(&self, index: usize) -> bool {
+        let id = self.context.node_table.entries()[index].node_info.id;
+        self.context.requests.iter().any(|request| {
+            let runs_on_node = |container: &ExistingContainer| {
+                container.node == id && container.is_current && container.is_up()
+            };
+            request.has_slots()
+                && self.context.lacks_devices(request, index)
+                && !request.containers.iter().any(runs_on_node)
+        })
+    }
+
+    fn lacks_data(&self, index: usize) -> bool {
+        self.context
+            .requests
+            .iter()
+            .any(|request| self.context.missing_data(request, index).is_some())
+    }
+
+    /// Whether the image of a service that must be started on the node is missing there.
+    fn lacks_image(&self, index: usize) -> bool {
+        let id = self.context.node_table.entries()[index].node_info.id;
+        self.context.requests.iter().any(|request| {
+            let runs_on_node = || {
+                request
+                    .containers
+                    .iter()
+                    .any(|container| container.node == id && container.is_up_to_date())
+            };
+            self.context.missing_image(request, index).is_some()
+                && request.has_slots()
+                && !runs_on_node()
+        })
+    }
+
+    /// Whether a program other than Fizz uses a port or name that one of the services needs, and none of them runs on
+    /// the node yet.
+    fn has_external_conflict(&self, index: usize) -> bool {
+        let id = self.context.node_table.entries()[index].node_info.id;
+        let requests = || self.context.requests.iter().filter(|request| request.has_slots());
+        requests().any(|request| self.context.has_external_conflict(request, index))
+            && !requests().any(|request| {
+                request.containers.iter().any(|container| container.node == id && container.is_up())
+            })
+    }
+
+    /// Whether a node accepts new containers, meets the services' rules, and has their images and data.
+    pub(super) fn is_eligible(&self, index: usize) -> bool {
+        let has_images_and_data = || {
+            self.context
+                .requests
+                .iter()
+                .all(|request| self.context.has_image_and_data(request, index))
+        };
+        self.context.is_schedulable(index) && self.meets_constraints(index) && has_images_and_data()
+    }
+
+    /// The slots that fit on a node. Existing containers are placed first.
+    pub(super) fn fitting_slots(&self, index: usize) -> FittingSlots {
+        let (mut fitting, mut capacity) = (FittingSlots::default(), self.context.capacity(index));
+        let id = self.context.node_table.entries()[index].node_info.id;
+        for (request_index, request) in self.context.requests.iter().enumerate() {
+            capacity.count = 0;
+            let containers = &self.containers[request_index];
+            let container_of = |slot: Slot| {
+                let first = containers.partition_point(|container| container.slot < slot);
+                containers[first..]
+                    .iter()
+                    .take_while(|container| container.slot == slot)
+                    .find(|container| container.node == id)
+            };
+            let slots_with_containers =
+                || request.slots().into_iter().map(|slot| (slot, container_of(slot).copied()));
+            let held_slots = slots_with_containers().filter(|(_, container)| container.is_some());
+            for (slot, container) in held_slots
+                .chain(slots_with_containers().filter(|(_, container)| container.is_none()))
+            {
+                match self.context.rejection(request, &capacity, container) {
+                    None => {
+                        capacity.allocate(request, slot);
+                        fitting.assignments.push((request_index, slot));
+                    }
+                    Some(rejection) => fitting.unplaced.push((request_index, slot, rejection)),
+                }
+            }
+        }
+        fitting
+    }
+
+    /// The reasons against a node, as they are reported for the service at `request_index`.
+    pub(super) fn rejections(&self, index: usize, request_index: usize) -> Vec<Rejection> {
+        let report = |position: usize, rejection: Rejection| {
+            // An unschedulable node concerns the whole group, not one service.
+            if position == request_index || matches!(rejection, Rejection::Unschedulable(_)) {
+                return rejection;
+            }
+            let service = self.context.requests[position].service.service.clone();
+            Rejection::Colocated(service, Box::new(rejection))
+        };
+        let requests = self.context.requests.iter().enumerate();
+        let constraint_and_availability_rejections = requests.flat_map(|(position, request)| {
+            let rejections = self.context.constraint_and_availability_rejections(request, index);
+            rejections.into_iter().map(move |rejection| report(position, rejection))
+        });
+        let mut reported: Vec<Rejection> = Vec::new();
+        let unplaced = self
+            .fitting_slots(index)
+            .unplaced
+            .into_iter()
+            .map(|(position, _, rejection)| report(position, rejection));
+        for rejection in constraint_and_availability_rejections.chain(unplaced) {
+            if !reported.contains(&rejection) {
+                reported.push(rejection);
+            }
+        }
+        reported
+    }
+}

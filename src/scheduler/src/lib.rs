@@ -1,0 +1,65 @@
+//! Assigns replicas to nodes. Every node computes the same assignments from the same state.
+//!
+//! Rendezvous hashing (Thaler, Ravishankar, 1998): each node has a score for each key, and the highest wins. When a
+//! node is removed, only its own replicas move.
+
+mod hash;
+mod rejection;
+mod place;
+mod rebalance;
+mod rules;
+mod node_loads;
+mod node_info;
+mod mounted_data;
+mod node_capacity;
+mod allocations;
+mod replicated;
+mod taken_ports_and_names;
+mod devices;
+mod local_resources;
+mod colocation;
+mod request;
+mod usage;
+
+pub use devices::{
+    DeviceClaim, DeviceHolder, DeviceHolderRelation, NodeDevices, Shortage, select_devices,
+};
+pub use fizz_model::is_path;
+pub use local_resources::{data_mounts, is_image, local_image_key, paths as data_paths};
+pub use mounted_data::{MountedData, mounted_data};
+pub use node_info::{NodeInfo, NodeTable, RuntimeAvailability, Schedulability};
+pub use place::{NodeExplanation, explain, place};
+pub use rebalance::{Move, rebalance};
+pub use rejection::Rejection;
+pub use request::{
+    Assignment, Count, ExistingContainer, Placement, PlacementGroup, PlacementReason,
+    PlacementRequest, STOPPED_KEEP_PRIORITY_MAX, UnplacedSlot,
+};
+pub use rules::{PlacementRules, ServiceRelations, placement_order};
+pub use taken_ports_and_names::TakenPortOrName;
+pub use usage::addresses_overlap;
+pub use usage::{HostPort, PlacedContainer, ResourceClaim, Usage};
+
+use fizz_model::{NodeId, ProjectName};
+use sha2::{Digest, Sha256};
+
+/// The coordinator of a project: the one of these nodes that writes what exactly one node must write, such as the end
+/// of a rollout.
+#[must_use]
+pub fn coordinator(
+    project: &ProjectName,
+    nodes: impl IntoIterator<Item = NodeId>,
+) -> Option<NodeId> {
+    nodes.into_iter().max_by_key(|node| (score(project.as_str(), *node), *node))
+}
+
+/// A node's score for a key, for rendezvous hashing. The function must never change: nodes with different Fizz releases
+/// must agree.
+#[must_use]
+pub fn score(key: &str, node: NodeId) -> u64 {
+    let hash = Sha256::new().chain_update(node.0.to_be_bytes()).chain_update(key).finalize();
+    hash.iter().take(8).fold(0, |score, byte| score << 8 | u64::from(*byte))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,100 @@
+//! *Local resources* are things that only some nodes have, so that services which need them must run there: local
+//! volumes, host paths of bind mounts with data, and images that are in no registry.
+//!
+//! A node advertises its local resources as one set of strings: a volume as its name, which has neither `/` nor `:`, a
+//! path as it is, and an image as `image:` and the first digits of its id.
+
+use std::collections::BTreeSet;
+
+use fizz_compose::{
+    host_paths::{may_have_data, paths_overlap},
+    lexical,
+};
+use fizz_model::{
+    ImageId, is_path,
+    spec::{MountKind, ProjectSpec, ServiceSpec},
+};
+
+/// The prefix of the string for an image.
+const IMAGE_PREFIX: &str = "image:";
+
+/// The number of digits of an image's id in that string.
+const IMAGE_DIGITS: usize = 16;
+
+/// Whether a local resource is an image.
+#[must_use]
+pub fn is_image(resource: &str) -> bool {
+    resource.starts_with(IMAGE_PREFIX)
+}
+
+/// The string for a locally built image. `None` for an image from a registry, which any node can pull.
+#[must_use]
+pub fn local_image_key(id: &ImageId) -> Option<String> {
+    let digits = id.0.strip_prefix("sha256:").unwrap_or(&id.0);
+    let is_id = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_id
+        .then(|| digits.chars().take(IMAGE_DIGITS).collect())
+        .map(|text: String| IMAGE_PREFIX.to_owned() + &text)
+}
+
+/// The resource as text for users: `volume shop_data`.
+pub(super) fn describe(resource: &str) -> String {
+    match resource {
+        _ if is_path(resource) => format!("data {resource}"),
+        _ if is_image(resource) => "built image".to_owned(),
+        _ => format!("volume {resource}"),
+    }
+}
+
+/// The paths with a service's data: the paths that it writes to, and the paths that it reads and another service of the
+/// project writes to. A global service has none, because it has its own data on each node.
+#[must_use]
+pub fn paths(spec: &ServiceSpec, project: &ProjectSpec) -> Vec<String> {
+    if data_mounts(spec, project).next().is_none() {
+        return vec![];
+    }
+    paths_among(&written_paths(project), spec, project)
+}
+
+/// The same, for a caller that already has the project's [`written_paths`].
+pub(super) fn paths_among(
+    written_paths: &BTreeSet<String>,
+    spec: &ServiceSpec,
+    project: &ProjectSpec,
+) -> Vec<String> {
+    if spec.deploy.mode.is_global() {
+        return vec![];
+    }
+    let mounted_paths: Vec<String> = data_mounts(spec, project).map(|(path, _)| path).collect();
+    written_paths
+        .iter()
+        .filter(|path| mounted_paths.iter().any(|mounted_path| paths_overlap(mounted_path, path)))
+        .cloned()
+        .collect()
+}
+
+/// The paths that the services of a project write to, except global services.
+pub(super) fn written_paths(project: &ProjectSpec) -> BTreeSet<String> {
+    let writers = project.services.values().filter(|service| !service.deploy.mode.is_global());
+    let written_mounts = writers
+        .flat_map(|service| data_mounts(service, project))
+        .filter(|(_, is_written)| *is_written);
+    written_mounts.map(|(path, _)| path).collect()
+}
+
+/// The host paths that a service mounts and that may have data, and whether it writes to them. Paths are normalized, as
+/// Compose files may spell one path in several ways, such as `/srv//db/`.
+pub fn data_mounts<'a>(
+    spec: &'a ServiceSpec,
+    project: &'a ProjectSpec,
+) -> impl Iterator<Item = (String, bool)> {
+    let paths = spec.container.mounts.iter().filter_map(|mount| {
+        let path = match &mount.kind {
+            MountKind::Bind(bind) => bind.source.as_str(),
+            MountKind::Volume { name, .. } => project.volumes.get(name.as_ref()?)?.bind_source()?,
+            MountKind::Tmpfs { .. } | MountKind::Image { .. } => return None,
+        };
+        Some((lexical::clean(path), !mount.read_only))
+    });
+    paths.filter(|(path, _)| may_have_data(path))
+}

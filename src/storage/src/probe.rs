@@ -1,0 +1,116 @@
+//! Looks at a volume or path: whether it exists, has content, and how it is recognised. All functions block.
+
+use std::{
+    ffi::OsStr,
+    fs::{self, DirEntry},
+    io::{self, ErrorKind},
+    os::unix::fs::{FileTypeExt, MetadataExt},
+    path::Path,
+};
+
+use fizz_cluster::state::{DataFinding, DataIdentity};
+use fizz_model::WallTime;
+use fizz_runtime::{VolumeInfo, labels};
+
+/// The labels by which a volume is recognised, the most specific first. The engine's creation time is of no use: Docker
+/// derives it from a directory's ctime, which changes with the content before version 23, and with any copy of its disk.
+const IDENTITY_LABELS: [&str; 4] =
+    [labels::VOLUME_ID, labels::NODE, labels::COMPOSE_PROJECT, labels::SWARM_STACK];
+
+/// Looks at a volume that the runtime lists. `None` for one with another driver or with options, whose content is only
+/// there while it is mounted.
+#[must_use]
+pub fn probe_volume(volume: &VolumeInfo) -> Option<DataFinding> {
+    if volume.driver != "local" || !volume.options.is_empty() {
+        return None;
+    }
+    let label = IDENTITY_LABELS.iter().find_map(|label| volume.labels.get(*label));
+    let identity = DataIdentity::Volume(label.cloned().unwrap_or_default());
+    let path = Path::new(&volume.mountpoint);
+    let sees_runtime = || path.ancestors().nth(2).is_some_and(Path::exists);
+    Some(match finding(path, identity.clone()) {
+        Err(error) if error.kind() == ErrorKind::NotFound && sees_runtime() => DataFinding::Missing,
+        Err(_) => DataFinding::Filled(identity),
+        Ok(finding) => finding,
+    })
+}
+
+/// Looks at a path on a local file system.
+pub fn probe_path(path: &Path) -> io::Result<DataFinding> {
+    let found = path.canonicalize().and_then(|path| {
+        let identity = DataIdentity::MountPoint(file_system_root(&path)?.to_string_lossy().into());
+        finding(&path, identity)
+    });
+    match found {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            Ok(DataFinding::Missing)
+        }
+        found => found,
+    }
+}
+
+fn finding(path: &Path, identity: DataIdentity) -> io::Result<DataFinding> {
+    let has_content = match fs::metadata(path)? {
+        metadata if metadata.is_dir() => {
+            fs::read_dir(path)?.any(|entry| entry.map_or(true, |entry| is_content(&entry)))
+        }
+        metadata => metadata.len() != 0,
+    };
+    if has_content {
+        return Ok(DataFinding::Filled(identity));
+    }
+    let metadata = fs::metadata(path)?;
+    let millis =
+        metadata.ctime().saturating_mul(1000).saturating_add(metadata.ctime_nsec() / 1_000_000);
+    Ok(DataFinding::Empty { identity, since: WallTime(u64::try_from(millis).unwrap_or_default()) })
+}
+
+/// Whether an entry of a directory is data. A new file system has `lost+found`, and what a server needs only while it
+/// runs is often in a directory that is cleared at each boot.
+fn is_content(entry: &DirEntry) -> bool {
+    let name = entry.file_name();
+    let extension = Path::new(&name).extension().and_then(OsStr::to_str);
+    let is_channel = entry.file_type().is_ok_and(|kind| kind.is_socket() || kind.is_fifo());
+    !(is_channel || name == "lost+found" || matches!(extension, Some("pid" | "lock")))
+}
+
+/// The highest directory above a path that is on the same file system. Unlike the mount point, it does not depend on
+/// the bind mounts of a sandbox.
+fn file_system_root(path: &Path) -> io::Result<&Path> {
+    let mut root = if path.is_dir() { path } else { path.parent().unwrap_or(path) };
+    let device = fs::metadata(root)?.dev();
+    while let Some(parent) = root.parent() {
+        if fs::metadata(parent)?.dev() != device {
+            break;
+        }
+        root = parent;
+    }
+    Ok(root)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+
+    #[test]
+    fn only_files_with_data_are_content() {
+        let path = std::env::temp_dir().join(format!("fizz-probe-{}", std::process::id()));
+        assert_eq!(probe_path(&path).unwrap(), DataFinding::Missing);
+        fs::create_dir_all(path.join("lost+found")).unwrap();
+        fs::write(path.join(".s.PGSQL.5432.lock"), "1").unwrap();
+        drop(UnixListener::bind(path.join(".s.PGSQL.5432")).unwrap());
+        assert!(matches!(probe_path(&path).unwrap(), DataFinding::Empty { .. }));
+        fs::write(path.join("table"), "").unwrap();
+        assert!(matches!(probe_path(&path).unwrap(), DataFinding::Filled(_)));
+        assert!(matches!(probe_path(&path.join("table")).unwrap(), DataFinding::Empty { .. }));
+        assert_eq!(probe_path(&path.join("table/below")).unwrap(), DataFinding::Missing);
+        fs::remove_dir_all(path).unwrap();
+    }
+
+    #[test]
+    fn a_path_is_recognised_by_the_root_of_its_file_system() {
+        assert_eq!(file_system_root(Path::new("/proc/version")).unwrap(), Path::new("/proc"));
+    }
+}

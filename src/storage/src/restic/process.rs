@@ -1,0 +1,395 @@
+//! Runs restic. Credentials reach it through its environment, never through its arguments.
+
+use std::{
+    collections::BTreeMap,
+    ffi::OsStr,
+    fs::{self, DirBuilder},
+    io,
+    os::unix::{
+        ffi::OsStrExt,
+        fs::{DirBuilderExt, PermissionsExt},
+    },
+    path::{Path, PathBuf},
+    process::{ExitStatus, Stdio},
+    time::Duration,
+};
+
+use fizz_model::{
+    spec::{BackupCredential, BackupRepository, BackupRepositoryKind},
+    url::percent_encode,
+};
+use nix::sys::{prctl::set_pdeathsig, signal::Signal};
+use rand_core::{OsRng, RngCore};
+use rustix::fs::{Mode, OFlags};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt},
+    process::Command,
+    sync::OnceCell,
+    time::timeout,
+};
+use zeroize::Zeroizing;
+
+use super::Version;
+
+/// The values of the secrets that open a repository.
+pub type Credentials = BTreeMap<BackupCredential, Zeroizing<Vec<u8>>>;
+
+/// The environment variables that restic inherits from the daemon.
+const INHERITED_VARIABLES: [&str; 11] = [
+    "PATH",
+    "HOME",
+    "TMPDIR",
+    "SSL_CERT_FILE",
+    "SSL_CERT_DIR",
+    "HTTP_PROXY",
+    "HTTPS_PROXY",
+    "NO_PROXY",
+    "http_proxy",
+    "https_proxy",
+    "no_proxy",
+];
+
+/// How much of restic's standard output and standard error is kept.
+const STDOUT_BYTES_MAX: u64 = 64 << 20;
+const STDERR_BYTES_MAX: u64 = 1 << 20;
+
+/// The number of trailing lines of restic's standard error that an error message includes.
+const MESSAGE_LINES_MAX: usize = 5;
+
+/// The exit status of `restic backup` if it made a snapshot but could not read all files, and since 0.19 of
+/// `restic forget` if it could not remove all snapshots.
+const EXIT_INCOMPLETE: i32 = 3;
+
+/// The time limit of `restic version`.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// restic's `oom_score_adj` (proc(5)). If memory runs out, the kernel kills it before containers, which have 0.
+const OOM_SCORE_ADJUSTMENT: &[u8] = b"1000";
+
+/// Why restic failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ResticError {
+    /// The program was not found.
+    #[error("restic is not installed; install the package `restic` there")]
+    NotInstalled,
+    /// The installed version is not supported.
+    #[error("restic {0} is too old; install {oldest} or later", oldest = Version::OLDEST)]
+    TooOld(Version),
+    /// The repository needs a credential that is not there.
+    #[error("the repository needs {0}")]
+    MissingCredential(&'static str),
+    /// No repository was found at the location.
+    #[error("restic: {0}")]
+    NoRepository(String),
+    /// Another process has a conflicting lock on the repository.
+    #[error("restic: {0}")]
+    Locked(String),
+    /// restic was killed after its time limit.
+    #[error("restic did not end within {} s", .0.as_secs())]
+    TimedOut(Duration),
+    /// restic was killed after its time limit, while it retried a request that fails with this message.
+    #[error("restic did not succeed within {} s: {}", .0.as_secs(), .1)]
+    GaveUp(Duration, String),
+    /// Snapshots that were to be removed are still there.
+    #[error("the repository refused to remove snapshots; it may be append-only")]
+    NotRemoved,
+    /// restic failed with this message.
+    #[error("restic: {0}")]
+    Failed(String),
+    /// restic could not be started, or its output not be read.
+    #[error("can't run restic: {0}")]
+    Io(#[from] io::Error),
+}
+
+/// The result of a run of restic that has not failed.
+pub(super) struct Output {
+    /// Whether a backup lacks files that could not be read.
+    pub(super) is_incomplete: bool,
+    pub(super) stdout: Vec<u8>,
+    /// The last lines of its standard error.
+    pub(super) message: String,
+}
+
+/// Starts restic for one repository.
+pub(super) struct Launcher {
+    variables: Vec<(&'static str, Zeroizing<Vec<u8>>)>,
+    /// Options for every run.
+    options: Vec<String>,
+    /// restic's working directory, with the files for `ssh`. It is removed with this value.
+    directory: PathBuf,
+    /// The password in the repository's URL, as `:PASSWORD@`.
+    url_password: Option<Zeroizing<String>>,
+    version: OnceCell<Version>,
+}
+
+impl Launcher {
+    /// `run_dir` should be in memory, as an SSH key is written below it.
+    pub(super) fn new(
+        repository: &BackupRepository,
+        credentials: &Credentials,
+        cache_dir: &Path,
+        run_dir: &Path,
+    ) -> Result<Self, ResticError> {
+        // As in restic's password files, white space around a value does not count.
+        let value = |credential| {
+            let value = credentials.get(&credential).map(|value| value.trim_ascii());
+            value.filter(|value| !value.is_empty()).map(|value| Zeroizing::new(value.to_vec()))
+        };
+        let require =
+            |credential, name| value(credential).ok_or(ResticError::MissingCredential(name));
+        let mut launcher = Self {
+            variables: vec![
+                ("RESTIC_PASSWORD", require(BackupCredential::Password, "a password")?),
+                ("RESTIC_CACHE_DIR", cache_dir.as_os_str().as_bytes().to_vec().into()),
+            ],
+            options: vec!["--cleanup-cache".to_owned()],
+            directory: run_dir.join(format!("{:016x}", OsRng.next_u64())),
+            url_password: None,
+            version: OnceCell::new(),
+        };
+        DirBuilder::new().recursive(true).mode(0o700).create(&launcher.directory)?;
+        let mut location = Zeroizing::new(repository.to_string());
+        match repository.kind() {
+            BackupRepositoryKind::Directory => {}
+            // Without keys, restic would use the rights of the machine, from its cloud's metadata service.
+            BackupRepositoryKind::S3 => launcher.variables.extend([
+                ("AWS_ACCESS_KEY_ID", require(BackupCredential::S3AccessKey, "an access key")?),
+                ("AWS_SECRET_ACCESS_KEY", require(BackupCredential::S3SecretKey, "a secret key")?),
+            ]),
+            BackupRepositoryKind::Rest => {
+                if let Some(password) = value(BackupCredential::RestPassword) {
+                    let no_user = ResticError::MissingCredential("a user in its URL: USER@HOST");
+                    let (user, host) = repository.as_str().split_once('@').ok_or(no_user)?;
+                    let password = Zeroizing::new(format!(":{}@", percent_encode(&password)));
+                    *location = [user, &password, host].concat();
+                    launcher.url_password = Some(password);
+                }
+            }
+            BackupRepositoryKind::Sftp { destination, port } => {
+                let mut ssh = "ssh -o BatchMode=yes -o ConnectTimeout=20".to_owned();
+                ssh += " -o ServerAliveInterval=30";
+                if let Some(key) = value(BackupCredential::SshKey) {
+                    launcher.write_file("key", &key)?;
+                    ssh += " -o IdentitiesOnly=yes -i key";
+                }
+                if let Some(hosts) = value(BackupCredential::SshKnownHosts) {
+                    launcher.write_file("known_hosts", &hosts)?;
+                    ssh += " -o StrictHostKeyChecking=yes -o UserKnownHostsFile=known_hosts";
+                }
+                ssh.extend(port.map(|port| format!(" -p {port}")));
+                launcher.options.push(format!("--option=sftp.command={ssh} {destination} -s sftp"));
+            }
+        }
+        let s3 = repository.s3_options();
+        launcher.options.extend(s3.region.iter().map(|name| format!("--option=s3.region={name}")));
+        let lookup = s3.bucket_lookup.iter();
+        launcher.options.extend(lookup.map(|style| format!("--option=s3.bucket-lookup={style}")));
+        launcher.variables.push(("RESTIC_REPOSITORY", location.as_bytes().to_vec().into()));
+        Ok(launcher)
+    }
+
+    /// Writes a file into restic's working directory.
+    pub(super) fn write_file(&self, name: &str, lines: &[u8]) -> io::Result<()> {
+        let path = self.directory.join(name);
+        fs::write(&path, Zeroizing::new([lines, b"\n"].concat()))?;
+        fs::set_permissions(path, fs::Permissions::from_mode(0o600))
+    }
+
+    /// The version of restic. Fails if it is not supported.
+    pub(super) async fn version(&self) -> Result<Version, ResticError> {
+        let ask = || async {
+            let output = self.execute(&["version"], Stdio::piped(), VERSION_TIMEOUT).await?;
+            let text = String::from_utf8_lossy(&output.stdout);
+            match Version::parse(&text) {
+                Some(version) if Version::OLDEST <= version => Ok(version),
+                Some(version) => Err(ResticError::TooOld(version)),
+                None => Err(ResticError::Failed(format!("unknown version {:?}", text.trim()))),
+            }
+        };
+        self.version.get_or_try_init(ask).await.copied()
+    }
+
+    /// Runs restic. It is killed after `time_limit`, when the future is dropped, and when the daemon dies.
+    pub(super) async fn run(
+        &self,
+        arguments: &[&str],
+        time_limit: Duration,
+    ) -> Result<Output, ResticError> {
+        self.version().await?;
+        self.execute(arguments, Stdio::piped(), time_limit).await
+    }
+
+    /// Like [`Self::run`], for a command whose standard output is of no interest.
+    pub(super) async fn run_discarding_output(
+        &self,
+        arguments: &[&str],
+        time_limit: Duration,
+    ) -> Result<(), ResticError> {
+        self.version().await?;
+        self.execute(arguments, Stdio::null(), time_limit).await.map(drop)
+    }
+
+    async fn execute(
+        &self,
+        arguments: &[&str],
+        stdout: Stdio,
+        time_limit: Duration,
+    ) -> Result<Output, ResticError> {
+        let mut child = self.command(arguments).stdout(stdout).spawn().map_err(|error| {
+            let is_missing = error.kind() == io::ErrorKind::NotFound;
+            if is_missing { ResticError::NotInstalled } else { error.into() }
+        })?;
+        let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
+        let read_stdout = read_bounded(child.stdout.take(), &mut stdout, STDOUT_BYTES_MAX);
+        let read_stderr = read_bounded(child.stderr.take(), &mut stderr, STDERR_BYTES_MAX);
+        let ended = async { tokio::try_join!(read_stdout, read_stderr, child.wait()) };
+        let ended = timeout(time_limit, ended).await;
+        let mut stderr = String::from_utf8_lossy(&stderr).into_owned();
+        if let Some(password) = &self.url_password {
+            stderr = stderr.replace(password.as_str(), ":***@");
+        }
+        let Ok(ended) = ended else {
+            child.kill().await?;
+            return Err(match stderr.lines().rfind(|line| line.contains("retrying after")) {
+                Some(line) => ResticError::GaveUp(time_limit, line.trim().to_owned()),
+                None => ResticError::TimedOut(time_limit),
+            });
+        };
+        let ((), (), status) = ended?;
+        classify(arguments.first().copied().unwrap_or_default(), status, stdout, &stderr)
+    }
+
+    fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new("restic");
+        let inherited = INHERITED_VARIABLES.map(|name| Some((name, std::env::var_os(name)?)));
+        command
+            .args(&self.options)
+            .args(arguments)
+            .env_clear()
+            .envs(inherited.into_iter().flatten())
+            .envs(self.variables.iter().map(|(name, value)| (name, OsStr::from_bytes(value))))
+            .current_dir(&self.directory)
+            .stdin(Stdio::null())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true);
+        // A restic that outlived the daemon would finish its snapshot after the next daemon has unpaused the containers.
+        // SAFETY: The closure makes one system call, prctl(2), and neither allocates nor takes a lock.
+        unsafe { command.pre_exec(|| Ok(set_pdeathsig(Signal::SIGKILL)?)) };
+        // SAFETY: The closure makes three system calls, and neither allocates nor takes a lock.
+        unsafe { command.pre_exec(give_up_oom_protection) };
+        command
+    }
+}
+
+/// Undoes what this process has inherited from the daemon's `OOMScoreAdjust`. A prune can need gigabytes of memory.
+fn give_up_oom_protection() -> io::Result<()> {
+    // Only root can open the file, as the daemon is not dumpable. The daemon of another user has no protection.
+    if let Ok(file) = rustix::fs::open(c"/proc/self/oom_score_adj", OFlags::WRONLY, Mode::empty()) {
+        rustix::io::write(&file, OOM_SCORE_ADJUSTMENT)?;
+    }
+    Ok(())
+}
+
+/// Interprets how a command has ended. restic has exit statuses for most errors only since 0.17.
+fn classify(
+    command: &str,
+    status: ExitStatus,
+    stdout: Vec<u8>,
+    stderr: &str,
+) -> Result<Output, ResticError> {
+    let message = message(stderr);
+    // restic 0.14 asks this after any failure to open a repository, also if the server does not answer.
+    let is_missing = stderr.contains("Is there a repository at")
+        && ["does not exist", "no such file or directory"].iter().any(|why| message.contains(why));
+    let is_refused = ["unable to remove", "Remove(<snapshot/"].iter().any(|t| stderr.contains(t));
+    match (status.code(), command) {
+        (Some(0), _) => Ok(Output { is_incomplete: false, stdout, message }),
+        (Some(EXIT_INCOMPLETE), "backup") => Ok(Output { is_incomplete: true, stdout, message }),
+        (Some(_), "forget") if is_refused => Err(ResticError::NotRemoved),
+        _ if is_missing => Err(ResticError::NoRepository(message)),
+        _ if stderr.contains("repository is already locked") => Err(ResticError::Locked(message)),
+        (Some(_), _) if !message.is_empty() => Err(ResticError::Failed(message)),
+        _ => Err(ResticError::Failed(status.to_string())),
+    }
+}
+
+/// The last lines of restic's standard error, without stack traces. These have two lines for each function, of which
+/// the second is indented by a tab.
+fn message(stderr: &str) -> String {
+    let mut lines = Vec::new();
+    for line in stderr.lines().take_while(|line| !line.starts_with("Is there a repository at")) {
+        if line.starts_with('\t') && (line.contains(".go:") || line.contains(".s:")) {
+            lines.pop();
+        } else if !line.trim().is_empty() {
+            lines.push(line.trim());
+        }
+    }
+    lines[lines.len().saturating_sub(MESSAGE_LINES_MAX)..].join("; ")
+}
+
+impl Drop for Launcher {
+    fn drop(&mut self) {
+        if let Err(error) = fs::remove_dir_all(&self.directory) {
+            tracing::warn!(%error, "restic's working directory was not removed");
+        }
+    }
+}
+
+/// Reads a pipe to its end, and keeps its first bytes. They are also kept if the future is dropped.
+async fn read_bounded(
+    pipe: Option<impl AsyncRead + Unpin>,
+    bytes: &mut Vec<u8>,
+    bytes_max: u64,
+) -> io::Result<()> {
+    if let Some(mut pipe) = pipe {
+        let mut first = (&mut pipe).take(bytes_max);
+        while first.read_buf(bytes).await? != 0 {}
+        tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::process::ExitStatusExt;
+
+    use super::*;
+
+    fn error(command: &str, code: i32, stderr: &str) -> ResticError {
+        classify(command, ExitStatus::from_raw(code << 8), Vec::new(), stderr).err().unwrap()
+    }
+
+    #[test]
+    fn a_server_that_does_not_answer_is_not_a_missing_repository() {
+        let open = |why: &str| {
+            let question = "Is there a repository at the following location?\nrest:http://nas/";
+            error("cat", 1, &format!("Fatal: unable to open config file: {why}\n{question}\n"))
+        };
+        assert!(matches!(open("<config/> does not exist"), ResticError::NoRepository(_)));
+        let refused = open("connection refused");
+        assert!(
+            matches!(&refused, ResticError::Failed(why) if why.ends_with("connection refused"))
+        );
+    }
+
+    #[test]
+    fn only_a_backup_may_be_incomplete() {
+        let refused = error("forget", 3, "unable to remove snapshot/e01266be from the repository");
+        assert!(matches!(refused, ResticError::NotRemoved));
+        let trace =
+            "failed\nmain.init\n\tcmd/restic/main.go:68\nruntime.goexit\n\truntime/asm.s:1\n";
+        assert_eq!(error("restore", 3, trace).to_string(), "restic: failed");
+    }
+
+    #[tokio::test]
+    async fn restic_is_killed_before_containers_if_memory_runs_out() {
+        let credentials = [(BackupCredential::Password, b"word".to_vec().into())].into();
+        let (repository, directory) = ("/unused".parse().unwrap(), std::env::temp_dir());
+        let launcher = Launcher::new(&repository, &credentials, &directory, &directory).unwrap();
+        // The process keeps its entry in `/proc` until it is waited for.
+        let mut child = launcher.command(&["version"]).stdout(Stdio::null()).spawn().unwrap();
+        let score = fs::read(format!("/proc/{}/oom_score_adj", child.id().unwrap())).unwrap();
+        assert_eq!(score.trim_ascii(), OOM_SCORE_ADJUSTMENT);
+        assert!(child.wait().await.unwrap().success());
+    }
+}

@@ -1,0 +1,163 @@
+//! Tests with the real restic.
+
+use std::{
+    fs,
+    io::{BufRead, BufReader, Write},
+    os::unix::fs::{FileExt, MetadataExt},
+    path::PathBuf,
+    process::{Command, Stdio},
+};
+
+use fizz_model::spec::BackupCredential;
+use rustix::fs::{XattrFlags, lgetxattr, lsetxattr};
+
+use super::*;
+
+/// A directory with `data` and a repository, removed when dropped.
+struct Testbed(PathBuf);
+
+impl Testbed {
+    async fn new(name: &str) -> (Self, Restic) {
+        let directory = format!("fizz-restic-{}-{name}", std::process::id());
+        let testbed = Self(std::env::temp_dir().join(directory));
+        fs::create_dir_all(testbed.0.join("data")).unwrap();
+        let restic = testbed.open("word\n");
+        assert!(matches!(restic.snapshots("v").await, Err(ResticError::NoRepository(_))));
+        restic.init().await.unwrap();
+        (testbed, restic)
+    }
+
+    fn open(&self, password: &str) -> Restic {
+        let repository = self.0.join("repository").to_str().unwrap().parse().unwrap();
+        let credentials = [(BackupCredential::Password, password.as_bytes().to_vec().into())];
+        Restic::new(&repository, &credentials.into(), &self.0.join("cache"), &self.0).unwrap()
+    }
+
+    async fn pass(&self, restic: &Restic, volume: &str, parent: Option<&str>) -> Summary {
+        let (path, labels) = (self.0.join("data"), &BTreeMap::new());
+        let (path, is_last) = (path.to_str().unwrap(), parent.is_some());
+        let pass = Pass { volume, path, host: "a", labels, parent, is_last, pause_timeout: None };
+        restic.backup(pass).await.unwrap()
+    }
+
+    /// Restores a snapshot, and returns the path of the copy of `data`.
+    async fn restore(&self, restic: &Restic, id: &str) -> Result<PathBuf, ResticError> {
+        let target = self.0.join("target");
+        restic.restore(id, &target).await?;
+        Ok(target.join(self.0.join("data").strip_prefix("/").unwrap()))
+    }
+}
+
+impl Drop for Testbed {
+    fn drop(&mut self) {
+        drop(fs::remove_dir_all(&self.0));
+    }
+}
+
+#[tokio::test]
+async fn retention_removes_only_old_backups_of_its_volume() {
+    let (testbed, restic) = Testbed::new("retention").await;
+    let volume = "/srv/a,\"b\"";
+    let first = testbed.pass(&restic, volume, None).await.snapshot_id;
+    let mut ids = Vec::new();
+    for volume in ["/srv/a", volume, volume] {
+        ids.push(testbed.pass(&restic, volume, Some(&first)).await.snapshot_id);
+    }
+    restic.forget_first_passes(volume, "a").await.unwrap();
+    restic.apply_retention(volume, "a", &[("last", 1)].into()).await.unwrap();
+    let left = restic.list(&[]).await.unwrap();
+    assert_eq!(left.len(), 2, "{left:?}");
+    assert!(left[0].id.starts_with(&ids[0]) && left[1].id.starts_with(&ids[2]), "{left:?}");
+    let error = testbed.open("other").snapshots(volume).await.unwrap_err();
+    assert!(error.to_string().contains("wrong password"), "{error}");
+}
+
+#[tokio::test]
+async fn a_last_pass_has_what_was_written_through_a_memory_mapping() {
+    const WRITER: &str = "
+import mmap, sys
+file = open(sys.argv[1], 'r+b')
+memory = mmap.mmap(file.fileno(), 3)
+for line in sys.stdin.buffer:
+    memory[:3] = line[:3]
+    print(flush=True)
+";
+    let (testbed, restic) = Testbed::new("mmap").await;
+    let (data, file) = (testbed.0.join("data"), testbed.0.join("data/db"));
+    fs::write(&file, "---").unwrap();
+    let mut python = Command::new("python3");
+    python.args(["-c", WRITER]).arg(&file).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut writer = python.spawn().unwrap();
+    let mut input = writer.stdin.take().unwrap();
+    let mut output = BufReader::new(writer.stdout.take().unwrap());
+    let mut write = |text: &str| {
+        writeln!(input, "{text}").unwrap();
+        output.read_line(&mut String::new()).unwrap();
+    };
+    written_files::flush(&data).unwrap();
+    write("old");
+    let first = testbed.pass(&restic, "v", None).await.snapshot_id;
+    write("new");
+    written_files::mark(&data, WallTime(0)).unwrap();
+    let last = testbed.pass(&restic, "v", Some(&first)).await.snapshot_id;
+    drop(input);
+    writer.wait().unwrap();
+    let restored = testbed.restore(&restic, &last).await.unwrap();
+    assert_eq!(fs::read(restored.join("db")).unwrap(), b"new");
+}
+
+#[tokio::test]
+async fn a_restore_keeps_holes_and_takes_the_label_of_the_data_that_it_replaces() {
+    let (testbed, restic) = Testbed::new("holes").await;
+    let (data, original) = (testbed.0.join("data"), testbed.0.join("data/sparse"));
+    let file = fs::File::create(&original).unwrap();
+    for offset in [0, (16 << 20) - 1, 32 << 20] {
+        file.write_all_at(b"row", offset).unwrap();
+    }
+    let set = |path: &Path, name: &str, value: &str| {
+        lsetxattr(path, name, value.as_bytes(), XattrFlags::empty()).unwrap();
+    };
+    let get = |path: &Path, name: &str| {
+        let mut value = [0; 100];
+        let length = lgetxattr(path, name, &mut value).unwrap_or(0);
+        String::from_utf8_lossy(&value[..length]).into_owned()
+    };
+    let (old_label, new_label) = ("system_u:object_r:var_t:s0\0", "system_u:object_r:tmp_t:s0\0");
+    set(&original, SELINUX_ATTRIBUTE, old_label);
+    set(&original, "user.note", "kept");
+    let id = testbed.pass(&restic, "v", None).await.snapshot_id;
+    let restored = testbed.restore(&restic, &id).await.unwrap();
+    let copy = restored.join("sparse");
+    assert!(fs::read(&copy).unwrap() == fs::read(&original).unwrap());
+    let metadata = fs::metadata(&copy).unwrap();
+    assert!(metadata.blocks() * 512 < 4 << 20, "{} blocks", metadata.blocks());
+    assert_eq!(metadata.modified().unwrap(), file.metadata().unwrap().modified().unwrap());
+    assert_eq!(get(&copy, "user.note"), "kept");
+    let is_filtered = restic.0.version().await.unwrap().filters_attributes();
+    assert_eq!(get(&copy, SELINUX_ATTRIBUTE) != old_label, is_filtered);
+    set(&data, SELINUX_ATTRIBUTE, new_label);
+    restored_files::copy_label(&data, &restored).unwrap();
+    assert_eq!([&restored, &copy].map(|path| get(path, SELINUX_ATTRIBUTE)), [new_label; 2]);
+}
+
+#[tokio::test]
+async fn reading_a_snapshot_finds_a_damaged_byte() {
+    let (testbed, restic) = Testbed::new("read").await;
+    let mut contents = vec![0; 100_000];
+    rand_core::RngCore::fill_bytes(&mut rand_core::OsRng, &mut contents);
+    fs::write(testbed.0.join("data/table"), contents).unwrap();
+    let id = testbed.pass(&restic, "v", None).await.snapshot_id;
+    restic.read(&id).await.unwrap();
+    let damage = |path: &Path, metadata: &fs::Metadata| {
+        if metadata.is_file() && 100_000 < metadata.len() {
+            let mut bytes = fs::read(path)?;
+            bytes[1000] ^= 1;
+            fs::remove_file(path)?;
+            fs::write(path, bytes)?;
+        }
+        Ok(())
+    };
+    restored_files::walk(&testbed.0.join("repository"), damage).unwrap();
+    let error = restic.read(&id).await.unwrap_err();
+    assert!(error.to_string().contains("verification failed"), "{error}");
+}

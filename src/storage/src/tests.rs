@@ -1,0 +1,141 @@
+//! Listings of real files: what a digest covers, and when it is reused.
+
+use std::{
+    fs::{self, File},
+    os::unix::fs::{FileExt, PermissionsExt, symlink},
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use fizz_model::NodeId;
+use fizz_runtime::NoRuntime;
+use rustix::fs::XattrFlags;
+
+use super::{Listing, Tree, VolumeStore, Writers};
+
+/// A temporary directory, which is removed with this value.
+struct Scratch(PathBuf);
+
+impl Scratch {
+    fn new(name: &str) -> Self {
+        Self(std::env::temp_dir().join(format!("fizz-listing-{}-{name}", std::process::id())))
+    }
+
+    /// A tree with the files `a` and `b`, after a change. All times of files and directories are reset.
+    fn tree(&self, name: &str, change: impl FnOnce(&Path)) -> Tree {
+        let root = self.0.join(name);
+        fs::create_dir_all(&root).unwrap();
+        for file in ["a", "b"] {
+            fs::write(root.join(file), [vec![1], vec![0; 1 << 20]].concat()).unwrap();
+        }
+        change(&root);
+        for entry in fs::read_dir(&root).unwrap() {
+            let path = entry.unwrap().path().canonicalize().unwrap();
+            File::open(path).unwrap().set_modified(UNIX_EPOCH).unwrap();
+        }
+        File::open(&root).unwrap().set_modified(UNIX_EPOCH).unwrap();
+        VolumeStore::new(NodeId(1), Arc::new(NoRuntime)).source_tree(name, root)
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        fs::remove_dir_all(&self.0).unwrap();
+    }
+}
+
+fn open(path: PathBuf) -> File {
+    File::options().write(true).open(path).unwrap()
+}
+
+async fn hashed(tree: &Tree) -> Listing {
+    tree.list_and_hash(Writers::OnlyRsync).await.unwrap()
+}
+
+async fn unhashed_count(tree: &Tree) -> usize {
+    tree.list().await.unwrap().unhashed().len()
+}
+
+#[tokio::test]
+async fn a_listing_shows_every_difference_but_that_between_zeros_and_holes() {
+    type Change = fn(&Path);
+    let changes: [(Change, &[&str]); 9] = [
+        (
+            |root| {
+                [1, (1 << 20) + 1]
+                    .iter()
+                    .for_each(|size| open(root.join("b")).set_len(*size).unwrap())
+            },
+            &[],
+        ),
+        (|root| open(root.join("b")).write_all_at(&[1], 1 << 20).unwrap(), &["b"]),
+        (|root| open(root.join("b")).set_len(1 << 20).unwrap(), &["b"]),
+        (
+            |root| {
+                open(root.join("b")).write_all_at(&[0], 0).unwrap();
+                open(root.join("b")).write_all_at(&[1], 256 << 10).unwrap();
+            },
+            &["b"],
+        ),
+        (
+            |root| fs::set_permissions(root.join("b"), PermissionsExt::from_mode(0o751)).unwrap(),
+            &["b"],
+        ),
+        (|root| rustix::fs::setxattr(root, "user.x", b"y", XattrFlags::empty()).unwrap(), &[""]),
+        (|root| fs::rename(root.join("b"), root.join("c")).unwrap(), &["b", "c"]),
+        (
+            |root| {
+                fs::remove_file(root.join("b")).unwrap();
+                fs::hard_link(root.join("a"), root.join("b")).unwrap();
+            },
+            &["b"],
+        ),
+        (
+            |root| {
+                fs::remove_file(root.join("b")).unwrap();
+                symlink("a", root.join("b")).unwrap();
+            },
+            &["b"],
+        ),
+    ];
+    let scratch = Scratch::new("differences");
+    let original = hashed(&scratch.tree("original", |_| {})).await;
+    for (index, (change, expected)) in changes.into_iter().enumerate() {
+        let copy = hashed(&scratch.tree(&index.to_string(), change)).await;
+        let paths = copy.differences_from(&original).paths;
+        let paths: Vec<_> = paths.iter().map(|path| String::from_utf8_lossy(path)).collect();
+        assert_eq!(paths, expected, "change {index}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_digest_is_reused_until_the_change_time_differs_or_a_day_has_passed() {
+    let scratch = Scratch::new("reuse");
+    let tree = scratch.tree("data", |_| {});
+    let hash_all = async || {
+        // A file that has changed in the current tick of the clock is hashed again.
+        while unhashed_count(&tree).await != 0 {
+            hashed(&tree).await;
+        }
+    };
+    hash_all().await;
+    let file = open(tree.root().join("b"));
+    file.write_all_at(&[2], 0).unwrap();
+    file.set_modified(UNIX_EPOCH).unwrap();
+    assert_eq!(unhashed_count(&tree).await, 1);
+
+    hash_all().await;
+    for (hours, expected) in [(23, 0), (1, 3)] {
+        tokio::time::advance(Duration::from_secs(hours * 3600)).await;
+        tree.forget_old_digests();
+        assert_eq!(unhashed_count(&tree).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_terabyte_of_holes_is_hashed_without_being_read() {
+    let scratch = Scratch::new("holes");
+    let tree = scratch.tree("data", |root| open(root.join("b")).set_len(1 << 40).unwrap());
+    assert!(hashed(&tree).await.unhashed().is_empty());
+}

@@ -1,0 +1,158 @@
+//! The certificates of the HTTP proxy, and the ACME account.
+//!
+//! An *authority* is a certificate authority, and an *order* is the request for a certificate, as in ACME (RFC 8555).
+
+use fizz_model as model;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::{secret_value::SecretValue, text_enum::text_enum};
+
+text_enum! {
+    /// Where a certificate comes from.
+    pub enum CertificateKind {
+        /// The cluster obtains and renews it.
+        Managed = "managed",
+        /// A user has added it.
+        Own = "own",
+        /// A user has added it, to sign the managed certificates of a domain.
+        Authority = "authority",
+    }
+}
+
+impl From<model::CertificateKind> for CertificateKind {
+    fn from(kind: model::CertificateKind) -> Self {
+        match kind {
+            model::CertificateKind::Managed => Self::Managed,
+            model::CertificateKind::UserProvided => Self::Own,
+            model::CertificateKind::Authority => Self::Authority,
+        }
+    }
+}
+
+/// The error is the text of an unknown kind.
+impl<'a> TryFrom<&'a CertificateKind> for model::CertificateKind {
+    type Error = &'a str;
+
+    fn try_from(kind: &'a CertificateKind) -> Result<Self, &'a str> {
+        match kind {
+            CertificateKind::Managed => Ok(Self::Managed),
+            CertificateKind::Own => Ok(Self::UserProvided),
+            CertificateKind::Authority => Ok(Self::Authority),
+            CertificateKind::Other(text) => Err(text),
+        }
+    }
+}
+
+text_enum! {
+    /// The state of a certificate.
+    pub enum CertificateState {
+        /// It is valid, and not due for renewal.
+        Valid = "valid",
+        /// It is due, and a node orders it or is about to.
+        Ordering = "ordering",
+        /// Its last order has failed. The previous certificate may still be valid.
+        Failed = "failed",
+        /// It is due for renewal, and the cluster cannot renew it.
+        Expiring = "expiring",
+        /// It has expired, and the cluster cannot renew it.
+        Expired = "expired",
+        /// There is none, and the cluster cannot order one.
+        Missing = "missing",
+    }
+}
+
+text_enum! {
+    /// Why an order failed.
+    pub enum OrderProblem {
+        /// The name has no address.
+        NoAddress = "no-address",
+        /// The authority could not connect to the name's address.
+        PortClosed = "port-closed",
+        /// Another server answers at the name's address.
+        WrongServer = "wrong-server",
+        /// The account has reached a limit of the authority.
+        RateLimited = "rate-limited",
+        /// The authority does not issue certificates for this name.
+        NameRefused = "name-refused",
+        /// The job for DNS records failed, or the authority did not find its record.
+        DnsRecord = "dns-record",
+        /// The authority was not reached.
+        AuthorityUnreachable = "authority-unreachable",
+        /// Anything else.
+        Unknown = "unknown",
+    }
+}
+
+/// A certificate that the cluster has or needs. No route tells a private key.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct Certificate {
+    /// Its name: its first host, or the domain of an authority.
+    pub name: String,
+    /// Where it comes from.
+    pub kind: CertificateKind,
+    /// Its state.
+    pub state: CertificateState,
+    /// The hosts that it is for.
+    pub hosts: Vec<String>,
+    /// The services whose routes use it, as `PROJECT/SERVICE`.
+    pub services: Vec<String>,
+    /// The authority that has signed it.
+    pub issuer: Option<String>,
+    /// The start of its validity.
+    pub not_before_ms: Option<u64>,
+    /// The end of its validity.
+    pub not_after_ms: Option<u64>,
+    /// When the cluster orders it next: for its renewal, or after a failure.
+    pub next_order_ms: Option<u64>,
+    /// The name of the node that orders it now.
+    pub ordered_by: Option<String>,
+    /// Why its last order failed.
+    pub problem: Option<OrderProblem>,
+    /// The same in the words of the authority.
+    pub detail: Option<String>,
+    /// What is wrong and what to do, in words for people; absent if nothing is.
+    pub advice: Option<String>,
+}
+
+/// A user's certificate or authority.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AddCertificate {
+    /// The certificate, followed by the intermediate ones, and its private key, in PEM.
+    #[schema(value_type = String)]
+    pub pem: SecretValue,
+    /// For an authority: the domain whose hosts it is to sign certificates for.
+    #[serde(default)]
+    pub authority_for: Option<String>,
+}
+
+/// The cluster's account with an ACME authority.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct AcmeAccount {
+    /// The address at which the authority reaches the user.
+    pub email: String,
+    /// The URL of the authority's directory.
+    pub directory: String,
+}
+
+/// A request for an account, by which the user agrees to the authority's terms of service.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetAcmeAccount {
+    /// The address at which the authority reaches the user.
+    pub email: String,
+    /// The URL of the authority's directory; by default that of the current account, or else of Let's Encrypt.
+    #[serde(default)]
+    pub directory: Option<String>,
+    /// The certificates that the authority's server is verified with, in PEM; by default those of the nodes.
+    #[serde(default)]
+    pub roots: Option<String>,
+    /// The id of an account that the user has with the authority (external account binding).
+    #[serde(default)]
+    pub external_id: Option<String>,
+    /// The key of that account, in base64url.
+    #[serde(default)]
+    #[schema(value_type = Option<String>)]
+    pub external_key: Option<SecretValue>,
+}

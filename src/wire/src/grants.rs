@@ -1,0 +1,77 @@
+//! Access tokens, with which remote clients use the API, and their rights. A *grant* is the cluster's record of an
+//! access token.
+
+use fizz_model as model;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::text_enum::text_enum;
+
+text_enum! {
+    /// The role of an access token. Each role includes the rights of those before it.
+    pub enum AccessRole {
+        /// Read the state of projects and the cluster, with logs and metrics.
+        Read = "read",
+        /// Change projects, and run commands in their containers.
+        Deploy = "deploy",
+        /// Change the cluster: its nodes, keys, and access tokens.
+        Admin = "admin",
+    }
+}
+
+impl From<model::AccessRole> for AccessRole {
+    fn from(role: model::AccessRole) -> Self {
+        match role {
+            model::AccessRole::Read => Self::Read,
+            model::AccessRole::Deploy => Self::Deploy,
+            model::AccessRole::Admin => Self::Admin,
+        }
+    }
+}
+
+/// A request for an access token.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CreateGrant {
+    /// Its name: letters, digits, `.`, `-` and `_`.
+    pub name: String,
+    /// Its role.
+    pub role: AccessRole,
+    /// The projects that it covers: names, or patterns such as `shop-*`. Empty is all.
+    #[serde(default)]
+    pub projects: Vec<String>,
+    /// Whether it may also reach beyond its projects, for example by starting privileged containers. `admin` always
+    /// may.
+    #[serde(default)]
+    pub trusted: bool,
+    /// How long it is valid.
+    pub ttl_ms: u64,
+}
+
+/// A new access token.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct NewGrant {
+    /// The token. It can't be read again.
+    pub token: String,
+}
+
+/// An access token and its rights, without its secret.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Grant {
+    /// Its name.
+    pub name: String,
+    /// Its role.
+    pub role: AccessRole,
+    /// The projects that it covers: names, or patterns such as `shop-*`. `*` is all.
+    pub projects: Vec<String>,
+    /// Whether it may also reach beyond its projects, for example by starting privileged containers.
+    pub trusted: bool,
+    /// When it was created.
+    pub created_ms: u64,
+    /// The id of the node that created it.
+    pub by: String,
+    /// That node's name.
+    pub by_name: String,
+    /// When it expires.
+    pub expires_ms: u64,
+}

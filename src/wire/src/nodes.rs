@@ -1,0 +1,138 @@
+//! Nodes: their state, their machines and their availability. A *member* is a node of the cluster, and the *mesh* is
+//! the WireGuard network between the members.
+
+use std::collections::BTreeMap;
+
+use fizz_model as model;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::{NodeMesh, text_enum::text_enum};
+
+text_enum! {
+    /// The state of a node, as the node that answers sees it.
+    pub enum NodeState {
+        /// It is joining the cluster.
+        Joining = "joining",
+        /// It answers.
+        Alive = "alive",
+        /// It missed probes, and may be failing.
+        Suspicious = "suspicious",
+        /// No node reaches it any more.
+        Dead = "dead",
+        /// It left the cluster, or was removed.
+        Left = "left",
+        /// It could not join.
+        Failed = "failed",
+    }
+}
+
+text_enum! {
+    /// Which containers a node accepts.
+    pub enum NodeAvailability {
+        /// It accepts all containers.
+        Open = "open",
+        /// It accepts no new containers, and keeps those that it has.
+        Cordoned = "cordoned",
+        /// It accepts no containers, and those that it has move to other nodes.
+        Draining = "draining",
+    }
+}
+
+impl From<model::NodeState> for NodeState {
+    fn from(state: model::NodeState) -> Self {
+        match state {
+            model::NodeState::Joining => Self::Joining,
+            model::NodeState::Alive => Self::Alive,
+            model::NodeState::Unreachable => Self::Suspicious,
+            model::NodeState::Dead => Self::Dead,
+            model::NodeState::Left => Self::Left,
+            model::NodeState::JoinFailed => Self::Failed,
+        }
+    }
+}
+
+/// A node.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Node {
+    /// Its id, 32 hexadecimal digits.
+    pub id: String,
+    /// Its name.
+    pub name: String,
+    /// Its state, as the node that answers sees it.
+    pub state: NodeState,
+    /// Which containers it accepts.
+    #[serde(default = "default_availability")]
+    pub availability: NodeAvailability,
+    /// The address at which other members reach it.
+    pub address: Option<String>,
+    /// Its version of Fizz.
+    pub version: String,
+    /// Its labels.
+    pub labels: BTreeMap<String, String>,
+    /// The number of CPU cores.
+    pub cpus: u32,
+    /// The memory, in bytes.
+    pub memory_bytes: u64,
+    /// The architecture, such as `x86_64`.
+    pub architecture: String,
+    /// The kernel's release.
+    pub kernel: String,
+    /// The container runtime and its version; absent while it cannot be reached.
+    pub runtime: Option<String>,
+    /// Why the runtime can't be reached, if it can't.
+    pub runtime_problem: Option<String>,
+    /// When it entered its state.
+    pub since_ms: u64,
+    /// The number of containers that run on it.
+    pub containers: u32,
+    /// Whether this is the node that answers.
+    pub is_self: bool,
+    /// The round-trip time from the node that answers.
+    #[serde(default)]
+    pub round_trip_ms: Option<u64>,
+    /// The number of the newest cluster key that it has.
+    #[serde(default)]
+    pub key_epoch: u32,
+    /// How it joined the cluster; absent for the node that created the cluster.
+    #[serde(default)]
+    pub admission: Option<Admission>,
+    /// Its data in the mesh, if it is part of it.
+    #[serde(default)]
+    pub mesh: Option<NodeMesh>,
+    /// Its devices, such as GPUs, by their CDI names: `nvidia.com/gpu=0`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub devices: Vec<String>,
+    /// The number of each kind of its generic resources.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub generic_resources: BTreeMap<String, u64>,
+}
+
+/// How a node joined the cluster.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Admission {
+    /// The id of the member that admitted it.
+    pub by: String,
+    /// That member's name.
+    pub by_name: String,
+    /// When it happened, in milliseconds since the Unix epoch.
+    pub at_ms: u64,
+    /// The id of the token that it joined with; absent if it joined with the cluster's secret.
+    pub token: Option<String>,
+    /// Whether more nodes joined with the token than it allows. That is possible through members that do not reach each
+    /// other. All nodes of the token are marked.
+    #[serde(default)]
+    pub token_overused: bool,
+}
+
+fn default_availability() -> NodeAvailability {
+    NodeAvailability::Open
+}
+
+/// A request to change a node's availability.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Availability {
+    /// Which containers the node accepts.
+    pub availability: NodeAvailability,
+}
