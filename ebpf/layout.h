@@ -1,4 +1,4 @@
-/* The keys and values of the maps, by which the daemon and the programs communicate. `src/network/ingress/layout.rs` has
+/* The keys and values of the maps, by which the daemon and the programs communicate. `src/network/src/ingress/layout.rs` has
  * the same in Rust. The loader compares each size with the one that the compiler wrote into the object. A frontend is a
  * published port, a backend is a port of a replica, and a pool is the backends of a frontend. The mesh is the WireGuard
  * network between all nodes, and a node's gateway is its own IPv4 address in it. */

@@ -1,7 +1,7 @@
 //! The pages under `docs/` match the code: commands, settings, routes, Compose keys and format versions. Their links
 //! resolve.
 //!
-//! `UPDATE=1 cargo test --test documents` writes the generated tables. `src/api/metrics/guide.rs` generates the table of
+//! `UPDATE=1 cargo test --test documents` writes the generated tables. `src/api/src/metrics/guide.rs` generates the table of
 //! metrics: `UPDATE=1 cargo test --lib metrics`.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 

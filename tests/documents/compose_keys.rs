@@ -20,7 +20,7 @@ use super::{page::assert_generated, samples};
 fn the_guide_lists_every_exception() {
     assert_generated(
         "docs/guide/compose.md",
-        "src/compose/support by tests/documents.rs",
+        "src/compose/src/support by tests/documents.rs",
         exceptions_table().trim_end(),
     );
 }

@@ -24,7 +24,7 @@ fn the_guide_has_every_event() {
     }
     assert_generated(
         "docs/guide/api.md",
-        "src/api/wire/events.rs by tests/documents.rs",
+        "src/wire/src/events.rs by tests/documents.rs",
         text.trim_end(),
     );
 }

@@ -50,7 +50,7 @@ fn the_guide_has_every_metric() {
     }
     page::assert_generated(
         "docs/guide/metrics.md",
-        "src/api/metrics by its tests",
+        "src/api/src/metrics by its tests",
         table.trim_end(),
     );
 }
