@@ -19,12 +19,12 @@ fn main() {
         Ok(status) if status.success() => {}
         Ok(status) => {
             println!(
-                "cargo::error=`{clang}` does not compile ebpf/ingress.bpf.c ({status}): it says why above"
+                "cargo::error=`{clang}` failed to compile ebpf/ingress.bpf.c ({status}); see its output above"
             );
         }
         Err(error) => println!(
-            "cargo::error=can't run `{clang}`, which compiles the programs for the kernel: {error}; install the \
-             package clang, or name one by CLANG"
+            "cargo::error=can't run `{clang}`, which compiles the eBPF programs: {error}; install the clang package, or \
+             set CLANG to its path"
         ),
     }
 }

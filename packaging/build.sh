@@ -98,9 +98,9 @@ create_content() {
 # changes, and neither `profile` nor `fizz join` could change it.
 configuration() {
     cat <<'TEXT'
-# Configuration of `fizz daemon`. Every key is here with its default, or with an example where the default depends on the
-# machine. Remove the # before a key to set it. A flag of `fizz daemon` wins over its environment variable, and that over
-# this file. Changes take effect after `systemctl restart fizz`, which does not touch containers.
+# Configuration of `fizz daemon`. Every key is listed with its default, or with an example if the default depends on the
+# machine. Remove the # before a key to set it. Flags override environment variables, which override this file.
+# Changes take effect after `systemctl restart fizz`. Containers keep running.
 TEXT
     sed -E -e '1,/^$/{/^$/!d}' -e '/^ *(#|$)/b' -e '/:$/b' -e 's/^( *)/\1#/' examples/config.yaml
 }

@@ -176,7 +176,7 @@ async fn requests_without_a_valid_token_are_refused_with_the_reason() {
     let detail = without_token.expect_problem(401, "unauthenticated").detail;
     assert_eq!(detail, "the request has no access token");
     let truncated = authentication_error(&harness, &valid[..50]).await;
-    assert!(truncated.contains("110 characters, and this has only 50"), "{truncated}");
+    assert!(truncated.contains("110 characters, but this has only 50"), "{truncated}");
     let parsed: AccessToken = valid.parse().unwrap();
     let wrong_secret = AccessToken::new(parsed.id, parsed.authority, [1; 32].into()).text();
     assert_eq!(authentication_error(&harness, &wrong_secret).await, "the access token was revoked");
@@ -401,7 +401,10 @@ async fn untrusted_tokens_can_neither_change_nor_enter_a_project_that_reaches_th
     ] {
         let response = send_with_token(&harness, &untrusted, method, &path, body.clone()).await;
         let problem = response.expect_problem(403, "denied");
-        assert!(problem.detail.starts_with("what is deployed of `shop` leaves"), "{problem:?}");
+        assert!(
+            problem.detail.starts_with("the current deployment of `shop` leaves"),
+            "{problem:?}"
+        );
         assert!(problem.problems[0].starts_with("services.agent.privileged: "), "{problem:?}");
         let response = send_with_token(&harness, &trusted, method, &path, body).await;
         assert!(![401, 403].contains(&response.status.as_u16()), "{path}: {:?}", response.body);

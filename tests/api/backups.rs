@@ -13,7 +13,7 @@ async fn backups_are_encrypted_for_age_keys_only() {
     let backup =
         |recipients: &[&str]| harness.post("/v1/cluster/backup", json!({"recipients": recipients}));
     let without_keys = backup(&[]).await.expect_problem(422, "invalid");
-    assert!(without_keys.problems[0].contains("name at least one age key"), "{without_keys:?}");
+    assert!(without_keys.problems[0].contains("specify at least one age key"), "{without_keys:?}");
     let invalid = backup(&["ssh-ed25519 AAAA", KEY, "age1x"]).await.expect_problem(422, "invalid");
     assert_eq!(invalid.problems.len(), 2, "{invalid:?}");
     backup(&[KEY]).await.expect_problem(409, "conflict");
@@ -31,8 +31,8 @@ async fn the_size_and_the_format_of_a_backup_are_checked() {
     restore(backup(&"x".repeat(500))).await.expect_problem(409, "conflict");
     restore(backup(&"x".repeat(1000))).await.expect_problem(413, "too-large");
     let other_json = restore(json!({"name": "shop"})).await.expect_problem(400, "body");
-    assert!(other_json.detail.contains("it is no backup of a Fizz cluster"), "{other_json:?}");
+    assert!(other_json.detail.contains("it is not a backup of a Fizz cluster"), "{other_json:?}");
     let newer =
         restore(json!({"fizz_backup": 9, "fizz": "9.0.0"})).await.expect_problem(400, "body");
-    assert!(newer.detail.contains("restore it with fizz 9.0.0 or a later version"), "{newer:?}");
+    assert!(newer.detail.contains("restore it with fizz 9.0.0 or later"), "{newer:?}");
 }

@@ -35,13 +35,13 @@ async fn two_projects_cannot_have_one_route_unless_it_comes_from_labels() {
     let refused =
         deploy(&harness, "copy", json!(["shop.example.com"])).await.expect_problem(409, "conflict");
     assert!(
-        refused.detail.contains("shop/web has a route for shop.example.com already"),
+        refused.detail.contains("shop/web already has a route for shop.example.com"),
         "{refused:?}"
     );
     assert_eq!(deploy(&harness, "api", json!(["shop.example.com/api"])).await.status, 202);
 
     let plan = deploy(&harness, "copy", labelled).await.json()["plan"].to_string();
-    assert!(plan.contains("shop/web has a route for shop.example.com already"), "{plan}");
+    assert!(plan.contains("shop/web already has a route for shop.example.com"), "{plan}");
     let routes = harness.get("/v1/http/routes").await.json();
     let routes = routes.as_array().unwrap().iter();
     let routes: Vec<Value> = routes
@@ -94,8 +94,8 @@ async fn a_certificate_that_clients_would_refuse_is_not_added() {
         (certificate(&["a.test"], 1971), certificate(&["a.test"], 1971));
     let joined = |(chain, key): (String, String)| chain + &key;
     for (body, reason) in [
-        (json!({"pem": chain}), "no private key"),
-        (json!({"pem": key}), "no certificate"),
+        (json!({"pem": chain}), "no unencrypted PEM private key"),
+        (json!({"pem": key}), "no PEM certificate"),
         (json!({"pem": format!("{chain}{other_key}")}), "key"),
         (json!({"pem": joined(certificate(&["a.test"], 1970))}), "has expired"),
         (json!({"pem": joined(certificate(&[], 1971))}), "subjectAltName"),

@@ -37,7 +37,7 @@ async fn the_placement_of_each_replica_is_explained() {
     let replicas = explanation["replicas"].as_array().unwrap();
     assert_eq!(replicas.len(), 2, "{explanation}");
     assert_eq!((&replicas[1]["slot"], &replicas[1]["node_name"]), (&json!(2), &json!("here")));
-    assert_eq!(replicas[1]["why"], "it is there already");
+    assert_eq!(replicas[1]["why"], "it is already there");
     assert_eq!(replicas[1]["runs_on"], json!(["here"]));
     assert_eq!(
         (&explanation["nodes"][0]["name"], &explanation["with"]),
@@ -57,7 +57,7 @@ async fn a_replica_without_a_node_lists_the_objections_of_each_node() {
         "networks": {"default": {"name": "shop_default"}}});
     assert_eq!(harness.post("/v1/deployments", json!({"model": model})).await.status, 202);
     let explanation = harness.get("/v1/deployments/shop/services/web/explain").await.json();
-    let objection = "it has no label disk, constraint wants node.labels.disk == ssd";
+    let objection = "it has no label disk, but a constraint requires node.labels.disk == ssd";
     assert_eq!(explanation["replicas"][0]["node"], Value::Null);
     assert_eq!(explanation["replicas"][0]["why"], format!("here: {objection}"));
     assert_eq!(explanation["nodes"][0]["objections"], json!([objection]));
@@ -73,7 +73,7 @@ async fn the_explanation_of_a_replica_whose_port_is_taken_says_that_it_does_not_
     assert_eq!(harness.post("/v1/deployments", json!({"model": model})).await.status, 202);
     let explanation = harness.get("/v1/deployments/shop/services/web/explain").await.json();
     let replica = &explanation["replicas"][0];
-    let failure = format!(", but does not run: port {TAKEN_PORT} is taken");
+    let failure = format!(", but is not running: port {TAKEN_PORT} is taken");
     assert!(replica["why"].as_str().unwrap().ends_with(&failure), "{explanation}");
     assert_eq!((&replica["node_name"], &replica["runs_on"]), (&json!("here"), &json!([])));
 }
@@ -105,7 +105,7 @@ async fn a_rollback_can_be_planned_and_creates_a_new_version() {
     assert_eq!(before.as_array().unwrap().len(), 2, "a plan changes nothing");
 
     let outdated = roll_back(json!({"if_version": 1})).await.expect_problem(412, "overtaken");
-    assert!(outdated.detail.contains("at version 2 now"), "{outdated:?}");
+    assert!(outdated.detail.contains("now at version 2"), "{outdated:?}");
     let rolled_back = roll_back(json!({"service": "web", "version": 1, "if_version": 2})).await;
     assert_eq!((rolled_back.status.as_u16(), &rolled_back.json()["version"]), (202, &json!(3)));
     let versions = harness.get("/v1/deployments/shop/revisions").await.json();
@@ -125,7 +125,7 @@ async fn a_service_with_one_version_cant_be_rolled_back() {
     harness.deploy("shop", json!({"web": {"image": "web"}})).await;
     let refused = harness.post("/v1/deployments/shop/rollback", json!({})).await;
     let problem = refused.expect_problem(409, "conflict");
-    assert!(problem.detail.contains("never anything else"), "{problem:?}");
+    assert!(problem.detail.contains("has no earlier version"), "{problem:?}");
 }
 
 #[tokio::test]
@@ -208,7 +208,7 @@ async fn a_node_in_no_cluster_has_nothing_to_rebalance_and_cant_be_drained() {
         async move { harness.post("/v1/nodes/here/availability", body).await }
     };
     let refused = set_availability("draining").await.expect_problem(409, "conflict");
-    assert!(refused.detail.contains("in no cluster"), "{refused:?}");
+    assert!(refused.detail.contains("not in a cluster"), "{refused:?}");
     assert_eq!(set_availability("open").await.json()["availability"], "open");
     set_availability("closed").await.expect_problem(422, "invalid");
     let there = json!({"availability": "open"});

@@ -37,17 +37,17 @@ async fn a_secret_is_created_and_listed_with_its_users_and_its_value_is_never_re
             json!({"name": "db_password", "value": "x"}),
             409,
             "conflict",
-            "there is a secret `db_password` already",
+            "secret `db_password` already exists",
         ),
         (json!({"name": "db_password", "scope": "shop", "value": "x"}), 409, "conflict", "already"),
         (
             json!({"name": "a b", "value": "x"}),
             422,
             "invalid",
-            "name: `a b` can't be a secret's name",
+            "name: `a b` can't be a secret name",
         ),
         (json!({"name": "a", "scope": "a/b/c", "value": "x"}), 422, "invalid", "scope: "),
-        (json!({"name": "a", "value": ""}), 422, "invalid", "value: it is empty"),
+        (json!({"name": "a", "value": ""}), 422, "invalid", "value: must not be empty"),
     ] {
         let refused = create(body).await.expect_problem(status, problem);
         assert!(format!("{refused:?}").contains(reason), "{refused:?}");
@@ -62,7 +62,7 @@ async fn a_project_with_a_missing_secret_is_refused_before_anything_is_created()
     assert_eq!(planned["errors"][0]["path"], json!(["secrets", "password"]), "{planned}");
     let refused = harness.post("/v1/deployments", json!({"model": model("shop")})).await;
     let problem = refused.expect_problem(409, "conflict");
-    assert!(problem.detail.contains("there is no secret `db_password`"), "{problem:?}");
+    assert!(problem.detail.contains("secret `db_password` not found"), "{problem:?}");
     harness.get("/v1/deployments/shop").await.expect_problem(404, "not-found");
 }
 

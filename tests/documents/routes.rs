@@ -26,7 +26,11 @@ fn the_guide_has_every_route() {
             ));
         }
     }
-    assert_generated("docs/guide/api.md", "src/api/src/routes by tests/documents.rs", text.trim_end());
+    assert_generated(
+        "docs/guide/api.md",
+        "src/api/src/routes by tests/documents.rs",
+        text.trim_end(),
+    );
 }
 
 /// The role that an access token needs, and whether it must be for all projects.

@@ -1,5 +1,5 @@
 //! `docs/guide/configuration.md`: every setting, generated from `examples/config.yaml` and the daemon's flags.
-//! `src/daemon/config/mod.rs` checks the example against the types.
+//! `src/daemon/src/config/mod.rs` checks the example against the types.
 
 use std::collections::BTreeSet;
 

@@ -203,7 +203,7 @@ fn a_project_is_built_deployed_and_used_from_a_laptop() {
     assert_contains_all(&laptop.run("nodes"), &["here *"]);
     assert_contains_all(
         &laptop.expect_error("leave"),
-        &["`fizz leave` is about one node", "node1, node2"],
+        &["`fizz leave` applies to a single node", "node1, node2"],
     );
     laptop.run("-f shop/compose.yaml down -v");
     assert_eq!(laptop.logins(), 1);
@@ -240,7 +240,7 @@ fn an_unreachable_node_is_skipped_and_reported() {
     assert_eq!(laptop.run_for_stderr("--context prod ls"), "");
     laptop.stop_sshd("node1");
     let output = laptop.expect_error("--context prod ls");
-    assert_contains_all(&output, &["error: can't log in to node2: ", "see whether `ssh -F "]);
+    assert_contains_all(&output, &["error: can't log in to node2: ", "check that `ssh -F "]);
     assert_contains_all(&laptop.expect_error("--context prod doctor"), &["can't log in to node2"]);
 }
 
@@ -250,11 +250,14 @@ fn missing_permission_and_a_missing_daemon_are_reported() {
     laptop.start_sshd("node1");
     laptop.create("guest", "guest@node1");
     let output = laptop.expect_error("--context guest ls");
-    let no_permission = "you may not talk to the Fizz daemon on guest@node1: no permission for";
+    let no_permission = "can't connect to the Fizz daemon on guest@node1: permission denied for";
     assert_contains_all(&output, &[no_permission, "usermod -aG fizz"]);
     laptop.run("context create none --ssh node1 --socket /run/none.sock --ssh-config ssh.conf");
     let output = laptop.expect_error("--context none ls");
-    assert_contains_all(&output, &["does not run on node1: there is no socket /run/none.sock"]);
+    assert_contains_all(
+        &output,
+        &["is not running on node1: socket /run/none.sock does not exist"],
+    );
 }
 
 #[test]
@@ -290,11 +293,11 @@ fn contexts_are_managed_without_a_daemon() {
     let both: &[_] = &[("FIZZ_HOST", "/run/x"), ("FIZZ_CONTEXT", "prod")];
     let none = &both[..0];
     for (variables, args, expected) in [
-        (both, "ps", "FIZZ_HOST=/run/x and FIZZ_CONTEXT=prod each name a daemon"),
-        (none, "--host /run/x --context prod ps", "`--host /run/x` and `--context prod` each"),
-        (none, "--context prdo ps", "there is no context `prdo`; did you mean `prod`?"),
+        (both, "ps", "FIZZ_HOST=/run/x and FIZZ_CONTEXT=prod both select a daemon"),
+        (none, "--host /run/x --context prod ps", "`--host /run/x` and `--context prod` both"),
+        (none, "--context prdo ps", "context `prdo` does not exist; did you mean `prod`?"),
         (none, "context rm prod", "`prod` is the current context"),
-        (none, "context create prod --ssh a", "there is a context `prod` already"),
+        (none, "context create prod --ssh a", "context `prod` already exists"),
         (none, "--host ssh://ops@node1 ps", "fizz context create NAME --ssh ssh://ops@node1"),
     ] {
         let (code, _, stderr) = fizz(variables, args);
@@ -317,7 +320,10 @@ fn assert_broken_contexts_are_reported(
     fs::write(home.join("fizz/contexts.yaml"), "contexts:\n  prod: {ssh: 'a b'}\n").unwrap();
     let (code, _, stderr) = fizz("ps");
     assert!(
-        code == 1 && stderr.contains("contexts.yaml:2:15: contexts.prod.ssh: `a b` is no node"),
+        code == 1
+            && stderr.contains(
+                "contexts.yaml:2:15: contexts.prod.ssh: `a b` is not a valid SSH destination"
+            ),
         "{stderr}"
     );
     assert_eq!(fizz("version --short").1, version);

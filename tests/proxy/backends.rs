@@ -65,7 +65,7 @@ async fn an_unanswered_request_is_repeated_once_if_it_is_idempotent_and_has_no_b
 async fn a_backend_that_does_not_answer_in_time_loses_its_connection() {
     let backend = Backend::start().await;
     let proxy = Proxy::start([Route { timeout_ms: Some(50), ..route(&[backend.address]) }]).await;
-    let expected = "504 Gateway Timeout: the replica did not answer in time\n";
+    let expected = "504 Gateway Timeout: the replica did not respond in time\n";
     assert_eq!(get(proxy.http, "/hang").await, (504, expected.to_owned()));
     let counts = &backend.counts;
     wait_until(async || (counts.accepted.load(SeqCst), counts.open.load(SeqCst)) == (1, 0)).await;

@@ -1,4 +1,4 @@
-//! Carries out the effects of nodes as `src/daemon/event_loop.rs` does: some datagrams are sent at once, everything else
+//! Carries out the effects of nodes as `src/daemon/src/event_loop.rs` does: some datagrams are sent at once, everything else
 //! waits until the writes before it are durable.
 
 use fizz::{

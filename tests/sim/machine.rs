@@ -1,4 +1,4 @@
-//! A machine: its disk, its containers, its clock, and the node that runs on it. As in `src/daemon/commits.rs`, there
+//! A machine: its disk, its containers, its clock, and the node that runs on it. As in `src/daemon/src/persistence/commits.rs`, there
 //! is one commit to the disk at a time, and outputs wait until the writes before them are durable.
 
 use std::{

@@ -1,4 +1,4 @@
-//! Streams between nodes, as in `src/daemon/members/sync.rs` and `join.rs`. A stream carries one durable snapshot in
+//! Streams between nodes, as in `src/daemon/src/members/sync.rs` and `join.rs`. A stream carries one durable snapshot in
 //! several messages, and may break between any two of them.
 
 use std::sync::Arc;

@@ -167,7 +167,7 @@ fn join(cluster: &Cluster) {
         let link = machine.shell("ip -d link show fizz-mesh");
         assert!(link.contains("wireguard"), "{link}");
         let log = machine.shell("journalctl -u fizz -o cat");
-        assert!(log.contains("the mesh is the kernel's WireGuard"), "{log}");
+        assert!(log.contains("the mesh uses kernel WireGuard"), "{log}");
         let nodes = machine.json("nodes");
         let drivers = nodes.as_array().unwrap().iter().map(|node| &node["mesh"]["driver"]);
         assert_eq!(drivers.collect::<Vec<_>>(), ["wireguard"; 3]);

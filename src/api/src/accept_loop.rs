@@ -28,7 +28,7 @@ pub(super) async fn accept_loop<Stream, Address, Accepted, Served>(
                     connections.spawn(serve(stream));
                 }
                 Err(why) => {
-                    warn!(%why, "no connection for {purpose} could be accepted");
+                    warn!(%why, "could not accept a connection for {purpose}");
                     sleep(ACCEPT_PAUSE).await;
                 }
             },

@@ -212,7 +212,7 @@ impl App {
                 Bytes::from(line)
             }),
             Err(why) => {
-                debug!(%why, "a stream broke off");
+                debug!(%why, "a stream was interrupted");
                 Err(axum::Error::new(io::Error::other(why.to_string())))
             }
         });
@@ -228,7 +228,7 @@ fn abort_on_shutdown<T>(
     let last = stream::once(async move {
         // An error discards the data that the connection has buffered. Yielding lets the connection send it first.
         tokio::task::yield_now().await;
-        let error = || Err(axum::Error::new(io::Error::other("the daemon stops")));
+        let error = || Err(axum::Error::new(io::Error::other("the daemon is stopping")));
         shutdown.is_cancelled().then(error)
     });
     items.chain(last.filter_map(std::future::ready))

@@ -114,8 +114,8 @@ pub(super) fn check_deploy(
     let mut problems = check_confinement(&json::to_tree(&request.model), project);
     for registry in request.credentials.keys() {
         let why = format!(
-            "leaves the project: a login to `{registry}` holds for the whole cluster; use `docker logout {registry}` \
-             here and log in on a node, or ask for a grant with `--trusted`"
+            "leaves the project: a login to `{registry}` applies to the whole cluster; run `docker logout {registry}` \
+             here and log in on a node, or use an access token created with `--trusted`"
         );
         problems.error(Position::default(), Path::default().key("credentials"), why);
     }
@@ -135,7 +135,7 @@ pub(super) fn require_confined_project(
     for model in container_models(state, project)? {
         problems.add_unless_reported(check_processes(&json::to_tree(&model), project));
     }
-    refuse_violations(&format!("what is deployed of `{project}`"), &problems)
+    refuse_violations(&format!("the current deployment of `{project}`"), &problems)
 }
 
 /// The definitions of all containers of a project, as models: of its services, of their previous versions while a
@@ -172,7 +172,7 @@ fn container_models(state: &ClusterState, project: &ProjectName) -> ApiResult<Ve
 }
 
 fn parse_definition(definition: &str) -> ApiResult<Value> {
-    definition.parse().map_err(|why| ApiError::Internal(format!("a stored definition: {why}")))
+    definition.parse().map_err(|why| ApiError::Internal(format!("stored definition: {why}")))
 }
 
 /// Refuses a one-off container that reaches beyond its project. `overrides` is the part of its definition that differs

@@ -80,7 +80,7 @@ async fn scrape(State(cache): State<Arc<MetricsCache>>, headers: HeaderMap) -> A
 }
 
 async fn not_found() -> (StatusCode, &'static str) {
-    (StatusCode::NOT_FOUND, "here is /metrics only\n")
+    (StatusCode::NOT_FOUND, "only /metrics is served here\n")
 }
 
 /// The current metrics in the OpenMetrics format.
@@ -107,6 +107,6 @@ async fn serve_connection(stream: TcpStream, router: Router) {
     match timeout(CONNECTION_TIMEOUT, connection).await {
         Ok(Ok(())) => {}
         Ok(Err(why)) => debug!(%why, "a scrape ended early"),
-        Err(_) => debug!("a scrape took too long"),
+        Err(_) => debug!("a scrape timed out"),
     }
 }

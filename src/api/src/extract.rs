@@ -134,7 +134,7 @@ fn body_chunks(request: Request, app: &App) -> BoxStream<'static, io::Result<Byt
     limited.boxed()
 }
 
-const CLIENT_STALLED: &str = "the client sent nothing for too long";
+const CLIENT_STALLED: &str = "timed out waiting for data from the client";
 
 /// Checks the body's content type, without parameters such as `charset`.
 fn require_content_type(headers: &HeaderMap, expected: &'static str) -> Result<(), ApiError> {
@@ -143,6 +143,6 @@ fn require_content_type(headers: &HeaderMap, expected: &'static str) -> Result<(
     if media_type.is_some_and(|media_type| media_type.eq_ignore_ascii_case(expected)) {
         return Ok(());
     }
-    let actual = actual.map_or_else(|| "nothing".to_owned(), |value| format!("`{value}`"));
+    let actual = actual.map_or_else(|| "missing".to_owned(), |value| format!("`{value}`"));
     Err(ApiError::ContentType { expected, actual })
 }

@@ -124,7 +124,7 @@ pub(super) fn nodes_with_containers(
 
 /// The warning for a member that did not answer, and whose data is missing from the response.
 pub(super) fn no_answer_warning(view: &NodeView, node: NodeId, why: &str) -> String {
-    format!("node {} did not answer: {why}", view.name_of(node))
+    format!("node {} did not respond: {why}", view.name_of(node))
 }
 
 /// The headers of a response with these warnings.
@@ -153,7 +153,7 @@ pub(super) async fn fetch_lists_with<T: DeserializeOwned>(
 ) -> (Vec<(NodeId, Vec<T>)>, Vec<String>) {
     let requests = nodes.into_iter().map(|node| async move {
         let list = timeout(LIST_TIMEOUT, fetch_list(app, node, path, headers)).await;
-        let timed_out = || Err(format!("no answer within {} s", LIST_TIMEOUT.as_secs()));
+        let timed_out = || Err(format!("no response within {} s", LIST_TIMEOUT.as_secs()));
         (node, list.unwrap_or_else(|_| timed_out()))
     });
     let view = app.backend.view();
@@ -178,7 +178,7 @@ async fn fetch_list<T: DeserializeOwned>(
     let body =
         http_body_util::Limited::new(request_body(app, node, request).await?, LIST_BYTES_MAX);
     let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
-    serde_json::from_slice(&body).map_err(|why| format!("its answer is not understood: {why}"))
+    serde_json::from_slice(&body).map_err(|why| format!("invalid response: {why}"))
 }
 
 /// Builds a request to another member on behalf of a client. A header names the projects that the client may see.
@@ -234,12 +234,11 @@ pub(super) async fn post_to_member<A: DeserializeOwned>(
         let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
         Ok((head.status, body))
     };
-    let timed_out = || Err(format!("no answer within {} s", POST_TIMEOUT.as_secs()));
+    let timed_out = || Err(format!("no response within {} s", POST_TIMEOUT.as_secs()));
     let response: Result<_, String> =
         timeout(POST_TIMEOUT, response).await.unwrap_or_else(|_| timed_out());
     let (status, body) = response.map_err(unreachable)?;
-    let invalid_answer =
-        |why: serde_json::Error| unreachable(format!("its answer is not understood: {why}"));
+    let invalid_answer = |why: serde_json::Error| unreachable(format!("invalid response: {why}"));
     if status.is_success() {
         return serde_json::from_slice(&body).map_err(invalid_answer);
     }
@@ -265,8 +264,7 @@ pub(super) fn request_lines<T: DeserializeOwned + Send + 'static>(
         let lines = FramedRead::new(StreamReader::new(bytes), codec);
         let documents = lines.map(|line| {
             let line = line.map_err(|error| error.to_string())?;
-            serde_json::from_str(&line)
-                .map_err(|why| format!("its answer is not understood: {why}"))
+            serde_json::from_str(&line).map_err(|why| format!("invalid response: {why}"))
         });
         documents.boxed()
     });

@@ -24,13 +24,13 @@ pub(super) enum ClientFrame {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FrameError {
     /// Clients do not send frames of this kind.
-    #[error("a frame of kind {0}, which clients do not send")]
+    #[error("clients may not send frames of kind {0}")]
     Kind(u8),
     /// The frame is too long.
-    #[error("a frame of {0} bytes, and {max} is the most", max = frame::BYTES_MAX)]
+    #[error("a frame of {0} bytes exceeds the limit of {max}", max = frame::BYTES_MAX)]
     Length(usize),
     /// A frame of this kind has another length.
-    #[error("a frame of kind {0} with {1} bytes")]
+    #[error("a frame of kind {0} has an invalid length of {1} bytes")]
     WrongLength(u8, usize),
     /// The connection failed.
     #[error("the connection failed: {0}")]
@@ -74,7 +74,7 @@ impl Decoder for ClientFrames {
 
 /// Encodes a frame of the daemon. `payload` must not be longer than [`frame::BYTES_MAX`].
 pub(super) fn encode(kind: u8, payload: &[u8]) -> Bytes {
-    debug_assert!(payload.len() <= frame::BYTES_MAX, "a frame is cut before it is encoded");
+    debug_assert!(payload.len() <= frame::BYTES_MAX, "a frame must be split before it is encoded");
     let mut bytes = BytesMut::with_capacity(HEADER_BYTES + payload.len());
     bytes.put_u8(kind);
     bytes.put_u32(u32::try_from(payload.len()).unwrap_or(u32::MAX));

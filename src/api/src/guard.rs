@@ -64,7 +64,7 @@ fn visible_projects(headers: &HeaderMap) -> ApiResult<ProjectSelector> {
     };
     let projects = value.to_str().ok().and_then(|text| text.parse().ok());
     projects.ok_or_else(|| {
-        ApiError::Query(format!("the header `{}` is no list of projects", wire::header::PROJECTS))
+        ApiError::Query(format!("header `{}` is not a list of projects", wire::header::PROJECTS))
     })
 }
 
@@ -72,7 +72,7 @@ fn visible_projects(headers: &HeaderMap) -> ApiResult<ProjectSelector> {
 async fn authorize_request(app: &App, mut request: Request) -> ApiResult<(Request, GrantName)> {
     let view = app.backend.view();
     if view.cluster.as_ref().is_some_and(|cluster| !cluster.ready) {
-        let why = "it has not heard yet which access tokens were revoked while it was away";
+        let why = "it does not know yet which access tokens were revoked while it was offline";
         return Err(ApiError::NotReady(vec![why.to_owned()]));
     }
     let token = bearer_token(request.headers())?;

@@ -129,7 +129,7 @@ fn find_one<T>(
 pub(super) fn runtime_id(view: &NodeView, record: &ContainerRecord) -> ApiResult<RuntimeId> {
     require_local(view, record)?;
     record.runtime_id.clone().ok_or_else(|| {
-        ApiError::Conflict(format!("`{}` is {} and not made yet", record.name, record.state))
+        ApiError::Conflict(format!("`{}` is {} and not created yet", record.name, record.state))
     })
 }
 

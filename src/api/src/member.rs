@@ -71,7 +71,7 @@ pub(super) async fn dial(app: &App, node: NodeId) -> Result<MemberStream, String
         why = &mut member_lost => return Err(why),
         stream = timeout(DIAL_TIMEOUT, app.backend.cluster.dial(node)) => stream,
     };
-    stream.unwrap_or_else(|_| Err(format!("no answer within {} s", DIAL_TIMEOUT.as_secs())))
+    stream.unwrap_or_else(|_| Err(format!("no response within {} s", DIAL_TIMEOUT.as_secs())))
 }
 
 /// Resolves with the reason when a member is lost, or when this daemon stops.
@@ -226,7 +226,7 @@ pub async fn get_from_member<T: serde::de::DeserializeOwned>(
     }
     let body = http_body_util::Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
     let body = body.map_err(|error| error.to_string())?.to_bytes();
-    serde_json::from_slice(&body).map_err(|why| format!("its answer is not understood: {why}"))
+    serde_json::from_slice(&body).map_err(|why| format!("invalid response: {why}"))
 }
 
 /// Sends a request without a body to another member. The response's body is ignored if the request succeeds.

@@ -50,7 +50,7 @@ impl NameQuestion {
             RECORD_TYPES.into_iter().find(|(name, _)| name.as_str().eq_ignore_ascii_case(kind));
         let names = RECORD_TYPES.map(|(name, _)| name.to_string()).join(", ");
         let kind =
-            record_type.ok_or_else(|| format!("type: `{kind}` is not known; use {names}"))?;
+            record_type.ok_or_else(|| format!("type: unknown value `{kind}`; use {names}"))?;
         Ok(Self { name: DnsName::from_text(text), kind })
     }
 }
@@ -169,10 +169,10 @@ pub(super) fn node_mesh(
 
 /// The degraded functions of a node, with the reasons.
 fn degradations(mesh: &MeshRecord) -> Vec<String> {
-    let reason = "a process carries the mesh, as its kernel has no WireGuard";
+    let reason = "its kernel has no WireGuard module, so the mesh runs in userspace";
     let device = mesh.degraded.then(|| reason.to_owned());
     let ports = mesh.ingress_degraded.as_ref().map(|why| {
-        format!("its firewall carries the published ports, without the clients' addresses: {why}")
+        format!("its firewall forwards the published ports, which hides client addresses: {why}")
     });
     device.into_iter().chain(ports).collect()
 }
@@ -195,6 +195,6 @@ mod tests {
         );
         assert_eq!(NameQuestion::parse("db", Some("aaaa")).unwrap().kind.0, RecordType::Aaaa);
         let error = NameQuestion::parse("db", Some("MX")).unwrap_err();
-        assert_eq!(error, "type: `MX` is not known; use A, AAAA, SRV, PTR, ANY");
+        assert_eq!(error, "type: unknown value `MX`; use A, AAAA, SRV, PTR, ANY");
     }
 }

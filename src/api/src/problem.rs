@@ -29,7 +29,7 @@ pub(super) enum ApiError {
     #[error("{}", .0.detail)]
     Remote(Box<Problem>),
     /// There is no object with this name or id.
-    #[error("there is no {kind} `{name}`")]
+    #[error("{kind} `{name}` not found")]
     NotFound {
         /// The kind of object, such as `container`.
         kind: &'static str,
@@ -37,7 +37,7 @@ pub(super) enum ApiError {
         name: String,
     },
     /// There is no object with this name or id, and one with a similar name.
-    #[error("there is no {kind} `{name}`")]
+    #[error("{kind} `{name}` not found")]
     Misspelled {
         /// The kind of object, such as `container`.
         kind: &'static str,
@@ -47,7 +47,7 @@ pub(super) enum ApiError {
         suggestion: String,
     },
     /// Several objects match.
-    #[error("`{text}` may be any of these {kind}s: {}", candidates.join(", "))]
+    #[error("`{text}` matches several {kind}s: {}", candidates.join(", "))]
     Ambiguous {
         /// The kind of object, such as `container`.
         kind: &'static str,
@@ -57,7 +57,7 @@ pub(super) enum ApiError {
         candidates: Vec<String>,
     },
     /// Only another node can do this.
-    #[error("`{name}` is node `{node}`'s, and only that node can do this")]
+    #[error("`{name}` is on node `{node}`, and only that node can do this")]
     Elsewhere {
         /// The object's name.
         name: String,
@@ -65,7 +65,7 @@ pub(super) enum ApiError {
         node: String,
     },
     /// The node that must do this does not answer.
-    #[error("node `{node}`, which has it, does not answer: {why}")]
+    #[error("it is on node `{node}`, which is not responding: {why}")]
     Unreachable {
         /// The node's name.
         node: String,
@@ -87,10 +87,10 @@ pub(super) enum ApiError {
     #[error("{0}")]
     BackupFailed(String),
     /// The request needs another node, and there is none.
-    #[error("this node is in no cluster: what runs here can run nowhere else")]
+    #[error("this node is not in a cluster, so there is no other node to run its containers")]
     NoOtherNode,
     /// The request needs the mesh (the WireGuard network between nodes), and this node is in none.
-    #[error("this node is in no mesh: its runtime answers names")]
+    #[error("this node is not in a mesh, so its container runtime resolves names")]
     NoMesh,
     /// A request about certificates was refused.
     #[error("{0}")]
@@ -99,10 +99,10 @@ pub(super) enum ApiError {
     #[error("the cluster has no account with a certificate authority")]
     NoAcmeAccount,
     /// The API has no such path.
-    #[error("the API has nothing at `{0}`")]
+    #[error("the API has no route `{0}`")]
     NoRoute(String),
     /// The path does not support the method.
-    #[error("`{method}` is not possible at `{path}`")]
+    #[error("method `{method}` is not allowed for `{path}`")]
     WrongMethod {
         /// The method.
         method: String,
@@ -110,16 +110,16 @@ pub(super) enum ApiError {
         path: String,
     },
     /// The path or the query is invalid.
-    #[error("the request's address can't be understood: {0}")]
+    #[error("invalid request: {0}")]
     Query(String),
     /// The body can't be parsed.
-    #[error("the request's body can't be understood: {0}")]
+    #[error("invalid request body: {0}")]
     Body(String),
     /// The body has invalid values: all problems.
     #[error("the request has {} problem(s)", .0.len())]
     Invalid(Vec<String>),
     /// The body has the wrong content type.
-    #[error("the body must be `{expected}`, and the request says {actual}")]
+    #[error("the content type must be `{expected}`, but it is {actual}")]
     ContentType {
         /// The content type that the route expects.
         expected: &'static str,
@@ -130,10 +130,10 @@ pub(super) enum ApiError {
     #[error("the body is longer than {0} bytes")]
     TooLarge(usize),
     /// The client did not send the body within this many seconds.
-    #[error("the rest of the body did not come within {0} s")]
+    #[error("the rest of the body did not arrive within {0} s")]
     TooSlow(u64),
     /// The connection failed before the end of the body.
-    #[error("the body broke off: {0}")]
+    #[error("the body is incomplete: {0}")]
     IncompleteBody(String),
     /// A browser sent the request for a web page.
     #[error("the request comes from the web page `{0}`")]
@@ -160,18 +160,18 @@ pub(super) enum ApiError {
     },
     /// An exec or attach session needs an upgrade of the connection.
     #[error(
-        "this is a session: the request must ask for the upgrade to `{}`",
+        "this route opens a session, so the request must upgrade the connection to `{}`",
         wire::frame::PROTOCOL
     )]
     NeedsUpgrade,
     /// A client's frame in a session is invalid.
-    #[error("the session was ended: {0}")]
+    #[error("the session was closed: {0}")]
     Frame(String),
     /// Too many streams are open. The value is the maximum.
-    #[error("{0} streams are open already, the most at a time")]
+    #[error("the limit of {0} open streams is reached")]
     TooManyStreams(usize),
     /// A secret could not be encrypted.
-    #[error("`{name}` could not be sealed: {why}")]
+    #[error("could not encrypt `{name}`: {why}")]
     Encryption {
         /// The secret's key.
         name: String,
@@ -179,7 +179,7 @@ pub(super) enum ApiError {
         why: VaultError,
     },
     /// The node did not answer within this many seconds.
-    #[error("the node did not answer within {0} s")]
+    #[error("the node did not respond within {0} s")]
     NodeSlow(u64),
     /// The node's event loop has ended.
     #[error("the node is stopping")]
@@ -191,7 +191,7 @@ pub(super) enum ApiError {
     #[error("the daemon is stopping")]
     DaemonStopping,
     /// An error inside Fizz.
-    #[error("the answer could not be put together: {0}")]
+    #[error("could not build the response: {0}")]
     Internal(String),
 }
 
@@ -235,25 +235,25 @@ impl ApiError {
             Self::NotFound { kind, .. } => not_found_problem(kind, None),
             Self::Misspelled { kind, suggestion, .. } => not_found_problem(kind, Some(suggestion)),
             Self::Ambiguous { kind, .. } => {
-                (S::CONFLICT, K::Ambiguous, "not unique", disambiguation_hint(kind).into())
+                (S::CONFLICT, K::Ambiguous, "ambiguous", disambiguation_hint(kind).into())
             }
             Self::Elsewhere { node, .. } => {
-                let hint = format!("ask node `{node}`");
+                let hint = format!("send the request to node `{node}`");
                 (S::MISDIRECTED_REQUEST, K::Elsewhere, "on another node", hint)
             }
             Self::Unreachable { .. } => {
-                (S::BAD_GATEWAY, K::NodeUnreachable, "its node does not answer", SEE_NODES.into())
+                (S::BAD_GATEWAY, K::NodeUnreachable, "node unreachable", SEE_NODES.into())
             }
-            Self::Conflict(_) => (S::CONFLICT, K::Conflict, "not in its state", CHECK_STATE.into()),
+            Self::Conflict(_) => (S::CONFLICT, K::Conflict, "invalid state", CHECK_STATE.into()),
             Self::ComposeProject { hint, .. } => compose_problem(hint),
-            Self::BackupFailed(_) => (S::CONFLICT, K::Conflict, "not done", SEE_BACKUPS.into()),
+            Self::BackupFailed(_) => (S::CONFLICT, K::Conflict, "failed", SEE_BACKUPS.into()),
             Self::NoOtherNode => (S::CONFLICT, K::Conflict, "no other node", CREATE_CLUSTER.into()),
             Self::NoMesh => (S::CONFLICT, K::Conflict, "no mesh", ENABLE_MESH.into()),
             Self::Certificate(refusal) => problem_with_hint(refusal, SEE_CERTIFICATES),
-            Self::NoAcmeAccount => (S::NOT_FOUND, K::NotFound, "not there", CREATE_ACCOUNT.into()),
+            Self::NoAcmeAccount => (S::NOT_FOUND, K::NotFound, "not found", CREATE_ACCOUNT.into()),
             Self::NoRoute(_) => (S::NOT_FOUND, K::NoRoute, "no such path", SEE_DOCUMENT.into()),
             Self::WrongMethod { .. } => {
-                (S::METHOD_NOT_ALLOWED, K::Method, "no such method", SEE_DOCUMENT.into())
+                (S::METHOD_NOT_ALLOWED, K::Method, "method not allowed", SEE_DOCUMENT.into())
             }
             Self::Query(_) => bad_request(K::Query, "bad query", SEE_DOCUMENT),
             Self::Body(_) => bad_request(K::Body, "bad body", SEE_DOCUMENT),
@@ -267,9 +267,9 @@ impl ApiError {
                 format!("send `Content-Type: {expected}`"),
             ),
             Self::TooLarge(_) => (S::PAYLOAD_TOO_LARGE, K::TooLarge, "too large", SEND_LESS.into()),
-            Self::TooSlow(_) => (S::REQUEST_TIMEOUT, K::TooSlow, "too slow", RETRY.into()),
+            Self::TooSlow(_) => (S::REQUEST_TIMEOUT, K::TooSlow, "request timeout", RETRY.into()),
             Self::IncompleteBody(_) => bad_request(K::IncompleteBody, "incomplete", RETRY),
-            Self::Origin(_) => (S::FORBIDDEN, K::Origin, "from a web page", NO_BROWSER.into()),
+            Self::Origin(_) => (S::FORBIDDEN, K::Origin, "browser request", NO_BROWSER.into()),
             Self::Unauthenticated(_) => {
                 (S::UNAUTHORIZED, K::Unauthenticated, "not authenticated", GET_TOKEN.into())
             }
@@ -282,7 +282,7 @@ impl ApiError {
             }
             Self::Encryption { why, .. } => encryption_problem(why),
             Self::NodeSlow(_) => {
-                (S::GATEWAY_TIMEOUT, K::NodeSlow, "no answer", CHECK_BEFORE_RETRY.into())
+                (S::GATEWAY_TIMEOUT, K::NodeSlow, "node timeout", CHECK_BEFORE_RETRY.into())
             }
             Self::NodeStopping | Self::DaemonStopping => {
                 (S::SERVICE_UNAVAILABLE, K::Stopping, "stopping", RETRY_AFTER_START.into())
@@ -296,42 +296,42 @@ impl ApiError {
 }
 
 // Hints: what a client can do about a problem.
-const SEE_DOCUMENT: &str = "see /v1/openapi.json for what can be asked";
-const LONGER_ID: &str = "write more of the id, or the whole name";
-const ADD_NODE: &str = "say which node's, with `--node` or `?node=`";
-const ADD_SCOPE: &str = "say whose, with `--project` or `--service`, or with `?scope=`";
+const SEE_DOCUMENT: &str = "see /v1/openapi.json for the valid requests";
+const LONGER_ID: &str = "use a longer prefix of the id, or the full name";
+const ADD_NODE: &str = "specify the node with `--node` or `?node=`";
+const ADD_SCOPE: &str = "specify the scope with `--project`, `--service` or `?scope=`";
 const SEE_BACKUPS: &str = "fix the cause, and run the command again";
-const SEE_NODES: &str = "see how the nodes are with `fizz nodes`, and ask again";
-const SEE_CERTIFICATES: &str = "look at the certificates with `fizz cert ls`";
+const SEE_NODES: &str = "check the nodes with `fizz nodes`, then try again";
+const SEE_CERTIFICATES: &str = "check the certificates with `fizz cert ls`";
 const CREATE_ACCOUNT: &str = "create one with `fizz cert account --email ADDRESS`";
-const SEE_CLUSTER: &str = "`fizz cluster status` shows how this node stands";
-const ENABLE_MESH: &str = "make a cluster with `fizz init`; in one, take `network.driver: bridge` out of all \
-                         nodes' settings";
-const CREATE_CLUSTER: &str = "make a cluster with `fizz init`, and let other nodes join";
-const UNLOCK: &str = "unlock them with `fizz secret unlock`, or ask a node that has them open";
-const SEE_LOG: &str = "see the daemon's log, and report it";
-const FIX_PROBLEMS: &str = "correct what is listed and ask again";
-const SEND_LESS: &str = "send less in one request";
+const SEE_CLUSTER: &str = "check this node with `fizz cluster status`";
+const ENABLE_MESH: &str = "create a cluster with `fizz init`; in an existing cluster, remove `network.driver: bridge` \
+     from the configuration of all nodes";
+const CREATE_CLUSTER: &str = "create a cluster with `fizz init`, then join other nodes to it";
+const UNLOCK: &str = "unlock them with `fizz secret unlock`, or use an unlocked node";
+const SEE_LOG: &str = "check the daemon's log, and report this as a bug";
+const FIX_PROBLEMS: &str = "fix the listed problems and try again";
+const SEND_LESS: &str = "send less data in one request";
 const RETRY: &str = "send the request again";
-const NO_BROWSER: &str =
-    "use the command line or a tool; pages in browsers may not use this socket";
-const GET_TOKEN: &str = "make a token with `fizz access create` on a node, and send it as `Authorization: Bearer TOKEN`";
-const GET_RIGHT: &str = "use a token that has this right: see `fizz access create --help`";
-const GET_TRUSTED: &str = "do it on a node, or use a token of `fizz access create --trusted`";
-const CLOSE_STREAMS: &str = "close a stream (logs, events, stats, exec) and ask again";
+const NO_BROWSER: &str = "use the CLI or another API client; web pages may not use this socket";
+const GET_TOKEN: &str =
+    "run `fizz access create` on a node, and send the token as `Authorization: Bearer TOKEN`";
+const GET_RIGHT: &str = "use a token that has this permission: see `fizz access create --help`";
+const GET_TRUSTED: &str = "run this on a node, or use a token from `fizz access create --trusted`";
+const CLOSE_STREAMS: &str = "close a stream (logs, events, stats, exec) and try again";
 const CHECK_BEFORE_RETRY: &str =
-    "it may still be carried out: look at the state before asking again";
-const RETRY_AFTER_START: &str = "ask again once the daemon runs";
-const REPAIR: &str = "wait, or repair what is listed";
-const CHECK_STATE: &str = "look at the container with `fizz ps --all`";
+    "the request may still take effect: check the current state before you try again";
+const RETRY_AFTER_START: &str = "try again when the daemon is running";
+const REPAIR: &str = "wait, or fix the listed problems";
+const CHECK_STATE: &str = "check the container with `fizz ps --all`";
 
 fn upgrade_problem() -> ProblemType {
     let hint = format!("send `Connection: Upgrade` and `Upgrade: {}`", wire::frame::PROTOCOL);
-    (StatusCode::UPGRADE_REQUIRED, K::Upgrade, "needs an upgrade", hint)
+    (StatusCode::UPGRADE_REQUIRED, K::Upgrade, "upgrade required", hint)
 }
 
 fn compose_problem(hint: &str) -> ProblemType {
-    (StatusCode::CONFLICT, K::ComposeProject, "a project of Docker Compose", hint.to_owned())
+    (StatusCode::CONFLICT, K::ComposeProject, "conflict with Docker Compose", hint.to_owned())
 }
 
 /// How to name one of several objects of this kind.
@@ -351,7 +351,7 @@ fn denied_problem(hint: &str) -> ProblemType {
 /// The problem of another node is passed on with its status and its hint.
 fn remote_problem(problem: &wire::Problem) -> ProblemType {
     let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::BAD_GATEWAY);
-    (status, problem.kind.clone(), "another node refused", problem.hint.clone())
+    (status, problem.kind.clone(), "refused by another node", problem.hint.clone())
 }
 
 fn bad_request(kind: K, title: &'static str, hint: &str) -> ProblemType {
@@ -364,7 +364,7 @@ fn encryption_problem(why: &VaultError) -> ProblemType {
     if *why == VaultError::Locked {
         return (StatusCode::CONFLICT, K::Conflict, "locked", UNLOCK.into());
     }
-    (StatusCode::INTERNAL_SERVER_ERROR, K::Encryption, "not sealed", SEE_LOG.into())
+    (StatusCode::INTERNAL_SERVER_ERROR, K::Encryption, "encryption failed", SEE_LOG.into())
 }
 
 /// An object of this kind does not exist. The hint is the similar name, or how to list the objects.
@@ -372,17 +372,17 @@ fn not_found_problem(kind: &str, suggestion: Option<&str>) -> ProblemType {
     let hint = match suggestion {
         Some(name) => format!("did you mean `{name}`?"),
         None => match kind {
-            "access token" => "list what there is: `fizz access ls`".to_owned(),
-            "certificate" => "list what there is: `fizz cert ls`".to_owned(),
-            "node" => "list what there is: `fizz nodes`".to_owned(),
-            "label" => "list what there is: `fizz node inspect`".to_owned(),
-            "secret" => "list what there is: `fizz secret ls`".to_owned(),
-            "version" => "list what there is: `fizz history`".to_owned(),
-            "volume" => "list what there is: `fizz volume ls`".to_owned(),
-            kind => format!("list what there is: GET /v1/{kind}s"),
+            "access token" => "list access tokens with `fizz access ls`".to_owned(),
+            "certificate" => "list certificates with `fizz cert ls`".to_owned(),
+            "node" => "list nodes with `fizz nodes`".to_owned(),
+            "label" => "list labels with `fizz node inspect`".to_owned(),
+            "secret" => "list secrets with `fizz secret ls`".to_owned(),
+            "version" => "list versions with `fizz history`".to_owned(),
+            "volume" => "list volumes with `fizz volume ls`".to_owned(),
+            kind => format!("list them with GET /v1/{kind}s"),
         },
     };
-    (StatusCode::NOT_FOUND, K::NotFound, "not there", hint)
+    (StatusCode::NOT_FOUND, K::NotFound, "not found", hint)
 }
 
 /// For a conflict, the refusal itself says what to do, and `conflict_hint` shows how to see the state that it is about.
@@ -402,8 +402,8 @@ fn refusal_problem(refusal: &Refusal) -> ProblemType {
         Refusal::VersionConflict { .. } => (
             S::PRECONDITION_FAILED,
             K::VersionConflict,
-            "another change came first",
-            "plan again and look at what changed".into(),
+            "version conflict",
+            "plan again and review what changed".into(),
         ),
         Refusal::Elsewhere(_) => {
             (S::MISDIRECTED_REQUEST, K::Elsewhere, "on another node", SEE_NODES.into())
@@ -411,15 +411,15 @@ fn refusal_problem(refusal: &Refusal) -> ProblemType {
         Refusal::StorageUnavailable(_) => (
             S::INSUFFICIENT_STORAGE,
             K::StorageUnavailable,
-            "the node's disk takes no changes",
-            "make room on the disk of its `data_dir`, or have it take writes; then ask again"
+            "the node's disk is not writable",
+            "free up space on the disk of its `data_dir`, or make it writable; then try again"
                 .into(),
         ),
         Refusal::Conflict(_) => (
             S::CONFLICT,
             K::Conflict,
-            "not possible as things are",
-            "look at the state with `fizz ps --all`, then ask again".into(),
+            "conflict with the current state",
+            "check the current state with `fizz ps --all`, then try again".into(),
         ),
     }
 }
@@ -430,26 +430,26 @@ fn runtime_problem(error: &RuntimeError) -> ProblemType {
         RuntimeError::Unreachable { runtime, .. } => (
             S::SERVICE_UNAVAILABLE,
             K::RuntimeUnreachable,
-            "the container runtime does not answer",
-            format!("start {runtime}; Fizz goes on by itself once it answers"),
+            "the container runtime is not responding",
+            format!("start {runtime}; Fizz resumes automatically when it responds"),
         ),
         RuntimeError::Absent(_) => (
             S::SERVICE_UNAVAILABLE,
             K::RuntimeUnreachable,
             "there is no container runtime",
-            "install or start one; Fizz goes on by itself once it answers".into(),
+            "install or start one; Fizz resumes automatically when it responds".into(),
         ),
         RuntimeError::NotFound { .. } => (
             S::NOT_FOUND,
             K::NotFound,
-            "not there",
-            "look at what the runtime has with `fizz ps --all`".into(),
+            "not found",
+            "list the containers with `fizz ps --all`".into(),
         ),
         RuntimeError::Conflict(_) => (
             S::CONFLICT,
             K::Conflict,
-            "in use or in the way",
-            "remove what is in the way, or choose another name".into(),
+            "already in use",
+            "remove the conflicting resource, or choose another name".into(),
         ),
         RuntimeError::NoAddresses { .. } => (
             S::CONFLICT,
@@ -460,20 +460,20 @@ fn runtime_problem(error: &RuntimeError) -> ProblemType {
         RuntimeError::Unauthorized { registry, .. } => (
             S::FORBIDDEN,
             K::RegistryUnauthorized,
-            "the registry refused",
-            format!("log in with `docker login {registry}` and ask again"),
+            "the registry denied access",
+            format!("log in with `docker login {registry}` and try again"),
         ),
         RuntimeError::Unsupported(_) => (
             S::NOT_IMPLEMENTED,
             K::Unsupported,
-            "the container runtime cannot do this",
-            "upgrade the runtime, or take the setting out".into(),
+            "not supported by the container runtime",
+            "upgrade the runtime, or remove the setting".into(),
         ),
         RuntimeError::Failed { .. } => (
             S::BAD_GATEWAY,
             K::RuntimeFailed,
-            "the container runtime refused",
-            "the reason is the runtime's own; correct it and ask again".into(),
+            "container runtime error",
+            "this error comes from the container runtime; fix its cause and try again".into(),
         ),
     }
 }

@@ -202,14 +202,14 @@ async fn relay(mut connection: Connection, client: OnUpgrade, node: OnUpgrade) {
         Ok(Ok((Err(why), _) | (_, Err(why)))) => {
             return debug!(%why, "a session's connection was not upgraded");
         }
-        Ok(Err(why)) => return debug!(why, "a session's node is lost"),
+        Ok(Err(why)) => return debug!(why, "lost the connection to a session's node"),
         Err(_) => return debug!("a session's connection was not upgraded in time"),
     };
     let (mut client, mut node) = (TokioIo::new(client), TokioIo::new(node));
     match connection.wait_for(copy_bidirectional(&mut client, &mut node)).await {
         Ok(Ok(_)) => {}
         Ok(Err(why)) => debug!(%why, "a session was interrupted"),
-        Err(why) => debug!(why, "a session's node is lost"),
+        Err(why) => debug!(why, "lost the connection to a session's node"),
     }
 }
 

@@ -44,6 +44,6 @@ async fn serve_connection(stream: UnixStream, router: Router) {
     match timeout(CONNECTION_TIMEOUT, connection).await {
         Ok(Ok(())) => {}
         Ok(Err(why)) => debug!(%why, "a connection ended early"),
-        Err(_) => debug!("a request took too long"),
+        Err(_) => debug!("a request timed out"),
     }
 }

@@ -121,7 +121,7 @@ pub(super) fn explanation(
     let placed =
         assignments.iter().map(|(slot, node, why)| match failure(view, key, *slot, *node) {
             Some(failure) => {
-                replica_place(*slot, Some(*node), &format!("{why}, but does not run: {failure}"))
+                replica_place(*slot, Some(*node), &format!("{why}, but is not running: {failure}"))
             }
             None => replica_place(*slot, Some(*node), why),
         });

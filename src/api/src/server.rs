@@ -47,10 +47,10 @@ use super::{
 
 /// The response to a connection beyond the limit, which gets no task and no buffer.
 const TOO_MANY_CONNECTIONS: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\n\
-Content-Type: application/problem+json\r\nConnection: close\r\nContent-Length: 193\r\n\r\n\
+Content-Type: application/problem+json\r\nConnection: close\r\nContent-Length: 190\r\n\r\n\
 {\"type\":\"urn:fizz:too-many-connections\",\"title\":\"busy\",\"status\":503,\
-\"detail\":\"the daemon has as many connections as it takes\",\
-\"hint\":\"close connections, or ask again in a moment\",\"problems\":[]}";
+\"detail\":\"the daemon has reached its connection limit\",\
+\"hint\":\"close connections, or try again in a moment\",\"problems\":[]}";
 
 /// Serves until `shutdown` resolves, and then lets requests in flight finish within [`Limits::shutdown_timeout`].
 /// Streams of events end at once, and other streams end with an error.
@@ -96,7 +96,7 @@ pub async fn serve(
                 }
                 Ok((stream, _)) => reject_connection(&stream),
                 Err(why) => {
-                    warn!(%why, "no connection could be accepted");
+                    warn!(%why, "could not accept a connection");
                     sleep(ACCEPT_PAUSE).await;
                 }
             },
@@ -115,7 +115,7 @@ pub async fn serve(
 /// writing fails nevertheless, the client only sees that the connection is closed.
 fn reject_connection(stream: &UnixStream) {
     if let Err(why) = stream.try_write(TOO_MANY_CONNECTIONS) {
-        debug!(%why, "a connection too many was closed without a word");
+        debug!(%why, "closed a connection without a response: the connection limit is reached");
     }
 }
 
@@ -186,7 +186,7 @@ async fn serve_connection(
     let token = TokenInUse::new();
     tokio::select! {
         () = serve_requests(stream, peer, token.clone(), router, &app) => {}
-        () = token.wait_until_invalid(&app.backend) => debug!("a connection ended with its access token"),
+        () = token.wait_until_invalid(&app.backend) => debug!("closed a connection: its access token is no longer valid"),
     }
 }
 

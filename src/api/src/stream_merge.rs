@@ -122,7 +122,7 @@ impl<S: ContainerStreamSource> MergedStreams<S> {
         match item {
             Some(Ok(item)) => self.source.convert(&container.record, item),
             Some(Err(why)) => {
-                debug!(container = %container.record.name, %why, "a stream broke off");
+                debug!(container = %container.record.name, %why, "a stream was interrupted");
                 None
             }
             None => {

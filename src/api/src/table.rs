@@ -129,7 +129,7 @@ impl Route {
         let route =
             Self { path, method, right, responder, handler, operation, schemas: Vec::new() };
         let problem = ResponseBuilder::new()
-            .description("What is wrong, why, and what to do next")
+            .description("The error, its cause, and how to fix it")
             .content("application/problem+json", Content::new(Some(reference::<wire::Problem>())));
         route.add_schema::<wire::Problem>().add_response("default", problem.build())
     }
@@ -291,8 +291,8 @@ pub(super) fn build(routes: Vec<Route>) -> RouteTable {
         .title("Fizz")
         .version(env!("CARGO_PKG_VERSION"))
         .description(Some(
-            "The HTTP interface of a Fizz node: on its Unix socket, and where `api.listen` says, by TLS with access \
-             tokens. `x-fizz-right` is the role that a token needs.",
+            "The HTTP API of a Fizz node. It is served on the node's Unix socket, and on `api.listen` with TLS and \
+             access tokens. `x-fizz-right` is the role that a token needs.",
         ));
     // Clients of the Unix socket need no token.
     let security = [
@@ -312,7 +312,7 @@ const TOKEN_SCHEME: &str = "token";
 
 fn token_scheme() -> SecurityScheme {
     let scheme = HttpBuilder::new().scheme(HttpAuthScheme::Bearer);
-    let description = "An access token, as `fizz access create` prints it";
+    let description = "An access token from `fizz access create`";
     SecurityScheme::Http(scheme.description(Some(description)).build())
 }
 

@@ -26,12 +26,12 @@ pub struct Bundle {
 pub enum BundleError {
     /// There is no certificate.
     #[error(
-        "there is no certificate in PEM, which begins with `-----BEGIN CERTIFICATE-----`; convert DER or PKCS #12 with `openssl`"
+        "no PEM certificate found (it starts with `-----BEGIN CERTIFICATE-----`); convert DER or PKCS #12 with `openssl`"
     )]
     NoCertificate,
     /// There is no key, or it has a passphrase.
     #[error(
-        "there is no private key in PEM without a passphrase; `openssl pkey -in FILE` prints it so"
+        "no unencrypted PEM private key found; convert or decrypt the key with `openssl pkey -in FILE`"
     )]
     NoKey,
     /// The certificate cannot be decoded.

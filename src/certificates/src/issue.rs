@@ -22,15 +22,13 @@ const BACKDATING: Millis = Millis::from_secs(60);
 /// Signs a certificate for a host with a user's authority. It expires with the authority at the latest.
 pub fn issue(authority: &Bundle, host: &HostName, now: WallTime) -> Result<Bundle, String> {
     if authority.info.not_after <= now + BACKDATING {
-        return Err(
-            "the authority has expired; add a new one with `fizz cert add --authority`".to_owned()
-        );
+        return Err("the CA has expired; add a new one with `fizz cert add --authority`".to_owned());
     }
     let certificate = first_certificate(&authority.pem).map_err(|error| error.to_string())?;
     let key = PrivateKeyDer::from_pem_slice(authority.pem.as_bytes())
         .map_err(|error| error.to_string())?;
     let key = KeyPair::try_from(&key).map_err(|_| {
-        "the authority's key must be RSA, ECDSA or Ed25519 in PKCS #8; `openssl pkey -in FILE` converts it".to_owned()
+        "the CA's key must be RSA, ECDSA or Ed25519 in PKCS #8; convert it with `openssl pkey -in FILE`".to_owned()
     })?;
     let sign = || {
         let issuer = Issuer::from_ca_cert_der(&certificate, key)?;

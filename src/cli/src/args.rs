@@ -25,7 +25,7 @@ use crate::{
     security::{access, secrets},
 };
 
-/// Run Compose projects on your machines.
+/// Run Compose projects across your machines.
 #[derive(Debug, Parser)]
 #[command(name = "fizz", version, propagate_version = false, max_term_width = 100)]
 pub(super) struct Cli<D: Args> {
@@ -44,7 +44,7 @@ pub(super) enum Command<D: Args> {
     Up(up::UpArgs),
     /// Stop and remove containers and networks
     Down(down::DownArgs),
-    /// Create containers, without starting them
+    /// Create containers without starting them
     Create(up::CreateArgs),
     /// List containers
     Ps(ps::PsArgs),
@@ -64,7 +64,7 @@ pub(super) enum Command<D: Args> {
     Restart(actions::RestartArgs),
     /// Force stop service containers
     Kill(actions::KillArgs),
-    /// Removes stopped service containers
+    /// Remove stopped service containers
     Rm(actions::RmArgs),
     /// Scale services
     Scale(actions::ScaleArgs),
@@ -76,7 +76,7 @@ pub(super) enum Command<D: Args> {
     Build(build::BuildArgs),
     /// List images used by the created containers
     Images(images::ImagesArgs),
-    /// Manage the images that the cluster stores itself, without a registry
+    /// Manage images stored in the cluster, without a registry
     #[command(subcommand)]
     Image(image::ImageCommand),
     /// Print the public port for a port binding
@@ -85,26 +85,26 @@ pub(super) enum Command<D: Args> {
     Stats(stats::StatsArgs),
     /// Display the running processes
     Top(top::TopArgs),
-    /// Receive real time events from containers
+    /// Stream real-time events from containers
     Events(events::EventsArgs),
-    /// Show everything about containers
+    /// Display detailed information on containers
     Inspect(inspect::InspectArgs),
     /// Block until containers of all (or specified) services stop
     Wait(wait::WaitArgs),
     /// Copy files/folders between a service container and the local filesystem
     Cp(cp::CpArgs),
-    /// Say why a service's replicas are where they are, or have no place
+    /// Explain where a service's replicas are placed, or why they can't be
     Explain(explain::ExplainArgs),
-    /// Look names up, as containers do
+    /// Resolve names as containers do
     #[command(subcommand)]
     Dns(dns::DnsCommand),
-    /// Look into what comes to published ports
+    /// Inspect traffic to published ports
     #[command(subcommand)]
     Ingress(ingress::IngressCommand),
-    /// Look at HTTP routes and their requests
+    /// Inspect HTTP routes and their requests
     #[command(subcommand)]
     Http(http::HttpCommand),
-    /// Manage the certificates of HTTP routes
+    /// Manage TLS certificates for HTTP routes
     #[command(subcommand, visible_alias = "certs")]
     Cert(certificates::CertCommand),
     /// Manage networks
@@ -112,12 +112,12 @@ pub(super) enum Command<D: Args> {
     Network(network::NetworkCommand),
     /// List the versions of a project, newest first
     History(history::HistoryArgs),
-    /// Go back to what a project, or a service of it, was
+    /// Roll back a project or service to an earlier version
     Rollback(rollout::RollbackArgs),
-    /// Look at changes in progress; pause, resume, promote and abort them
+    /// Inspect, pause, resume, promote or abort rollouts
     #[command(subcommand)]
     Rollout(rollout::RolloutCommand),
-    /// Show what goes on in a project until it is done
+    /// Follow a project's progress until its changes are complete
     Watch(rollout::WatchArgs),
     /// Manage volumes
     #[command(subcommand)]
@@ -125,24 +125,24 @@ pub(super) enum Command<D: Args> {
     /// List the volumes of the project
     #[command(args_conflicts_with_subcommands = true)]
     Volumes(volumes::VolumesArgs),
-    /// Manage secrets that are kept in the cluster
+    /// Manage secrets stored in the cluster
     #[command(subcommand, visible_alias = "secrets")]
     Secret(secrets::SecretCommand),
     /// Parse, resolve and render the Compose file in canonical format
     Config(crate::projects::config::ConfigArgs),
-    /// Make a cluster of this node, for others to join
+    /// Create a cluster with this node as its first member
     Init(cluster::InitArgs),
-    /// Join this node to a cluster, by one of its members
+    /// Join this node to a cluster
     Join(cluster::JoinArgs),
-    /// Take this node out of its cluster
+    /// Remove this node from its cluster
     Leave(cluster::LeaveArgs),
-    /// Look after the cluster itself
+    /// Manage the cluster
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Manage tokens, with which nodes join
+    /// Manage join tokens
     #[command(subcommand, visible_alias = "tokens")]
     Token(tokens::TokenCommand),
-    /// Manage access tokens, with which machines use the API from elsewhere
+    /// Manage access tokens for remote use of the API
     #[command(subcommand)]
     Access(access::AccessCommand),
     /// List nodes
@@ -150,38 +150,38 @@ pub(super) enum Command<D: Args> {
     /// Manage nodes
     #[command(subcommand)]
     Node(nodes::NodeCommand),
-    /// Take all containers off a node, and give it no new ones
+    /// Move all containers off a node and stop scheduling new ones on it
     Drain(drain::DrainArgs),
-    /// Give a node no new containers; what runs on it stays
+    /// Stop scheduling new containers on a node; existing ones keep running
     Cordon(drain::NodeArgs),
-    /// Give a node containers again, after `cordon` or `drain`
+    /// Resume scheduling containers on a node after `cordon` or `drain`
     Uncordon(drain::NodeArgs),
-    /// Give nodes that came late their share of what runs
+    /// Spread replicas evenly over all nodes
     Rebalance(rebalance::RebalanceArgs),
-    /// Look what is wrong with a node or a machine, and say what to do about it
+    /// Diagnose a node and suggest fixes
     Doctor(Box<doctor::DoctorArgs<D>>),
-    /// Manage contexts: names for daemons, also on other machines
+    /// Manage contexts: named connections to local or remote daemons
     #[command(subcommand)]
     Context(context::ContextCommand),
-    /// Run a cluster on this machine, to try Fizz and to test it
+    /// Run a test cluster on this machine
     #[command(subcommand)]
     Lab(lab::LabCommand),
-    /// Show the versions of Fizz and of what is under it
+    /// Show version information for Fizz and the components it uses
     Version(version::VersionArgs),
-    /// Print a completion script for a shell
+    /// Print a shell completion script
     #[command(visible_alias = "completions")]
     Completion(completion::CompletionArgs),
-    /// Write man pages into a directory
+    /// Write man pages to a directory
     #[command(hide = true)]
     Man(manual::ManArgs),
-    /// Print what the last word of an unfinished command line may name; completion scripts ask
+    /// Print completions for the last word of a command line (used by completion scripts)
     #[command(hide = true)]
     CompleteNames(completion::NamesArgs),
-    /// Run this machine's part of the cluster
+    /// Run the Fizz daemon on this machine
     Daemon(D),
-    /// Take away what a daemon that was stopped has left behind, before Fizz is removed
+    /// Clean up after a stopped daemon, before uninstalling Fizz
     Reset(D),
-    /// Be a WireGuard device, where the kernel has none; the daemon starts it
+    /// Run a userspace WireGuard device (started by the daemon if the kernel has no WireGuard)
     #[command(hide = true)]
     WireguardDevice(WireguardDeviceArgs),
 }
@@ -189,10 +189,10 @@ pub(super) enum Command<D: Args> {
 /// `fizz wireguard-device`.
 #[derive(Args, Debug)]
 pub(super) struct WireguardDeviceArgs {
-    /// The device's name
+    /// Device name
     #[arg(long, value_name = "NAME")]
     pub(super) name: String,
-    /// The socket on which it is spoken to
+    /// Path of the control socket
     #[arg(long, value_name = "PATH")]
     pub(super) control: PathBuf,
 }

@@ -61,14 +61,14 @@ complete -c fizz -f -n __fizz_find_names -a '$__fizz_names'
 /// `fizz completion`.
 #[derive(Args, Debug)]
 pub(super) struct CompletionArgs {
-    /// The shell
+    /// Shell to generate the script for
     pub(super) shell: Shell,
 }
 
 /// `fizz complete-names`.
 #[derive(Args, Debug)]
 pub(super) struct NamesArgs {
-    /// The command line up to the cursor, in words
+    /// Words of the command line up to the cursor
     #[arg(last = true)]
     pub(super) words: Vec<String>,
 }

@@ -52,7 +52,7 @@ pub(super) enum CliError {
     #[error("interrupted")]
     Interrupted,
     /// The reader of standard output has closed its end.
-    #[error("the reader of the output is gone")]
+    #[error("the output pipe was closed")]
     BrokenPipe,
 }
 

@@ -14,7 +14,7 @@ use super::{
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Global options")]
 pub(super) struct Globals {
-    /// Compose file; several are merged, `-` is standard input
+    /// Compose file; repeat to merge several, or use `-` for standard input
     #[arg(short, long, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
     pub(super) file: Vec<String>,
     /// Project name
@@ -23,26 +23,26 @@ pub(super) struct Globals {
     /// Profile to enable
     #[arg(long, value_name = "NAME")]
     pub(super) profile: Vec<String>,
-    /// File of variables instead of `.env`
+    /// Environment file to use instead of `.env`
     #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
     pub(super) env_file: Vec<String>,
-    /// Project folder instead of that of the first Compose file
+    /// Project directory [default: the directory of the first Compose file]
     #[arg(long, value_name = "DIR", value_hint = clap::ValueHint::DirPath)]
     pub(super) project_directory: Option<String>,
-    /// The daemon's socket, or https://NODE,... with an access token in FIZZ_TOKEN_FILE (also FIZZ_HOST) [default:
+    /// Daemon socket, or https://NODE,... with an access token in FIZZ_TOKEN_FILE (also FIZZ_HOST) [default:
     /// unix:///run/fizz/fizz.sock]
     #[arg(long, value_name = "unix://PATH")]
     pub(super) host: Option<String>,
-    /// The context whose daemon is meant (also FIZZ_CONTEXT) [default: that of `fizz context use`]
+    /// Context to use (also FIZZ_CONTEXT) [default: the one set by `fizz context use`]
     #[arg(long, value_name = "CONTEXT")]
     pub(super) context: Option<String>,
-    /// Take warnings about Compose files for errors
+    /// Treat Compose file warnings as errors
     #[arg(long)]
     pub(super) strict: bool,
-    /// When to use colours and moving lines [default: auto]
+    /// When to use colours and animated output [default: auto]
     #[arg(long, value_name = "WHEN")]
     pub(super) ansi: Option<Ansi>,
-    /// How to show progress [default: auto]
+    /// Type of progress output [default: auto]
     #[arg(long, value_name = "TYPE")]
     pub(super) progress: Option<ProgressMode>,
 }

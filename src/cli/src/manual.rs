@@ -14,7 +14,7 @@ use super::{error::CliError, invocation::Invocation};
 /// `fizz man`.
 #[derive(Args, Debug)]
 pub(super) struct ManArgs {
-    /// Where to write them
+    /// Directory to write the man pages to
     #[arg(value_hint = clap::ValueHint::DirPath)]
     pub(super) directory: PathBuf,
 }

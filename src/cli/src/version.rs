@@ -14,7 +14,7 @@ use super::{
 /// `fizz version`.
 #[derive(Args, Debug)]
 pub(super) struct VersionArgs {
-    /// Show only this command's version number
+    /// Show only the client's version number
     #[arg(long)]
     pub(super) short: bool,
     #[command(flatten)]

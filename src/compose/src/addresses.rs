@@ -36,8 +36,8 @@ pub(super) fn check(model: &Node, scale: &BTreeMap<String, u32>, problems: &mut 
                 if let Some(owner) = owner {
                     // This is only a warning, as the user may start just one of the two services.
                     let message = format!(
-                        "service `{owner}` has {address} on network `{network}`, too, and only one of them \
-                         can run; choose another address"
+                        "service `{owner}` also uses {address} on network `{network}`, so only one of them can run; \
+                         choose another address"
                     );
                     problems.warn(node.position, &attachment_path.key(key), message);
                 }
@@ -70,7 +70,7 @@ fn address_problem(model: &Node, network: &str, address: IpAddr) -> Option<Strin
     }
     let subnets: Vec<String> = subnets.iter().map(ToString::to_string).collect();
     Some(format!(
-        "{address} is in no subnet of network `{network}`; choose an address of {}",
+        "{address} is not in any subnet of network `{network}`; choose an address in {}",
         subnets.join(" or ")
     ))
 }
@@ -117,8 +117,8 @@ mod tests {
         assert_eq!(
             check_with_scale(&[]),
             [
-                "services.c.networks.n.ipv4_address: 10.8.0.1 is in no subnet of network `n`; choose an address of 10.9.0.0/24",
-                "services.b.networks.n.ipv4_address: service `a` has 10.9.0.7 on network `n`, too, and only one of them can run; choose another address",
+                "services.c.networks.n.ipv4_address: 10.8.0.1 is not in any subnet of network `n`; choose an address in 10.9.0.0/24",
+                "services.b.networks.n.ipv4_address: service `a` also uses 10.9.0.7 on network `n`, so only one of them can run; choose another address",
             ]
         );
     }

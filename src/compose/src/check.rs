@@ -48,10 +48,13 @@ mod tests {
     #[test]
     fn a_project_that_cannot_run_is_refused() {
         for (service, expected) in [
-            (json!({"image": "Shop/Web:1"}), "services.web.image: `Shop/Web:1` is not the name"),
+            (
+                json!({"image": "Shop/Web:1"}),
+                "services.web.image: `Shop/Web:1` is not a valid image",
+            ),
             (
                 json!({"image": "a", "x-fizz": {"cron": {"schedule": "0 25 * * *"}}}),
-                "services.web.x-fizz.cron.schedule: `25` is not a hour",
+                "services.web.x-fizz.cron.schedule: `25` is not a valid hour",
             ),
             (
                 json!({"image": "a", "x-fizz": {"cron": {

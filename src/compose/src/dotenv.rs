@@ -67,7 +67,7 @@ pub fn parse_raw(
             return Err(format!("line {number}: no variable name in {line:?}; write NAME=value"));
         }
         if key.contains(char::is_whitespace) {
-            return Err(format!("line {number}: variable {key:?} contains white space; remove it"));
+            return Err(format!("line {number}: variable {key:?} contains whitespace; remove it"));
         }
         if let Some(value) = value {
             variables.insert(key.into(), value);
@@ -154,15 +154,14 @@ impl<'a> Parser<'a> {
             }
             let line = rest.lines().next().unwrap_or_default();
             return Err(format!(
-                "unexpected character \"{invalid_char}\" in variable name \"{line}\"; names are letters, \
-                 digits and _.-[]"
+                "unexpected character \"{invalid_char}\" in variable name \"{line}\"; use only letters, digits and _.-[]"
             ));
         }
         if key.contains(is_blank) {
             return Err(format!("variable name \"{key}\" cannot contain a space; remove it"));
         }
         if key.is_empty() {
-            return Err("a value without a name; write NAME=value".into());
+            return Err("missing variable name; write NAME=value".into());
         }
         self.offset += end + usize::from(has_value);
         if has_value {
@@ -234,8 +233,9 @@ impl<'a> Parser<'a> {
         let expanded = template::substitute(value, &mut file_variables);
         for name in file_variables.unset_variables {
             if self.warned_variables.insert(name.clone()) {
-                let message =
-                    format!("the \"{name}\" variable is not set, a blank string is used; set it");
+                let message = format!(
+                    "the \"{name}\" variable is not set, defaulting to a blank string; set it"
+                );
                 self.warnings.push((offset, message));
             }
         }
@@ -350,7 +350,7 @@ mod tests {
     #[test]
     fn a_space_lookalike_before_a_comment_gets_a_warning() {
         let text = read("A=1\u{a0}# c").1.to_string();
-        assert!(text.starts_with(".env:1:4: here is a no-break space, "), "{text}");
+        assert!(text.starts_with(".env:1:4: found a no-break space ("), "{text}");
     }
 
     #[test]
@@ -403,7 +403,7 @@ mod tests {
             ("\nA='x\ny", ".env:2:3: unterminated quoted value 'x"),
             ("A=${B", ".env:1:3: invalid interpolation format"),
             ("A=${B:?no}", ".env:1:3: required variable B is missing a value: no"),
-            ("=1", ".env:1:1: a value without a name"),
+            ("=1", ".env:1:1: missing variable name"),
         ] {
             let text = read(text).1.to_string();
             assert!(text.starts_with(start), "{text}");

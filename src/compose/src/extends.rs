@@ -105,7 +105,7 @@ impl ExtendsResolver<'_, '_> {
         };
         if !self.files[target].services.contains_key(&reference.service) {
             let message = format!(
-                "cannot extend service {name:?}: service {:?} not found in {}; name one of: {}",
+                "cannot extend service {name:?}: service {:?} not found in {}; use one of: {}",
                 reference.service,
                 self.reader.display_name(&self.files[target].path),
                 self.files[target]
@@ -177,7 +177,7 @@ impl ExtendsResolver<'_, '_> {
         }
         let Some(remaining) = self.budget.checked_sub(count_values(base)) else {
             let message = format!(
-                "extended services come to more than {INHERITED_VALUES_MAX} values; extend smaller ones"
+                "extended services contain more than {INHERITED_VALUES_MAX} values; extend smaller ones"
             );
             self.reader.error(reference.position, tree_path, message);
             return None;
@@ -220,7 +220,7 @@ impl ExtendsResolver<'_, '_> {
         let Some(Value::Map(services)) = services.map(|service| service.node.value) else {
             let display_name = self.reader.display_name(&path);
             let message =
-                format!("{display_name} has no mapping `services`; extend a file that has one");
+                format!("{display_name} has no `services` mapping; extend a file that has one");
             self.reader.error(position, &tree_path, message);
             return None;
         };
@@ -239,7 +239,7 @@ fn parse_reference(extends: &Node, name: &str) -> Result<Reference, String> {
         Value::Null | Value::List(_) => None,
     };
     let file = extends.get("file").filter(|node| node.value != Value::Null);
-    let path = file.map(|node| node.as_text().ok_or("`file` must be a path, as text"));
+    let path = file.map(|node| node.as_text().ok_or("`file` must be a path string"));
     match service {
         Some(service) => Ok(Reference {
             service: service.into(),
@@ -256,7 +256,7 @@ fn parse_reference(extends: &Node, name: &str) -> Result<Reference, String> {
 pub(super) fn remote_file_error(name: &str) -> Option<String> {
     let is_remote = name.contains("://") || name.starts_with("git@") || name.starts_with("oci:");
     is_remote.then(|| {
-        format!("{name} is not on this machine; fetch it first and refer to the local file")
+        format!("{name} is not a local file; download it first and refer to the local copy")
     })
 }
 

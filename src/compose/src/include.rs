@@ -78,7 +78,7 @@ fn parse_item(reader: &mut Reader<'_>, item: &Node, tree_path: &tree::Path) -> O
         }
         Value::Null | Value::List(_) => {
             let message =
-                format!("this is {}; write a path, or a mapping with `path:`", item.kind());
+                format!("expected a path or a mapping with `path:`, found {}", item.kind());
             reader.error(item.position, tree_path, message);
             return None;
         }
@@ -97,22 +97,21 @@ fn parse_item(reader: &mut Reader<'_>, item: &Node, tree_path: &tree::Path) -> O
                 reader.error(
                     node.position,
                     &tree_path,
-                    format!("this is {}; write a path", node.kind()),
+                    format!("expected a path, found {}", node.kind()),
                 );
                 is_valid = false;
             }
             (key, _) if key.starts_with("x-") => {}
             (key, _) => {
                 let message = format!(
-                    "unknown key `{key}`, which is ignored; known are path, env_file and \
-                     project_directory"
+                    "unknown key `{key}` is ignored; valid keys are path, env_file and project_directory"
                 );
                 reader.problems.warn(entry.key_position, &tree_path, message);
             }
         }
     }
     if parsed.paths.is_empty() && is_valid {
-        reader.error(item.position, tree_path, "`path` is missing; say which file to include");
+        reader.error(item.position, tree_path, "`path` is missing; specify the file to include");
         is_valid = false;
     }
     parsed.folder = parsed.folder.filter(|folder| !folder.is_empty());
@@ -150,7 +149,7 @@ fn load_included(
             .chain([main])
             .map(|path| reader.display_name(path))
             .collect();
-        let message = format!("include cycle detected: {}; break it", chain.join(" includes "));
+        let message = format!("include cycle detected: {}; remove one", chain.join(" includes "));
         reader.error(position, tree_path, message);
         return None;
     }

@@ -313,7 +313,8 @@ mod tests {
         for model in [with_jobs(&model), Some(model)].into_iter().flatten() {
             let mut problems = Problems::default();
             assert_eq!(decode::project(&to_tree(&model), &mut problems), None);
-            let expected = "services.web-pre_start-0: an init container of `web` is called so";
+            let expected =
+                "services.web-pre_start-0: an init container of `web` already has this name";
             assert!(problems.to_string().starts_with(expected), "{problems}");
             assert_eq!(model["services"]["web-pre_start-0"], json!({"image": "other"}));
         }

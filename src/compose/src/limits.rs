@@ -67,8 +67,8 @@ pub(super) fn check(root: &Node, problems: &mut Problems) -> bool {
         problems.error(position, &path, message);
     } else if items > LIST_ITEMS_MAX {
         let message = format!(
-            "the services list more than {LIST_ITEMS_MAX} mounts, networks, dependencies and the like; \
-             split the project"
+            "the services have more than {LIST_ITEMS_MAX} mounts, networks, dependencies and other list items; split \
+             the project"
         );
         problems.error(position, &path, message);
     }

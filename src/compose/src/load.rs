@@ -144,7 +144,7 @@ fn merged_model(
     let root = model.as_map_mut()?;
     if root.is_empty() {
         if !reader.problems.has_errors() {
-            let message = "empty compose file: it has no `services:`; write one";
+            let message = "empty compose file; add a `services:` section";
             reader.error(start, tree::Path::default(), message);
         }
         return None;

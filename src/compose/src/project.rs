@@ -61,8 +61,8 @@ pub(super) fn find(request: &LoadRequest, reader: &mut Reader<'_>) -> Option<Pro
     }
     if project.files.is_empty() {
         let message = format!(
-            "no configuration file provided: neither {} nor a folder above has one of {}; name \
-             one with -f",
+            "no configuration file provided: neither {} nor its parent directories contain any of {}; specify one with \
+             -f",
             request.working_dir.display(),
             FILE_NAMES.join(", ")
         );
@@ -115,7 +115,7 @@ fn env_files(request: &LoadRequest, problems: &mut Problems) -> Option<Option<Ve
         None | Some("0" | "f" | "F" | "false" | "False" | "FALSE") => Some(None),
         Some("1" | "t" | "T" | "true" | "True" | "TRUE") => Some(Some(Vec::new())),
         Some(other) => {
-            let message = format!("COMPOSE_DISABLE_ENV_FILE is {other:?}; make it true or false");
+            let message = format!("COMPOSE_DISABLE_ENV_FILE is {other:?}; set it to true or false");
             add_error(problems, message);
             None
         }
@@ -166,7 +166,7 @@ fn files_of_environment(
     for path in &paths {
         if path.as_os_str() != STDIN && !reader.files.exists(path) {
             let name = reader.display_name(path);
-            let message = format!("COMPOSE_FILE names {name}, which does not exist; correct it");
+            let message = format!("{name} in COMPOSE_FILE does not exist; correct the path");
             add_error(&mut reader.problems, message);
         }
     }
@@ -197,7 +197,7 @@ fn first_existing(
     if existing.len() > 1 {
         let names: Vec<String> = existing.iter().map(|path| path.display().to_string()).collect();
         let message = format!(
-            "several files have names that are looked for: {}; using {}, remove the others",
+            "found multiple Compose files: {}; using {}, remove the others",
             names.join(", "),
             names[0]
         );

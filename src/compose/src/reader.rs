@@ -115,7 +115,7 @@ impl<'a> Reader<'a> {
     ) -> Option<Vec<u8>> {
         self.files_read += 1;
         if self.files_read > FILES_MAX {
-            let message = format!("the project comes to more than {FILES_MAX} files; use fewer");
+            let message = format!("the project has more than {FILES_MAX} files; use fewer");
             self.error(position, tree_path, message);
             return None;
         }
@@ -124,7 +124,7 @@ impl<'a> Reader<'a> {
             Ok(bytes) if bytes.len() <= FILE_BYTES_MAX => return Some(bytes),
             Ok(_) => format!("{name} is larger than {FILE_BYTES_MAX} bytes; split it"),
             Err(_) if self.files.is_dir(path) => {
-                format!("{name} is a directory; name a file in it")
+                format!("{name} is a directory; specify a file")
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 format!("{name}: no such file; create it or correct the path")

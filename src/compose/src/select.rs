@@ -139,7 +139,7 @@ fn with_dependencies(
                 let path =
                     Path::default().key("services").key(name).key("depends_on").key(dependency);
                 let message = match services.get(dependency.as_str()) {
-                    Some(_) => format!("{dependency:?} is off; turn one of its profiles on"),
+                    Some(_) => format!("{dependency:?} is disabled; enable one of its profiles"),
                     None => format!("there is no service {dependency:?}{}", suggestion(dependency)),
                 };
                 problems.error(entry.key_position, &path, message);
@@ -305,7 +305,7 @@ configs: {c: {file: f}}
     fn unknown_and_inactive_services_are_errors() {
         assert!(select(&[], &["gone"]).1[0].contains("no service \"gone\""));
         assert!(select(&[], &["wbe"]).1[0].ends_with("\"wbe\"; did you mean `web`?"));
-        assert!(select(&[], &["lost"]).1[0].contains("\"debug\" is off"));
+        assert!(select(&[], &["lost"]).1[0].contains("\"debug\" is disabled"));
     }
 
     #[test]

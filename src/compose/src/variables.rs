@@ -98,7 +98,7 @@ fn parse(
         None | Some("") => {}
         Some("raw") => return dotenv::parse_raw(bytes, request.lookup, variables),
         Some(other) => {
-            return Err(format!("unsupported env_file format {other:?}; leave it out or use raw"));
+            return Err(format!("unsupported env_file format {other:?}; remove it or use raw"));
         }
     }
     let mut problems = Problems::default();

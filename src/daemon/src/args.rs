@@ -11,16 +11,16 @@ use super::config::values::{
     parse_file_mode, parse_label, parse_socket_address,
 };
 
-/// Runs this machine's part of the cluster.
+/// Runs the Fizz daemon on this machine.
 ///
-/// Flags override environment variables, and these override the configuration file.
+/// Flags override environment variables, which override the configuration file.
 #[derive(Args, Clone, Debug, Default)]
 pub struct DaemonArgs {
-    /// Configuration file [default: /etc/fizz/config.yaml, if it is there]
+    /// Configuration file [default: /etc/fizz/config.yaml, if it exists]
     #[arg(long, value_name = "FILE", env = "FIZZ_CONFIG")]
     pub config: Option<PathBuf>,
 
-    /// Check the configuration, and do nothing else
+    /// Validate the configuration and exit
     #[arg(long)]
     pub check: bool,
 
@@ -28,7 +28,7 @@ pub struct DaemonArgs {
     #[arg(long, value_name = "NAME", env = "FIZZ_NODE_NAME")]
     pub node_name: Option<NodeName>,
 
-    /// Label of this node, added to those of the configuration file
+    /// Node label, added to those in the configuration file
     #[arg(long = "label", value_name = "KEY=VALUE", env = "FIZZ_NODE_LABELS", value_delimiter = ',',
           value_parser = parse_label)]
     pub labels: Vec<(String, String)>,
@@ -37,32 +37,32 @@ pub struct DaemonArgs {
     #[arg(long, value_name = "NAME", env = "FIZZ_CLUSTER_NAME")]
     pub cluster_name: Option<String>,
 
-    /// Address and port on which to listen for other members
+    /// Address and port to listen on for other nodes
     #[arg(long, value_name = "IP:PORT", env = "FIZZ_CLUSTER_LISTEN", value_parser = parse_socket_address)]
     pub cluster_listen: Option<SocketAddr>,
 
-    /// Address and port that other members dial
+    /// Address and port that other nodes connect to
     #[arg(long, value_name = "IP:PORT", env = "FIZZ_CLUSTER_ADVERTISE",
           value_parser = parse_socket_address)]
     pub cluster_advertise: Option<SocketAddr>,
 
-    /// Driver of containers' networks
+    /// Container network driver
     #[arg(long, value_name = "DRIVER", env = "FIZZ_NETWORK_DRIVER")]
     pub network_driver: Option<NetworkDriver>,
 
-    /// Addresses of the cluster's containers, the same on all nodes
+    /// Address range for containers; must be the same on all nodes
     #[arg(long, value_name = "RANGE", env = "FIZZ_NETWORK_OVERLAY", value_parser = parse_address_range)]
     pub network_overlay: Option<Ipv4Net>,
 
-    /// Prefix length of the nodes' address blocks, the same on all nodes
+    /// Prefix length of each node's address blocks; must be the same on all nodes
     #[arg(long, value_name = "BITS", env = "FIZZ_NETWORK_NODE_PREFIX")]
     pub network_node_prefix: Option<u8>,
 
-    /// Port on which the mesh's device listens
+    /// UDP port for mesh traffic
     #[arg(long, value_name = "PORT", env = "FIZZ_NETWORK_PORT")]
     pub network_port: Option<u16>,
 
-    /// Largest packet between containers
+    /// MTU of container networks
     #[arg(long, value_name = "BYTES", env = "FIZZ_NETWORK_MTU")]
     pub network_mtu: Option<u32>,
 
@@ -70,7 +70,7 @@ pub struct DaemonArgs {
     #[arg(long, value_name = "ORDER", env = "FIZZ_NETWORK_DNS_ORDER")]
     pub network_dns_order: Option<DnsOrder>,
 
-    /// Driver of published ports
+    /// Driver for published ports
     #[arg(long, value_name = "DRIVER", env = "FIZZ_NETWORK_INGRESS")]
     pub network_ingress: Option<IngressDriver>,
 
@@ -78,31 +78,31 @@ pub struct DaemonArgs {
     #[arg(long, value_name = "KIND", env = "FIZZ_RUNTIME_KIND")]
     pub runtime: Option<RuntimeKind>,
 
-    /// Socket of the container runtime
+    /// Path of the container runtime socket
     #[arg(long, value_name = "PATH", env = "FIZZ_RUNTIME_SOCKET")]
     pub runtime_socket: Option<PathBuf>,
 
-    /// Socket of the API
+    /// Path of the API socket
     #[arg(long, value_name = "PATH", env = "FIZZ_API_SOCKET")]
     pub api_socket: Option<PathBuf>,
 
-    /// Group that may use the API
+    /// Group that can use the API socket
     #[arg(long, value_name = "GROUP", env = "FIZZ_API_GROUP")]
     pub api_group: Option<String>,
 
-    /// Mode of the API's socket
+    /// File mode of the API socket
     #[arg(long, value_name = "MODE", env = "FIZZ_API_MODE", value_parser = parse_file_mode)]
     pub api_mode: Option<u32>,
 
-    /// Address and port where machines may use the API with access tokens
+    /// Address and port for remote API clients with access tokens
     #[arg(long, value_name = "IP:PORT", env = "FIZZ_API_LISTEN", value_parser = parse_socket_address)]
     pub api_listen: Option<SocketAddr>,
 
-    /// TLS certificate of the API, instead of one of the cluster's own authority
+    /// TLS certificate for the API, instead of one from the cluster's own CA
     #[arg(long, value_name = "PATH", env = "FIZZ_API_CERTIFICATE")]
     pub api_certificate: Option<PathBuf>,
 
-    /// Private key of that certificate
+    /// Private key for the API's certificate
     #[arg(long, value_name = "PATH", env = "FIZZ_API_KEY")]
     pub api_key: Option<PathBuf>,
 
@@ -110,31 +110,31 @@ pub struct DaemonArgs {
     #[arg(long, value_name = "BOOL", env = "FIZZ_HTTP_ENABLED")]
     pub http_enabled: Option<bool>,
 
-    /// Address and port of the HTTP proxy for HTTP
+    /// Address and port on which the proxy listens for HTTP
     #[arg(long, value_name = "IP:PORT", env = "FIZZ_HTTP_LISTEN", value_parser = parse_socket_address)]
     pub http_listen: Option<SocketAddr>,
 
-    /// Address and port of the HTTP proxy for HTTPS
+    /// Address and port on which the proxy listens for HTTPS
     #[arg(long, value_name = "IP:PORT", env = "FIZZ_HTTP_LISTEN_TLS", value_parser = parse_socket_address)]
     pub http_listen_tls: Option<SocketAddr>,
 
-    /// Port that redirects to HTTPS name
+    /// Port to use in redirects from HTTP to HTTPS
     #[arg(long, value_name = "PORT", env = "FIZZ_HTTP_REDIRECT_PORT")]
     pub http_redirect_port: Option<u16>,
 
-    /// Addresses of proxies in front of this node, separated by commas
+    /// Comma-separated addresses of trusted proxies in front of this node
     #[arg(long, value_name = "RANGES", env = "FIZZ_HTTP_TRUSTED_PROXIES")]
     pub http_trusted_proxies: Option<String>,
 
-    /// Address and port where Prometheus may scrape the metrics
+    /// Address and port on which to serve Prometheus metrics
     #[arg(long, value_name = "IP:PORT", env = "FIZZ_METRICS_LISTEN", value_parser = parse_socket_address)]
     pub metrics_listen: Option<SocketAddr>,
 
-    /// Directory of the state
+    /// Directory for persistent state
     #[arg(long, value_name = "DIR", env = "FIZZ_DATA_DIR")]
     pub data_dir: Option<PathBuf>,
 
-    /// Directory for files that a reboot may remove
+    /// Directory for runtime files that need not survive a reboot
     #[arg(long, value_name = "DIR", env = "FIZZ_RUN_DIR")]
     pub run_dir: Option<PathBuf>,
 

@@ -29,7 +29,7 @@ pub enum DaemonError {
     Members(#[from] MembersError),
     /// This node cannot take part in the WireGuard mesh.
     #[error(
-        "can't be in the cluster's mesh: {0}; set `network.driver: bridge` for a cluster whose networks are each of one node"
+        "can't join the cluster's mesh: {0}; set `network.driver: bridge` if no network needs to span nodes"
     )]
     Mesh(#[from] MeshError),
     /// A system call failed.

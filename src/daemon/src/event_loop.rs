@@ -302,7 +302,7 @@ impl EventLoop {
         self.commits.start_commit();
         let duration = self.clock.now().monotonic - start;
         if SLOW_STEP_MS < duration.0 {
-            warn!(%duration, "a step took long");
+            warn!(%duration, "an event loop step was slow");
         }
         stop_reason
     }
@@ -330,7 +330,7 @@ impl EventLoop {
             Effect::Reply(id, answer) => match replies.senders.remove(&id) {
                 // The client may have disconnected.
                 Some(reply) => drop(reply.send(answer)),
-                None => error!(request = id.0, "an answer that nobody waits for"),
+                None => error!(request = id.0, "got a reply to an unknown request"),
             },
             Effect::Notify(api_event) => {
                 event_log::publish(&self.log, &self.name, api_event, self.clock.now().wall);

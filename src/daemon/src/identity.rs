@@ -83,8 +83,8 @@ pub enum IdentityError {
     Disk(#[from] DiskError),
     /// The file of a key is damaged.
     #[error(
-        "{path} is damaged ({why}): restore it from a backup, or move the whole data directory away \
-         to begin as a new node"
+        "{path} is damaged ({why}); restore it from a backup, or move the whole data directory elsewhere to start as a \
+         new node"
     )]
     Damaged {
         /// The file.
@@ -177,7 +177,7 @@ pub fn load_or_create_mesh_key(
     let path = data_dir.join(MESH_KEY_FILE);
     let damaged = || IdentityError::Damaged {
         path: path.display().to_string(),
-        why: "it is not 64 hexadecimal digits and a number",
+        why: "expected 64 hexadecimal digits and a number",
     };
     if let Some(text) = disk::read_optional(&path)?.map(Zeroizing::new) {
         let text = std::str::from_utf8(&text).map_err(|_| damaged())?;
@@ -219,15 +219,15 @@ fn encode_node_key(key: &SigningKey) -> Zeroizing<String> {
 
 /// Decodes the text of [`encode_node_key`]. The error says what is wrong with it.
 fn decode_node_key(text: &[u8]) -> Result<SigningKey, &'static str> {
-    let text = std::str::from_utf8(text).map_err(|_| "it is not text")?;
+    let text = std::str::from_utf8(text).map_err(|_| "it is not a text file")?;
     let mut lines = text.lines();
     if lines.next() != Some(HEADER) {
-        return Err("its first line is not a node key's");
+        return Err("its first line is not a node key header");
     }
     let mut field =
         |name| lines.next().and_then(|line| line.strip_prefix(name)).and_then(decode_hex);
-    let seed = Zeroizing::new(field("seed ").ok_or("its seed has not 64 hexadecimal digits")?);
-    let public = field("public ").ok_or("its public key has not 64 hexadecimal digits")?;
+    let seed = Zeroizing::new(field("seed ").ok_or("its seed is not 64 hexadecimal digits")?);
+    let public = field("public ").ok_or("its public key is not 64 hexadecimal digits")?;
     let key = SigningKey::from_bytes(&seed);
     if *key.verifying_key().as_bytes() == public {
         Ok(key)

@@ -116,7 +116,7 @@ fn start(args: &DaemonArgs) -> Result<(), DaemonError> {
     // A core dump would contain the cluster's keys and secrets. `LimitCORE=0` does not prevent one that is piped to a
     // program (core(5)).
     if let Err(error) = set_dumpable(false) {
-        warn!(%error, "a core dump of this process would contain the cluster's secrets");
+        warn!(%error, "can't disable core dumps, which would contain the cluster's secrets");
     }
     host::systemd::load_stored_sockets();
     let async_runtime = async_runtime()?;
@@ -155,7 +155,7 @@ async fn run_and_upgrade(config: &Config) -> Result<Option<PathBuf>, DaemonError
     persistence::disk::make_directory(&config.data_dir, 0o700)?;
     while let Some(Candidate { binary, started }) = run_node(config, clock).await? {
         // Recorded before the trial, in case this process dies during it.
-        binaries.record_failure(started, "the daemon ended while it tried the program");
+        binaries.record_failure(started, "the daemon exited while testing the new binary");
         let path = binaries.path(binary);
         let why = match upgrade::run_trial(&path, config).await? {
             TrialResult::Ready => match binaries.choose(binary) {
@@ -165,7 +165,7 @@ async fn run_and_upgrade(config: &Config) -> Result<Option<PathBuf>, DaemonError
             TrialResult::Failed(why) => why,
             TrialResult::Stopped => return Ok(None),
         };
-        warn!(why, "the daemon continues with the program that it had before");
+        warn!(why, "rolling back to the previous binary");
         binaries.record_failure(started, &why);
     }
     Ok(None)
@@ -195,10 +195,11 @@ async fn run_node(config: &Config, clock: Clock) -> Result<Option<Candidate>, Da
         match stop_reason {
             StopReason::Restart => match pending_candidate.take() {
                 Some(candidate) => return Ok(Some(candidate)),
-                None => info!("the node restarts"),
+                None => info!("restarting the node"),
             },
             StopReason::WriteFailed(failed) => {
-                warn!(why = %failed.why, "the node continues from what is on the disk; changes are refused until the disk takes writes again");
+                warn!(why = %failed.why, "continuing from the state on disk; changes are refused until the disk is \
+                     writable again");
                 outage = Some(failed);
             }
             StopReason::Stopped | StopReason::LeftCluster => break,
@@ -278,7 +279,7 @@ async fn run_incarnation(
         runtime = ?config.runtime.kind,
         socket = %config.api.socket.display(),
         version = env!("CARGO_PKG_VERSION"),
-        "fizz runs"
+        "fizz is running"
     );
     host::systemd::ready(&format!("node {}", config.node.name));
     let stop_reason = event_loop.run(tasks.stopping(), admin.restart_requested()).await;
@@ -341,7 +342,7 @@ fn listen_for_signals(tasks: &Tasks) -> Result<(), std::io::Error> {
                 _ = terminate.recv() => break,
                 _ = interrupt.recv() => break,
                 _ = hang_up.recv() => warn!(
-                    "SIGHUP does nothing: restart fizz to read its configuration again; containers keep running"
+                    "ignoring SIGHUP; restart fizz to reload its configuration (containers keep running)"
                 ),
             }
         }

@@ -43,7 +43,7 @@ impl Tasks {
         let (stop, task): (_, BoxFuture<'static, ()>) = (self.stop.clone(), Box::pin(task));
         self.spawn_graceful(name, async move {
             if stop.run_until_cancelled(task).await.is_none() {
-                debug!(name, "task dropped at stop");
+                debug!(name, "task cancelled at shutdown");
             }
         });
     }
@@ -75,7 +75,7 @@ impl Tasks {
         self.stop.cancel();
         self.tracker.close();
         if tokio::time::timeout(grace, self.tracker.wait()).await.is_err() {
-            warn!(tasks = self.tracker.len(), "some tasks did not end in time; leaving them");
+            warn!(tasks = self.tracker.len(), "some tasks did not stop in time; abandoning them");
         }
     }
 }

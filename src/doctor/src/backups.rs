@@ -42,7 +42,7 @@ pub(super) fn check(facts: &FactResult<BackupFacts>) -> Check {
     if !missing_capabilities.is_empty() {
         let finding = Finding::warning("this node can't restore every kind of file")
             .seen(format!("the daemon lacks {}", join_names(missing_capabilities)))
-            .why("a restore fails at a device node, or leaves out the capabilities of files")
+            .why("a restore fails on device nodes, or omits file capabilities")
             .cure("install the current package or its systemd unit, and restart the daemon");
         findings.push(finding);
     }

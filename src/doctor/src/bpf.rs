@@ -35,36 +35,33 @@ pub(super) fn check(facts: &BpfFacts) -> Check {
         findings.push(no_bpf_finding(error));
     }
     if let Some(reason) = &facts.ingress_degraded {
-        let finding = Finding::warning(
-            "programs in the kernel do not carry this node's published ports",
-        )
-        .seen(reason)
-        .cure("mend what it says, and restart fizz; `fizz ingress ls` names the nodes that are so");
+        let finding = Finding::warning("this node's published ports are not handled by BPF")
+            .seen(reason)
+            .cure("fix this error and restart fizz; `fizz ingress ls` lists the affected nodes");
         findings.push(add_impact(finding));
     }
     if facts.lockdown.as_deref() == Some("confidentiality") {
-        let finding =
-            Finding::warning("the kernel is locked down: programs may not read its memory")
-                .seen("/sys/kernel/security/lockdown is `confidentiality`")
-                .cure("boot with `lockdown=integrity`");
+        let finding = Finding::warning("kernel lockdown prevents BPF from reading kernel memory")
+            .seen("/sys/kernel/security/lockdown is `confidentiality`")
+            .cure("boot with `lockdown=integrity`");
         findings.push(add_impact(finding));
     }
     if !facts.has_btf {
-        let finding = Finding::warning("the kernel does not describe its types (BTF)")
-            .seen("/sys/kernel/btf/vmlinux is not there")
-            .cure("use a distribution's kernel, or build yours with CONFIG_DEBUG_INFO_BTF=y");
+        let finding = Finding::warning("the kernel has no BTF type information")
+            .seen("/sys/kernel/btf/vmlinux does not exist")
+            .cure("use a distribution kernel, or build yours with CONFIG_DEBUG_INFO_BTF=y");
         findings.push(add_impact(finding));
     }
     if !facts.has_bpffs {
         let finding = Finding::warning("/sys/fs/bpf is not mounted")
-            .seen("no file system of type bpf is at /sys/fs/bpf")
-            .cure("`mount -t bpf bpf /sys/fs/bpf`; systemd does so at boot");
+            .seen("no bpf file system is mounted at /sys/fs/bpf")
+            .cure("run `mount -t bpf bpf /sys/fs/bpf`; systemd does this at boot");
         findings.push(add_impact(finding));
     }
     let (release, hook) = (&facts.kernel_release, hook(&facts.kernel_release));
     Check::new(
         NAME,
-        format!("Linux {release} has BPF, with types and pins; hook: {hook}"),
+        format!("Linux {release} supports BPF, BTF and pinning; hook: {hook}"),
         findings,
     )
 }
@@ -75,19 +72,21 @@ fn hook(release: &str) -> &'static str {
     let mut next_number = || numbers.next().and_then(|digits| digits.parse::<u32>().ok());
     match (next_number(), next_number()) {
         (Some(major), Some(minor)) if TCX <= (major, minor) => "tcx",
-        (_, _) => "clsact, as tcx came with Linux 6.6",
+        (_, _) => "clsact (tcx needs Linux 6.6)",
     }
 }
 
 fn no_bpf_finding(error: &str) -> Finding {
-    let finding = Finding::warning("the kernel takes no BPF programs")
-        .seen(format!("bpf(BPF_MAP_CREATE) says: {error}"))
-        .cure("use a kernel with CONFIG_BPF_SYSCALL=y, as all distributions' are");
-    add_impact(finding.cure("in a container, run with CAP_BPF and CAP_NET_ADMIN, and a seccomp profile that lets bpf(2) through"))
+    let finding = Finding::warning("the kernel does not accept BPF programs")
+        .seen(format!("bpf(BPF_MAP_CREATE) failed: {error}"))
+        .cure("use a kernel with CONFIG_BPF_SYSCALL=y, such as any distribution kernel");
+    add_impact(finding.cure(
+        "in a container, run with CAP_BPF, CAP_NET_ADMIN and a seccomp profile that allows bpf(2)",
+    ))
 }
 
 fn add_impact(finding: Finding) -> Finding {
-    finding.why("published ports are carried by the firewall then, slower and without the clients' addresses")
+    finding.why("published ports use the firewall, which is slower and hides client addresses")
 }
 
 #[cfg(test)]
@@ -110,21 +109,24 @@ mod tests {
 
     #[test]
     fn each_missing_feature_is_a_warning() {
-        assert_eq!(check(&facts()).summary, "Linux 6.18.5 has BPF, with types and pins; hook: tcx");
+        assert_eq!(
+            check(&facts()).summary,
+            "Linux 6.18.5 supports BPF, BTF and pinning; hook: tcx"
+        );
         let cases: [(Change, &str); 5] = [
             (
                 |facts| facts.map_creation = Ok(Err("EPERM".to_owned())),
-                "the kernel takes no BPF programs",
+                "the kernel does not accept BPF programs",
             ),
             (
                 |facts| facts.ingress_degraded = Some("EPERM".to_owned()),
-                "programs in the kernel do not carry this node's published ports",
+                "this node's published ports are not handled by BPF",
             ),
-            (|facts| facts.has_btf = false, "the kernel does not describe its types (BTF)"),
+            (|facts| facts.has_btf = false, "the kernel has no BTF type information"),
             (|facts| facts.has_bpffs = false, "/sys/fs/bpf is not mounted"),
             (
                 |facts| facts.lockdown = Some("confidentiality".to_owned()),
-                "the kernel is locked down: programs may not read its memory",
+                "kernel lockdown prevents BPF from reading kernel memory",
             ),
         ];
         for (change, fault) in cases {

@@ -33,23 +33,23 @@ pub(super) fn check(facts: &ClockFacts, peers: &FactResult<Vec<Peer>>) -> Check 
     match &facts.is_synchronized {
         Ok(true) => {}
         Ok(false) => findings.push(add_ntp_cure(
-            Finding::warning("nothing keeps this machine's clock")
-                .seen("the kernel was not told the time by NTP (adjtimex(2): STA_UNSYNC)")
-                .why("clocks drift apart by seconds in weeks; a node whose clock is half a second off refuses changes, and one ten seconds off can't join"),
+            Finding::warning("this machine's clock is not synchronized")
+                .seen("the kernel reports no NTP synchronization (adjtimex(2): STA_UNSYNC)")
+                .why("clocks drift by seconds within weeks; a node refuses changes if its clock is off by half a second, and can't join if it is off by ten seconds"),
         )),
-        Err(error) => findings.push(Finding::unchecked(format!("whether NTP keeps the clock: {error}"))),
+        Err(error) => findings.push(Finding::unchecked(format!("can't check NTP synchronization: {error}"))),
     }
     let summary = match facts.ahead_ms {
         Some(ahead_ms) => {
-            format!("NTP keeps it; {} ms from the other members'", ahead_ms.unsigned_abs())
+            format!("synchronized by NTP; {} ms from other nodes", ahead_ms.unsigned_abs())
         }
-        None => "NTP keeps it".to_owned(),
+        None => "synchronized by NTP".to_owned(),
     };
     Check::new(NAME, summary, findings)
 }
 
 fn add_ntp_cure(finding: Finding) -> Finding {
-    finding.cure("`timedatectl set-ntp true`, or install chrony (`apt-get install chrony`, `dnf install chrony`, `pacman -S chrony`) and `systemctl enable --now chrony` (`chronyd` on Fedora and Arch)")
+    finding.cure("run `timedatectl set-ntp true`, or install chrony (`apt-get install chrony`, `dnf install chrony`, `pacman -S chrony`) and run `systemctl enable --now chrony` (`chronyd` on Fedora and Arch)")
 }
 
 /// An offset for users, such as `2.3 s behind`.
@@ -59,19 +59,19 @@ fn offset_text(ahead_ms: i64) -> String {
 }
 
 fn own_clock_finding(ahead_ms: i64) -> Option<Finding> {
-    let fault = format!("this node's clock is {} the others'", offset_text(ahead_ms));
+    let fault = format!("this node's clock is {} other nodes", offset_text(ahead_ms));
     let offset_ms = ahead_ms.unsigned_abs();
     let finding = if offset_ms <= WARNING_MS {
         return None;
     } else if offset_ms <= CLOCK_ERROR_MAX.0 {
         Finding::warning(fault)
-            .why(format!("beyond {} ms this node refuses changes", CLOCK_ERROR_MAX.0))
+            .why(format!("this node refuses changes above {} ms", CLOCK_ERROR_MAX.0))
     } else {
-        Finding::failed(fault).why("this node refuses changes: what it wrote could lose against what is older, or win against what is newer")
+        Finding::failed(fault).why("this node refuses changes, because its writes could lose to older ones or overwrite newer ones")
     };
     let finding = finding
-        .seen(format!("{ahead_ms} ms, measured against the median of the members that answer"))
-        .cure("set it: `chronyc makestep`, or `systemctl restart systemd-timesyncd`");
+        .seen(format!("offset of {ahead_ms} ms from the median of the nodes that respond"))
+        .cure("set the clock: `chronyc makestep` or `systemctl restart systemd-timesyncd`");
     Some(add_ntp_cure(finding))
 }
 
@@ -86,24 +86,24 @@ fn peer_clock_finding(peer: &Peer, own_ahead_ms: i64, is_known: bool) -> Option<
         return None;
     }
     let (fault, place) = if is_known {
-        (format!("{name}'s clock is {} the others'", offset_text(ahead_ms)), format!("on {name}"))
+        (format!("{name}'s clock is {} other nodes", offset_text(ahead_ms)), format!("on {name}"))
     } else {
         let fault = format!("{name}'s clock is {} this node's", offset_text(ahead_ms));
         (
             fault,
             format!(
-                "on {name} or here: with two clocks nobody can tell which is wrong; compare both with `date -u`"
+                "on {name} or here (two clocks can't show which is wrong; check both with `date -u`)"
             ),
         )
     };
     let finding = Finding::failed(fault)
         .seen(format!(
-            "{} ms, measured by an answer that took {} ms",
+            "offset of {} ms, measured with a round trip of {} ms",
             report.ahead_ms, report.round_trip.0
         ))
-        .why("when two changes meet, the later one stands: a clock that is wrong decides wrongly")
+        .why("when two changes conflict, the later one wins, so a wrong clock can pick the wrong one")
         .cure(format!(
-            "set it, {place}: `chronyc makestep`, or `systemctl restart systemd-timesyncd`"
+            "set the clock {place}: `chronyc makestep` or `systemctl restart systemd-timesyncd`"
         ));
     Some(add_ntp_cure(finding))
 }
@@ -138,7 +138,7 @@ mod tests {
             assert_eq!(run_check(true, Some(ahead_ms), &[]).severity, severity, "{ahead_ms}");
         }
         let behind = run_check(true, Some(-2_340), &[]);
-        assert_eq!(behind.summary, "this node's clock is 2.3 s behind the others'");
+        assert_eq!(behind.summary, "this node's clock is 2.3 s behind other nodes");
     }
 
     #[test]
@@ -151,9 +151,9 @@ mod tests {
         assert_eq!(run_check(true, None, &[503]).severity, Severity::Failed);
         let unknown = run_check(true, None, &[9_000]);
         assert_eq!(unknown.summary, "b's clock is 9.0 s ahead of this node's");
-        assert!(unknown.findings[0].cure[0].contains("nobody can tell which is wrong"));
+        assert!(unknown.findings[0].cure[0].contains("two clocks can't show which is wrong"));
         let known = run_check(true, Some(20), &[9_000]);
-        assert_eq!(known.summary, "b's clock is 9.0 s ahead of the others'");
+        assert_eq!(known.summary, "b's clock is 9.0 s ahead of other nodes");
         // This node's clock is a minute ahead, so the correct clocks of the others seem to be behind.
         let own_wrong = run_check(true, Some(60_000), &[-60_000, -60_002]);
         assert_eq!((own_wrong.findings.len(), own_wrong.severity), (1, Severity::Failed));
@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn an_unsynchronised_clock_is_a_warning_and_an_unreadable_one_is_unchecked() {
-        assert_eq!(run_check(false, None, &[]).summary, "nothing keeps this machine's clock");
+        assert_eq!(run_check(false, None, &[]).summary, "this machine's clock is not synchronized");
         assert_eq!(run_check(false, None, &[]).severity, Severity::Warning);
         let facts = ClockFacts { is_synchronized: Err("no".to_owned()), ahead_ms: None };
         assert_eq!(check(&facts, &Err("alone".to_owned())).severity, Severity::Unchecked);

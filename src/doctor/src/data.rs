@@ -40,7 +40,7 @@ pub(super) fn check(facts: &FactResult<DataFacts>) -> Check {
         finding.cure("if a disk is not mounted, mount it").cure(&data.ways_out)
     });
     let unsupported = facts.unsupported.iter().map(|reason| {
-        Finding::warning("the cluster does not record where data is")
+        Finding::warning("the cluster does not track where data is stored")
             .seen(reason)
             .why("a service whose volume has disappeared starts empty")
             .cure("upgrade all nodes with `fizz cluster upgrade`, and remove those that will not return")

@@ -40,10 +40,10 @@ pub(super) fn check(file_systems: &[FactResult<FileSystem>]) -> Check {
     let findings = file_systems.iter().filter_map(finding).collect();
     let least_free = file_systems.iter().flatten().min_by_key(|file_system| file_system.bytes.0);
     let summary = least_free.map_or_else(
-        || "nothing was looked at".to_owned(),
+        || "no disks were checked".to_owned(),
         |file_system| {
             format!(
-                "{} free where the least is, {}",
+                "{} free on the disk with the least space, {}",
                 bytes_text(file_system.bytes.0),
                 file_system.path
             )
@@ -70,9 +70,9 @@ fn finding(file_system: &FileSystem) -> Option<Finding> {
         format!("{} of {} inodes are free at {path}", file_system.inodes.0, file_system.inodes.1);
     let inodes_are_low = |permille| is_low(file_system.inodes, u64::MAX, permille);
     let finding = if file_system.is_read_only {
-        Finding::failed(format!("{contents} are on a file system that can only be read ({path})"))
-            .seen("it is mounted `ro`, as after an error of the disk")
-            .cure("look at `dmesg` for errors of the disk; then `mount -o remount,rw` it")
+        Finding::failed(format!("{contents} are on a read-only file system ({path})"))
+            .seen("it is mounted `ro`, which can happen after a disk error")
+            .cure("check `dmesg` for disk errors, then remount it with `mount -o remount,rw`")
     } else if is_low(file_system.bytes, FAILURE_BYTES, FAILURE_PERMILLE) {
         add_space_cures(
             Finding::failed(format!("the disk with {contents} is full ({path})")).seen(free),
@@ -92,19 +92,19 @@ fn finding(file_system: &FileSystem) -> Option<Finding> {
         )
     } else if inodes_are_low(WARNING_INODES_PERMILLE) {
         add_inode_cures(
-            Finding::warning(format!("the disk with {contents} has few inodes left ({path})"))
+            Finding::warning(format!("the disk with {contents} is low on inodes ({path})"))
                 .seen(inodes),
             file_system,
         )
     } else {
         return None;
     };
-    Some(finding.why("no change can be made durable, no image fetched and no container started: the node refuses changes or stops"))
+    Some(finding.why("without free space, the node can't save changes, pull images or start containers: it refuses changes or stops"))
 }
 
 fn add_space_cures(finding: Finding, file_system: &FileSystem) -> Finding {
     let finding = finding.cure(format!(
-        "see what takes it: `du -xh --max-depth=2 {} | sort -h | tail`",
+        "find what uses the space: `du -xh --max-depth=2 {} | sort -h | tail`",
         file_system.path
     ));
     add_move_cure(
@@ -117,7 +117,7 @@ fn add_space_cures(finding: Finding, file_system: &FileSystem) -> Finding {
 
 fn add_inode_cures(finding: Finding, file_system: &FileSystem) -> Finding {
     let finding = finding.cure(format!(
-        "see where the many files are: `du -x --inodes --max-depth=2 {} | sort -n | tail`",
+        "find what uses the inodes: `du -x --inodes --max-depth=2 {} | sort -n | tail`",
         file_system.path
     ));
     add_move_cure(finding, file_system)
@@ -125,8 +125,8 @@ fn add_inode_cures(finding: Finding, file_system: &FileSystem) -> Finding {
 
 fn add_move_cure(finding: Finding, file_system: &FileSystem) -> Finding {
     match file_system.setting {
-        Some(setting) => finding.cure(format!("or give it a larger disk: set `{setting}` in /etc/fizz/config.yaml, with fizz stopped and the directory moved")),
-        None => finding.cure("or give it a larger disk"),
+        Some(setting) => finding.cure(format!("or use a larger disk: stop fizz, move the directory, and set `{setting}` in /etc/fizz/config.yaml")),
+        None => finding.cure("or use a larger disk"),
     }
 }
 
@@ -159,7 +159,10 @@ mod tests {
 
     #[test]
     fn a_full_disk_fails_and_a_nearly_full_one_warns() {
-        assert_eq!(run_check(|_| {}).summary, "50.0 GiB free where the least is, /var/lib/fizz");
+        assert_eq!(
+            run_check(|_| {}).summary,
+            "50.0 GiB free on the disk with the least space, /var/lib/fizz"
+        );
         let full = run_check(|file_system| file_system.bytes.0 = 0);
         let fault = "the disk with the daemon's data is full (/var/lib/fizz)";
         assert_eq!((full.severity, full.summary.as_str()), (Severity::Failed, fault));

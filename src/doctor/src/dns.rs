@@ -62,52 +62,51 @@ pub(super) fn check(facts: &DnsFacts) -> Check {
     if resolvers.is_empty() {
         findings.push(
             Finding::warning("the host has no resolver")
-                .seen("/etc/resolv.conf names none")
-                .why("containers find the cluster's names, and no others; images are not found")
-                .cure("put `nameserver ADDRESS` into /etc/resolv.conf, or have NetworkManager or systemd-resolved write it"),
+                .seen("/etc/resolv.conf lists no nameserver")
+                .why("containers can resolve only cluster names, and images can't be pulled")
+                .cure("add `nameserver ADDRESS` to /etc/resolv.conf, or have NetworkManager or systemd-resolved write it"),
         );
     }
     let addresses: Vec<String> =
         resolvers.iter().map(|resolver| resolver.address.to_string()).collect();
     let server_summary = match &facts.server {
         DnsServerStatus::Running { other_program: Some(program) } => format!(
-            ", and does not ask this node in turn; containers are answered beside {program}, which has port 53"
+            ", with no loop back to this node; Fizz serves containers alongside {program}, which uses port 53"
         ),
         DnsServerStatus::Running { other_program: None } => {
-            ", and does not ask this node in turn".to_owned()
+            ", with no loop back to this node".to_owned()
         }
         DnsServerStatus::Disabled
         | DnsServerStatus::Starting
         | DnsServerStatus::Failed(_)
         | DnsServerStatus::Unresponsive(_) => String::new(),
     };
-    Check::new(NAME, format!("{} answers{server_summary}", join_names(&addresses)), findings)
+    Check::new(NAME, format!("{} responds{server_summary}", join_names(&addresses)), findings)
 }
 
 /// The finding if this node's DNS server does not answer its containers.
 fn server_finding(server: &DnsServerStatus) -> Option<Finding> {
-    let impact =
-        "containers ask this node for all names: they find neither each other nor anything outside";
+    let impact = "containers send all DNS queries to this node, so they can't resolve each other or external names";
     match server {
         DnsServerStatus::Disabled | DnsServerStatus::Running { .. } => None,
         DnsServerStatus::Starting => Some(
-            Finding::warning("this node does not answer its containers' questions for names yet")
+            Finding::warning("this node is not answering DNS queries from containers yet")
                 .seen("the daemon has not set up its network")
                 .why(impact)
-                .cure("ask again in a minute; if it stays so, the daemon's log says why: `journalctl -u fizz`"),
+                .cure("try again in a minute; if it persists, check the daemon's log: `journalctl -u fizz`"),
         ),
         DnsServerStatus::Failed(reason) => Some(
-            Finding::failed("this node does not answer its containers' questions for names")
+            Finding::failed("this node is not answering DNS queries from containers")
                 .seen(reason)
                 .why(impact)
-                .cure("where an address is in use: `ss -lnptu` says which program has its port; stop that, and the daemon goes on within seconds"),
+                .cure("if an address is in use, find the program on its port with `ss -lnptu` and stop it; the daemon recovers within seconds"),
         ),
         DnsServerStatus::Unresponsive(protocol) => Some(
-            Finding::failed(format!("this node's server does not answer by {protocol}"))
-                .seen(format!("a question to port 53 of {RESOLVER}, where containers ask, got no answer of Fizz's"))
+            Finding::failed(format!("this node's DNS server does not respond over {protocol}"))
+                .seen(format!("Fizz did not answer a query to port 53 of {RESOLVER}, which containers use"))
                 .why(impact)
-                .cure("let UDP and TCP port 53 in from `lo` and `fz*` in this machine's firewall")
-                .cure("look whether `nft list table inet fizz` has the chain `dns_queries`: if not, the daemon's log says why"),
+                .cure("allow inbound UDP and TCP port 53 from `lo` and `fz*` in this machine's firewall")
+                .cure("check that `nft list table inet fizz` shows the chain `dns_queries`; if not, the daemon's log says why"),
         ),
     }
 }
@@ -115,30 +114,30 @@ fn server_finding(server: &DnsServerStatus) -> Option<Finding> {
 fn resolver_finding(resolver: &Resolver) -> Option<Finding> {
     let address = resolver.address;
     let other_resolver_cure =
-        "put another resolver into /etc/resolv.conf: your router's, or your provider's";
+        "use another resolver in /etc/resolv.conf, such as your router's or your provider's";
     if resolver.is_own_server {
         return Some(
-            Finding::failed(format!("a DNS loop: /etc/resolv.conf names this node's own server, {address}"))
-                .seen(format!("`nameserver {address}` is an address on which Fizz answers containers"))
-                .why("Fizz passes names that are not the cluster's to the host's resolvers, and leaves this one out: it has nobody to ask for them")
+            Finding::failed(format!("DNS loop: /etc/resolv.conf lists this node's own DNS server, {address}"))
+                .seen(format!("`nameserver {address}` is an address where Fizz serves DNS to containers"))
+                .why("Fizz forwards external names to the host's resolvers but skips this one, so it has nowhere to forward them")
                 .cure(other_resolver_cure),
         );
     }
     if resolver.is_looping {
         return Some(
-            Finding::failed(format!("a DNS loop: the resolver {address} passes questions back to this node"))
-                .seen("a name that only Fizz can know was asked of it, and the question came in here")
-                .why("each question would go round until a limit ends it; Fizz asks this resolver for nothing until it stops")
-                .cure(format!("have {address} pass on only what ends in `fizz.internal` to this node (dnsmasq: `server=/fizz.internal/ADDRESS`), and everything else to your router's or your provider's resolver"))
+            Finding::failed(format!("DNS loop: the resolver {address} forwards queries back to this node"))
+                .seen("a test query for a name that only Fizz knows was sent to it and came back to this node")
+                .why("each query would loop until it hits a limit; Fizz skips this resolver until the loop is fixed")
+                .cure(format!("configure {address} to forward only `fizz.internal` names to this node (dnsmasq: `server=/fizz.internal/ADDRESS`), and all others to your router's or your provider's resolver"))
                 .cure(other_resolver_cure),
         );
     }
     (!resolver.is_responsive).then(|| {
-        Finding::warning(format!("the resolver {address} does not answer"))
-            .seen("a question to its port 53 by UDP was not answered in 2 s")
-            .why("each name waits for it first; without another one images and outside names are not found")
-            .cure(format!("look whether {address} is on and UDP port 53 to it is open"))
-            .cure("or take it out of /etc/resolv.conf")
+        Finding::warning(format!("the resolver {address} does not respond"))
+            .seen("a query to its UDP port 53 timed out after 2 s")
+            .why("every lookup waits for it first; without another resolver, image pulls and external lookups fail")
+            .cure(format!("check that {address} is up and its UDP port 53 is reachable"))
+            .cure("or remove it from /etc/resolv.conf")
     })
 }
 
@@ -162,21 +161,21 @@ mod tests {
     #[test]
     fn a_dns_loop_fails_and_names_the_resolver() {
         let healthy = run_check(&[&|_| {}]);
-        assert_eq!(healthy.summary, "192.0.2.53 answers, and does not ask this node in turn");
+        assert_eq!(healthy.summary, "192.0.2.53 responds, with no loop back to this node");
         let own_server = run_check(&[&|resolver| {
             (resolver.is_own_server, resolver.is_responsive) = (true, false)
         }]);
-        let fault = "a DNS loop: /etc/resolv.conf names this node's own server, 192.0.2.53";
+        let fault = "DNS loop: /etc/resolv.conf lists this node's own DNS server, 192.0.2.53";
         assert_eq!((own_server.severity, own_server.summary.as_str()), (Severity::Failed, fault));
         let looping = run_check(&[&|_| {}, &|resolver| resolver.is_looping = true]);
-        let fault = "a DNS loop: the resolver 192.0.2.53 passes questions back to this node";
+        let fault = "DNS loop: the resolver 192.0.2.53 forwards queries back to this node";
         assert_eq!((looping.severity, looping.summary.as_str()), (Severity::Failed, fault));
     }
 
     #[test]
     fn an_unresponsive_resolver_and_a_missing_one_are_warnings() {
         let unresponsive = run_check(&[&|resolver| resolver.is_responsive = false]);
-        assert_eq!(unresponsive.summary, "the resolver 192.0.2.53 does not answer");
+        assert_eq!(unresponsive.summary, "the resolver 192.0.2.53 does not respond");
         assert_eq!(unresponsive.severity, Severity::Warning);
         assert_eq!(run_check(&[]).summary, "the host has no resolver");
         let unchecked =
@@ -189,11 +188,11 @@ mod tests {
     fn a_dns_server_that_does_not_answer_is_reported_even_if_the_hosts_resolvers_are_unknown() {
         let check_server = |server| check(&DnsFacts { resolvers: Err("no".to_owned()), server });
         let failed = check_server(DnsServerStatus::Failed("Address already in use".to_owned()));
-        let fault = "this node does not answer its containers' questions for names";
+        let fault = "this node is not answering DNS queries from containers";
         assert_eq!((failed.severity, failed.summary.as_str()), (Severity::Failed, fault));
         assert_eq!(failed.findings[0].seen, "Address already in use");
         let unresponsive = check_server(DnsServerStatus::Unresponsive("TCP"));
-        let fault = "this node's server does not answer by TCP";
+        let fault = "this node's DNS server does not respond over TCP";
         assert_eq!(
             (unresponsive.severity, unresponsive.summary.as_str()),
             (Severity::Failed, fault)

@@ -25,7 +25,7 @@ pub struct ForwardingFacts {
 
 pub(super) fn check(facts: &ForwardingFacts, mesh: MeshMode) -> Check {
     if mesh == MeshMode::Disabled {
-        return Check::new(NAME, "no mesh is wanted: the runtime sees to it", vec![]);
+        return Check::new(NAME, "the mesh is disabled: the runtime handles forwarding", vec![]);
     }
     let mut findings = vec![];
     if facts.ipv6 == Ok(None) {
@@ -43,18 +43,18 @@ pub(super) fn check(facts: &ForwardingFacts, mesh: MeshMode) -> Check {
         }
         Ok(Err(error)) => findings.push(no_nft_finding(error, facts.has_mesh)),
         Err(error) => {
-            findings.push(Finding::unchecked(format!("filters were not looked at: {error}")))
+            findings.push(Finding::unchecked(format!("can't check firewall rules: {error}")))
         }
     }
     let summary = match (&facts.ipv4, &facts.blocking_chains) {
         (Ok(true), Ok(Ok(chains))) if chains.is_empty() => {
-            "on, and no filter drops what is led on".to_owned()
+            "on, and no firewall rule drops forwarded packets".to_owned()
         }
         (_, Ok(Ok(chains))) if !chains.is_empty() => {
             let names: Vec<String> = chains.iter().map(description).collect();
-            format!("the daemon opens {} for its links", join_names(&names))
+            format!("the daemon adds rules for its interfaces to {}", join_names(&names))
         }
-        (_, _) => "off; the daemon switches it on in a cluster".to_owned(),
+        (_, _) => "off; the daemon turns it on in a cluster".to_owned(),
     };
     Check::new(NAME, summary, findings)
 }
@@ -65,12 +65,12 @@ fn setting_finding(value: &FactResult<bool>, setting: &str, has_mesh: bool) -> O
         Ok(false) if !has_mesh => None,
         Ok(false) => {
             let finding = Finding::failed(format!("forwarding is off ({setting})"))
-                .seen(format!("{setting} is 0; the daemon sets it to 1 when it starts, so that something set it back since"))
-                .why("packets between containers of different nodes, and to published ports, are dropped")
-                .cure(format!("`sysctl -w {setting}=1`"))
-                .cure(format!("so that it stays: put `{setting} = 1` into /etc/sysctl.d/90-fizz.conf, and take 0 out of the other files there (`grep -r forward /etc/sysctl.d /etc/sysctl.conf`)"));
+                .seen(format!("{setting} is 0; the daemon sets it to 1 at startup, so something has reset it"))
+                .why("packets between containers on different nodes, and to published ports, are dropped")
+                .cure(format!("run `sysctl -w {setting}=1`"))
+                .cure(format!("to make it permanent, add `{setting} = 1` to /etc/sysctl.d/90-fizz.conf, and remove any line that sets it to 0 (`grep -r forward /etc/sysctl.d /etc/sysctl.conf`)"));
             // The kernel's ip-sysctl, `accept_ra`.
-            let accept_ra_cure = "a host that forwards ignores router advertisements: where its own default route comes by them, put `net.ipv6.conf.LINK.accept_ra = 2` there too, for the link of `ip -6 route show default`";
+            let accept_ra_cure = "a forwarding host ignores router advertisements: if its default route depends on them, also add `net.ipv6.conf.LINK.accept_ra = 2` for the interface in `ip -6 route show default`";
             Some(if setting.contains("ipv6") { finding.cure(accept_ra_cure) } else { finding })
         }
         Err(error) => Some(Finding::unchecked(format!("{setting}: {error}"))),
@@ -81,9 +81,9 @@ fn no_ipv6_finding(has_mesh: bool) -> Finding {
     let fault = "the kernel has no IPv6";
     let finding = if has_mesh { Finding::failed(fault) } else { Finding::warning(fault) };
     finding
-        .seen("there is no /proc/sys/net/ipv6")
-        .why("nodes reach each other through the mesh by IPv6 addresses of their own: without them there is no mesh")
-        .cure("take `ipv6.disable=1` out of the kernel's command line (`cat /proc/cmdline`), and restart the machine; to have no IPv6 but Fizz's, set `net.ipv6.conf.all.disable_ipv6 = 1` in /etc/sysctl.d")
+        .seen("/proc/sys/net/ipv6 does not exist")
+        .why("the mesh needs IPv6: nodes reach each other through it at their own IPv6 addresses")
+        .cure("remove `ipv6.disable=1` from the kernel command line (`cat /proc/cmdline`) and reboot; to disable IPv6 for everything but Fizz, set `net.ipv6.conf.all.disable_ipv6 = 1` in /etc/sysctl.d")
 }
 
 /// A chain as text, such as `chain FORWARD of table ip filter`.
@@ -99,18 +99,18 @@ fn chain_finding(chain: &BlockingChain, facts: &ForwardingFacts) -> Option<Findi
     let (blocked, impact) = match chain.hook {
         Hook::Forward => (
             "packets",
-            "a packet passes only if every table lets it: containers here do not reach those of other nodes, or the outside",
+            "every table must accept a packet, so containers here can't reach other nodes' containers or external hosts",
         ),
         Hook::Input => (
-            "questions for names",
-            "containers ask this machine for names, by UDP and TCP port 53: they find nobody, neither here nor outside",
+            "DNS queries",
+            "containers send DNS queries to this machine on UDP and TCP port 53, so they can't resolve any names",
         ),
     };
     let fault = format!("a firewall drops containers' {blocked}: {}", description(chain));
     let finding = if facts.has_mesh { Finding::failed(fault) } else { Finding::warning(fault) };
     let finding = finding
         .seen(format!(
-            "it lets nothing pass from {} to {}",
+            "it blocks all traffic from {} to {}",
             chain.incoming_link, chain.outgoing_link
         ))
         .why(impact);
@@ -123,7 +123,7 @@ fn exception_command(blocking_chain: &BlockingChain) -> String {
     let program = if family == "ip6" { "ip6tables" } else { "iptables" };
     let insert = format!("nft insert rule {family} {table} {name}");
     if table == FIREWALLD {
-        return "`for l in fz+ fizz-mesh; do firewall-cmd --zone=trusted --add-interface=$l; done`; the daemon does so by itself within a minute, and `--permanent` keeps it over a restart of firewalld".to_owned();
+        return "run `for l in fz+ fizz-mesh; do firewall-cmd --zone=trusted --add-interface=$l; done`; the daemon does this automatically within a minute, and `--permanent` keeps it across firewalld restarts".to_owned();
     }
     let command = match (blocking_chain.hook, blocking_chain.is_iptables) {
         (Hook::Forward, true) => format!(
@@ -141,19 +141,19 @@ fn exception_command(blocking_chain: &BlockingChain) -> String {
     };
     if blocking_chain.is_iptables {
         format!(
-            "`{command}`; the daemon does so by itself within a minute where `{program}` is installed"
+            "run `{command}`; the daemon does this automatically within a minute if `{program}` is installed"
         )
     } else {
-        format!("`{command}`, and the same rules in /etc/nftables.conf, so that they stay")
+        format!("run `{command}`, and add the rules to /etc/nftables.conf to keep them")
     }
 }
 
 fn no_nft_finding(error: &str, has_mesh: bool) -> Finding {
-    let fault = "the program `nft` is missing";
+    let fault = "`nft` is not installed";
     let finding = if has_mesh { Finding::failed(fault) } else { Finding::warning(fault) };
     finding
         .seen(error)
-        .why("in a cluster the daemon sets its tables with it, and does not start without it")
+        .why("in a cluster, the daemon needs it to set up its tables and does not start without it")
         .cure("Debian, Ubuntu: `apt-get install nftables`; Fedora: `dnf install nftables`; Arch: `pacman -S nftables`")
 }
 
@@ -192,7 +192,10 @@ mod tests {
 
     #[test]
     fn disabled_forwarding_fails_only_in_a_mesh() {
-        assert_eq!(run_check(&facts(true)).summary, "on, and no filter drops what is led on");
+        assert_eq!(
+            run_check(&facts(true)).summary,
+            "on, and no firewall rule drops forwarded packets"
+        );
         let off = |has_mesh| ForwardingFacts { ipv4: Ok(false), ..facts(has_mesh) };
         assert_eq!(run_check(&off(false)).severity, Severity::Ok);
         assert_eq!(run_check(&off(true)).summary, "forwarding is off (net.ipv4.ip_forward)");
@@ -239,12 +242,12 @@ mod tests {
         assert_eq!(before.severity, Severity::Ok, "the daemon adds an exception");
         assert_eq!(
             before.summary,
-            "the daemon opens chain FORWARD of table ip filter for its links"
+            "the daemon adds rules for its interfaces to chain FORWARD of table ip filter"
         );
         let input =
             BlockingChain { hook: Hook::Input, ..blocking_chain("inet", "filter", "input", false) };
         let input = run_check(&facts_with(true, input));
-        assert!(input.summary.starts_with("a firewall drops containers' questions for names"));
+        assert!(input.summary.starts_with("a firewall drops containers' DNS queries"));
         assert!(input.findings[0].cure[0].contains("th dport 53 accept"));
         let without_iptables =
             ForwardingFacts { has_iptables: false, ..facts_with(false, docker()) };

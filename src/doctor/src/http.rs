@@ -41,29 +41,29 @@ pub(super) fn check(facts: &FactResult<HttpFacts>) -> Check {
         Err(reason) => return Check::unchecked(NAME, reason),
     };
     let failed = facts.error.iter().map(|error| {
-        Finding::failed("the HTTP proxy does not work")
+        Finding::failed("the HTTP proxy is not working")
             .seen(error)
-            .why("requests to this node get no answer, or go by outdated routes")
-            .cure("read the daemon's log: `journalctl -u fizz`")
+            .why("requests to this node get no response, or use outdated routes")
+            .cure("check the daemon's log: `journalctl -u fizz`")
     });
     let unbound = facts.unbound.iter().map(|reason| {
         Finding::warning(format!("the HTTP proxy leaves {reason}"))
-            .why("requests to that port do not reach the routes of Fizz")
+            .why("requests to that port do not reach Fizz's routes")
             .cure("remove the other proxy, or choose other ports with `http.listen` and `http.listen_tls`")
-            .cure("if the other proxy is to stay, set `http.enabled: false`")
+            .cure("to keep the other proxy, set `http.enabled: false`")
     });
     let findings = failed.chain(unbound).chain(facts.certificates.iter().map(certificate_finding));
-    let summary = format!("the proxy listens, and serves {} routes", facts.routes);
+    let summary = format!("the proxy is listening and serves {} routes", facts.routes);
     Check::new(NAME, summary, findings.collect())
 }
 
 fn certificate_finding(problem: &CertificateProblem) -> Finding {
     let host = &problem.host;
     let finding = match problem.is_valid {
-        true => Finding::warning(format!("the certificate of {host} is not renewed"))
-            .why("clients refuse the connection once it has expired"),
+        true => Finding::warning(format!("the certificate for {host} has not been renewed"))
+            .why("clients will refuse to connect once it expires"),
         false => Finding::failed(format!("{host} has no valid certificate"))
-            .why("clients refuse the connection"),
+            .why("clients refuse to connect"),
     };
     finding.seen(problem.detail.clone().unwrap_or_default()).cure(&problem.advice)
 }

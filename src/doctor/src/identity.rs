@@ -39,7 +39,7 @@ impl HeldCopy {
                  run `fizz join`"
             ),
             format!(
-                "to replace the other machine, turn that off permanently and run `rm {marker}` here"
+                "to replace the other machine, shut it down permanently and run `rm {marker}` here"
             ),
         ]
     }
@@ -56,8 +56,8 @@ pub(super) fn check(facts: &IdentityFacts, peers: &FactResult<Vec<Peer>>) -> Che
         Err(error) => findings.push(Finding::unchecked(format!("/etc/machine-id: {error}"))),
     }
     let summary = match peers {
-        Ok(peers) if !peers.is_empty() => "this machine's id, and each node's keys, are there once",
-        Ok(_) | Err(_) => "this machine has an id",
+        Ok(peers) if !peers.is_empty() => "this machine's ID and each node's keys are unique",
+        Ok(_) | Err(_) => "this machine has an ID",
     };
     Check::new(NAME, summary, findings)
 }
@@ -65,7 +65,7 @@ pub(super) fn check(facts: &IdentityFacts, peers: &FactResult<Vec<Peer>>) -> Che
 fn held_copy(copy: &HeldCopy) -> Finding {
     let finding = Finding::failed(copy.cause.clone())
         .seen("another daemon proved that it has this node's key")
-        .why("two machines cannot be one node, so Fizz starts and changes nothing on this one");
+        .why("two machines can't be the same node, so Fizz does not start or change anything on this one");
     copy.ways_out().into_iter().fold(finding, Finding::cure)
 }
 
@@ -73,7 +73,7 @@ fn refused_copy(name: &str, address: IpAddr) -> Finding {
     Finding::warning(format!("the machine at {address} is a copy of node {name}"))
         .seen(format!("its daemon proved that it has the key of {name}, which runs elsewhere"))
         .why("it is kept out of the cluster and runs nothing, but it has the cluster's keys")
-        .cure("turn that machine off, or run `fizz doctor` on it to see how it becomes a new node")
+        .cure("shut that machine down, or run `fizz doctor` on it to see how to make it a new node")
 }
 
 /// The finding if several machines have the keys of one node.
@@ -84,11 +84,11 @@ fn duplicate_node(peer: &Peer) -> Option<Finding> {
     let mut addresses: Vec<String> = peer.address.iter().map(ToString::to_string).collect();
     addresses.extend(peer.duplicates.iter().map(ToString::to_string));
     let name = &peer.name;
-    let finding = Finding::failed(format!("two machines are node {name}: {}", join_names(&addresses)))
-        .seen("at each of these addresses another daemon proves that it has this node's key")
-        .why("only the one that was started last is heard, they overwrite what the other writes, and containers run twice or not at all")
-        .cure(format!("on the machine that is the copy: stop fizz, move its data directory away (`mv /var/lib/fizz /var/lib/fizz.copy`), start fizz, and `fizz join` with a new token; {name} stays as it is"))
-        .cure("before a disk is copied next time: empty /etc/machine-id and leave /var/lib/fizz out");
+    let finding = Finding::failed(format!("two machines claim to be node {name}: {}", join_names(&addresses)))
+        .seen("a different daemon at each of these addresses proved that it has the node's key")
+        .why("the cluster only listens to the one that started last, they overwrite each other's writes, and containers run twice or not at all")
+        .cure(format!("on the copy: stop fizz, move its data directory aside (`mv /var/lib/fizz /var/lib/fizz.copy`), start fizz, and run `fizz join` with a new token; {name} is not affected"))
+        .cure("before you clone a disk again, empty /etc/machine-id and exclude /var/lib/fizz");
     Some(finding)
 }
 
@@ -106,18 +106,18 @@ fn duplicate_machine_id<'a>(
     }
     let names = join_names(&names);
     let finding = Finding::warning(format!("this machine has the same machine-id as {names}"))
-        .seen(format!("/etc/machine-id here and on {names} has one content, as where a disk is copied"))
-        .why("DHCP may give both one address, and their logs and leases are mixed up")
-        .cure("on the copy: `rm -f /etc/machine-id /var/lib/dbus/machine-id && systemd-machine-id-setup`, and reboot")
-        .cure("where several nodes share one file system on purpose, as in `fizz lab`, it is harmless");
+        .seen(format!("/etc/machine-id is identical here and on {names}, which happens when a disk is cloned"))
+        .why("DHCP may give both the same address, and their logs and leases get mixed up")
+        .cure("on the copy, run `rm -f /etc/machine-id /var/lib/dbus/machine-id && systemd-machine-id-setup` and reboot")
+        .cure("ignore this if the nodes share a file system on purpose, as in `fizz lab`");
     Some(finding)
 }
 
 fn no_machine_id() -> Finding {
     Finding::warning("this machine has no machine-id")
-        .seen("/etc/machine-id is not there, empty, or `uninitialized`")
-        .why("nobody can tell whether its disk is another's copy")
-        .cure("`systemd-machine-id-setup`, or `dbus-uuidgen --ensure=/etc/machine-id`")
+        .seen("/etc/machine-id is missing, empty, or `uninitialized`")
+        .why("Fizz can't detect whether its disk was cloned from another machine")
+        .cure("run `systemd-machine-id-setup` or `dbus-uuidgen --ensure=/etc/machine-id`")
 }
 
 #[cfg(test)]
@@ -155,7 +155,10 @@ mod tests {
         let duplicate = run_check(Ok(Some("machine a")), |peer| {
             peer.duplicates.push("192.0.2.9:7780".parse().unwrap());
         });
-        assert_eq!(duplicate.summary, "two machines are node b: 192.0.2.2:7780 and 192.0.2.9:7780");
+        assert_eq!(
+            duplicate.summary,
+            "two machines claim to be node b: 192.0.2.2:7780 and 192.0.2.9:7780"
+        );
         assert_eq!(duplicate.severity, Severity::Failed);
     }
 }

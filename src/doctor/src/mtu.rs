@@ -18,7 +18,7 @@ pub struct MtuFacts {
 
 pub(super) fn check(facts: &MtuFacts, peers: &FactResult<Vec<Peer>>, mesh: MeshMode) -> Check {
     if mesh == MeshMode::Disabled {
-        return Check::new(NAME, "no mesh is wanted: nothing is sent in large packets", vec![]);
+        return Check::new(NAME, "the mesh is disabled: it sends no large packets", vec![]);
     }
     let outbound_mtu = match &facts.outbound_mtu {
         Ok(outbound_mtu) => *outbound_mtu,
@@ -27,7 +27,7 @@ pub(super) fn check(facts: &MtuFacts, peers: &FactResult<Vec<Peer>>, mesh: MeshM
     let mut findings: Vec<Finding> =
         small_link_finding(outbound_mtu, facts.configured_mtu).into_iter().collect();
     let Ok(peers) = peers else {
-        let summary = format!("packets of {outbound_mtu} bytes go out of this machine");
+        let summary = format!("this machine can send packets of {outbound_mtu} bytes");
         return Check::new(NAME, summary, findings);
     };
     let reachable: Vec<&Peer> = peers
@@ -36,14 +36,14 @@ pub(super) fn check(facts: &MtuFacts, peers: &FactResult<Vec<Peer>>, mesh: MeshM
         .collect();
     findings.extend(reachable.iter().filter_map(|peer| black_hole_finding(peer)));
     if findings.is_empty() && reachable.is_empty() && !peers.is_empty() {
-        return Check::unchecked(NAME, "nothing passes through the mesh to any member: see `udp`");
+        return Check::unchecked(NAME, "no node is reachable through the mesh: see `udp`");
     }
     let mtu = reachable.first().and_then(|peer| peer.path.as_ref()).map(|path| path.device_mtu);
     let summary = match (reachable.len(), mtu) {
         (1.., Some(mtu)) => {
-            format!("packets of {mtu} bytes pass through the mesh, whole and both ways")
+            format!("packets of {mtu} bytes cross the mesh unfragmented in both directions")
         }
-        (_, _) => format!("packets of {outbound_mtu} bytes go out of this machine"),
+        (_, _) => format!("this machine can send packets of {outbound_mtu} bytes"),
     };
     Check::new(NAME, summary, findings)
 }
@@ -52,11 +52,11 @@ pub(super) fn check(facts: &MtuFacts, peers: &FactResult<Vec<Peer>>, mesh: MeshM
 fn small_link_finding(outbound_mtu: u32, configured_mtu: Option<u32>) -> Option<Finding> {
     let required_mtu = configured_mtu.unwrap_or(MTU_BYTES_MIN) + WIREGUARD_BYTES;
     (outbound_mtu < required_mtu).then(|| {
-        Finding::failed(format!("this machine's link takes packets of {outbound_mtu} bytes, and the mesh sends {required_mtu}"))
-            .seen(format!("the smallest MTU of this machine's ways out is {outbound_mtu}"))
+        Finding::failed(format!("this machine's MTU is {outbound_mtu} bytes, but the mesh needs {required_mtu}"))
+            .seen(format!("the smallest MTU of this machine's outbound interfaces is {outbound_mtu}"))
             .why("large packets between containers are lost: connections open and then hang")
-            .cure(format!("raise the link's MTU to {required_mtu} or more: `ip link set dev LINK mtu {required_mtu}`, and in the network's configuration so that it stays"))
-            .cure("or set `network.mtu` lower, on all nodes, where it is set above 1280")
+            .cure(format!("raise the interface's MTU to at least {required_mtu}: `ip link set dev LINK mtu {required_mtu}`; make it permanent in your network configuration"))
+            .cure("or, if `network.mtu` is above 1280, lower it on all nodes")
     })
 }
 
@@ -65,18 +65,18 @@ fn black_hole_finding(peer: &Peer) -> Option<Finding> {
     let path = peer.path.as_ref()?;
     let measured_mtu = path.measured_mtu.filter(|measured_mtu| *measured_mtu < path.device_mtu)?;
     let (name, mtu) = (&peer.name, path.device_mtu);
-    let finding = Finding::failed(format!("packets of more than {measured_mtu} bytes to {name} disappear (MTU)"))
-        .seen(format!("of {mtu} bytes, which the mesh's device sends, none is answered by {name}; of {measured_mtu} bytes each is; nothing says that the others are too large"))
-        .why("a connection opens and then hangs as soon as much is sent: large answers, images, TLS certificates");
+    let finding = Finding::failed(format!("packets of more than {measured_mtu} bytes to {name} are dropped (MTU)"))
+        .seen(format!("{name} answers no packets of {mtu} bytes, the mesh's MTU, but all of {measured_mtu} bytes; no error reports that they are too large"))
+        .why("connections open, then hang on large transfers such as big responses, images or TLS certificates");
     let finding = if measured_mtu < MTU_BYTES_MIN {
         finding.cure(format!(
-            "the way to {name} must carry packets of at least {} bytes: raise the MTU of its links",
+            "the path to {name} must carry packets of at least {} bytes: raise the MTU of its links",
             MTU_BYTES_MIN + WIREGUARD_BYTES
         ))
     } else {
-        finding.cure(format!("set `network.mtu: {measured_mtu}` in /etc/fizz/config.yaml on this node and on {name}, and restart fizz there; containers that are started from then on have it"))
+        finding.cure(format!("set `network.mtu: {measured_mtu}` in /etc/fizz/config.yaml on this node and on {name}, and restart fizz on both; it applies to containers started after that"))
     };
-    Some(finding.cure("or let ICMP through between them (IPv4 type 3 code 4, IPv6 type 2), and see to it that all links on the way have the same MTU"))
+    Some(finding.cure("or allow ICMP between them (IPv4 type 3 code 4, IPv6 type 2), and make sure that all links on the path have the same MTU"))
 }
 
 #[cfg(test)]
@@ -98,10 +98,10 @@ mod tests {
         assert_eq!(healthy.severity, Severity::Ok);
         assert_eq!(
             healthy.summary,
-            "packets of 1420 bytes pass through the mesh, whole and both ways"
+            "packets of 1420 bytes cross the mesh unfragmented in both directions"
         );
         let black_hole = check_with_measured_mtu(Some(1336));
-        assert_eq!(black_hole.summary, "packets of more than 1336 bytes to b disappear (MTU)");
+        assert_eq!(black_hole.summary, "packets of more than 1336 bytes to b are dropped (MTU)");
         assert!(
             black_hole.findings[0].cure[0].starts_with("set `network.mtu: 1336` in"),
             "{black_hole:?}"

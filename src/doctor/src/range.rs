@@ -33,7 +33,7 @@ pub struct RangeFacts {
 
 pub(super) fn check(facts: &RangeFacts, peers: &FactResult<Vec<Peer>>, mesh: MeshMode) -> Check {
     if mesh == MeshMode::Disabled {
-        return Check::new(NAME, "no mesh is wanted: the runtime chooses addresses", vec![]);
+        return Check::new(NAME, "the mesh is disabled: the runtime assigns addresses", vec![]);
     }
     let overlay = facts.overlay;
     let routes = match &facts.routes {
@@ -53,7 +53,7 @@ pub(super) fn check(facts: &RangeFacts, peers: &FactResult<Vec<Peer>>, mesh: Mes
             .map(|pool| pool_finding(overlay, *pool)),
     );
     findings.extend(peers.iter().flatten().filter_map(|peer| peer_mismatch(facts, peer)));
-    Check::new(NAME, format!("{overlay} is this cluster's alone"), findings)
+    Check::new(NAME, format!("{overlay} is used only by this cluster"), findings)
 }
 
 /// Whether a route overlaps with the overlay. A default route does not count.
@@ -64,7 +64,7 @@ fn overlaps(overlay: Ipv4Net, other_range: IpNet) -> bool {
 }
 
 fn add_range_cure(finding: Finding) -> Finding {
-    finding.cure("set `network.overlay` to a range that no machine has, like 10.200.0.0/16 or 172.30.0.0/16, in /etc/fizz/config.yaml on all nodes, and restart fizz on each")
+    finding.cure("set `network.overlay` to an unused range, such as 10.200.0.0/16 or 172.30.0.0/16, in /etc/fizz/config.yaml on all nodes, and restart fizz on each")
 }
 
 fn route_finding(overlay: Ipv4Net, route: &Route) -> Finding {
@@ -76,24 +76,24 @@ fn route_finding(overlay: Ipv4Net, route: &Route) -> Finding {
             format!("ip addr del {destination} dev {link}"),
         )
     } else {
-        let seen = format!("this machine sends what is for {destination} to {link}");
+        let seen = format!("this machine routes {destination} to {link}");
         ("route to", seen, format!("ip route del {destination} dev {link}"))
     };
     add_range_cure(
         Finding::failed(format!("{overlay} overlaps with the {kind} {destination} ({link})"))
             .seen(seen)
-            .why("containers' packets would go there, or what is there would be cut off; in a cluster the daemon does not start"),
+            .why("container traffic would be misrouted, or that network would become unreachable; in a cluster, the daemon does not start"),
     )
-    .cure(format!("or take it away, if it is a leftover: `{remove_command}`"))
+    .cure(format!("or remove it if it is no longer needed: `{remove_command}`"))
 }
 
 fn pool_finding(overlay: Ipv4Net, pool: Ipv4Net) -> Finding {
     add_range_cure(
-        Finding::warning(format!("{overlay} overlaps with a range that Docker takes networks from: {pool}"))
-            .seen("`default-address-pools` of Docker's configuration")
-            .why("the next network that Docker makes may take these addresses, and containers of other nodes are then cut off"),
+        Finding::warning(format!("{overlay} overlaps with a Docker address pool: {pool}"))
+            .seen("`default-address-pools` in Docker's configuration")
+            .why("the next network that Docker creates may use these addresses, making containers on other nodes unreachable"),
     )
-    .cure("or take the range out of `default-address-pools` in /etc/docker/daemon.json, and restart Docker")
+    .cure("or remove the range from `default-address-pools` in /etc/docker/daemon.json, and restart Docker")
 }
 
 fn peer_mismatch(facts: &RangeFacts, peer: &Peer) -> Option<Finding> {
@@ -104,13 +104,13 @@ fn peer_mismatch(facts: &RangeFacts, peer: &Peer) -> Option<Finding> {
         return None;
     }
     let name = &peer.name;
-    let finding = Finding::failed(format!("{name} uses another range of container addresses than this node"))
+    let finding = Finding::failed(format!("{name} uses a different container address range than this node"))
         .seen(format!(
-            "here {} in blocks of /{}, on {name} {} in blocks of /{}",
+            "this node uses {} in blocks of /{}; {name} uses {} in blocks of /{}",
             local.0, local.1, remote.0, remote.1
         ))
-        .why("each would give containers addresses that the other does not lead to")
-        .cure("set `network.overlay` and `network.node_prefix` the same on all nodes, and restart fizz on those that change");
+        .why("each node would give containers addresses that the other can't route to")
+        .cure("use the same `network.overlay` and `network.node_prefix` on all nodes, and restart fizz on those that you change");
     Some(finding)
 }
 
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn an_overlapping_route_fails_and_is_named() {
-        assert_eq!(run_check(|_, _| {}).summary, "10.100.0.0/16 is this cluster's alone");
+        assert_eq!(run_check(|_, _| {}).summary, "10.100.0.0/16 is used only by this cluster");
         for destination in ["10.100.7.0/24", "10.0.0.0/8", "10.100.0.1/32", "10.100.0.0/16"] {
             let conflict =
                 run_check(|facts, _| facts.routes.as_mut().unwrap().push(route_to(destination)));
@@ -169,9 +169,9 @@ mod tests {
     fn a_conflicting_docker_pool_warns_and_a_members_different_range_fails() {
         let pool = run_check(|facts, _| facts.pools.push("10.96.0.0/12".parse().unwrap()));
         assert_eq!(pool.severity, Severity::Warning);
-        assert!(pool.summary.ends_with("that Docker takes networks from: 10.96.0.0/12"));
+        assert!(pool.summary.ends_with("a Docker address pool: 10.96.0.0/12"));
         let mismatch = run_check(|_, peer| peer.report.as_mut().unwrap().node_prefix = 25);
-        assert_eq!(mismatch.summary, "b uses another range of container addresses than this node");
-        assert!(mismatch.findings[0].seen.ends_with("on b 10.100.0.0/16 in blocks of /25"));
+        assert_eq!(mismatch.summary, "b uses a different container address range than this node");
+        assert!(mismatch.findings[0].seen.ends_with("b uses 10.100.0.0/16 in blocks of /25"));
     }
 }

@@ -101,7 +101,7 @@ type Chains = BTreeMap<String, Chain>;
 /// `json`: the output of `nft --json list ruleset`.
 pub fn blocking_chains(json: &str, links: &[&str]) -> FactResult<Vec<BlockingChain>> {
     let ruleset: Value = serde_json::from_str(json)
-        .map_err(|error| format!("`nft --json list ruleset` is not understood: {error}"))?;
+        .map_err(|error| format!("can't parse the output of `nft --json list ruleset`: {error}"))?;
     let mut tables: BTreeMap<(String, String), Chains> = BTreeMap::new();
     for item in ruleset["nftables"].as_array().into_iter().flatten() {
         if let Some(value) = item.get("chain") {

@@ -42,28 +42,28 @@ pub(super) fn check(facts: &RuntimeFacts) -> Check {
         Ok(probe) => probe,
         Err(error) => return Check::unchecked(NAME, error.clone()),
     };
-    let impact = "no container starts on this node";
+    let impact = "containers can't start on this node";
     let finding = match probe {
         RuntimeProbe::Disabled => {
-            return Check::new(NAME, "none is wanted (`runtime.kind: none`)", vec![]);
+            return Check::new(NAME, "disabled (`runtime.kind: none`)", vec![]);
         }
         RuntimeProbe::Running { name, version, live_restore } => {
             let lacks_live_restore = name == "docker" && !live_restore;
             let finding = lacks_live_restore.then(no_live_restore);
             return Check::new(NAME, format!("{name} {version}"), finding.into_iter().collect());
         }
-        RuntimeProbe::NotFound(error) => add_install_cures(Finding::failed("no container runtime is here").seen(error)),
-        RuntimeProbe::PermissionDenied(error) => Finding::failed("the runtime's socket may not be opened")
+        RuntimeProbe::NotFound(error) => add_install_cures(Finding::failed("no container runtime was found").seen(error)),
+        RuntimeProbe::PermissionDenied(error) => Finding::failed("permission denied on the runtime's socket")
             .seen(error)
-            .cure("run `fizz daemon` as root, and `fizz doctor` with sudo where no daemon runs"),
-        RuntimeProbe::Unresponsive(error) => Finding::failed("the container runtime does not answer")
+            .cure("run `fizz daemon` as root; if no daemon is running, run `fizz doctor` with sudo"),
+        RuntimeProbe::Unresponsive(error) => Finding::failed("the container runtime does not respond")
             .seen(error)
-            .cure("start it: `systemctl enable --now docker` (or `podman.socket`, or `containerd`), and look at its log: `journalctl -u docker`")
-            .cure("or set `runtime.socket` in /etc/fizz/config.yaml to where it listens, and restart fizz"),
-        RuntimeProbe::Unsupported(error) => add_upgrade_cures(Finding::failed("the container runtime will not do").seen(error)),
-        RuntimeProbe::Failing(error) => Finding::failed("the container runtime is out of order")
+            .cure("start it: `systemctl enable --now docker` (or `podman.socket`, or `containerd`), and check its log: `journalctl -u docker`")
+            .cure("or set `runtime.socket` in /etc/fizz/config.yaml to its socket, and restart fizz"),
+        RuntimeProbe::Unsupported(error) => add_upgrade_cures(Finding::failed("the container runtime is not supported").seen(error)),
+        RuntimeProbe::Failing(error) => Finding::failed("the container runtime is failing")
             .seen(error)
-            .cure("look at its log (`journalctl -u docker`), and restart it"),
+            .cure("check its log (`journalctl -u docker`), and restart it"),
     };
     Check::new(NAME, "", vec![finding.why(impact)])
 }
@@ -73,20 +73,21 @@ fn add_install_cures(finding: Finding) -> Finding {
         .cure("Debian, Ubuntu: `apt-get install docker.io`, or `podman netavark aardvark-dns` and `systemctl enable --now podman.socket`")
         .cure("Fedora: `dnf install moby-engine && systemctl enable --now docker`, or `systemctl enable --now podman.socket`")
         .cure("Arch: `pacman -S docker && systemctl enable --now docker`")
-        .cure("or set `runtime.socket` to where one is, or `runtime.kind: none` for a node without containers")
+        .cure("or set `runtime.socket` to an existing runtime's socket, or `runtime.kind: none` for a node without \
+             containers")
 }
 
 fn add_upgrade_cures(finding: Finding) -> Finding {
     finding
         .cure("Fizz works with Docker 20.10 or newer, Podman 4.0 or newer, and containerd 1.6 or newer: upgrade it")
-        .cure("where another one is meant: set `runtime.kind` and `runtime.socket` in /etc/fizz/config.yaml, and restart fizz")
+        .cure("to use another runtime, set `runtime.kind` and `runtime.socket` in /etc/fizz/config.yaml, and restart fizz")
 }
 
 fn no_live_restore() -> Finding {
     Finding::warning("Docker stops all containers when it restarts")
         .seen("`live-restore` is off")
-        .why("an upgrade of Docker takes every container of this node down at once")
-        .cure("first `docker swarm leave`, if this machine is in a swarm: Docker does not start with both; then put `\"live-restore\": true` into /etc/docker/daemon.json, and `systemctl reload docker`, which touches no container")
+        .why("upgrading Docker stops all containers on this node at once")
+        .cure("if this machine is in a swarm, run `docker swarm leave` first, as Docker does not start with both; then add `\"live-restore\": true` to /etc/docker/daemon.json and run `systemctl reload docker`, which does not affect containers")
 }
 
 #[cfg(test)]
@@ -118,25 +119,25 @@ mod tests {
         for (probe, fault, cure) in [
             (
                 RuntimeProbe::NotFound(error()),
-                "no container runtime is here",
+                "no container runtime was found",
                 "apt-get install docker.io",
             ),
             (
                 RuntimeProbe::PermissionDenied(error()),
-                "the runtime's socket may not be opened",
+                "permission denied on the runtime's socket",
                 "sudo",
             ),
             (
                 RuntimeProbe::Unresponsive(error()),
-                "the container runtime does not answer",
+                "the container runtime does not respond",
                 "systemctl enable",
             ),
             (
                 RuntimeProbe::Unsupported(error()),
-                "the container runtime will not do",
+                "the container runtime is not supported",
                 "20.10 or newer",
             ),
-            (RuntimeProbe::Failing(error()), "the container runtime is out of order", "journalctl"),
+            (RuntimeProbe::Failing(error()), "the container runtime is failing", "journalctl"),
         ] {
             let check = run_check(probe);
             assert_eq!((check.severity, check.summary.as_str()), (Severity::Failed, fault));

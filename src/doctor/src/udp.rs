@@ -57,9 +57,9 @@ pub(super) fn check(ports: &[PortFacts], peers: &FactResult<Vec<Peer>>) -> Check
                     .flatten(),
             );
             match peers.len() {
-                0 => "no other member is there to ask".to_owned(),
-                1 => "the other member answers".to_owned(),
-                count => format!("all {count} other members answer"),
+                0 => "there are no other nodes to check".to_owned(),
+                1 => "the other node responds".to_owned(),
+                count => format!("all {count} other nodes respond"),
             }
         }
         Err(error) => format!("{}; {error}", ports_summary(ports)),
@@ -75,21 +75,21 @@ fn ports_summary(ports: &[PortFacts]) -> String {
     let (free_ports, fizz_ports) = (held_by(&Holder::Nobody), held_by(&Holder::Fizz));
     match (free_ports.is_empty(), fizz_ports.is_empty()) {
         (false, true) => format!("{} are free", join_names(&free_ports)),
-        (true, false) => format!("{} are Fizz's", join_names(&fizz_ports)),
+        (true, false) => format!("Fizz uses {}", join_names(&fizz_ports)),
         (false, false) => {
-            format!("{} are Fizz's, {} free", join_names(&fizz_ports), join_names(&free_ports))
+            format!("Fizz uses {}; {} free", join_names(&fizz_ports), join_names(&free_ports))
         }
-        (true, true) => "no port was looked at".to_owned(),
+        (true, true) => "no ports were checked".to_owned(),
     }
 }
 
 fn port_finding(facts: &PortFacts) -> Option<Finding> {
     let PortFacts { protocol, address, setting, clients, .. } = facts;
     let finding = |program: &str| {
-        let fault = format!("{protocol} port {} is taken by {program}", address.port());
+        let fault = format!("{protocol} port {} is in use by {program}", address.port());
         match clients {
             PortClients::Members => Finding::failed(fault)
-                .why(format!("`fizz daemon` can't listen for other members there (`{setting}`)")),
+                .why(format!("`fizz daemon` can't listen for other nodes there (`{setting}`)")),
             PortClients::Api => Finding::warning(fault)
                 .why(format!("`fizz daemon` can't serve the API there (`{setting}`)")),
             PortClients::Prometheus => Finding::warning(fault)
@@ -100,14 +100,14 @@ fn port_finding(facts: &PortFacts) -> Option<Finding> {
         Ok(Holder::Nobody | Holder::Fizz) => None,
         Ok(Holder::Other(program)) => Some(
             finding(program)
-                .seen(format!("{program} holds {address} ({protocol})"))
-                .cure("stop what holds it, if it is not needed")
+                .seen(format!("{program} is bound to {address} ({protocol})"))
+                .cure("stop that program if you don't need it")
                 .cure(format!(
                     "or set `{setting}` in /etc/fizz/config.yaml to a free port, and restart fizz"
                 )),
         ),
         Err(error) => Some(Finding::unchecked(format!(
-            "{protocol} port {} was not looked at: {error}",
+            "can't check {protocol} port {}: {error}",
             address.port()
         ))),
     }
@@ -116,29 +116,29 @@ fn port_finding(facts: &PortFacts) -> Option<Finding> {
 /// The finding if datagrams or streams between this node and a member do not arrive.
 fn datagram_finding(peer: &Peer) -> Option<Finding> {
     let Some(address) = peer.address else {
-        return Some(Finding::unchecked(format!("nobody knows where {} is", peer.name)));
+        return Some(Finding::unchecked(format!("the address of {} is unknown", peer.name)));
     };
     let (name, port) = (&peer.name, address.port());
-    let impact = "members tell by UDP who is alive: one whose datagrams are lost counts as dead, and its \
-               containers are started elsewhere";
+    let impact = "nodes detect failures over UDP: a node whose packets are lost is marked dead, and its containers are \
+         started elsewhere";
     match (&peer.report, peer.answers_udp) {
         (Ok(report), false) => {
             let (fault, direction) = match (report.udp_arrives_there, peer.udp_arrives_here) {
                 (true, false) => (
                     format!("UDP from {name} to this node is blocked (port {port})"),
-                    format!("datagrams of this node arrive at {name}; none of {name} arrives here"),
+                    format!("packets from this node reach {name}, but none from {name} arrive here"),
                 ),
                 (false, true) => (
                     format!("UDP from this node to {name} is blocked (port {port})"),
-                    format!("datagrams of {name} arrive here; none of this node arrives at {name}"),
+                    format!("packets from {name} arrive here, but none from this node reach {name}"),
                 ),
                 (true, true) => (
-                    format!("UDP between this node and {name} is lost (port {port})"),
-                    "datagrams arrive both ways, and a question was not answered in time".to_owned(),
+                    format!("UDP between this node and {name} is losing packets (port {port})"),
+                    "packets arrive in both directions, but a ping timed out".to_owned(),
                 ),
                 (false, false) => (
-                    format!("UDP between this node and {name} is blocked both ways (port {port})"),
-                    "no datagram arrives either way".to_owned(),
+                    format!("UDP between this node and {name} is blocked in both directions (port {port})"),
+                    "no packets arrive in either direction".to_owned(),
                 ),
             };
             let firewall_place = match (report.udp_arrives_there, peer.udp_arrives_here) {
@@ -148,31 +148,31 @@ fn datagram_finding(peer: &Peer) -> Option<Finding> {
             };
             Some(
                 Finding::failed(fault)
-                    .seen(format!("{name} answers by TCP at {address}; {direction}"))
+                    .seen(format!("{name} responds over TCP at {address}; {direction}"))
                     .why(impact)
-                    .cure(format!("let UDP port {port} in {firewall_place}: `ufw allow {port}/udp`, or `firewall-cmd --permanent --add-port={port}/udp && firewall-cmd --reload`, or `nft insert rule inet filter input udp dport {port} accept`"))
+                    .cure(format!("allow inbound UDP port {port} {firewall_place}: `ufw allow {port}/udp`, or `firewall-cmd --permanent --add-port={port}/udp && firewall-cmd --reload`, or `nft insert rule inet filter input udp dport {port} accept`"))
                     .cure(format!("in a cloud, allow UDP {port} between the nodes in the security group")),
             )
         }
         (Err(error), true) => Some(
             Finding::failed(format!("TCP from this node to {name} is blocked (port {port})"))
-                .seen(format!("{name} answers by UDP at {address}, and not by TCP: {error}"))
-                .why("state, logs and commands go between members by TCP")
-                .cure(format!("let TCP port {port} in on {name}, as UDP is")),
+                .seen(format!("{name} responds over UDP at {address}, but not over TCP: {error}"))
+                .why("nodes exchange state, logs and commands over TCP")
+                .cure(format!("allow inbound TCP port {port} on {name}, as for UDP")),
         ),
         (Err(error), false) => Some(
-            Finding::warning(format!("{} answers neither by UDP nor by TCP", peer.name_and_address()))
-                .seen(format!("it is {}; by TCP: {error}", peer.state))
+            Finding::warning(format!("{} does not respond over UDP or TCP", peer.name_and_address()))
+                .seen(format!("it is {}; TCP error: {error}", peer.state))
                 .why(match peer.state {
-                    NodeState::Dead | NodeState::JoinFailed => "what ran there was started elsewhere",
+                    NodeState::Dead | NodeState::JoinFailed => "its containers were started elsewhere",
                     NodeState::Joining
                     | NodeState::Alive
                     | NodeState::Unreachable
-                    | NodeState::Left => "this node can't tell whether it is off or cut off",
+                    | NodeState::Left => "this node can't tell whether it is down or disconnected",
                 })
-                .cure(format!("look whether {name} is on and `fizz daemon` runs there, and run `fizz doctor` on it"))
-                .cure(format!("if it will not come back: `fizz node rm {name}`"))
-                .cure(format!("if it is well: let TCP and UDP port {port} through between both")),
+                .cure(format!("check that {name} is up and `fizz daemon` is running there, then run `fizz doctor` on it"))
+                .cure(format!("if it is gone permanently, run `fizz node rm {name}`"))
+                .cure(format!("if it is healthy, allow TCP and UDP port {port} between the two nodes")),
         ),
         (Ok(_), true) => None,
     }
@@ -188,15 +188,15 @@ fn mesh_finding(peer: &Peer) -> Option<Finding> {
     peer.report.as_ref().ok()?;
     let (name, port) = (&peer.name, path.port);
     let seen = match path.handshake_age {
-        None => "both devices have never agreed on keys".to_owned(),
-        Some(ago) => format!("both devices last agreed on keys {ago} ago"),
+        None => "no WireGuard handshake has ever completed".to_owned(),
+        Some(ago) => format!("the last WireGuard handshake was {ago} ago"),
     };
     Some(
-        Finding::failed(format!("nothing passes through the mesh to {name} (UDP port {port})"))
-            .seen(format!("not even a small packet is answered; {seen}"))
-            .why(format!("containers here and on {name} do not reach each other"))
-            .cure(format!("let UDP port {port} in on this node and on {name}: `ufw allow {port}/udp`, or `firewall-cmd --permanent --add-port={port}/udp && firewall-cmd --reload`"))
-            .cure(format!("if {name} has another `network.port`: this is the one that it tells; open that one there")),
+        Finding::failed(format!("{name} is unreachable through the mesh (UDP port {port})"))
+            .seen(format!("even small packets get no response; {seen}"))
+            .why(format!("containers here and on {name} can't reach each other"))
+            .cure(format!("allow inbound UDP port {port} on this node and on {name}: `ufw allow {port}/udp`, or `firewall-cmd --permanent --add-port={port}/udp && firewall-cmd --reload`"))
+            .cure(format!("this is the port that {name} advertises; if it has a different `network.port`, open that port there")),
     )
 }
 
@@ -234,7 +234,7 @@ mod tests {
 
     #[test]
     fn responsive_members_and_free_ports_are_ok() {
-        assert_eq!(run_check(|_| {}).summary, "the other member answers");
+        assert_eq!(run_check(|_| {}).summary, "the other node responds");
         let alone = check(&ports(Holder::Nobody), &Err("no cluster".to_owned()));
         assert_eq!(alone.severity, Severity::Ok);
         assert_eq!(alone.summary, "UDP 7780, TCP 7780 and UDP 7781 are free; no cluster");
@@ -244,21 +244,26 @@ mod tests {
     fn the_blocked_direction_is_reported() {
         let inbound = run_check(|peer| (peer.answers_udp, peer.udp_arrives_here) = (false, false));
         assert_eq!(inbound.summary, "UDP from b to this node is blocked (port 7780)");
-        assert!(inbound.findings[0].cure[0].starts_with("let UDP port 7780 in on this node:"));
+        assert!(
+            inbound.findings[0].cure[0].starts_with("allow inbound UDP port 7780 on this node:")
+        );
         let outbound = run_check(|peer| {
             peer.answers_udp = false;
             set_udp_arrives_there(peer, false);
         });
         assert_eq!(outbound.summary, "UDP from this node to b is blocked (port 7780)");
-        assert!(outbound.findings[0].cure[0].starts_with("let UDP port 7780 in on b:"));
+        assert!(outbound.findings[0].cure[0].starts_with("allow inbound UDP port 7780 on b:"));
         let both = run_check(|peer| {
             (peer.answers_udp, peer.udp_arrives_here) = (false, false);
             set_udp_arrives_there(peer, false);
         });
-        assert_eq!(both.summary, "UDP between this node and b is blocked both ways (port 7780)");
+        assert_eq!(
+            both.summary,
+            "UDP between this node and b is blocked in both directions (port 7780)"
+        );
         assert_eq!(both.severity, Severity::Failed);
         let lost = run_check(|peer| peer.answers_udp = false);
-        assert_eq!(lost.summary, "UDP between this node and b is lost (port 7780)");
+        assert_eq!(lost.summary, "UDP between this node and b is losing packets (port 7780)");
     }
 
     #[test]
@@ -270,7 +275,7 @@ mod tests {
             (peer.answers_udp, peer.state) = (false, NodeState::Dead);
             peer.path.as_mut().unwrap().measured_mtu = None;
         });
-        assert_eq!(down.summary, "b (192.0.2.2:7780) answers neither by UDP nor by TCP");
+        assert_eq!(down.summary, "b (192.0.2.2:7780) does not respond over UDP or TCP");
         assert_eq!((down.severity, down.findings.len()), (Severity::Warning, 1));
         let no_address = run_check(|peer| peer.address = None);
         assert_eq!(no_address.severity, Severity::Unchecked);
@@ -282,14 +287,14 @@ mod tests {
             let path = peer.path.as_mut().unwrap();
             (path.measured_mtu, path.handshake_age) = (None, None);
         });
-        assert_eq!(no_handshake.summary, "nothing passes through the mesh to b (UDP port 7781)");
-        assert!(no_handshake.findings[0].seen.ends_with("never agreed on keys"));
+        assert_eq!(no_handshake.summary, "b is unreachable through the mesh (UDP port 7781)");
+        assert!(no_handshake.findings[0].seen.ends_with("handshake has ever completed"));
         let old_handshake = run_check(|peer| {
             let path = peer.path.as_mut().unwrap();
             (path.measured_mtu, path.handshake_age) = (None, Some(Millis(180_000)));
         });
         assert!(
-            old_handshake.findings[0].seen.ends_with("agreed on keys 3m ago"),
+            old_handshake.findings[0].seen.ends_with("handshake was 3m ago"),
             "{old_handshake:?}"
         );
     }
@@ -297,7 +302,7 @@ mod tests {
     #[test]
     fn a_port_of_another_program_is_reported_with_its_holder() {
         let conflict = check(&ports(Holder::Other("dnsmasq (process 9)".to_owned())), &Ok(vec![]));
-        assert_eq!(conflict.summary, "UDP port 7780 is taken by dnsmasq (process 9)");
+        assert_eq!(conflict.summary, "UDP port 7780 is in use by dnsmasq (process 9)");
         assert_eq!(conflict.findings.len(), 3);
         assert!(conflict.findings[2].cure[1].contains("`network.port`"));
         let mut metrics = ports(Holder::Other("node_exporter (process 9)".to_owned()));

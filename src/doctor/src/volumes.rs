@@ -40,8 +40,8 @@ pub(super) fn check(facts: &FactResult<Vec<FileServerFacts>>) -> Check {
     let names: Vec<String> = servers.iter().map(|facts| facts.server.to_string()).collect();
     let summary = match names.len() {
         0 => "no service has an NFS or CIFS volume".to_owned(),
-        1 => format!("{} answers", join_names(&names)),
-        _ => format!("{} answer", join_names(&names)),
+        1 => format!("{} responds", join_names(&names)),
+        _ => format!("{} respond", join_names(&names)),
     };
     Check::new(NAME, summary, findings.collect())
 }
@@ -53,11 +53,11 @@ fn finding(facts: &FileServerFacts, fault: String) -> Finding {
 
 fn server_finding(facts: &FileServerFacts) -> Option<Finding> {
     let volumes = join_names(&facts.volumes);
-    let finding = finding(facts, format!("{} does not answer", facts.server))
+    let finding = finding(facts, format!("{} does not respond", facts.server))
         .seen(facts.error.as_ref()?)
-        .why(format!("containers with {volumes} wait on this node, and running ones may hang"))
-        .cure("start the server, and let this node reach its TCP port")
-        .cure("compare `addr`, `port` and `device` in the volume's `driver_opts` with the server");
+        .why(format!("containers that use {volumes} can't start here, and running ones may hang"))
+        .cure("start the server, and make sure that this node can reach its TCP port")
+        .cure("check `addr`, `port` and `device` in the volume's `driver_opts`");
     Some(finding)
 }
 
@@ -67,19 +67,19 @@ fn mount_finding(facts: &FileServerFacts) -> Option<Finding> {
     let package = if name == "nfs" { "nfs-common (nfs-utils)" } else { "cifs-utils" };
     match &facts.has_file_system {
         Ok(false) => Some(
-            finding(facts, format!("the kernel has no file system `{name}`"))
+            finding(facts, format!("the kernel does not support the `{name}` file system"))
                 .seen("it is not in /proc/filesystems, and the kernel has no module for it")
                 .why(impact)
                 .cure("install the kernel's modules, or the distribution's standard kernel"),
         ),
         _ if facts.lacks_mount_helper => Some(
             finding(facts, format!("`mount.{name}` is not installed"))
-                .why(format!("Podman and containerd mount with it: {impact}"))
+                .why(format!("Podman and containerd need it to mount volumes: {impact}"))
                 .cure(format!("install the package {package}")),
         ),
         Ok(true) => None,
         Err(reason) => Some(
-            Finding::unchecked(format!("the kernel has not loaded `{name}`, and may lack it"))
+            Finding::unchecked(format!("the `{name}` module is not loaded, and may be missing"))
                 .seen(reason)
                 .cure(format!("try `modprobe {name}`")),
         ),
@@ -109,11 +109,11 @@ mod tests {
 
     #[test]
     fn a_server_that_is_away_fails_only_nodes_that_use_it() {
-        assert_eq!(result(|_| {}), (Severity::Ok, "NFS server nas answers".into()));
+        assert_eq!(result(|_| {}), (Severity::Ok, "NFS server nas responds".into()));
         let away = |is_used_here| {
             result(|facts| (facts.error, facts.is_used_here) = (Some("no".into()), is_used_here))
         };
-        assert_eq!(away(true), (Severity::Failed, "NFS server nas does not answer".into()));
+        assert_eq!(away(true), (Severity::Failed, "NFS server nas does not respond".into()));
         assert_eq!(away(false).0, Severity::Warning);
     }
 
@@ -121,7 +121,7 @@ mod tests {
     fn a_machine_needs_the_file_system_and_its_helper() {
         assert_eq!(
             result(|facts| facts.has_file_system = Ok(false)),
-            (Severity::Failed, "the kernel has no file system `nfs`".into())
+            (Severity::Failed, "the kernel does not support the `nfs` file system".into())
         );
         assert_eq!(
             result(|facts| facts.lacks_mount_helper = true),

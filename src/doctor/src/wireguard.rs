@@ -32,7 +32,7 @@ pub struct WireguardFacts {
 pub(super) fn check(facts: &WireguardFacts) -> Check {
     let kernel = match (&facts.kernel, facts.mode) {
         (_, MeshMode::Disabled) => {
-            return Check::new(NAME, "no mesh is wanted (`network.driver: bridge`)", vec![]);
+            return Check::new(NAME, "the mesh is disabled (`network.driver: bridge`)", vec![]);
         }
         (Err(error), MeshMode::Auto | MeshMode::Kernel) => {
             return Check::unchecked(NAME, error.clone());
@@ -42,20 +42,20 @@ pub(super) fn check(facts: &WireguardFacts) -> Check {
     };
     match (facts.mode, kernel, &facts.userspace) {
         (MeshMode::Auto | MeshMode::Kernel | MeshMode::Disabled, Ok(()), _) => {
-            Check::new(NAME, "the kernel makes WireGuard devices", vec![])
+            Check::new(NAME, "the kernel supports WireGuard", vec![])
         }
         (MeshMode::Userspace, _, Ok(())) => {
-            Check::new(NAME, "a process can be the WireGuard device, as is asked for", vec![])
+            Check::new(NAME, "userspace WireGuard is available, as configured", vec![])
         }
         (MeshMode::Auto | MeshMode::Disabled, Err(kernel_error), Ok(())) => {
             Check::new(NAME, "", vec![slow_userspace_finding(&kernel_error)])
         }
         (MeshMode::Kernel, Err(kernel_error), _) => {
             let seen =
-                format!("the kernel says: {kernel_error}; `network.driver: wireguard` asks for it");
+                format!("kernel error: {kernel_error}; `network.driver: wireguard` needs it");
             let finding =
-                add_install_cures(no_wireguard_finding("this kernel has no WireGuard", seen));
-            let auto_cure = "or set `network.driver: auto`: a process does it then, slower";
+                add_install_cures(no_wireguard_finding("the kernel has no WireGuard module", seen));
+            let auto_cure = "or set `network.driver: auto` for slower userspace WireGuard";
             Check::new(
                 NAME,
                 "",
@@ -64,20 +64,18 @@ pub(super) fn check(facts: &WireguardFacts) -> Check {
         }
         (MeshMode::Userspace, _, Err(userspace_error)) => {
             let finding = no_wireguard_finding(
-                "a process can't be a WireGuard device here",
+                "userspace WireGuard is not available",
                 userspace_error.clone(),
             );
             Check::new(NAME, "", vec![add_tun_cure(finding)])
         }
         (MeshMode::Auto | MeshMode::Disabled, Err(kernel_error), Err(userspace_error)) => {
-            let seen = format!(
-                "the kernel says: {kernel_error}; a process can't either: {userspace_error}"
-            );
+            let seen = format!("kernel error: {kernel_error}; userspace error: {userspace_error}");
             Check::new(
                 NAME,
                 "",
                 vec![add_tun_cure(add_install_cures(no_wireguard_finding(
-                    "nothing speaks WireGuard here",
+                    "neither kernel nor userspace WireGuard is available",
                     seen,
                 )))],
             )
@@ -88,20 +86,22 @@ pub(super) fn check(facts: &WireguardFacts) -> Check {
 fn no_wireguard_finding(fault: &str, seen: String) -> Finding {
     Finding::failed(fault)
         .seen(seen)
-        .why("the daemon does not start in a cluster: it sends nothing between nodes unencrypted")
+        .why("the daemon does not start in a cluster, because it never sends unencrypted traffic between nodes")
 }
 
 fn slow_userspace_finding(kernel_error: &str) -> Finding {
     add_install_cures(
-        Finding::warning("this kernel has no WireGuard: a process does it, slower")
-            .seen(format!("the kernel says: {kernel_error}; /dev/net/tun is there"))
-            .why("traffic between containers of different nodes costs more processor time"),
+        Finding::warning(
+            "the kernel has no WireGuard module; using the slower userspace implementation",
+        )
+        .seen(format!("kernel error: {kernel_error}; /dev/net/tun is available"))
+        .why("traffic between containers on different nodes uses more CPU time"),
     )
 }
 
 fn add_install_cures(finding: Finding) -> Finding {
     finding
-        .cure("run `modprobe wireguard` (Linux 5.6 or newer); where there is no such module, install it:")
+        .cure("run `modprobe wireguard` (Linux 5.6 or newer); if it is missing, install it:")
         .cure("Debian: `apt-get install linux-image-amd64` (or `-arm64`), and reboot into it")
         .cure("Ubuntu: `apt-get install linux-modules-extra-$(uname -r)`")
         .cure("Fedora: `dnf install kernel-modules`, and reboot")
@@ -109,7 +109,9 @@ fn add_install_cures(finding: Finding) -> Finding {
 }
 
 fn add_tun_cure(finding: Finding) -> Finding {
-    finding.cure("for the process instead: `modprobe tun`; in a container, pass /dev/net/tun in (`--device /dev/net/tun`)")
+    finding.cure(
+        "for userspace WireGuard: `modprobe tun`; in a container, add `--device /dev/net/tun`",
+    )
 }
 
 #[cfg(test)]
@@ -141,7 +143,7 @@ mod tests {
             assert_eq!(check.severity, severity, "{mode:?} {kernel} {userspace}: {check:?}");
         }
         let no_wireguard = run_check(Auto, false, false);
-        assert_eq!(no_wireguard.summary, "nothing speaks WireGuard here");
+        assert_eq!(no_wireguard.summary, "neither kernel nor userspace WireGuard is available");
         for text in ["modprobe wireguard", "Debian", "Ubuntu", "Fedora", "Arch", "modprobe tun"] {
             assert!(
                 no_wireguard.findings[0].cure.iter().any(|cure| cure.contains(text)),

@@ -54,7 +54,7 @@ fn command(helper: &str) -> Result<Command, String> {
 /// Runs a helper and parses its output. `None` if it has no such credentials.
 async fn run<T: DeserializeOwned>(command: &mut Command, input: &str) -> Result<Option<T>, String> {
     let program = command.as_std().get_program().to_string_lossy().into_owned();
-    let failed = |why: io::Error| format!("{program} can't be run: {why}");
+    let failed = |why: io::Error| format!("can't run {program}: {why}");
     let mut child = command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -70,11 +70,11 @@ async fn run<T: DeserializeOwned>(command: &mut Command, input: &str) -> Result<
         }
     }
     let output = tokio::time::timeout(HELPER_TIMEOUT, child.wait_with_output()).await;
-    let output = output.map_err(|_| format!("{program} gives no answer"))?.map_err(failed)?;
+    let output = output.map_err(|_| format!("{program} did not respond"))?.map_err(failed)?;
     if output.status.success() {
         return serde_json::from_slice(&output.stdout)
             .map(Some)
-            .map_err(|_| format!("{program}'s answer is not what a credential helper says"));
+            .map_err(|_| format!("{program} returned an invalid credential helper response"));
     }
     let message = String::from_utf8_lossy(&output.stdout).trim().to_owned();
     if message.contains("credentials not found") {

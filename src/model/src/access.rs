@@ -91,7 +91,7 @@ impl FromStr for ProjectPattern {
         parsed.map_err(|_| InvalidName {
             text: text.to_owned(),
             expected: "a project",
-            rule: "write a project's name, or how several begin with `*` after it, like `shop-*`",
+            rule: "use a project name, or a prefix followed by `*`, such as `shop-*`",
         })
     }
 }
@@ -178,7 +178,7 @@ mod tests {
     fn the_error_for_an_invalid_pattern_has_an_example() {
         for pattern in ["", "Shop", "*shop", "shop-*-x", "shop,", "shop**"] {
             let error = pattern.parse::<ProjectSelector>().unwrap_err().to_string();
-            assert!(error.contains("like `shop-*`"), "{error}");
+            assert!(error.contains("such as `shop-*`"), "{error}");
         }
     }
 

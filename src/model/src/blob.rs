@@ -11,7 +11,7 @@ const SHORT_DIGITS: usize = 12;
 
 /// Text that is no digest.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is no SHA-256: write its 64 hexadecimal digits")]
+#[error("`{0}` is not a SHA-256 digest; use 64 hexadecimal digits")]
 pub struct InvalidDigest(String);
 
 impl BlobDigest {

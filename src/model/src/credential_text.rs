@@ -33,10 +33,10 @@ pub enum CredentialKind {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CredentialTextError {
     /// It has no known prefix.
-    #[error("not {0}: it begins with `{prefix}`; {hint}", prefix = .0.prefix(), hint = .0.hint())]
+    #[error("not {0}: it must begin with `{prefix}`; {hint}", prefix = .0.prefix(), hint = .0.hint())]
     WrongPrefix(CredentialKind),
     /// It is a credential of another kind.
-    #[error("{expected} is wanted here, and this is {found}", found = .found.purpose())]
+    #[error("expected {expected}, but this is {found}", found = .found.purpose())]
     WrongKind {
         /// The expected kind.
         expected: CredentialKind,
@@ -44,7 +44,7 @@ pub enum CredentialTextError {
         found: CredentialKind,
     },
     /// Characters are missing.
-    #[error("{kind} has {expected} characters, and this has only {found}; {hint}", hint = .kind.hint())]
+    #[error("{kind} has {expected} characters, but this has only {found}; {hint}", hint = .kind.hint())]
     TooShort {
         /// The expected kind.
         kind: CredentialKind,
@@ -54,7 +54,7 @@ pub enum CredentialTextError {
         expected: usize,
     },
     /// It has too many characters.
-    #[error("{kind} has {expected} characters, and this has {found}; {hint}", hint = .kind.hint())]
+    #[error("{kind} has {expected} characters, but this has {found}; {hint}", hint = .kind.hint())]
     TooLong {
         /// The expected kind.
         kind: CredentialKind,
@@ -88,9 +88,7 @@ pub enum CredentialTextError {
         version: u8,
     },
     /// It is a token for a role of a newer release.
-    #[error(
-        "{kind} is for the role {role}, which this fizz does not know: upgrade fizz on this machine"
-    )]
+    #[error("{kind} is for the unknown role {role}: upgrade fizz on this machine")]
     UnknownRole {
         /// The expected kind.
         kind: CredentialKind,
@@ -115,15 +113,15 @@ impl CredentialKind {
             Self::JoinToken => "compare it with the output of `fizz token create`",
             Self::ClusterSecret => "compare it with the file that `fizz init` wrote",
             Self::AccessToken => "compare it with the output of `fizz access create`",
-            Self::KeyShare => "compare it with what `fizz secret lock` printed",
+            Self::KeyShare => "compare it with the output of `fizz secret lock`",
         }
     }
 
     /// The kind and its use, as part of an error message.
     const fn purpose(self) -> &'static str {
         match self {
-            Self::JoinToken => "a join token: give it with `--token`",
-            Self::ClusterSecret => "a cluster's secret: give it with `--secret-file`",
+            Self::JoinToken => "a join token: pass it with `--token`",
+            Self::ClusterSecret => "a cluster secret: pass it with `--secret-file`",
             Self::AccessToken => "an access token, which is for the API",
             Self::KeyShare => "a share, which is for `fizz secret unlock`",
         }
@@ -134,7 +132,7 @@ impl fmt::Display for CredentialKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::JoinToken => "a token",
-            Self::ClusterSecret => "a cluster's secret",
+            Self::ClusterSecret => "a cluster secret",
             Self::AccessToken => "an access token",
             Self::KeyShare => "a share",
         })
@@ -315,12 +313,12 @@ mod tests {
         let other_digit = if text[9..].starts_with('a') { 'b' } else { 'a' };
         let mistyped = format!("{}{other_digit}{}", &text[..9], &text[10..]);
         let cases = [
-            (String::new(), "not a token: it begins with `fizz-`; compare it with"),
-            ("fizz".to_owned(), "not a token: it begins with `fizz-`; compare it with"),
-            ("fizz-".to_owned(), "a token has 26 characters, and this has only 5; compare"),
-            (text[..25].to_owned(), "a token has 26 characters, and this has only 25; compare"),
-            (format!("{}a", *text), "a token has 26 characters, and this has 27; compare"),
-            ("fizz-a".repeat(999), "a token has 26 characters, and this has 5994; compare"),
+            (String::new(), "not a token: it must begin with `fizz-`; compare it with"),
+            ("fizz".to_owned(), "not a token: it must begin with `fizz-`; compare it with"),
+            ("fizz-".to_owned(), "a token has 26 characters, but this has only 5; compare"),
+            (text[..25].to_owned(), "a token has 26 characters, but this has only 25; compare"),
+            (format!("{}a", *text), "a token has 26 characters, but this has 27; compare"),
+            ("fizz-a".repeat(999), "a token has 26 characters, but this has 5994; compare"),
             (text.replace('a', "1"), "digits from 2 to 7 after `fizz-`, but character 6 is '1'"),
             (format!("{}\n{}", &text[..9], &text[9..]), "but character 10 is '\\n'"),
             (format!("{}é{}", &text[..9], &text[10..]), "but character 10 is 'é'"),
@@ -331,7 +329,7 @@ mod tests {
             ),
             (encode_token(0, &[1; 8]), "a token was made by a newer fizz (format 0): upgrade fizz"),
             (encode_token(1, &[1; 9]), "a token is mistyped"),
-            (secret.to_string(), "a token is wanted here, and this is a cluster's secret: give it"),
+            (secret.to_string(), "expected a token, but this is a cluster secret: pass it"),
         ];
         for (text, expected) in cases {
             let message = decode_8_bytes(CredentialKind::JoinToken, &text).unwrap_err().to_string();
@@ -339,16 +337,13 @@ mod tests {
         }
         let message = decode_8_bytes(CredentialKind::ClusterSecret, &text).unwrap_err().to_string();
         assert!(
-            message.contains("a cluster's secret is wanted here, and this is a join token"),
+            message.contains("expected a cluster secret, but this is a join token"),
             "{message}"
         );
         let access = encode(CredentialKind::AccessToken, b"12345678");
         assert_eq!(decode_8_bytes(CredentialKind::AccessToken, &access), Ok(*b"12345678"));
         let message = decode_8_bytes(CredentialKind::JoinToken, &access).unwrap_err().to_string();
-        assert_eq!(
-            message,
-            "a token is wanted here, and this is an access token, which is for the API"
-        );
+        assert_eq!(message, "expected a token, but this is an access token, which is for the API");
     }
 
     proptest! {

@@ -75,7 +75,7 @@ impl FromStr for HostName {
         } else if NAME_BYTES_MAX < name.len()
             || !name.strip_prefix("*.").unwrap_or(&name).split('.').all(is_label)
         {
-            "use labels of 1 to 63 letters, digits and `-` with dots between them, and `*.` in front for a wildcard"
+            "use dot-separated labels of 1 to 63 letters, digits and `-`, with a leading `*.` for a wildcard"
         } else {
             return Ok(Self(name.into()));
         };

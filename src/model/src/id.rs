@@ -100,13 +100,13 @@ name! {
 
 name! {
     /// The name of a secret that users store in the cluster. Secrets from Compose files have none.
-    SecretName, "a secret's name", |c| c.is_ascii_alphanumeric(), is_name_char,
+    SecretName, "a secret name", |c| c.is_ascii_alphanumeric(), is_name_char,
     "use 1 to 128 letters, digits, `.`, `-` and `_`, beginning with a letter or a digit"
 }
 
 name! {
     /// The name of an access token, and of its grant: the record with the token's permissions.
-    GrantName, "the name of an access token", |c| c.is_ascii_alphanumeric(), is_name_char,
+    GrantName, "an access token name", |c| c.is_ascii_alphanumeric(), is_name_char,
     "use 1 to 128 letters, digits, `.`, `-` and `_`, beginning with a letter or a digit"
 }
 
@@ -142,7 +142,7 @@ macro_rules! hex_id {
                 number.map(Self).ok_or_else(|| InvalidName {
                     text: text.to_owned(),
                     expected: $expected,
-                    rule: "it has 32 hexadecimal digits",
+                    rule: "it must have 32 hexadecimal digits",
                 })
             }
         }
@@ -185,7 +185,7 @@ hex_id! {
 
 hex_id! {
     /// The version of a secret: a keyed hash of its value, which reveals nothing about the value.
-    SecretVersion, "a secret's version"
+    SecretVersion, "a secret version"
 }
 
 /// The id of an image, as the runtime reports it: `sha256:...`.
@@ -248,8 +248,8 @@ impl FromStr for TokenId {
         let number = is_valid.then(|| u64::from_str_radix(text, 16).ok()).flatten();
         number.map(Self).ok_or_else(|| InvalidName {
             text: text.to_owned(),
-            expected: "a token's id",
-            rule: "it has 16 hexadecimal digits; see `fizz token list`",
+            expected: "a token id",
+            rule: "it must have 16 hexadecimal digits; see `fizz token list`",
         })
     }
 }

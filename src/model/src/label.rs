@@ -8,14 +8,13 @@ pub fn check_label(key: &str, value: Option<&str>) -> Result<(), String> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | '/');
     if key.is_empty() || key.len() > 128 || !key.chars().all(is_allowed) {
         return Err(format!(
-            "`{key}` can't be a label's key: use 1 to 128 letters, digits, `.`, `-`, `_` and `/`"
+            "`{key}` can't be a label key: use 1 to 128 letters, digits, `.`, `-`, `_` and `/`"
         ));
     }
     match value {
         Some(value) if VALUE_BYTES_MAX < value.len() || value.contains(char::is_control) => {
             Err(format!(
-                "the value of label `{key}` has more than {VALUE_BYTES_MAX} bytes or is no plain text: \
-                 shorten it"
+                "the value of label `{key}` is over {VALUE_BYTES_MAX} bytes or is not plain text: shorten it"
             ))
         }
         Some(_) | None => Ok(()),

@@ -128,7 +128,7 @@ impl FromStr for Schedule {
             None if text.starts_with('@') => {
                 let nicknames: Vec<&str> =
                     NICKNAMES.iter().map(|(nickname, _)| *nickname).collect();
-                return Err(format!("`{text}` is no schedule; use {}", nicknames.join(", ")));
+                return Err(format!("`{text}` is not a schedule; use {}", nicknames.join(", ")));
             }
             None => text,
         };
@@ -150,7 +150,7 @@ impl FromStr for Schedule {
         });
         // If weekdays are restricted, too, one of them is enough for a tick.
         if !has_valid_date && !date_field.starts_with('*') && weekday_field.starts_with('*') {
-            return Err(format!("`{text}` never comes: no such month has that day"));
+            return Err(format!("`{text}` never occurs: none of its months has that day"));
         }
         Ok(Self {
             text: text.to_owned(),
@@ -368,7 +368,7 @@ impl Field {
             _ => String::new(),
         };
         format!(
-            "`{text}` is not a {name}; use {min} to {max}{names}, `*`, ranges `a-b`, steps `*/n` \
+            "`{text}` is not a valid {name}; use {min} to {max}{names}, `*`, ranges `a-b`, steps `*/n` \
              and lists `a,b`"
         )
     }
@@ -480,19 +480,19 @@ mod tests {
     fn the_error_for_an_invalid_schedule_names_the_field() {
         for (schedule, message) in [
             ("* * * *", "has 4 fields"),
-            ("60 * * * *", "`60` is not a minute; use 0 to 59"),
-            ("* 24 * * *", "`24` is not a hour"),
-            ("* * 0 * *", "`0` is not a day of the month"),
-            ("* * * foo *", "`foo` is not a month; use 1 to 12 or jan to dec"),
-            ("* * * * 8", "`8` is not a day of the week"),
-            ("30-10 * * * *", "`30-10` is not a minute"),
-            ("*/0 * * * *", "`*/0` is not a minute"),
-            ("5/10 * * * *", "`5/10` is not a minute"),
-            ("1,,2 * * * *", "`` is not a minute"),
-            ("+5 * * * *", "`+5` is not a minute"),
-            ("0 0 30 2 *", "never comes"),
-            ("0 0 31 feb,apr *", "never comes"),
-            ("@reboot", "`@reboot` is no schedule; use @yearly"),
+            ("60 * * * *", "`60` is not a valid minute; use 0 to 59"),
+            ("* 24 * * *", "`24` is not a valid hour"),
+            ("* * 0 * *", "`0` is not a valid day of the month"),
+            ("* * * foo *", "`foo` is not a valid month; use 1 to 12 or jan to dec"),
+            ("* * * * 8", "`8` is not a valid day of the week"),
+            ("30-10 * * * *", "`30-10` is not a valid minute"),
+            ("*/0 * * * *", "`*/0` is not a valid minute"),
+            ("5/10 * * * *", "`5/10` is not a valid minute"),
+            ("1,,2 * * * *", "`` is not a valid minute"),
+            ("+5 * * * *", "`+5` is not a valid minute"),
+            ("0 0 30 2 *", "never occurs"),
+            ("0 0 31 feb,apr *", "never occurs"),
+            ("@reboot", "`@reboot` is not a schedule; use @yearly"),
             ("", "has 0 fields"),
         ] {
             let error = check(schedule).unwrap_err();

@@ -22,9 +22,7 @@ pub enum NetworkError {
         error: String,
     },
     /// Another program has made a link with a name that Fizz uses.
-    #[error(
-        "can't {operation}: {name} is there, and it is no {expected}: rename it or take it away"
-    )]
+    #[error("can't {operation}: {name} exists and is not a {expected}; rename or remove it")]
     NameTaken {
         /// The operation that failed, as it follows "can't".
         operation: String,
@@ -34,7 +32,7 @@ pub enum NetworkError {
         expected: &'static str,
     },
     /// The kernel does not support a kind of link.
-    #[error("can't {operation}: this kernel has no {feature}")]
+    #[error("can't {operation}: this kernel does not support {feature}")]
     Unsupported {
         /// The operation that failed, as it follows "can't".
         operation: String,
@@ -43,9 +41,9 @@ pub enum NetworkError {
     },
     /// No implementation of WireGuard works on this machine.
     #[error(
-        "no WireGuard device works on this machine: the kernel's: {kernel}; in a process: {process}. Install a \
-         kernel with WireGuard (Linux 5.6 or later; in a cloud image the package may be \
-         linux-modules-extra-$(uname -r)) and run `modprobe wireguard`, or run `modprobe tun` for the process"
+        "WireGuard does not work on this machine (kernel: {kernel}; userspace: {process}). Install a kernel with \
+         WireGuard (Linux 5.6 or later; in a cloud image the package may be linux-modules-extra-$(uname -r)) and run \
+         `modprobe wireguard`, or run `modprobe tun` for userspace WireGuard"
     )]
     NoWireguard {
         /// Why the kernel's implementation does not work.

@@ -46,16 +46,16 @@ const CALL_ID: u32 = u32::from_be_bytes(*b"fizz");
 #[derive(Debug, thiserror::Error)]
 pub enum ProbeError {
     /// The host's name has no address.
-    #[error("its name is not resolved")]
+    #[error("its name does not resolve")]
     Unresolved,
     /// The server did not answer in time.
-    #[error("no answer in {} s", ANSWER_TIMEOUT.as_secs())]
+    #[error("no response within {} s", ANSWER_TIMEOUT.as_secs())]
     TimedOut,
     /// The connection failed, or was closed before the answer.
     #[error("{}", .0.kind())]
     Connection(#[from] io::Error),
     /// The answer is not one of the protocol.
-    #[error("another service has its port")]
+    #[error("another service is using its port")]
     WrongProtocol,
 }
 

@@ -75,7 +75,7 @@ pub async fn routes(
     is_excluded: impl Fn(&str) -> bool,
 ) -> Result<Vec<HostRoute>, NetworkError> {
     let mut routes = host
-        .with_netlink("look at the host's routes", async |handle| {
+        .with_netlink("list the host's routes", async |handle| {
             let messages = links::routes(handle).await?.into_iter();
             let main =
                 messages.filter(|message| message.header.table == RouteHeader::RT_TABLE_MAIN);
@@ -119,11 +119,9 @@ impl AddressChanges {
     pub fn new(host: &Namespace) -> Result<Self, NetworkError> {
         let groups = [MulticastGroup::Ipv4Ifaddr, MulticastGroup::Ipv6Ifaddr];
         let listen = || rtnetlink::new_multicast_connection(&groups);
-        let (connection, _, messages) =
-            host.run(listen).map_err(|error| NetworkError::Refused {
-                operation: "listen for addresses of the host".to_owned(),
-                error,
-            })?;
+        let (connection, _, messages) = host.run(listen).map_err(|error| {
+            NetworkError::Refused { operation: "watch the host's addresses".to_owned(), error }
+        })?;
         let changes = messages.map(drop).boxed();
         Ok(Self { connection: connection.boxed(), changes })
     }
@@ -158,7 +156,7 @@ pub struct HostLink {
 
 /// All links of a host.
 pub async fn all_links(host: &Namespace) -> Result<Vec<HostLink>, NetworkError> {
-    host.with_netlink("look at the host's links", async |handle| {
+    host.with_netlink("list the host's links", async |handle| {
         let messages: Vec<LinkMessage> = handle.link().get().execute().try_collect().await?;
         Ok(messages.iter().filter_map(host_link).collect())
     })
@@ -187,7 +185,7 @@ pub fn all_addresses() -> impl Iterator<Item = IpAddr> {
 impl Namespace {
     /// The cookie by which eBPF programs identify this namespace. `None` before Linux 5.14.
     pub fn cookie(&self) -> Result<Option<u64>, NetworkError> {
-        let operation = || "ask for a network namespace's number".to_owned();
+        let operation = || "get a network namespace's cookie".to_owned();
         self.run(netns_cookie)
             .map_err(|error| NetworkError::Refused { operation: operation(), error })
     }
@@ -232,7 +230,7 @@ pub async fn outbound_mtu(
     let advertised_link = getifaddrs().into_iter().flatten().find(is_advertised);
     let advertised_link =
         advertised_link.and_then(|address| if_nametoindex(address.interface_name.as_str()).ok());
-    host.with_netlink("find out the host's largest packet", async |handle| {
+    host.with_netlink("determine the host's MTU", async |handle| {
         let routes = links::routes(handle).await?;
         let default_routes =
             routes.iter().filter(|message| message.header.destination_prefix_length == 0);

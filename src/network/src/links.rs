@@ -45,7 +45,7 @@ impl LinkKind {
     fn name(self) -> &'static str {
         match self {
             Self::Bridge => "bridge",
-            Self::Veth => "pair of links",
+            Self::Veth => "veth pair",
             Self::Wireguard => "WireGuard device",
             Self::Tun => "TUN device",
         }

@@ -51,7 +51,7 @@ impl Namespace {
     /// Creates a named namespace in `/run/netns` (ip-netns(8)) if it does not exist, and returns its path. It exists until
     /// it is [removed](Self::remove_named) or the machine restarts, also without a process in it.
     pub fn create_named(name: &str) -> Result<PathBuf, NetworkError> {
-        let operation = format!("make the network namespace {name}");
+        let operation = format!("create the network namespace {name}");
         let path = Self::path_of(name);
         let created = thread::scope(|scope| {
             let create = || {

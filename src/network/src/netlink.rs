@@ -60,7 +60,7 @@ where
     };
     tokio::select! {
         result = exchange => result,
-        () = connection => Err(io::Error::other("the connection to the kernel ended")),
+        () = connection => Err(io::Error::other("the netlink connection was closed")),
     }
 }
 

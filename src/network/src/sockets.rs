@@ -96,7 +96,7 @@ pub fn serves_over_ipv6(
         let is_empty = v4_ports.is_empty() && v6_ports.is_empty();
         Ok((!is_empty).then(|| v4_ports.is_subset(&v6_ports)))
     };
-    let operation = || "look at what a container listens at".to_owned();
+    let operation = || "list a container's listening ports".to_owned();
     namespace
         .run(compare_listeners)
         .map_err(|error| NetworkError::Refused { operation: operation(), error })

@@ -33,7 +33,7 @@ pub async fn end_flows(
     let disconnected = disconnect(host, destinations).await;
     delete_conntrack_entries(host, destinations)
         .await
-        .map_err(refused("have the firewall forget flows of datagrams"))?;
+        .map_err(refused("delete UDP conntrack entries"))?;
     disconnected.map_err(refused("disconnect UDP sockets from a replica"))
 }
 

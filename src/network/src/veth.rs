@@ -45,7 +45,7 @@ impl VethPair {
         host: &Namespace,
         container: &Namespace,
     ) -> Result<(), NetworkError> {
-        let operation = format!("connect a container by {}", self.name);
+        let operation = format!("connect a container through {}", self.name);
         let find_peer = async |handle: &Handle| {
             links::find_fizz_link(handle, &self.peer_name, LinkKind::Veth).await
         };
@@ -84,7 +84,7 @@ impl VethPair {
 
     /// Updates the node's end, if the link exists. This restores a removed route to the container.
     pub async fn ensure_host_end(&self, host: &Namespace) -> Result<(), NetworkError> {
-        let operation = format!("lead to a container by {}", self.name);
+        let operation = format!("route to a container through {}", self.name);
         let find_link =
             async |handle: &Handle| links::find_fizz_link(handle, &self.name, LinkKind::Veth).await;
         let exists = host.with_netlink(&operation, find_link).await?.is_some();

@@ -26,12 +26,12 @@ pub(super) fn create_grant(
     let current = store.state.grants().get(&name);
     if current.is_some_and(|grant| now.wall < grant.expires) {
         return Err(Refusal::Conflict(format!(
-            "there is an access token `{name}`: revoke it with `fizz access revoke {name}`, or choose another name"
+            "access token `{name}` already exists: revoke it with `fizz access revoke {name}`, or choose another name"
         )));
     }
     if current.is_none() && GRANTS_MAX <= store.state.grants().iter().count() {
         return Err(Refusal::Conflict(format!(
-            "there are {GRANTS_MAX} access tokens, the most that a cluster has: revoke those that nobody needs"
+            "the cluster has reached its limit of {GRANTS_MAX} access tokens: revoke unused ones"
         )));
     }
     store.write(Change::Grant(name, Some(Arc::new(grant))), now);

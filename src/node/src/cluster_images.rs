@@ -14,11 +14,8 @@ use super::{DeployRequest, FieldError, NodeView, store::Store};
 
 /// Fizz releases that do not read version 6 of the replicated state's encoding would run any image of the service's
 /// name.
-pub const CLUSTER_IMAGES: Feature = Feature {
-    name: "images of the cluster",
-    encoding_version: EncodingVersion(6),
-    first_release: "0.2",
-};
+pub const CLUSTER_IMAGES: Feature =
+    Feature { name: "cluster images", encoding_version: EncodingVersion(6), first_release: "0.2" };
 
 /// Errors for requested images of the cluster that are malformed, or that nodes with an older release would misread.
 pub(super) fn cluster_image_errors(store: &Store, request: &DeployRequest) -> Vec<FieldError> {
@@ -26,7 +23,7 @@ pub(super) fn cluster_image_errors(store: &Store, request: &DeployRequest) -> Ve
     let errors = claimed.filter_map(|(service, pin)| {
         let message = match ClusterImage::from_image_id(pin) {
             Some(_) => store.state.supports(CLUSTER_IMAGES).err()?.to_string(),
-            None => format!("`{pin}` is malformed; use a `reference` of /v1/cluster/images"),
+            None => format!("`{pin}` is malformed; use a `reference` from /v1/cluster/images"),
         };
         Some(FieldError::new(&["services", service.as_str(), "image"], message))
     });

@@ -110,7 +110,7 @@ impl Node {
     /// Leaves the cluster once this event is handled. Another node has recorded the departure already.
     fn leave(&mut self) -> Result<Response, Refusal> {
         if !self.store.cluster.is_joined() {
-            let reason = "this node is in no cluster: there is nothing to leave";
+            let reason = "this node is not in a cluster: there is nothing to leave";
             return Err(Refusal::Conflict(reason.to_owned()));
         }
         self.is_leaving = true;

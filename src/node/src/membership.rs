@@ -28,7 +28,7 @@ pub(super) fn admit(
     let AdmitNodeRequest { node, name, version, writer, age_recipient, address, admission } =
         request;
     if node == store.me {
-        return Err(Refusal::Conflict("this node is in its own cluster already".to_owned()));
+        return Err(Refusal::Conflict("this node is already in its own cluster".to_owned()));
     }
     let has_same_name = |(id, record): (&NodeId, &Arc<NodeRecord>)| {
         *id != node && record.name == name && !store.state.has_left(*id)
@@ -39,8 +39,7 @@ pub(super) fn admit(
     let (release, encoding_version) = EncodingVersion::parse_advertised(&version);
     if encoding_version < store.state.encoding_version() {
         return Err(Refusal::Conflict(format!(
-            "the nodes of this cluster write records that `{name}` can't read, as it has fizz \
-             {release}: upgrade it first"
+            "`{name}` runs fizz {release}, which can't read this cluster's records: upgrade it first"
         )));
     }
     let current = store.state.nodes().get(&node);
@@ -129,7 +128,7 @@ pub(super) fn remove_node(
     let not_found = || Refusal::NotFound { what: "node", name: node.to_string() };
     let current = store.state.joined_node(node).cloned().ok_or_else(not_found)?;
     if node == store.me {
-        let reason = "a node does not remove itself: use `fizz leave`";
+        let reason = "a node can't remove itself: use `fizz leave`";
         return Err(Refusal::Conflict(reason.to_owned()));
     }
     let membership_state = store.cluster.node_state(node);

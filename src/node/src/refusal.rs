@@ -8,7 +8,7 @@ use fizz_model::{NodeId, ProjectName};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The request names something that does not exist.
-    #[error("{what} `{name}` is not there")]
+    #[error("{what} `{name}` not found")]
     NotFound {
         /// The kind of the missing object: `deployment`, `service`, `container`.
         what: &'static str,
@@ -19,7 +19,7 @@ pub enum Refusal {
     #[error("the model has {} problem(s)", .0.len())]
     Invalid(Vec<String>),
     /// The deployment has changed since the dry run that the request is based on.
-    #[error("`{project}` is at version {version} now, and the plan was made for version {planned}")]
+    #[error("`{project}` is now at version {version}, but the plan was made for version {planned}")]
     VersionConflict {
         /// The project's name.
         project: ProjectName,
@@ -29,12 +29,12 @@ pub enum Refusal {
         planned: u64,
     },
     /// The request concerns a container of another node. The client must send it to that node.
-    #[error("the project is at node {0}: ask that one")]
+    #[error("the project is on node {0}: send the request to that node")]
     Elsewhere(NodeId),
     /// The cluster's current state does not allow the change.
     #[error("{0}")]
     Conflict(String),
     /// The disk accepts no writes, so that the change would be lost.
-    #[error("this node can't keep a change: {0}. What runs here goes on")]
+    #[error("this node can't save changes: {0}. Its containers keep running")]
     StorageUnavailable(Arc<str>),
 }

@@ -80,7 +80,7 @@ impl Listeners {
         }
         if LISTENERS_MAX <= self.0.len() {
             return Err(io::Error::other(format!(
-                "at most {LISTENERS_MAX} addresses are possible"
+                "can't listen on more than {LISTENERS_MAX} addresses"
             )));
         }
         Ok(self.0.entry(address).or_insert(bind(address)?).as_raw_fd())

@@ -121,7 +121,7 @@ pub(super) fn missing_container(project: &Project<'_>, view: &ServiceView<'_>) -
                     container.record.one_off.is_none() && container.record.runtime_id.is_some()
                 },
             );
-        (!is_created).then(|| format!("{name} to be made").into())
+        (!is_created).then(|| format!("{name} to be created").into())
     };
     // In overlay networks, links are DNS names and need no container.
     let links = view.spec.container.links.iter().filter(|_| !view.uses_overlay);
@@ -229,7 +229,7 @@ fn dependency_status(
         } else if container_view::has_ended_for_good(container, view.record, restart) {
             let exit_code =
                 exit_code.map(|status| format!(" with status {status}")).unwrap_or_default();
-            return DependencyStatus::Failed(format!("{awaited}, but it ended{exit_code}").into());
+            return DependencyStatus::Failed(format!("{awaited}, but it exited{exit_code}").into());
         }
     }
     let required =

@@ -550,7 +550,7 @@ fn failure(
     if failed.len() as u128 * 1_000_000 <= allowed_ppm {
         return None;
     }
-    let reason = first.record.reason.as_deref().unwrap_or("it ended again and again");
+    let reason = first.record.reason.as_deref().unwrap_or("it exited repeatedly");
     Some(format!("{}: {reason}", first.record.name).into())
 }
 

@@ -355,7 +355,7 @@ fn stuck_reason(view: &ServiceView<'_>, blocked: Option<&Blocked>) -> Option<Arc
         .next()
         .filter(|_| matches!(view.record.desired_state, DesiredState::Run | DesiredState::Stop))
     {
-        return Some(format!("{}-{slot} has no place: {reason}", view.spec.name).into());
+        return Some(format!("{}-{slot} can't be placed: {reason}", view.spec.name).into());
     }
     if view.record.rollout.stage == Stage::Paused {
         let failure =

@@ -32,7 +32,7 @@ impl SingletonGate {
         }
         let record_too_new = || {
             (container.time_in_state < self.record_age_min)
-                .then(|| "all nodes to have heard of it".into())
+                .then(|| "all nodes to learn about it".into())
         };
         self.first_start_waits_for.clone().or_else(record_too_new)
     }

@@ -603,7 +603,10 @@ fn an_unplaceable_service_is_stuck_unless_the_reason_is_temporary() {
         plan(&Project { me: ME, services }, |_| true).stuck.into_values().next()
     };
     assert_eq!(stuck_reason(true), None);
-    assert_eq!(stuck_reason(false).as_deref(), Some("job-2 has no place: there is no other node"));
+    assert_eq!(
+        stuck_reason(false).as_deref(),
+        Some("job-2 can't be placed: there is no other node")
+    );
 }
 
 /// Whether a service that is no job, and has no restarts, is reported as stuck.

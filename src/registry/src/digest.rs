@@ -51,7 +51,7 @@ impl FromStr for Digest {
         text.strip_prefix("sha256:").and_then(Self::from_hex).ok_or_else(|| InvalidName {
             text: text.chars().take(200).collect(),
             expected: "a digest",
-            rule: "write `sha256:` and 64 hexadecimal digits in lower case",
+            rule: "use `sha256:` followed by 64 lower-case hexadecimal digits",
         })
     }
 }

@@ -14,7 +14,7 @@ use super::digest::Digest;
 #[derive(Debug, thiserror::Error)]
 pub enum RegistryError {
     /// No reachable node delivered a blob.
-    #[error("no reachable node has {digest}: {} asked, {} of them failed", asked.len(), failed.len())]
+    #[error("no reachable node has {digest}: {} queried, {} of them failed", asked.len(), failed.len())]
     Unavailable {
         /// The blob: the image's manifest, or one that the manifest names.
         digest: Digest,
@@ -33,10 +33,10 @@ pub enum RegistryError {
     #[error("this node has no image {0}")]
     UnknownImage(Digest),
     /// A manifest names a blob that the store does not have, or has in another size.
-    #[error("this node has no blob {0} of the size that the manifest names")]
+    #[error("this node has no blob {0} with the size given in the manifest")]
     MissingBlob(Digest),
     /// Bytes do not have the digest that names them.
-    #[error("the content does not have the digest {0}")]
+    #[error("the content does not match the digest {0}")]
     DigestMismatch(Digest),
     /// A limit of the store is reached.
     #[error("{0}")]
@@ -67,7 +67,7 @@ pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, RegistryError> + Send + 'static,
 ) -> Result<T, RegistryError> {
     let result = tokio::task::spawn_blocking(work).await;
-    result.map_err(|why| RegistryError::io("work on the image store", io::Error::other(why)))?
+    result.map_err(|why| RegistryError::io("access the image store", io::Error::other(why)))?
 }
 
 /// Locks a value that is valid between any two statements, so also after a panic.

@@ -27,7 +27,7 @@ impl FromStr for ImageName {
             rule,
         };
         if text.contains('@') {
-            return Err(invalid("write a tag, not a digest"));
+            return Err(invalid("use a tag, not a digest"));
         }
         let (repository, tag) = (familiar_name(text), split_tag(text).1);
         if !is_tag(tag) {

@@ -182,7 +182,7 @@ impl NodeImages {
     pub async fn remove_name(&self, name: &str) {
         let Ok(parsed) = name.parse::<ImageName>() else { return };
         if let Err(error) = self.registry.store().remove_name(&parsed).await {
-            debug!(name, %error, "the name of an image stays");
+            debug!(name, %error, "can't remove an image name");
         }
         let repository = engine_repository(name);
         for engine_name in self.runtime.image_names().await.unwrap_or_default() {
@@ -224,7 +224,7 @@ impl NodeImages {
     /// Removes a name from the engine. A name that stays is removed by a later collection.
     async fn remove_from_engine(&self, name: &str) {
         if let Err(error) = self.runtime.remove_image(name).await {
-            debug!(name, %error, "an image stays in the engine");
+            debug!(name, %error, "can't remove an image from the engine");
         }
     }
 }

@@ -33,10 +33,10 @@ fn refuse_requests(resources: &ResourceLimits) -> Result<(), RuntimeError> {
     let Some(request) = resources.device_requests.first() else { return Ok(()) };
     let why = match request.options.is_empty() {
         true => {
-            "those of this node have too few; `fizz nodes` shows its devices, and \
-                 `nvidia-ctk cdi generate` writes a spec for NVIDIA's GPUs"
+            "this node's specs have too few devices; `fizz nodes` lists them, and `nvidia-ctk cdi generate` creates a \
+             spec for NVIDIA GPUs"
         }
-        false => "these take no `options`; leave them out",
+        false => "these do not support `options`; remove them",
     };
     Err(RuntimeError::Unsupported(format!(
         "Podman and containerd get `gpus` and devices by capability from CDI specs, and {why}"
@@ -95,7 +95,7 @@ impl CdiDirs {
                     all.specs.push(spec);
                 }
                 Err(why) => {
-                    debug!(path = %path.display(), why, "a CDI spec is left out");
+                    debug!(path = %path.display(), why, "skipped a CDI spec");
                     all.problems.push(format!("{} is invalid: {why}", path.display()));
                 }
             }
@@ -157,7 +157,7 @@ impl CdiSpecs {
     }
 
     fn missing(&self, name: &str) -> RuntimeError {
-        let advice = "no CDI spec of this node has it; generate one with the vendor's tool";
+        let advice = "not in any CDI spec on this node; generate a spec with the vendor's tool";
         let problems = self.problems.iter().map(String::as_str);
         let why = [advice].into_iter().chain(problems).collect::<Vec<_>>().join("; ");
         RuntimeError::Failed { operation: format!("find device {name}"), why }
@@ -183,7 +183,7 @@ fn read_spec(path: &Path) -> Result<CdiSpec, String> {
     let read =
         fs::File::open(path).and_then(|file| file.take(SPEC_BYTES_MAX + 1).read_to_end(&mut bytes));
     if SPEC_BYTES_MAX < read.map_err(|error| error.to_string())? as u64 {
-        return Err(format!("it has more than {SPEC_BYTES_MAX} bytes"));
+        return Err(format!("it is larger than {SPEC_BYTES_MAX} bytes"));
     }
     parse_spec(&bytes)
 }

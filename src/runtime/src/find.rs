@@ -33,7 +33,7 @@ pub fn find(
     match select(socket.as_deref(), &|socket| socket.exists(), &is_installed) {
         Selection::DockerOrPodman => Arc::new(Docker::find(None, socket).with_cdi_dirs(cdi_dirs)),
         Selection::Containerd => {
-            let why = "neither Docker nor Podman is on this node";
+            let why = "found neither Docker nor Podman on this node";
             info!(runtime = "containerd", why, "found the container runtime");
             Arc::new(Containerd::new(socket, root, program).with_cdi_dirs(cdi_dirs))
         }

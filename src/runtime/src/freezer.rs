@@ -70,7 +70,7 @@ pub(super) async fn with_retries<F: Future<Output = Result<(), RuntimeError>>>(
 ) -> Result<(), RuntimeError> {
     for _ in 1..ATTEMPTS_MAX {
         match pause().await {
-            Err(error) if !error.is_unavailable() => tracing::debug!(%error, "a pause is repeated"),
+            Err(error) if !error.is_unavailable() => tracing::debug!(%error, "retrying the pause"),
             result => return result,
         }
     }

@@ -22,7 +22,7 @@ pub(super) fn kill_group(container: &str, pid: i64) -> io::Result<()> {
     };
     match fs::read_to_string(format!("/proc/{pid}/cgroup")) {
         Ok(groups) if groups.contains(container) => {}
-        Ok(_) => return Err(io::Error::other("its process is in another PID namespace than Fizz")),
+        Ok(_) => return Err(io::Error::other("its process is outside Fizz's PID namespace")),
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(error),
     }

@@ -183,7 +183,7 @@ impl fmt::Display for Shortage {
         match self {
             Self { name, total: 0, .. } => write!(f, "it has no {name}"),
             Self { name, requested, free, total } => {
-                write!(f, "{requested} {name} asked, {free} free of {total}")
+                write!(f, "{requested} {name} requested, {free} free of {total}")
             }
         }
     }

@@ -68,8 +68,8 @@ pub enum RuntimeAvailability {
 impl fmt::Display for RuntimeAvailability {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Available => "its container runtime answers",
-            Self::Unavailable => "its container runtime does not answer",
+            Self::Available => "its container runtime is responding",
+            Self::Unavailable => "its container runtime is not responding",
             Self::None => "it has no container runtime (runtime.kind: none)",
         })
     }

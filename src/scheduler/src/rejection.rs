@@ -136,7 +136,7 @@ impl Rejection {
     pub fn describe_for(&self, service: &ServiceKey) -> String {
         match self {
             Self::Port { port, owner, slot } if owner == service => format!(
-                "{}-{slot} of this service has host port {port} there, which only one can have",
+                "{}-{slot} of this service already uses host port {port} there, and replicas can't share it",
                 owner.service
             ),
             Self::Unschedulable(_)
@@ -166,7 +166,7 @@ impl fmt::Display for Rejection {
             Self::Unschedulable(schedulability) => write!(f, "{schedulability}"),
             Self::Runtime(runtime) => write!(f, "{runtime}"),
             Self::Platform { required, actual } => {
-                write!(f, "it is {actual}, platform {required} is asked for")
+                write!(f, "it is {actual}, but platform {required} is required")
             }
             Self::Name { allowed } => {
                 write!(f, "x-fizz.placement.nodes allows only {}", allowed.join(", "))
@@ -174,7 +174,7 @@ impl fmt::Display for Rejection {
             Self::Label { label, actual, required } => {
                 write!(
                     f,
-                    "{}, x-fizz.placement.labels wants {required}",
+                    "{}, but x-fizz.placement.labels requires {required}",
                     label_text(label, actual.as_ref())
                 )
             }
@@ -186,20 +186,20 @@ impl fmt::Display for Rejection {
                 write!(f, "its {resource} is on {}", nodes_text(nodes))
             }
             Self::PerNodeMax { max: 1 } => {
-                f.write_str("one is there, and no more may be on a node")
+                f.write_str("it already has a replica, and the limit is 1 per node")
             }
             Self::PerNodeMax { max } => {
-                write!(f, "{max} are there, and no more may be on a node")
+                write!(f, "it already has {max} replicas, which is the limit per node")
             }
             Self::Cpus { requested_milli, free_milli, total_milli } => {
                 let [requested, free, total] =
                     [requested_milli, free_milli, total_milli].map(|milli| cpus(*milli));
-                write!(f, "{requested} CPUs asked, {free} free of {total}")
+                write!(f, "{requested} CPUs requested, {free} free of {total}")
             }
             Self::Memory { requested_bytes, free_bytes, total_bytes } => {
                 let [requested, free, total] =
                     [requested_bytes, free_bytes, total_bytes].map(|amount| bytes(*amount));
-                write!(f, "{requested} of memory asked, {free} free of {total}")
+                write!(f, "{requested} of memory requested, {free} free of {total}")
             }
             Self::Devices(shortage) => write!(f, "{shortage}"),
             Self::Port { port, owner, slot } => {
@@ -214,10 +214,10 @@ impl fmt::Display for Rejection {
             }
             Self::External(taken) => write!(f, "{taken}"),
             Self::Affinity(service) => {
-                write!(f, "{service}, to which it is to be near, is not there")
+                write!(f, "it does not run {service}, which is required by affinity")
             }
             Self::AntiAffinity(service) => {
-                write!(f, "{service}, which it is to be away from, is there")
+                write!(f, "it runs {service}, which is ruled out by anti-affinity")
             }
             Self::Colocated(service, rejection) => {
                 write!(f, "{service} must be on the same node: {rejection}")
@@ -261,7 +261,7 @@ fn fmt_constraint(
         }
         NodeAttribute::Unknown(attribute) => format!("no node has {attribute}"),
     };
-    write!(f, "{actual}, constraint wants {constraint}")
+    write!(f, "{actual}, but a constraint requires {constraint}")
 }
 
 /// `1.5`

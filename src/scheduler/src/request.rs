@@ -171,10 +171,10 @@ pub enum PlacementReason {
 impl fmt::Display for PlacementReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Kept => "it is there already",
+            Self::Kept => "it is already there",
             Self::Requested => "it was moved there",
-            Self::Chosen => "of the nodes that may have it this one has the best claim",
-            Self::Stranded => "it should leave, but no other node may have it",
+            Self::Chosen => "the node ranks highest among the eligible nodes",
+            Self::Stranded => "it should move, but no other node is eligible",
         })
     }
 }

@@ -79,12 +79,12 @@ impl fmt::Display for TakenPortOrName {
         match self {
             Self::Name(name) => write!(
                 f,
-                "the name `{name}` is taken by a container that is not Fizz's (remove that, or \
-                 choose another `container_name`)"
+                "the name `{name}` is taken by a container that Fizz does not manage (remove it, or choose another \
+                 `container_name`)"
             ),
             Self::Port { port: HostPort { port, protocol, .. }, owner } => write!(
                 f,
-                "host port {port}/{} is taken by {owner} (stop that, or publish another port)",
+                "host port {port}/{} is taken by {owner} (stop it, or publish another port)",
                 protocol.name()
             ),
         }

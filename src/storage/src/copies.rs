@@ -133,7 +133,10 @@ pub(super) fn is_vacant(path: &Path) -> io::Result<bool> {
 /// Renames a file or a directory to a path that [is vacant](is_vacant). It never replaces data.
 pub(super) fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
     if !is_vacant(to)? {
-        return Err(io::Error::new(ErrorKind::AlreadyExists, format!("{} has data", to.display())));
+        return Err(io::Error::new(
+            ErrorKind::AlreadyExists,
+            format!("{} is not empty", to.display()),
+        ));
     }
     if !fs::symlink_metadata(from)?.is_dir() {
         unless_missing(fs::remove_dir(to))?;

@@ -49,7 +49,7 @@ where
             match timeout(DISK_TIMEOUT, &mut job).await {
                 Ok(result) => return result.map_err(io::Error::other).flatten(),
                 Err(_) if steps == progress.steps.load(Ordering::Relaxed) => {
-                    return Err(io::Error::other("the disk does not answer"));
+                    return Err(io::Error::other("the disk is not responding"));
                 }
                 Err(_) => {}
             }

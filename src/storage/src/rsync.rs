@@ -106,7 +106,7 @@ impl Process {
     fn spawn(command: &mut Command) -> Result<Self, String> {
         let child = command.process_group(0).stderr(Stdio::piped()).kill_on_drop(true).spawn();
         child.map(Self).map_err(|error| match error.kind() == io::ErrorKind::NotFound {
-            true => "rsync is not installed: install the package `rsync` there".to_owned(),
+            true => "rsync is not installed; install the `rsync` package on that node".to_owned(),
             false => format!("can't run rsync: {error}"),
         })
     }
@@ -122,7 +122,7 @@ impl Process {
             self.0.wait().await.map_err(|error| format!("can't wait for rsync: {error}"))?;
         let output = String::from_utf8_lossy(&output);
         let reason =
-            format!("rsync has failed ({status}): {}", output.lines().next().unwrap_or_default());
+            format!("rsync failed ({status}): {}", output.lines().next().unwrap_or_default());
         match status.code() {
             Some(0) => Ok(Outcome::Complete),
             Some(VANISHED) => Ok(Outcome::SourceFilesVanished),
@@ -188,7 +188,7 @@ impl Sender {
         let (shell, receiver_options) = tokio::select! {
             connected = connected => connected.map_err(failed)?,
             _ = process.0.wait() => {
-                return Err(process.wait().await.err().unwrap_or("rsync has ended early".to_owned()));
+                return Err(process.wait().await.err().unwrap_or("rsync exited early".to_owned()));
             }
         };
         Ok(Self { process, shell, receiver_options })
@@ -216,7 +216,9 @@ pub async fn receive(
     let is_allowed = |option: &String| option.starts_with('-') && option != "--sender";
     if options.first().is_none_or(|option| option != "--server") || !options.iter().all(is_allowed)
     {
-        return Err(io::Error::other(format!("these are no options of a receiver: {options:?}")));
+        return Err(io::Error::other(format!(
+            "invalid options for an rsync receiver: {options:?}"
+        )));
     }
     let mut command = Command::new(&programs.rsync);
     command.args(options).args(attribute_filters("")).args([".", DATA]).current_dir(directory);

@@ -102,7 +102,9 @@ impl VolumeStore {
         labels.entry(labels::NODE.to_owned()).and_modify(|node| *node = self.node.to_string());
         let spec = VolumeSpec { name: name.to_owned(), ..VolumeSpec::default() };
         self.runtime.ensure_volume(&spec, &labels).await.map_err(|error| error.to_string())?;
-        self.path_of(name).await?.ok_or_else(|| format!("volume `{name}` was removed meanwhile"))
+        self.path_of(name)
+            .await?
+            .ok_or_else(|| format!("volume `{name}` was removed during the operation"))
     }
 
     async fn remove_volume(&self, name: &str) -> Result<(), String> {
@@ -138,7 +140,7 @@ impl LockedVolume<'_> {
     async fn refuse_mount_point(&self, path: PathBuf) -> Result<(), String> {
         match self.blocking("read", move || is_mount_point(&path)).await? {
             true => Err(format!(
-                "`{}` is a mount point, which can't be renamed: keep the data in a directory below it",
+                "`{}` is a mount point, which can't be renamed; keep the data in a subdirectory",
                 self.name
             )),
             false => Ok(()),
@@ -154,9 +156,12 @@ impl LockedVolume<'_> {
                     (volume.mountpoint.into(), volume.labels)
                 }
                 Some(_) => {
-                    return Err(format!("`{}` has `driver_opts`, and can't be copied", self.name));
+                    return Err(format!(
+                        "`{}` has `driver_opts`, so it can't be copied",
+                        self.name
+                    ));
                 }
-                None => return Err(format!("volume `{}` is not there", self.name)),
+                None => return Err(format!("volume `{}` does not exist", self.name)),
             },
         };
         self.refuse_mount_point(path.clone()).await?;
@@ -188,7 +193,7 @@ impl LockedVolume<'_> {
         match self.blocking("read", move || copies::is_vacant(&path)).await? {
             true => Ok(()),
             false => Err(format!(
-                "`{}` has data there already, which Fizz neither merges nor overwrites: remove or rename it",
+                "`{}` already has data on that node, and Fizz does not merge or overwrite it; remove or rename it",
                 self.name
             )),
         }
@@ -285,7 +290,7 @@ impl LockedVolume<'_> {
                 return Ok(());
             }
         }
-        Err(format!("can't set aside `{}`: `{new_name}` is taken", self.name))
+        Err(format!("can't set aside `{}`: `{new_name}` already exists", self.name))
     }
 
     /// Removes all received copies.

@@ -54,15 +54,15 @@ pub struct Backup {
     /// The access tokens by their names. They stay valid in the restored cluster.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub grants: BTreeMap<String, SavedGrant>,
-    /// The certificates of the HTTP proxy, and the authorities that users have added. Since version 3.
+    /// The certificates of the HTTP proxy, and the CAs that users added. Since version 3.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub certificates: Vec<SavedCertificate>,
     /// The ACME account with its key, as JSON. Since version 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub acme_account: Option<SecretValue>,
-    /// The volumes and paths in which services have data, without their files. Since version 4. Absent if a member of
-    /// an earlier release kept the cluster from recording them.
+    /// The volumes and paths in which services store data, without their files. Since version 4. Absent if the cluster
+    /// could not record them because a member ran an earlier release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data: Option<Vec<SavedData>>,
 }
@@ -73,7 +73,7 @@ pub struct Backup {
 pub struct SavedData {
     /// The volume's name, or the path.
     pub name: String,
-    /// What it is.
+    /// Its kind.
     pub kind: SavedDataKind,
     /// The id of its node.
     pub node: String,
@@ -91,7 +91,7 @@ pub struct SavedData {
     pub last_backup_ms: Option<u64>,
 }
 
-/// The kind of a place with data.
+/// The kind of a data location.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SavedDataKind {
@@ -103,11 +103,11 @@ pub enum SavedDataKind {
     Path,
 }
 
-/// A repository of restic.
+/// A restic repository.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SavedRepository {
-    /// Where it is.
+    /// Its location.
     pub location: String,
     /// The id that restic gave it.
     pub id: String,
@@ -126,7 +126,7 @@ pub struct SavedCertificate {
     pub pem: SecretValue,
 }
 
-/// An access token and its rights.
+/// An access token and its permissions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SavedGrant {
@@ -181,7 +181,7 @@ pub struct SavedNode {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SavedProject {
-    /// How often it was changed.
+    /// Its version, which increases with every change.
     pub version: u64,
     /// When it was last changed.
     pub updated_ms: u64,
@@ -211,11 +211,11 @@ pub struct SavedProject {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SavedService {
-    /// Whether it is to run.
+    /// Its desired state.
     pub intent: ServiceIntent,
     /// How many replicas it has.
     pub replicas: u32,
-    /// Whether it runs by a schedule.
+    /// Whether it runs on a schedule.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cron: bool,
     /// The template of its containers.
@@ -269,12 +269,12 @@ pub struct SavedRevision {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BackupError {
     /// The document is no backup.
-    #[error("it is no backup of a Fizz cluster")]
+    #[error("it is not a backup of a Fizz cluster")]
     Foreign,
     /// Its format is newer than this version of Fizz.
     #[error(
-        "it was made by fizz {fizz} and has format {version}, and this is fizz {}, which reads formats up to \
-         {BACKUP_VERSION}: restore it with fizz {fizz} or a later version",
+        "it was created by fizz {fizz} in format {version}, but this is fizz {}, which reads formats up to \
+         {BACKUP_VERSION}: restore it with fizz {fizz} or later",
         env!("CARGO_PKG_VERSION")
     )]
     Newer {
@@ -403,8 +403,8 @@ mod tests {
         }
         let newer = json!({"fizz_backup": 99, "fizz": "0.9.0", "moons": []}).to_string();
         let error = Backup::read(newer.as_bytes()).unwrap_err().to_string();
-        assert!(error.starts_with("it was made by fizz 0.9.0 and has format 99"), "{error}");
-        assert!(error.ends_with("restore it with fizz 0.9.0 or a later version"), "{error}");
+        assert!(error.starts_with("it was created by fizz 0.9.0 in format 99"), "{error}");
+        assert!(error.ends_with("restore it with fizz 0.9.0 or later"), "{error}");
         let unknown = whole.replace("\"overlay\"", "\"underlay\"");
         assert!(matches!(Backup::read(unknown.as_bytes()), Err(BackupError::Damaged(_))));
     }

@@ -13,9 +13,9 @@ text_enum! {
     pub enum CertificateKind {
         /// The cluster obtains and renews it.
         Managed = "managed",
-        /// A user has added it.
+        /// A user added it.
         Own = "own",
-        /// A user has added it, to sign the managed certificates of a domain.
+        /// It is a CA that a user added to sign the managed certificates of a domain.
         Authority = "authority",
     }
 }
@@ -49,9 +49,9 @@ text_enum! {
     pub enum CertificateState {
         /// It is valid, and not due for renewal.
         Valid = "valid",
-        /// It is due, and a node orders it or is about to.
+        /// It is due, and a node is ordering it or is about to.
         Ordering = "ordering",
-        /// Its last order has failed. The previous certificate may still be valid.
+        /// Its last order failed. The previous certificate may still be valid.
         Failed = "failed",
         /// It is due for renewal, and the cluster cannot renew it.
         Expiring = "expiring",
@@ -67,37 +67,37 @@ text_enum! {
     pub enum OrderProblem {
         /// The name has no address.
         NoAddress = "no-address",
-        /// The authority could not connect to the name's address.
+        /// The CA could not connect to the name's address.
         PortClosed = "port-closed",
-        /// Another server answers at the name's address.
+        /// Another server responds at the name's address.
         WrongServer = "wrong-server",
-        /// The account has reached a limit of the authority.
+        /// The account has reached a rate limit of the CA.
         RateLimited = "rate-limited",
-        /// The authority does not issue certificates for this name.
+        /// The CA does not issue certificates for this name.
         NameRefused = "name-refused",
-        /// The job for DNS records failed, or the authority did not find its record.
+        /// The job for DNS records failed, or the CA did not find its record.
         DnsRecord = "dns-record",
-        /// The authority was not reached.
+        /// The CA was unreachable.
         AuthorityUnreachable = "authority-unreachable",
         /// Anything else.
         Unknown = "unknown",
     }
 }
 
-/// A certificate that the cluster has or needs. No route tells a private key.
+/// A certificate that the cluster has or needs. Its private key is never included.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Certificate {
-    /// Its name: its first host, or the domain of an authority.
+    /// Its name: its first host, or the domain of a CA.
     pub name: String,
     /// Where it comes from.
     pub kind: CertificateKind,
     /// Its state.
     pub state: CertificateState,
-    /// The hosts that it is for.
+    /// The hosts that it covers.
     pub hosts: Vec<String>,
     /// The services whose routes use it, as `PROJECT/SERVICE`.
     pub services: Vec<String>,
-    /// The authority that has signed it.
+    /// The CA that signed it.
     pub issuer: Option<String>,
     /// The start of its validity.
     pub not_before_ms: Option<u64>,
@@ -105,50 +105,50 @@ pub struct Certificate {
     pub not_after_ms: Option<u64>,
     /// When the cluster orders it next: for its renewal, or after a failure.
     pub next_order_ms: Option<u64>,
-    /// The name of the node that orders it now.
+    /// The name of the node that is currently ordering it.
     pub ordered_by: Option<String>,
     /// Why its last order failed.
     pub problem: Option<OrderProblem>,
-    /// The same in the words of the authority.
+    /// The CA's own description of the failure.
     pub detail: Option<String>,
-    /// What is wrong and what to do, in words for people; absent if nothing is.
+    /// The problem and how to fix it, as human-readable text; absent if there is no problem.
     pub advice: Option<String>,
 }
 
-/// A user's certificate or authority.
+/// A certificate or CA provided by a user.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AddCertificate {
     /// The certificate, followed by the intermediate ones, and its private key, in PEM.
     #[schema(value_type = String)]
     pub pem: SecretValue,
-    /// For an authority: the domain whose hosts it is to sign certificates for.
+    /// For a CA: the domain whose hosts it signs certificates for.
     #[serde(default)]
     pub authority_for: Option<String>,
 }
 
-/// The cluster's account with an ACME authority.
+/// The cluster's ACME account with a certificate authority (CA).
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct AcmeAccount {
-    /// The address at which the authority reaches the user.
+    /// The email address at which the CA contacts the user.
     pub email: String,
-    /// The URL of the authority's directory.
+    /// The URL of the CA's ACME directory.
     pub directory: String,
 }
 
-/// A request for an account, by which the user agrees to the authority's terms of service.
+/// A request for an ACME account. By sending it, the user agrees to the CA's terms of service.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SetAcmeAccount {
-    /// The address at which the authority reaches the user.
+    /// The email address at which the CA contacts the user.
     pub email: String,
-    /// The URL of the authority's directory; by default that of the current account, or else of Let's Encrypt.
+    /// The URL of the CA's ACME directory; by default the current account's, or else Let's Encrypt's.
     #[serde(default)]
     pub directory: Option<String>,
-    /// The certificates that the authority's server is verified with, in PEM; by default those of the nodes.
+    /// The root certificates that verify the CA's server, in PEM; by default the nodes' own.
     #[serde(default)]
     pub roots: Option<String>,
-    /// The id of an account that the user has with the authority (external account binding).
+    /// The id of the user's existing account with the CA (external account binding).
     #[serde(default)]
     pub external_id: Option<String>,
     /// The key of that account, in base64url.

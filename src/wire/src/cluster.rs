@@ -15,7 +15,7 @@ const TOKEN_TTL_MS: u64 = 3_600_000;
 pub struct Founded {
     /// Its id, 32 hexadecimal digits.
     pub id: String,
-    /// Its secret, with which nodes can join without a token. It can't be read again.
+    /// Its secret, which lets nodes join without a token. It is shown only once.
     pub secret: String,
 }
 
@@ -55,7 +55,7 @@ pub struct Joined {
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct Leave {
-    /// Leave at once, without moving containers, and even if no other member can be notified.
+    /// Leave immediately, without moving containers, even if no other member can be notified.
     #[serde(default)]
     pub force: bool,
     /// How long to wait for containers to move to other nodes; five minutes by default.
@@ -67,9 +67,9 @@ pub struct Leave {
 pub struct Cluster {
     /// Its name.
     pub name: String,
-    /// Its id; absent while this node is in no cluster.
+    /// Its id; absent while this node is not in a cluster.
     pub id: Option<String>,
-    /// The node that answers.
+    /// The responding node.
     pub node: String,
     /// The number of the cluster's newest key.
     pub key_epoch: Option<u32>,
@@ -77,7 +77,7 @@ pub struct Cluster {
     pub members: BTreeMap<NodeState, u32>,
     /// How far this node's clock is ahead of the other members' clocks, if that is known.
     pub clock_error_ms: Option<i64>,
-    /// Whether this node has compared its state with the other members' since it started. Until then it makes no
+    /// Whether this node has synchronized its state with the other members since it started. Until then it makes no
     /// changes.
     pub synced: bool,
     /// A hash of the replicated state. Members with the same state have the same hash.
@@ -102,7 +102,7 @@ pub struct CreateToken {
     /// How long it is valid; an hour by default.
     #[serde(default = "default_token_ttl")]
     pub ttl_ms: u64,
-    /// How many nodes may join with it; one by default, and 0 is any number.
+    /// How many nodes may join with it; 1 by default, and 0 means unlimited.
     #[serde(default = "default_uses")]
     pub uses: u16,
 }
@@ -120,7 +120,7 @@ fn default_uses() -> u16 {
 pub struct NewToken {
     /// Its id.
     pub id: String,
-    /// The token itself. It can't be read again.
+    /// The token itself. It is shown only once.
     pub token: String,
 }
 
@@ -142,7 +142,7 @@ text_enum! {
         Expired = "expired",
         /// The maximum number of nodes have joined with it.
         Used = "used",
-        /// The cluster's key was rotated since.
+        /// The cluster's key was rotated after it was created.
         Stale = "stale",
     }
 }
@@ -162,7 +162,7 @@ pub struct Token {
     pub by_name: String,
     /// When it expires.
     pub expires_ms: u64,
-    /// How many nodes may join with it; 0 is any number.
+    /// How many nodes may join with it; 0 means unlimited.
     pub uses: u16,
     /// How many nodes have joined with it.
     pub used: u32,

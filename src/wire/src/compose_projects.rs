@@ -14,9 +14,9 @@ pub struct ComposeContainer {
     pub node_name: String,
     /// The name of its service.
     pub service: String,
-    /// Whether it is a container of `docker compose run`.
+    /// Whether it was created by `docker compose run`.
     pub one_off: bool,
-    /// Whether it runs.
+    /// Whether it is running.
     pub running: bool,
     /// Whether an adoption has set it aside, and has neither removed nor restored it yet.
     pub set_aside: bool,
@@ -26,7 +26,7 @@ pub struct ComposeContainer {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RestoreComposeContainer {
-    /// Answer only when its health check has a result, or after two minutes.
+    /// Respond only when its health check has a result, or after two minutes.
     #[serde(default)]
     pub wait_for_health: bool,
 }

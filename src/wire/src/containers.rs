@@ -94,7 +94,7 @@ pub struct Container {
     /// values.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_state: Option<NodeState>,
-    /// Whether its node's container runtime does not answer. The other fields are then the last known values.
+    /// Whether its node's container runtime is not responding. The other fields are then the last known values.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub runtime_away: bool,
     /// If it was started with a standby copy of its data: how old that copy was at the failover, in milliseconds. That
@@ -108,9 +108,9 @@ pub struct Container {
     pub project: String,
     /// Its service.
     pub service: String,
-    /// Its slot, from one.
+    /// Its slot number, starting at 1.
     pub slot: u32,
-    /// Whether it is a container of `fizz run`.
+    /// Whether it was created by `fizz run`.
     pub one_off: bool,
     /// The image's reference.
     pub image: String,
@@ -157,7 +157,7 @@ pub struct Container {
     /// Its last health checks, newest last.
     #[serde(default)]
     pub health: Vec<HealthResult>,
-    /// The labels that its definition gives it.
+    /// The labels from its definition.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
     /// The volumes that its definition mounts, by their names in the runtime, and the paths on its node.
@@ -242,13 +242,13 @@ pub struct RunOneOff {
     /// Use the service's network aliases.
     #[serde(default)]
     pub use_aliases: bool,
-    /// Remove the container when it has ended.
+    /// Remove the container when it exits.
     #[serde(default)]
     pub remove: bool,
     /// Do not start the service's dependencies.
     #[serde(default)]
     pub no_deps: bool,
-    /// Start the container at once. Otherwise it starts after `POST /v1/containers/{id}/attach`.
+    /// Start the container immediately. Otherwise it starts after `POST /v1/containers/{id}/attach`.
     #[serde(default)]
     pub detach: bool,
 }
@@ -260,7 +260,7 @@ pub struct Created {
     pub container: String,
 }
 
-/// The response after a container has ended.
+/// The response after a container has exited.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Ended {
     /// Its exit code.
@@ -297,12 +297,12 @@ pub struct Exec {
     /// Run the command with all privileges.
     #[serde(default)]
     pub privileged: bool,
-    /// Do not wait for the command to end.
+    /// Do not wait for the command to exit.
     #[serde(default)]
     pub detach: bool,
 }
 
-/// The resource usage of a container. A stream has one JSON document a line.
+/// The resource usage of a container. A stream has one JSON document per line.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Stats {
     /// The container's id.
@@ -328,7 +328,7 @@ pub struct Stats {
     pub block_write_bytes: u64,
     /// The number of processes.
     pub pids: u64,
-    /// The reason why the node `name` did not answer. The other fields are then no measurement.
+    /// Why the node `name` did not respond. If set, the other fields contain no measurements.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -340,7 +340,7 @@ pub struct Top {
     pub name: String,
     /// The columns' names.
     pub titles: Vec<String>,
-    /// One row a process.
+    /// One row per process.
     pub processes: Vec<Vec<String>>,
 }
 

@@ -5,16 +5,16 @@ use utoipa::ToSchema;
 
 use super::text_enum::text_enum;
 
-/// A volume or path on one node in which a service keeps data.
+/// A volume or path on one node in which a service stores data.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Data {
     /// The volume's name, or the absolute path.
     pub name: String,
-    /// What it is.
+    /// Its kind.
     pub kind: DataKind,
-    /// Its kind and name as text for people: `volume shop_data`.
+    /// Its kind and name as human-readable text: `volume shop_data`.
     pub description: String,
-    /// The project that has used it first.
+    /// The project that used it first.
     pub project: String,
     /// The services of that project that mount it, or did so when they were removed.
     pub services: Vec<String>,
@@ -22,26 +22,26 @@ pub struct Data {
     pub node: String,
     /// That node's name.
     pub node_name: String,
-    /// Whether its services can have it.
+    /// Whether it is available to its services.
     pub state: DataState,
     /// Whether it has ever been seen with content.
     pub used: bool,
-    /// If it is lost: what has happened.
+    /// If it is lost: what happened.
     pub loss: Option<String>,
-    /// If it is lost: the commands that end the wait for it.
+    /// If it is lost: the commands that let its services start again.
     pub ways_out: Option<String>,
     /// When its last successful backup was made.
     pub last_backup_ms: Option<u64>,
     /// When a backup of it was last restored and read as a test.
     pub last_verified_backup_ms: Option<u64>,
-    /// When the last attempt at a backup has failed, if it has.
+    /// When the last backup attempt failed, if it did.
     pub backup_failed_ms: Option<u64>,
-    /// Why it has failed.
+    /// Why that attempt failed.
     pub backup_failure: Option<String>,
 }
 
 text_enum! {
-    /// The kind of a place with data.
+    /// The kind of a data location.
     pub enum DataKind {
         /// A named volume of a project.
         Volume = "volume",
@@ -55,7 +55,7 @@ text_enum! {
 }
 
 text_enum! {
-    /// Whether services can have some data.
+    /// Whether data is available to its services.
     pub enum DataState {
         /// Its node is alive and has it.
         Available = "available",
@@ -68,36 +68,36 @@ text_enum! {
     }
 }
 
-/// A request to give up lost data, so that its services start empty.
+/// A request to abandon lost data, so that its services start with empty storage.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ResetVolume {
     /// The volume's name, or the absolute path of the data.
     pub volume: String,
-    /// The id of the node that has lost it. Without it, all nodes that have.
+    /// The id of the node that lost it. By default, all nodes that lost it.
     #[serde(default)]
     pub node: Option<String>,
 }
 
-/// A request to use the data that a node has under a name, and no longer that of other nodes.
+/// A request to use one node's data instead of the data with the same name on other nodes.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AdoptVolume {
     /// The volume's name, or the absolute path of the data.
     pub volume: String,
-    /// The project that is to use it, if it is not deployed and the volume's labels name none.
+    /// The project that will use it, if that is not deployed and the volume's labels name no project.
     #[serde(default)]
     pub project: Option<String>,
 }
 
-/// What a plan does to some data.
+/// The effect of a plan on a volume or path.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DataChange {
     /// The kind of change.
     pub effect: DataEffect,
-    /// The data, as text for people: `volume shop_data`.
+    /// The data, as human-readable text: `volume shop_data`.
     pub subject: String,
-    /// What happens to it, as text for people.
+    /// What happens to it, as human-readable text.
     pub message: String,
     /// When its last backup was made.
     pub last_backup_ms: Option<u64>,
@@ -108,7 +108,7 @@ text_enum! {
     pub enum DataEffect {
         /// It is new, although its service has other data.
         StartsEmpty = "starts_empty",
-        /// It stays on its node, and a service no longer gets it.
+        /// It stays on its node, but a service no longer mounts it.
         LeftBehind = "left_behind",
         /// It is deleted.
         Deleted = "deleted",

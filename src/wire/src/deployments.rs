@@ -18,7 +18,7 @@ text_enum! {
         Create = "create",
         /// The service's containers are replaced.
         Replace = "replace",
-        /// The service changes, and its containers stay.
+        /// The service changes, and its containers are kept.
         Update = "update",
         /// The number of replicas changes.
         Scale = "scale",
@@ -34,7 +34,7 @@ text_enum! {
 text_enum! {
     /// What makes a deployment replace the containers of a service.
     pub enum ReplaceCause {
-        /// Fields of the service change that a running container cannot change.
+        /// Fields that can't be changed on a running container have changed.
         Definition = "definition",
         /// The image changes.
         Image = "image",
@@ -42,13 +42,13 @@ text_enum! {
         Config = "config",
         /// The value of a secret changes.
         Secret = "secret",
-        /// The networks of one node become networks that span the nodes.
+        /// Networks that are local to one node become networks that span all nodes.
         Network = "network",
-        /// The service is a job that runs before each version of another service, which changes.
+        /// The service is a job that runs before each version of another service, and that service changes.
         Dependent = "dependent",
-        /// The new or the current containers are those of `force_recreate`.
+        /// `force_recreate` is set, or was set when the current containers were created.
         Forced = "forced",
-        /// The containers were created from an earlier definition, as `no_recreate` has kept them.
+        /// The containers were created from an earlier definition, and `no_recreate` kept them.
         Outdated = "outdated",
     }
 }
@@ -67,8 +67,8 @@ text_enum! {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Deploy {
-    /// The canonical model, as `fizz config --format json` prints it (with `$` single), configs'
-    /// contents attached.
+    /// The canonical model, as `fizz config --format json` prints it (with `$` not escaped), including the contents of
+    /// configs.
     #[schema(value_type = Object)]
     pub model: Value,
     /// The bytes of the file and environment secrets, by their key, in base64.
@@ -83,7 +83,7 @@ pub struct Deploy {
     /// The Compose files, for listings.
     #[serde(default)]
     pub files: Vec<String>,
-    /// Deploy only these services, and their dependencies unless `no_deps` is set; empty is all.
+    /// Deploy only these services, and their dependencies unless `no_deps` is set; empty means all.
     #[serde(default)]
     pub services: Vec<String>,
     /// Do not deploy the dependencies of `services`.
@@ -101,8 +101,8 @@ pub struct Deploy {
     /// Remove services of the project that the model does not have.
     #[serde(default)]
     pub remove_orphans: bool,
-    /// Services that the model lacks because their profiles are not active. If they are deployed, they stay, and are no
-    /// orphans.
+    /// Services that are missing from the model because their profiles are not active. If they are deployed, they are
+    /// kept and do not count as orphans.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub inactive: Vec<String>,
     /// Create everything, and start nothing (`fizz up --no-start`, `fizz create`).
@@ -123,14 +123,14 @@ pub struct Deploy {
     /// Refuse if the deployment is no longer at this version (see [`Plan::version`]).
     #[serde(default)]
     pub if_version: Option<u64>,
-    /// Only answer with the plan.
+    /// Only return the plan, and change nothing.
     #[serde(default)]
     pub dry_run: bool,
-    /// The model's texts have `$$` for each `$`, as `fizz config` prints them.
+    /// Whether the model's strings escape each `$` as `$$`, as `fizz config` prints them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub escaped: bool,
-    /// Take over the data of the project's containers of Docker Compose on this node. Unless `dry_run` is set, they
-    /// must have been set aside.
+    /// Take over the data of the project's Docker Compose containers on this node. Unless `dry_run` is set, they must
+    /// have been set aside.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub adopt: bool,
 }
@@ -156,13 +156,13 @@ pub struct Plan {
     /// Services that can run on one node only, because of their data or image.
     #[serde(default)]
     pub tied: Vec<TiedService>,
-    /// What prevents the deployment, if it is only planned. `fizz up` starts nothing then.
+    /// In a dry run: the errors that prevent the deployment. If there are any, `fizz up` starts nothing.
     #[serde(default)]
     pub errors: Vec<PlanError>,
-    /// Services that no node could run, with the reasons, if the deployment is only planned.
+    /// In a dry run: the services that no node could run, with the reasons.
     #[serde(default)]
     pub unplaced: Vec<PlanError>,
-    /// What will not work as the model asks, although it can be deployed.
+    /// Parts of the model that can be deployed, but will not work as specified.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<PlanError>,
     /// What happens to data.
@@ -175,7 +175,7 @@ pub struct Plan {
 pub struct PlanError {
     /// The path of the part in the model: `["services", "web", "ports"]`.
     pub path: Vec<String>,
-    /// What is wrong, and what to do.
+    /// The problem, and how to fix it.
     pub message: String,
 }
 
@@ -186,12 +186,12 @@ pub struct TiedService {
     pub service: String,
     /// The name of the node.
     pub node: String,
-    /// Whether that is the node that sends this response.
+    /// Whether that is the responding node.
     pub here: bool,
     /// The paths and volumes on that node with the service's data. If empty, the node has the image that was built for
     /// the service.
     pub paths: Vec<String>,
-    /// Whether no node is known to have the data yet. The service then starts with the present content of these paths.
+    /// Whether no node is known to have the data yet. The service then starts with the current content of these paths.
     pub new: bool,
 }
 
@@ -257,7 +257,7 @@ pub struct FieldChange {
     pub after: Option<Value>,
 }
 
-/// The response to a deployment, once it is durable.
+/// The response to a deployment, sent once it is saved to disk.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Deployed {
     /// The deployment's version now.
@@ -273,7 +273,7 @@ pub struct Deployed {
 pub struct Deployment {
     /// Its name.
     pub name: String,
-    /// How often it was changed.
+    /// Its version, which increases with every change.
     pub version: u64,
     /// The directory of its Compose file.
     pub working_dir: String,
@@ -287,7 +287,7 @@ pub struct Deployment {
     pub removing: bool,
 }
 
-/// The response to a change, once it is durable.
+/// The response to a change, sent once it is saved to disk.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Accepted {
     /// The id of the last event before the change, for `since` of `/v1/events`.
@@ -309,7 +309,7 @@ pub struct RemoveDeployment {
     /// How long containers may take to stop.
     #[serde(default)]
     pub timeout_ms: Option<u64>,
-    /// Remove only these services, separated by commas; empty is all.
+    /// Remove only these services, separated by commas; empty means all.
     #[serde(default)]
     pub services: String,
     /// Remove orphans, too. Without `services` they are always removed.

@@ -11,7 +11,7 @@ text_enum! {
     pub enum Examiner {
         /// The machine's daemon.
         Daemon = "daemon",
-        /// A command, which can't check the cluster.
+        /// The CLI, which can't check the cluster.
         Command = "command",
     }
 }
@@ -53,9 +53,9 @@ text_enum! {
     pub enum CheckState {
         /// The check found no problem.
         Ok = "ok",
-        /// The check could not be made.
+        /// The check could not be run.
         Unchecked = "unchecked",
-        /// It works, and may fail soon or is degraded.
+        /// It works, but is degraded or may fail soon.
         Warning = "warning",
         /// It does not work.
         Failed = "failed",
@@ -69,11 +69,11 @@ pub struct Examination {
     pub node: Option<String>,
     /// The node's id.
     pub id: Option<String>,
-    /// The process that made the checks.
+    /// The process that ran the checks.
     pub by: Examiner,
     /// The version of Fizz on the machine.
     pub version: String,
-    /// The checks, always the same in the same order.
+    /// The checks; always the same ones, in the same order.
     pub checks: Vec<Check>,
 }
 
@@ -84,7 +84,7 @@ pub struct Check {
     pub check: CheckName,
     /// The worst of its findings.
     pub state: CheckState,
-    /// A summary in one line: the worst finding's fault, what is healthy, or why the check could not be made.
+    /// A one-line summary: the worst finding's fault, what is healthy, or why the check could not be run.
     pub summary: String,
     /// The problems, the worst first.
     pub findings: Vec<Finding>,
@@ -101,7 +101,7 @@ pub struct Finding {
     pub seen: String,
     /// Why it matters.
     pub why: String,
-    /// What to do: steps, or alternatives.
+    /// How to fix it: steps, or alternatives.
     pub cure: Vec<String>,
 }
 
@@ -127,7 +127,7 @@ pub struct PeerCheck {
     pub overlay: String,
     /// The member's setting `network.node_prefix`.
     pub node_prefix: u8,
-    /// How long ago the last datagram of the diagnosed node arrived.
+    /// How long ago the last datagram from the diagnosed node arrived.
     pub heard_ms: Option<u64>,
     /// The member's clock when the request arrived.
     pub asked_ms: u64,

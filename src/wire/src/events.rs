@@ -42,7 +42,7 @@ text_enum! {
         /// A node stops or resumes sending connections of published ports to a container.
         /// State: `refused`, `silent`, `open`.
         IngressState = "ingress.state",
-        /// A node's HTTP proxy listens at an address, or leaves it to another program.
+        /// A node's HTTP proxy listens on an address, or can't because it is in use.
         /// State: `listening`, `published`, `taken`, `failed`.
         HttpListener = "http.listener",
         /// The order of a certificate begins or ends, or a certificate is added or removed.
@@ -54,7 +54,7 @@ text_enum! {
         VolumeState = "volume.state",
         /// An image is pulled or built.
         ImageProgress = "image.progress",
-        /// A node joins, leaves, stops answering, or answers again.
+        /// A node joins, leaves, becomes unreachable, or is reachable again.
         /// State: its state, as this node sees it.
         NodeState = "node.state",
         /// A node's labels or availability change.
@@ -65,12 +65,12 @@ text_enum! {
         NodeQuorum = "node.quorum",
         /// A node's data directory was restored from a backup.
         NodeSetBack = "node.set_back",
-        /// A machine with a copy of a running node's data directory was kept out of the cluster.
+        /// A machine with a copy of a running node's data directory was not admitted to the cluster.
         NodeDuplicate = "node.duplicate",
         /// The cluster's key was rotated.
         /// State: `rotated`.
         ClusterKey = "cluster.key",
-        /// The container runtime answers, or no longer.
+        /// The container runtime starts or stops responding.
         /// State: `up`, `down`.
         RuntimeState = "runtime.state",
         /// A network, volume or image was removed.
@@ -85,7 +85,7 @@ text_enum! {
         /// A restore of a volume or path ends.
         /// State: `succeeded`, `failed`.
         VolumeRestore = "volume.restore",
-        /// Requested events are no longer kept: read the whole state again, and continue after this event's id.
+        /// The requested events are no longer available: reload the current state, and continue after this event's id.
         Gap = "gap",
     }
 }
@@ -133,7 +133,7 @@ pub struct Event {
     /// Its id in the runtime, once it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub runtime_id: Option<String>,
-    /// The container's, network's, volume's, image's, certificate's or node's name.
+    /// The name of the container, network, volume, image, certificate or node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The new state. What it contains depends on the kind of event: see [`EventKind`].
@@ -142,10 +142,10 @@ pub struct Event {
     /// With `container.doing`: the operation in progress on the container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<Operation>,
-    /// The reason, in words for people.
+    /// The reason, as human-readable text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// The exit code of a container that has ended.
+    /// The exit code of a container that has exited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i64>,
     /// With `image.progress`: a step of the pull or build.

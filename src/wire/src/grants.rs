@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 use super::text_enum::text_enum;
 
 text_enum! {
-    /// The role of an access token. Each role includes the rights of those before it.
+    /// The role of an access token. Each role includes the permissions of those before it.
     pub enum AccessRole {
         /// Read the state of projects and the cluster, with logs and metrics.
         Read = "read",
@@ -37,7 +37,7 @@ pub struct CreateGrant {
     pub name: String,
     /// Its role.
     pub role: AccessRole,
-    /// The projects that it covers: names, or patterns such as `shop-*`. Empty is all.
+    /// The projects that it covers: names, or patterns such as `shop-*`. Empty means all.
     #[serde(default)]
     pub projects: Vec<String>,
     /// Whether it may also reach beyond its projects, for example by starting privileged containers. `admin` always
@@ -51,18 +51,18 @@ pub struct CreateGrant {
 /// A new access token.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct NewGrant {
-    /// The token. It can't be read again.
+    /// The token. It is shown only once.
     pub token: String,
 }
 
-/// An access token and its rights, without its secret.
+/// An access token and its permissions, without its secret.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Grant {
     /// Its name.
     pub name: String,
     /// Its role.
     pub role: AccessRole,
-    /// The projects that it covers: names, or patterns such as `shop-*`. `*` is all.
+    /// The projects that it covers: names, or patterns such as `shop-*`. `*` means all.
     pub projects: Vec<String>,
     /// Whether it may also reach beyond its projects, for example by starting privileged containers.
     pub trusted: bool,

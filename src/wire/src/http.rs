@@ -6,13 +6,13 @@ use utoipa::ToSchema;
 use super::{CertificateState, text_enum::text_enum};
 
 text_enum! {
-    /// How a route's path is compared with that of a request.
+    /// How a route's path is matched against a request's path.
     pub enum PathMatch {
         /// The path and those below it.
         Segments = "segments",
         /// All paths that begin with its text.
         Prefix = "prefix",
-        /// The path alone.
+        /// Only the exact path.
         Exact = "exact",
     }
 }
@@ -24,7 +24,7 @@ text_enum! {
         Redirect = "redirect",
         /// HTTPS and HTTP.
         Optional = "optional",
-        /// HTTP alone.
+        /// HTTP only.
         Off = "off",
     }
 }
@@ -42,11 +42,11 @@ text_enum! {
 text_enum! {
     /// Whether a proxy listens at one of its addresses.
     pub enum HttpListenerState {
-        /// It does.
+        /// It is listening.
         Listening = "listening",
-        /// It leaves the port to a service that publishes it.
+        /// It is not listening, because a service publishes the port.
         Published = "published",
-        /// It leaves the port to another program.
+        /// It is not listening, because another program uses the port.
         Taken = "taken",
         /// The address could not be bound.
         Failed = "failed",
@@ -56,13 +56,13 @@ text_enum! {
 /// An HTTP route of a deployed service.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct HttpRoute {
-    /// Its host and path, as metrics name it.
+    /// Its host and path, as they appear in metrics.
     pub name: String,
-    /// Its host; absent if it is for any host.
+    /// Its host; absent if it matches any host.
     pub host: Option<String>,
     /// Its path.
     pub path: String,
-    /// How the path is compared.
+    /// How the path is matched.
     pub path_match: PathMatch,
     /// The schemes of its requests.
     pub tls: RouteTls,
@@ -76,7 +76,7 @@ pub struct HttpRoute {
     pub certificate: Option<CertificateState>,
     /// The proxy whose labels it was derived from, such as `traefik`.
     pub from: Option<String>,
-    /// The service that gets its requests instead, as it has a route for the same ones.
+    /// The service that receives its requests instead, because it has a route for the same requests.
     pub shadowed_by: Option<String>,
 }
 
@@ -89,13 +89,13 @@ pub struct HttpProxy {
     pub node_name: String,
     /// Whether the node's configuration lets it serve routes.
     pub enabled: bool,
-    /// The id of its process; absent if none runs.
+    /// Its process id; absent if it is not running.
     pub process: Option<u32>,
     /// Its addresses. There are none while no service has routes.
     pub listeners: Vec<HttpListener>,
     /// Why it could not be started or configured.
     pub error: Option<String>,
-    /// The open connections of clients.
+    /// The number of open client connections.
     pub connections: u64,
     /// The requests that matched no route, since its process started.
     pub unrouted: u64,
@@ -106,13 +106,13 @@ pub struct HttpProxy {
 /// An address of a proxy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HttpListener {
-    /// The scheme that it is for.
+    /// The scheme that it serves.
     pub scheme: HttpScheme,
     /// The address and port.
     pub address: String,
-    /// Whether the proxy listens there.
+    /// Whether the proxy is listening on it.
     pub state: HttpListenerState,
-    /// If it does not: the service, the program, or the error.
+    /// If it is not listening: the service or program that uses the port, or the error.
     pub reason: Option<String>,
 }
 
@@ -142,9 +142,9 @@ pub struct HttpTraffic {
     pub route: String,
     /// Its service, as `PROJECT/SERVICE`.
     pub service: String,
-    /// The numbers of responses by the first digit of their status, from 1 to 5.
+    /// The number of responses by status class, from 1xx to 5xx.
     pub responses: Vec<u64>,
-    /// The requests that were sent a second time.
+    /// The number of requests that were retried.
     pub retries: u64,
     /// The requests by their duration. Each is in one bucket.
     pub durations: Vec<DurationBucket>,
@@ -152,10 +152,10 @@ pub struct HttpTraffic {
     pub duration_sum_us: u64,
 }
 
-/// The requests that took longer than those of the previous bucket, and up to a bound.
+/// The requests that took longer than those of the previous bucket, up to an upper bound.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
 pub struct DurationBucket {
-    /// The bound; absent in the last bucket.
+    /// The upper bound; absent in the last bucket.
     pub up_to_ms: Option<u64>,
     /// The number of requests.
     pub requests: u64,
@@ -164,17 +164,17 @@ pub struct DurationBucket {
 /// A line of the access log: a request, or a warning.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct HttpLogEntry {
-    /// The name of the node whose proxy it is about.
+    /// The name of the node that runs the proxy.
     pub node: String,
     /// The request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<HttpRequest>,
-    /// Why requests of the node are missing.
+    /// Why requests from this node are missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
 
-/// A request that a proxy has answered.
+/// A request that a proxy has handled.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct HttpRequest {
     /// When it arrived.
@@ -183,13 +183,13 @@ pub struct HttpRequest {
     pub client: String,
     /// Its scheme.
     pub scheme: HttpScheme,
-    /// Its version of HTTP.
+    /// Its HTTP version.
     pub version: String,
     /// Its method.
     pub method: String,
     /// Its host.
     pub host: String,
-    /// Its path. The query is left out, as it often has credentials.
+    /// Its path. The query is omitted, because it often contains credentials.
     pub path: String,
     /// The status of the response.
     pub status: u16,
@@ -199,6 +199,6 @@ pub struct HttpRequest {
     pub service: Option<String>,
     /// The address of the replica that it was sent to.
     pub backend: Option<String>,
-    /// Why the proxy answered with an error of its own.
+    /// Why the proxy itself responded with an error.
     pub error: Option<String>,
 }

@@ -138,10 +138,10 @@ pub struct Build {
     pub buildkit: bool,
 }
 
-/// A step of a pull, push or build. The stream has one JSON document a line, and the last one has `image` or `error`.
+/// Progress of a pull, push or build. The stream has one JSON document per line; the last has `image` or `error`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Progress {
-    /// The layer, if the step is about one.
+    /// The layer, if the message is about one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub layer: Option<String>,
     /// The layer's state.
@@ -150,16 +150,16 @@ pub struct Progress {
     /// The runtime's description of the step, or a line of the build's output.
     #[serde(default)]
     pub status: String,
-    /// Bytes that are processed.
+    /// The number of bytes processed so far.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub current_bytes: Option<u64>,
     /// The total number of bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub total_bytes: Option<u64>,
-    /// In the last step: the image's id, or its `reference` if it was given to the cluster.
+    /// In the last message: the image's id, or its `reference` if it was added to the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
-    /// In the last step: why the operation failed.
+    /// In the last message: why the operation failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<Problem>,
 }

@@ -13,9 +13,9 @@ text_enum! {
     pub enum IngressCarrier {
         /// eBPF programs in its kernel.
         Programs = "programs",
-        /// Its firewall, which is slower, hides the clients' addresses, and counts nothing.
+        /// Its firewall, which is slower, hides client addresses, and provides no statistics.
         Firewall = "firewall",
-        /// Its container runtime, if it is in no mesh. It forwards only to replicas on this node.
+        /// Its container runtime, if the node is not in a mesh. It forwards only to replicas on this node.
         Runtime = "runtime",
     }
 }
@@ -25,11 +25,11 @@ text_enum! {
     pub enum IngressReplicaState {
         /// It accepts connections.
         Open = "open",
-        /// It gets no new connections, as it is unhealthy or terminating.
+        /// It gets no new connections, because it is unhealthy or terminating.
         Closed = "closed",
-        /// It is ejected from load balancing, as it refused a connection.
+        /// It is ejected from load balancing, because it refused a connection.
         Refused = "refused",
-        /// It is ejected from load balancing, as it did not answer.
+        /// It is ejected from load balancing, because a connection to it timed out.
         Silent = "silent",
     }
 }
@@ -65,7 +65,7 @@ pub struct NodeIngress {
     pub node_name: String,
     /// What forwards their connections.
     pub carried_by: IngressCarrier,
-    /// Why eBPF programs do not forward the connections, if they were to.
+    /// Why eBPF programs do not forward the connections, if they should.
     pub degraded: Option<String>,
     /// Its ports.
     pub ports: Vec<IngressPort>,
@@ -88,9 +88,9 @@ pub struct IngressPort {
     pub local_first: bool,
     /// Whether the same client address always gets the same replica.
     pub affinity: bool,
-    /// The addresses that may connect; empty is all.
+    /// The addresses that may connect; empty means all.
     pub allowed: Vec<String>,
-    /// Another program on the node that uses the port. Connections then reach that program, and no replica.
+    /// Another program on the node that uses the port. Connections then reach that program instead of a replica.
     #[serde(default)]
     pub taken_by: Option<String>,
     /// The replicas that accept its connections.
@@ -116,12 +116,12 @@ pub struct IngressReplica {
     pub taken: u64,
     /// The number of these connections that it refused.
     pub refused: u64,
-    /// The number of these connections that it did not answer.
+    /// The number of these connections that timed out.
     pub silent: u64,
     /// The number of open connections that it reset.
     pub resets: u64,
-    /// How long it takes to answer a connection's first packet, in microseconds, smoothed. Zero without connections
-    /// through this node.
+    /// The smoothed time that it takes to respond to a connection's first packet, in microseconds. Zero if there were
+    /// no connections through this node.
     #[serde(default)]
     pub answered_in_us: u64,
 }

@@ -12,12 +12,12 @@ text_enum! {
         Stdout = "stdout",
         /// Standard error.
         Stderr = "stderr",
-        /// This is no output of a container: `line` says why the node `name` did not answer.
+        /// Not container output: `line` says why the node `name` did not respond.
         Warning = "warning",
     }
 }
 
-/// A line of a container's log. The response has one JSON document a line (`application/x-ndjson`).
+/// A line of a container's log. The response has one JSON document per line (`application/x-ndjson`).
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct LogLine {
     /// The container's id.

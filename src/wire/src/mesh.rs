@@ -10,9 +10,9 @@ use super::text_enum::text_enum;
 text_enum! {
     /// The implementation of WireGuard on a node.
     pub enum MeshDriver {
-        /// The kernel.
+        /// The kernel module.
         Wireguard = "wireguard",
-        /// A process, which is slower, as the kernel has no WireGuard.
+        /// The slower userspace implementation, used when the kernel has no WireGuard module.
         Userspace = "userspace",
     }
 }
@@ -28,11 +28,11 @@ text_enum! {
         Srv = "SRV",
         /// The name of an address.
         Ptr = "PTR",
-        /// Records of any type. Only questions have this type.
+        /// Records of any type. Only queries have this type.
         Any = "ANY",
         /// The authority of a zone.
         Soa = "SOA",
-        /// The record that answers a question for `ANY` (RFC 8482).
+        /// The record returned for an `ANY` query (RFC 8482).
         Hinfo = "HINFO",
     }
 }
@@ -53,17 +53,17 @@ text_enum! {
     }
 }
 
-/// A node's data in the mesh.
+/// A node's mesh details.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeMesh {
-    /// What runs WireGuard on it.
+    /// Its WireGuard implementation.
     pub driver: MeshDriver,
-    /// Its degraded functions, with the reasons.
+    /// Its degraded features, with the reasons.
     #[serde(default)]
     pub degraded: Vec<String>,
     /// The public key of its WireGuard device, in base64.
     pub key: String,
-    /// The endpoints at which other nodes may reach it, the likeliest first.
+    /// The endpoints at which other nodes may reach it, most likely first.
     pub endpoints: Vec<String>,
     /// The endpoints from which other nodes receive its packets, if they differ from `endpoints` because of NAT.
     #[serde(default)]

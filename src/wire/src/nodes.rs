@@ -10,15 +10,15 @@ use utoipa::ToSchema;
 use super::{NodeMesh, text_enum::text_enum};
 
 text_enum! {
-    /// The state of a node, as the node that answers sees it.
+    /// The state of a node, as seen by the responding node.
     pub enum NodeState {
         /// It is joining the cluster.
         Joining = "joining",
-        /// It answers.
+        /// It responds to probes.
         Alive = "alive",
         /// It missed probes, and may be failing.
         Suspicious = "suspicious",
-        /// No node reaches it any more.
+        /// No node can reach it.
         Dead = "dead",
         /// It left the cluster, or was removed.
         Left = "left",
@@ -32,9 +32,9 @@ text_enum! {
     pub enum NodeAvailability {
         /// It accepts all containers.
         Open = "open",
-        /// It accepts no new containers, and keeps those that it has.
+        /// It accepts no new containers, and keeps its current ones.
         Cordoned = "cordoned",
-        /// It accepts no containers, and those that it has move to other nodes.
+        /// It accepts no containers, and its current ones move to other nodes.
         Draining = "draining",
     }
 }
@@ -59,7 +59,7 @@ pub struct Node {
     pub id: String,
     /// Its name.
     pub name: String,
-    /// Its state, as the node that answers sees it.
+    /// Its state, as seen by the responding node.
     pub state: NodeState,
     /// Which containers it accepts.
     #[serde(default = "default_availability")]
@@ -86,9 +86,9 @@ pub struct Node {
     pub since_ms: u64,
     /// The number of containers that run on it.
     pub containers: u32,
-    /// Whether this is the node that answers.
+    /// Whether this is the responding node.
     pub is_self: bool,
-    /// The round-trip time from the node that answers.
+    /// The round-trip time from the responding node.
     #[serde(default)]
     pub round_trip_ms: Option<u64>,
     /// The number of the newest cluster key that it has.
@@ -97,13 +97,13 @@ pub struct Node {
     /// How it joined the cluster; absent for the node that created the cluster.
     #[serde(default)]
     pub admission: Option<Admission>,
-    /// Its data in the mesh, if it is part of it.
+    /// Its mesh details, if it is part of the mesh.
     #[serde(default)]
     pub mesh: Option<NodeMesh>,
     /// Its devices, such as GPUs, by their CDI names: `nvidia.com/gpu=0`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub devices: Vec<String>,
-    /// The number of each kind of its generic resources.
+    /// The amount of each kind of generic resource that it has.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub generic_resources: BTreeMap<String, u64>,
 }
@@ -119,8 +119,8 @@ pub struct Admission {
     pub at_ms: u64,
     /// The id of the token that it joined with; absent if it joined with the cluster's secret.
     pub token: Option<String>,
-    /// Whether more nodes joined with the token than it allows. That is possible through members that do not reach each
-    /// other. All nodes of the token are marked.
+    /// Whether more nodes joined with the token than it allows. This can happen when nodes join through members that
+    /// can't reach each other. All nodes that used the token are marked.
     #[serde(default)]
     pub token_overused: bool,
 }

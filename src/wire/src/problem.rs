@@ -14,13 +14,13 @@ text_enum! {
         Ambiguous = "urn:fizz:ambiguous",
         /// Only another node can do this.
         Elsewhere = "urn:fizz:elsewhere",
-        /// The node that must do this does not answer.
+        /// The node that must handle the request is not responding.
         NodeUnreachable = "urn:fizz:node-unreachable",
         /// The request is not possible in the current state.
         Conflict = "urn:fizz:conflict",
         /// Another change was made since the plan.
         VersionConflict = "urn:fizz:overtaken",
-        /// Containers of Docker Compose prevent the request.
+        /// Docker Compose containers conflict with the request.
         ComposeProject = "urn:fizz:compose-project",
         /// The API has no such path.
         NoRoute = "urn:fizz:no-route",
@@ -44,9 +44,9 @@ text_enum! {
         Origin = "urn:fizz:origin",
         /// A remote client sent no valid access token.
         Unauthenticated = "urn:fizz:unauthenticated",
-        /// The access token does not have the required right.
+        /// The access token does not have the required permission.
         Denied = "urn:fizz:denied",
-        /// A session needs an upgrade of the connection.
+        /// A session requires a connection upgrade.
         Upgrade = "urn:fizz:upgrade",
         /// A frame of a session is invalid.
         Frame = "urn:fizz:frame",
@@ -58,17 +58,17 @@ text_enum! {
         Encryption = "urn:fizz:seal",
         /// The node can't write to its disk.
         StorageUnavailable = "urn:fizz:unkept",
-        /// The node did not answer in time.
+        /// The node did not respond in time.
         NodeSlow = "urn:fizz:node-slow",
         /// The daemon is stopping.
         Stopping = "urn:fizz:stopping",
         /// The node can't serve requests yet.
         NotReady = "urn:fizz:not-ready",
-        /// The daemon does nothing, because another machine runs with the same data directory.
+        /// The daemon is inactive, because another machine runs with the same data directory.
         DuplicateNode = "urn:fizz:duplicate-node",
         /// An internal error.
         Internal = "urn:fizz:internal",
-        /// The container runtime does not answer, or there is none.
+        /// The container runtime is not responding, or there is none.
         RuntimeUnreachable = "urn:fizz:runtime-unreachable",
         /// The container runtime failed.
         RuntimeFailed = "urn:fizz:runtime-failed",

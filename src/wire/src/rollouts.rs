@@ -25,7 +25,7 @@ text_enum! {
         Pause = "pause",
         /// Continue a paused rollout.
         Resume = "resume",
-        /// Replace all replicas, as the canaries were replaced.
+        /// Accept the canaries and replace the remaining replicas.
         Promote = "promote",
         /// Roll back to the previous version.
         Abort = "abort",
@@ -45,7 +45,7 @@ pub struct Explanation {
     pub nodes: Vec<NodeVerdict>,
     /// The services of the project that always run on the same node as this one.
     pub with: Vec<String>,
-    /// Why it waits for its data, and the ways out.
+    /// Why it is waiting for its data, and how to resolve that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for_data: Option<String>,
     /// Its schedule, if it is a cron service.
@@ -56,13 +56,13 @@ pub struct Explanation {
 /// The placement of a replica.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct ReplicaPlace {
-    /// Its slot, from one.
+    /// Its slot number, starting at 1.
     pub slot: u32,
     /// The node that it is assigned to; absent if no node may run it.
     pub node: Option<String>,
     /// That node's name.
     pub node_name: Option<String>,
-    /// The reason for the assignment, or what rules out each node.
+    /// The reason for the assignment, or why each node was rejected.
     pub why: String,
     /// The names of the nodes on which it runs now.
     pub runs_on: Vec<String>,
@@ -75,7 +75,7 @@ pub struct NodeVerdict {
     pub node: String,
     /// Its name.
     pub name: String,
-    /// What rules the node out. If empty, it may run one.
+    /// Why the node is not eligible. Empty if it can run another replica.
     pub objections: Vec<String>,
 }
 
@@ -132,19 +132,19 @@ pub struct Rollback {
     /// Refuse if the deployment is no longer at this version (see [`Plan::version`](super::Plan::version)).
     #[serde(default)]
     pub if_version: Option<u64>,
-    /// Only answer with the plan.
+    /// Only return the plan, and change nothing.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// A request to migrate a deployment's networks to overlay networks. The response is a plan, or the new version.
+/// A request to migrate a deployment's networks to the mesh. The response is a plan, or the new version.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Migrate {
     /// Refuse if the deployment is no longer at this version (see [`Plan::version`](super::Plan::version)).
     #[serde(default)]
     pub if_version: Option<u64>,
-    /// Only answer with the plan.
+    /// Only return the plan, and change nothing.
     #[serde(default)]
     pub dry_run: bool,
 }
@@ -155,16 +155,16 @@ pub struct Migrate {
 pub struct RolloutAction {
     /// The action.
     pub action: RolloutVerb,
-    /// The services; empty is all.
+    /// The services; empty means all.
     #[serde(default)]
     pub services: Vec<String>,
 }
 
-/// A request to move replicas to nodes that joined later, until all nodes have their share.
+/// A request to spread replicas evenly over all nodes, including nodes that joined later.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Rebalance {
-    /// Only answer with the moves that would be made.
+    /// Only return the moves that would be made.
     #[serde(default)]
     pub dry_run: bool,
 }

@@ -51,7 +51,7 @@ impl<'de> Deserialize<'de> for SecretValue {
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<SecretValue, A::Error> {
                 let Some((BINARY, text)) = map.next_entry::<&str, String>()? else {
-                    return Err(A::Error::custom("a secret that is not text has only `base64`"));
+                    return Err(A::Error::custom("a binary secret must have only `base64`"));
                 };
                 let bytes = BASE64.decode(Zeroizing::new(text).as_bytes());
                 bytes.map(|bytes| SecretValue(Zeroizing::new(bytes))).map_err(A::Error::custom)

@@ -15,13 +15,13 @@ pub struct Secret {
     pub name: String,
     /// Which services may mount it: `*` for all, `shop` for those of a project, `shop/db` for one.
     pub scope: String,
-    /// When it got its value.
+    /// When its value was last set.
     pub changed_ms: u64,
     /// The services that mount it: `shop/db`.
     pub used_by: Vec<String>,
 }
 
-/// Makes a secret.
+/// A request to create a secret.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateSecret {
@@ -30,30 +30,30 @@ pub struct CreateSecret {
     /// Which services may mount it, as in [`Secret::scope`]; all by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scope: Option<String>,
-    /// Its value: a text, or an object whose `base64` has its bytes.
+    /// Its value: a string, or an object with its bytes in `base64`.
     #[schema(value_type = String)]
     pub value: SecretValue,
 }
 
-/// Gives a secret another value, and has the services that mount it replaced.
+/// A request to change a secret's value and replace the containers that mount it.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RotateSecret {
-    /// Its scope, where several have its name.
+    /// Its scope, if several secrets have this name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scope: Option<String>,
-    /// Its new value: a text, or an object whose `base64` has its bytes.
+    /// Its new value: a string, or an object with its bytes in `base64`.
     #[schema(value_type = String)]
     pub value: SecretValue,
-    /// Only answer with the plans.
+    /// Only return the plans, and change nothing.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// What a secret's new value changes.
+/// The changes caused by a secret's new value.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct SecretRotated {
-    /// For each project that mounts it.
+    /// One plan for each project that mounts it.
     pub plans: Vec<Plan>,
     /// The last event before the change.
     pub event: u64,
@@ -62,33 +62,33 @@ pub struct SecretRotated {
 /// Whether the cluster's secrets are locked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SecretsLock {
-    /// They are locked: no node's disk has what opens them.
+    /// Whether they are locked: the key that decrypts them is not stored on any node's disk.
     pub locked: bool,
-    /// The node that answers can open them.
+    /// Whether the responding node can decrypt them.
     pub open: bool,
-    /// The name of the node that answers.
+    /// The name of the responding node.
     pub node: String,
-    /// How many shares that node has been given since it was started.
+    /// How many shares that node has received since it started.
     pub shares_given: usize,
-    /// How many open the secrets.
+    /// How many shares are needed to unlock the secrets.
     pub shares_needed: usize,
 }
 
-/// Locks the cluster's secrets.
+/// A request to lock the cluster's secrets.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LockSecrets {
-    /// age keys (`age1...`) to which the shares are sealed, one for each; none: they are sent as they are.
+    /// The age keys (`age1...`) to encrypt the shares to, one per share. If empty, the shares are returned unencrypted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub recipients: Vec<String>,
 }
 
-/// The shares of the key that the cluster's secrets are locked with. They are told this once.
+/// The shares of the key that locks the cluster's secrets. They are shown only once.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 pub struct LockShares {
-    /// One for each person.
+    /// One share for each person.
     pub shares: Vec<String>,
-    /// How many of them open the secrets.
+    /// How many of them are needed to unlock the secrets.
     pub needed: usize,
 }
 
@@ -99,11 +99,11 @@ impl std::fmt::Debug for LockShares {
     }
 }
 
-/// Gives a node a share.
+/// A request to submit a share to a node.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GiveShare {
-    /// As `fizz secret lock` printed it.
+    /// The share, as printed by `fizz secret lock`.
     pub share: String,
 }
 

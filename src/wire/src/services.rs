@@ -62,7 +62,7 @@ text_enum! {
         Restart = "restart",
         /// Send their containers a signal.
         Kill = "kill",
-        /// Remove containers of stopped services; with `force`, of any.
+        /// Remove the containers of stopped services; with `force`, also of running ones.
         Remove = "remove",
         /// Change their number of replicas.
         Scale = "scale",
@@ -101,7 +101,7 @@ pub struct Service {
     pub healthy: u32,
     /// Whether it has converged to its desired state.
     pub ready: bool,
-    /// Why it can't converge without a user's help, if so.
+    /// Why it can't converge without manual intervention, if that is the case.
     pub stuck: Option<String>,
     /// Its schedule, if it is a cron service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -126,7 +126,7 @@ pub struct Service {
     /// The last rollout that failed, until another change is applied.
     #[serde(default)]
     pub failed: Option<FailedChange>,
-    /// The nodes on which its containers are.
+    /// The nodes that have its containers.
     #[serde(default)]
     pub nodes: Vec<ServiceNode>,
     /// Its canonical definition.
@@ -150,7 +150,7 @@ pub struct ServiceNode {
 pub struct FailedChange {
     /// The revision that failed.
     pub revision: String,
-    /// The reason, in words for people.
+    /// The reason, as human-readable text.
     pub why: String,
 }
 
@@ -174,7 +174,7 @@ pub struct Cron {
 pub struct ServiceAction {
     /// The action.
     pub action: ServiceVerb,
-    /// The services; empty is all.
+    /// The services; empty means all.
     #[serde(default)]
     pub services: Vec<String>,
     /// For `stop`, `restart` and `remove`: how long containers may take to stop.

@@ -6,17 +6,17 @@ use utoipa::ToSchema;
 use super::text_enum::text_enum;
 
 text_enum! {
-    /// The state of an upgrade of the cluster.
+    /// The state of a cluster upgrade.
     pub enum UpgradeState {
         /// There was no upgrade.
         None = "none",
         /// A node is being upgraded, or the next one is about to be.
         Running = "running",
-        /// The upgrade waits for a node that does not answer.
+        /// The upgrade is waiting for a node that is not responding.
         Waiting = "waiting",
         /// A user has paused the upgrade.
         Paused = "paused",
-        /// A node went back to the previous version, and the remaining nodes are not upgraded.
+        /// A node rolled back to the previous version, and the remaining nodes are not upgraded.
         Failed = "failed",
         /// A user has aborted the upgrade. Upgraded nodes keep the new version.
         Aborted = "aborted",
@@ -30,11 +30,11 @@ text_enum! {
     pub enum NodeUpgradeState {
         /// It still runs the previous version.
         Waiting = "waiting",
-        /// It downloads the new binary, or tests it.
+        /// It is downloading or testing the new binary.
         Upgrading = "upgrading",
         /// It runs the new version.
         Upgraded = "upgraded",
-        /// It went back to the previous version.
+        /// It rolled back to the previous version.
         Failed = "failed",
     }
 }
@@ -68,7 +68,7 @@ pub struct StartUpgrade {
     pub signature: Option<String>,
     /// The first node to upgrade, by id or name.
     pub canary: Option<String>,
-    /// Only answer with the order of the nodes, and with what would block the upgrade.
+    /// Only return the order of the nodes, and anything that would block the upgrade.
     #[serde(default)]
     pub dry_run: bool,
 }
@@ -81,12 +81,12 @@ pub struct UpgradeAction {
     pub action: UpgradeVerb,
 }
 
-/// The last upgrade of the cluster.
+/// The last cluster upgrade.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Upgrade {
     /// Its state.
     pub state: UpgradeState,
-    /// Why it does not continue, if so.
+    /// Why it is blocked, if it is.
     pub reason: Option<String>,
     /// The SHA-256 of the binary.
     pub program: Option<String>,
@@ -107,6 +107,6 @@ pub struct UpgradeNode {
     pub version: String,
     /// Its progress.
     pub state: NodeUpgradeState,
-    /// Why it has failed.
+    /// Why it failed.
     pub reason: Option<String>,
 }

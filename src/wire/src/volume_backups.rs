@@ -11,19 +11,19 @@ use super::SecretValue;
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct VolumeBackupRequest {
-    /// The volume's name, or an absolute path of a node.
+    /// The volume's name, or an absolute path on a node.
     pub volume: String,
     /// The id or name of the node that does the work. The default is the node that has the data.
     pub node: Option<String>,
     /// The restic repository. The default is `to` of the volume's `x-fizz.backup`.
     pub repository: Option<String>,
-    /// With `repository`: the values that open it, by the keys of `x-fizz.backup.secrets`. They are not stored.
+    /// With `repository`: its credentials, by the keys of `x-fizz.backup.secrets`. They are not stored.
     #[serde(default)]
     #[schema(value_type = BTreeMap<String, String>)]
     pub secrets: BTreeMap<String, SecretValue>,
-    /// For a restore: the snapshot's id, or its first digits. The default is the newest.
+    /// For a restore: the snapshot's id, or a prefix of it. The default is the newest.
     pub snapshot: Option<String>,
-    /// For a restore: the volume or path that the snapshot was made of. The default is `volume`.
+    /// For a restore: the volume or path that the snapshot was taken from. The default is `volume`.
     pub from: Option<String>,
     /// With a `repository` on S3: the bucket's region.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -31,7 +31,7 @@ pub struct VolumeBackupRequest {
     /// With a `repository` on S3: `auto`, `dns` or `path`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3_bucket_lookup: Option<String>,
-    /// For a backup: restore it aside afterwards, and read all of it.
+    /// For a backup: verify it afterwards by restoring it to a separate location and reading all of it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub verify: bool,
     /// For a backup: continue even if the repository that was used before is missing or has been replaced.
@@ -50,31 +50,31 @@ pub struct VolumeProtection {
     pub repository: Option<String>,
     /// Whether its backups have a schedule.
     pub is_scheduled: bool,
-    /// The names of the living nodes that have the data.
+    /// The names of the live nodes that have the data.
     pub nodes: Vec<String>,
-    /// Those of `nodes` that have not used the repository yet, or whose last attempt failed.
+    /// The nodes in `nodes` that have not used the repository yet, or whose last attempt failed.
     pub untried_on: Vec<String>,
     /// The nodes on which the data is lost.
     pub lost: Vec<LostCopy>,
 }
 
-/// Data that a node had.
+/// Data that was lost on a node.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct LostCopy {
     /// The node's name.
     pub node_name: String,
-    /// Whether a living member of the cluster has that name.
+    /// Whether a live member of the cluster has that name.
     pub is_member: bool,
 }
 
 /// A repository that accepts backups.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct VolumeBackupChecked {
-    /// The name of the node that tried it.
+    /// The name of the node that tested it.
     pub node_name: String,
     /// Its location.
     pub repository: String,
-    /// Whether it was created just now.
+    /// Whether this request created it.
     pub is_new_repository: bool,
     /// Why a new repository may be in the wrong place.
     pub repository_warning: Option<String>,
@@ -96,11 +96,11 @@ pub struct VolumeSnapshot {
 /// A backup that was just made.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct VolumeBackedUp {
-    /// restic's id of the snapshot, or its first digits.
+    /// restic's id of the snapshot, or a prefix of it.
     pub snapshot: String,
     /// The name of the node that made it.
     pub node_name: String,
-    /// The repository that has it.
+    /// The repository that stores it.
     pub repository: String,
     /// Whether the repository was created for it.
     pub is_new_repository: bool,

@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 
 use super::text_enum::text_enum;
 
-/// The node that has a local volume, or the data at a path of bind mounts.
+/// The node that holds a local volume, or the data of a bind mount.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct VolumeLocation {
     /// The volume's name, or the path.
@@ -23,7 +23,7 @@ pub struct VolumeLocation {
     pub node_dead: bool,
     /// The last requested move, if there was one.
     pub last_move: Option<VolumeMove>,
-    /// Its standby copies, if it is to have any.
+    /// Its standby copies, if any are configured.
     pub standby: Option<Standby>,
 }
 
@@ -32,9 +32,9 @@ pub struct VolumeLocation {
 pub struct Standby {
     /// The time of the complete copy that each node keeps, by the node's name.
     pub copies_ms: BTreeMap<String, u64>,
-    /// Why the last attempt to make or install a copy has failed.
+    /// Why the last attempt to make or install a copy failed.
     pub failure: Option<String>,
-    /// If the volume's node has it from a standby copy: the time of that copy. Later writes of the dead node are missing.
+    /// If the volume was restored from a standby copy: the time of that copy. Later writes are missing.
     pub restored_from_ms: Option<u64>,
 }
 
@@ -44,22 +44,22 @@ pub struct Standby {
 pub struct MoveVolume {
     /// The volume's name, or the absolute path of the data.
     pub volume: String,
-    /// The id or name of the node that gets it. The node that has it cancels a move.
+    /// The id or name of the destination node. Specify the current node to cancel a move.
     pub to: String,
 }
 
 text_enum! {
-    /// How far a move is.
+    /// The stage of a move.
     pub enum MoveState {
         /// The data is copied while the services run.
         Copying = "copying",
         /// The services stop, and the rest is copied.
         Finishing = "finishing",
-        /// The new node puts the copy into its place.
+        /// The new node moves the copy into place.
         Installing = "installing",
         /// The new node has the data.
         Done = "done",
-        /// The data stays where it was.
+        /// The move failed, and the data stays where it was.
         Failed = "failed",
     }
 }
@@ -67,19 +67,19 @@ text_enum! {
 /// A move of data to another node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct VolumeMove {
-    /// The name of the node that had the data.
+    /// The name of the source node.
     pub from_name: String,
-    /// The name of the node that gets it.
+    /// The name of the destination node.
     pub to_name: String,
-    /// How far it is.
+    /// Its stage.
     pub state: MoveState,
-    /// Why it has failed.
+    /// Why it failed.
     pub reason: Option<String>,
     /// When it was requested. This identifies it.
     pub started_ms: u64,
     /// When the services began to stop.
     pub stopped_ms: Option<u64>,
-    /// The number of the current pass while the services run, from 1.
+    /// The number of the current copy pass while the services run, starting at 1.
     pub pass: u32,
     /// The bytes that this pass has sent.
     pub sent_bytes: u64,
@@ -104,7 +104,7 @@ pub struct MovedService {
     pub ready: bool,
     /// When the last of its containers on the new node began to run or became healthy.
     pub ready_since_ms: Option<u64>,
-    /// Why it will not become ready without help.
+    /// Why it will not become ready without manual intervention.
     pub stuck: Option<String>,
     /// Why it is not ready on the new node yet.
     pub waiting: Option<String>,

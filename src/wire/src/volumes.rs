@@ -29,10 +29,10 @@ pub struct Volume {
     pub options: BTreeMap<String, String>,
     /// When it was created.
     pub created_ms: Option<u64>,
-    /// Its standby copies, if it is to have any.
+    /// Its standby copies, if any are configured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standby: Option<super::Standby>,
-    /// Its state and its last backup, if a service keeps data in it.
+    /// Its state and its last backup, if a service stores data in it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data: Option<super::Data>,
 }

@@ -56,7 +56,7 @@ fn a_missing_replaced_or_unreachable_repository_fails_the_backup_and_every_node_
 
     nodes.shell("a", "mkdir /run/usb /run/disk && mount --bind /run/disk /run/usb");
     let messages = shop.up("a", &service, &extension("/run/usb/repo", yearly));
-    assert!(messages.contains("Created the repository /run/usb/repo from node a"), "{messages}");
+    assert!(messages.contains("Created repository /run/usb/repo from node a"), "{messages}");
     shop.sh("a", "echo row > /data/table");
     assert_eq!(nodes.run_json("b", &[&backup[..], &["--verify"]].concat())["is_verified"], true);
     wait_for_doctor(nodes, "b", "ok", "shop_data was backed up");
@@ -65,10 +65,10 @@ fn a_missing_replaced_or_unreachable_repository_fails_the_backup_and_every_node_
     let password = shop.path("password");
     for options in [&[][..], &["--repo", "/run/usb/repo/", "--password-file", &password]] {
         let error = nodes.expect_error("a", &[&backup[..], options].concat());
-        assert!(error.contains("was used before, and is missing now"), "{error}");
+        assert!(error.contains("was used before, but is now missing"), "{error}");
     }
     assert_eq!(nodes.shell("a", "ls /run/usb"), "");
-    wait_for_doctor(nodes, "b", "failed", "is missing now");
+    wait_for_doctor(nodes, "b", "failed", "is now missing");
     let accepted = nodes.run_json("a", &[&backup[..], &["--new-repository"]].concat());
     assert_eq!(accepted["is_new_repository"], true);
     nodes.shell("a", "mount --bind /run/disk /run/usb");
@@ -90,7 +90,7 @@ fn a_verification_finds_damage_that_a_backup_does_not() {
     bytes[1000] ^= 1;
     fs::write(&pack, bytes).unwrap();
     let error = nodes.expect_error("a", &["volume", "backup", "shop_data", "--verify"]);
-    assert!(error.contains("was made, but can't be restored"), "{error}");
+    assert!(error.contains("was created, but can't be restored"), "{error}");
     assert_eq!(shop.snapshots("a", "shop_data").len(), 2, "no backup has expired");
     assert!(!nodes.data_dir("a").join("backup-verification").exists());
     wait_for_doctor(nodes, "a", "failed", "can't be restored");
@@ -105,7 +105,7 @@ fn a_schedule_does_not_replace_a_backup_by_an_empty_one() {
     nodes.run("a", &["volume", "backup", "shop_data"]);
     shop.sh("a", "rm /data/table");
     shop.up("a", &service(), &shop.extension("keep: 1, schedule: '* * * * *'"));
-    wait_for_doctor(nodes, "a", "failed", "the data is empty, and was not before");
+    wait_for_doctor(nodes, "a", "failed", "the data is unexpectedly empty");
     assert_eq!(shop.snapshots("a", "shop_data").len(), 1);
     // A person may back it up, but that expires nothing.
     nodes.run("a", &["volume", "backup", "shop_data"]);
@@ -147,7 +147,7 @@ fn two_commands_rebuild_a_lost_cluster_with_its_data() {
     nodes.lab("kill", &["a"]);
 
     let messages = nodes.run_for_stderr("b", &["init", "--restore", &file, "--identity", &key]);
-    assert!(messages.contains("Services with data wait until it is back"), "{messages}");
+    assert!(messages.contains("Services with data wait until it is restored"), "{messages}");
     nodes.wait_until("db waits for its data", || {
         text(&nodes.fizz("b", &["-p", "shop", "explain", "db"]).output().unwrap().stdout)
             .contains("no longer in the cluster")
@@ -164,7 +164,7 @@ fn two_commands_rebuild_a_lost_cluster_with_its_data() {
     // The new cluster knows the repository.
     fs::rename(shop.path("repo"), shop.path("moved")).unwrap();
     let error = nodes.expect_error("b", &["volume", "backup", "shop_data"]);
-    assert!(error.contains("is missing now"), "{error}");
+    assert!(error.contains("is now missing"), "{error}");
 }
 
 #[test]

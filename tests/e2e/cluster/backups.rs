@@ -92,10 +92,13 @@ fn a_backup_restores_everything_that_users_created() {
     );
     let output = nodes.run_for_stderr("b", &restore);
     assert!(
-        output.starts_with("Cluster `fizz` is made, and node `b` is its first member."),
+        output.starts_with("Created cluster `fizz` with node `b` as its first member."),
         "{output}"
     );
-    assert!(output.contains("starting: blog, shop.\nThe secrets are not locked"), "{output}");
+    assert!(
+        output.contains("Starting the restored projects: blog, shop.\nThe secrets are not locked"),
+        "{output}"
+    );
     let id = |node| nodes.run_json(node, &["cluster", "status"])["id"].as_str().unwrap().to_owned();
     assert_ne!(id("a"), id("b"));
     assert_eq!(backed_up_projects(&nodes, "b", [&key, &public_key]), before);
@@ -113,7 +116,7 @@ fn a_backup_restores_everything_that_users_created() {
     assert_eq!(password, "correct horse");
     // `blog` was deployed from this file, unchanged.
     let plan = nodes.run("b", &["-f", &file.0, "up", "--dry-run"]);
-    assert_eq!(plan, "Plan for blog: nothing changes");
+    assert_eq!(plan, "Plan for blog: no changes");
     nodes.run("b", &["rollback", "shop", "1"]);
     nodes.wait_until("both replicas run version 1", || count_replicas(1) == 2);
 
@@ -145,12 +148,13 @@ fn a_backup_that_cant_be_opened_changes_nothing_and_names_the_reason() {
 
     let without_key = nodes.expect_error("a", &["cluster", "backup"]);
     assert!(
-        without_key.starts_with("a backup has every secret, so it is encrypted: name an age key"),
+        without_key
+            .starts_with("a backup contains all secrets and must be encrypted; specify an age key"),
         "{without_key}"
     );
     let with_ssh_key = nodes.expect_error("a", &["cluster", "backup", "-r", "ssh-ed25519 AAAA"]);
     assert!(
-        with_ssh_key.starts_with("fizz encrypts to age keys (`age1...`), not to SSH keys"),
+        with_ssh_key.starts_with("SSH keys are not supported; generate an age key (`age1...`)"),
         "{with_ssh_key}"
     );
 
@@ -162,14 +166,14 @@ fn a_backup_that_cant_be_opened_changes_nothing_and_names_the_reason() {
     let cases: [(&[&str], &str); 5] = [
         (
             &[&backup.0],
-            "is encrypted to age keys: name the file that has one of them with --identity",
+            "is encrypted to age keys: pass a file that contains one of them with --identity",
         ),
         (
             &[&backup.0, "-i", &other_key.0],
-            "can't be restored: it was encrypted to other keys than these",
+            "can't be restored: none of the given keys can decrypt it",
         ),
-        (&[&truncated.0, "-i", &key.0], "can't be restored: it is damaged or not complete"),
-        (&[&passphrase.0], "can't be restored: it is no backup of a Fizz cluster"),
+        (&[&truncated.0, "-i", &key.0], "can't be restored: it is damaged or incomplete"),
+        (&[&passphrase.0], "can't be restored: it is not a backup of a Fizz cluster"),
         (&[&backup.0, "-i", &public_key], "can't read age1"),
     ];
     for (args, reason) in cases {
@@ -179,9 +183,9 @@ fn a_backup_that_cant_be_opened_changes_nothing_and_names_the_reason() {
 
     nodes.run("a", &["cluster", "backup", "--passphrase-file", &passphrase.0, "-o", &backup.0]);
     let error = restore_error(&[&backup.0, "--passphrase-file", &wrong_passphrase.0]);
-    assert!(error.ends_with("the passphrase is not the right one"), "{error}");
+    assert!(error.ends_with("the passphrase is incorrect"), "{error}");
     assert!(nodes.run_json("b", &["cluster", "status"])["id"].is_null());
     nodes.run("b", &["init", "--restore", &backup.0, "--passphrase-file", &passphrase.0]);
     let repeated = restore_error(&[&backup.0, "--passphrase-file", &passphrase.0]);
-    assert_eq!(repeated, "this node is in the cluster `fizz` already: `fizz leave` it first");
+    assert_eq!(repeated, "this node is already in the cluster `fizz`; run `fizz leave` first");
 }

@@ -106,7 +106,7 @@ fn a_project_is_deployed_with_a_token_until_it_is_revoked() {
     let list = "if fizz ls >/dev/null 2>&1; then echo yes; fi";
     nodes.wait_until("b knows the token", || client.run_script(list) == "yes");
     let next_address =
-        ["no Fizz daemon answers at localhost:1: ", &format!("; trying {b_address}")];
+        ["no Fizz daemon is responding at localhost:1: ", &format!("; trying {b_address}")];
     assert_contains_all(&client.run("-f shop.yaml up --wait"), &next_address);
     assert_contains_all(&client.run("-p shop ps"), &["shop-web-1"]);
     assert_eq!(
@@ -117,10 +117,10 @@ fn a_project_is_deployed_with_a_token_until_it_is_revoked() {
     assert_contains_all(&client.run_script(&terminal), &["/dev/pts/"]);
     assert_eq!(client.run_script("echo piped | fizz -p shop exec -T web cat 2>/dev/null"), "piped");
     let error = client.expect_error("-f shop.yaml -p blog up -d");
-    assert_contains_all(&error, &["about the project `blog`, and the access token is for `shop`"]);
+    assert_contains_all(&error, &["for the project `blog`, but the access token is for `shop`"]);
     assert_contains_all(
         &client.expect_error("access ls"),
-        &["needs the role `admin`", "role `deploy`"],
+        &["requires the role `admin`", "role `deploy`"],
     );
 
     let log = Path::new(&client.home.0).join("log");
@@ -130,7 +130,7 @@ fn a_project_is_deployed_with_a_token_until_it_is_revoked() {
         poll_until(|| logs.0.try_wait().unwrap().is_some()),
         "the logs did not end with the token"
     );
-    let revoked = ["error: the access token was revoked", &format!("write it to {token_file}")];
+    let revoked = ["error: the access token was revoked", &format!("save it to {token_file}")];
     assert_contains_all(&fs::read_to_string(log).unwrap(), &revoked);
     assert_contains_all(&client.expect_error("-p shop ps"), &revoked);
     client.run("context rm --force prod");
@@ -165,11 +165,11 @@ fn a_remote_daemon_is_trusted_by_its_tokens_cluster_or_by_the_machines_certifica
     nodes.wait_until("a answers", || list_nodes("a", &a_address).contains("a *"));
     nodes.wait_until("b answers", || list_nodes("b", &b_address).contains("b *"));
     let not_trusted = format!(
-        "{b_address} is not trusted: its certificate is neither of the access token's cluster nor"
+        "{b_address} is not trusted: its certificate was not issued by the access token's cluster or"
     );
     assert_contains_all(
         &list_nodes("a", &b_address),
-        &[&not_trusted, "hint: see whether address and token"],
+        &[&not_trusted, "hint: check that the address and the token"],
     );
     // The next address is used. The token was sent to that one only.
     assert_contains_all(

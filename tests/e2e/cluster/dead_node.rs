@@ -53,24 +53,24 @@ fn every_command_ends_and_the_node_catches_up_when_it_returns() {
     nodes.lab("kill", &["b"]);
     nodes.wait_for_members("a", &[("a", "alive"), ("b", "dead")]);
 
-    expect(&["up", "--wait"], "nothing changes");
-    expect(&["logs"], "node b did not answer");
+    expect(&["up", "--wait"], "no changes");
+    expect(&["logs"], "node b did not respond");
     expect(&["restart"], "Started");
     expect(&["secret", "rotate", "token", &secret.0], "secret token  its value changed");
     expect(&["rollback"], "secret token  its value changed");
     expect(&["scale", "web=3"], "shop-web-3");
     expect(&["rebalance"], "");
-    expect(&["kill"], "did not get the signal");
+    expect(&["kill"], "did not receive the signal");
     let (_, waited) = finish(&nodes, &mut fizz(&["wait", "web"]));
     assert_eq!(waited.matches("exited with status code 137").count(), 3, "{waited}");
     expect(&["rm", "--force"], "No stopped containers");
     expect(&["start", "--wait"], "Started");
     let (has_drained, output) = finish(&nodes, &mut fizz(&["drain", "b"]));
     assert!(!has_drained && output.contains("it is dead"), "{output}");
-    expect(&["stop"], "will be stopped when the node returns");
+    expect(&["stop"], "will be stopped when the node is back online");
     expect(&["rm", "--force", "agent"], "node b is dead: shop-agent-1 will be removed");
-    expect(&["down", "web"], "will be removed when the node returns");
-    expect(&["down"], "will be removed when the node returns");
+    expect(&["down", "web"], "will be removed when the node is back online");
+    expect(&["down"], "will be removed when the node is back online");
 
     nodes.lab("start", &["b"]);
     nodes.wait_until("b has removed its containers", || !on_b().contains("shop-"));

@@ -138,7 +138,7 @@ fn replicas_run_where_gpus_are_left_and_keep_their_own() {
     let ps = nodes.fizz("a", &["-p", "ai", "ps"]).output().unwrap();
     let ps = String::from_utf8([ps.stdout, ps.stderr].concat()).unwrap();
     for text in [error, explanation, ps] {
-        for reason in ["it has no nvidia gpu", "1 nvidia gpu asked, 0 free of 2"] {
+        for reason in ["it has no nvidia gpu", "1 nvidia gpu requested, 0 free of 2"] {
             assert!(text.contains(reason), "{text}");
         }
     }

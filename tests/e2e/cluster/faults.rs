@@ -97,7 +97,7 @@ fn inject_faults(nodes: &Nodes) {
     // A network that loses a quarter of the packets, and an outsider with an old token.
     nodes.lab("loss", &["25%"]);
     let (address, token) = (nodes.address("a"), old_token(nodes));
-    let reason = "does not know key 0 of the cluster, as keys were changed";
+    let reason = "does not have cluster key 0, because the keys were rotated";
     let mut error = String::new();
     // With this packet loss, opening the stream may fail.
     for _ in 0..10 {

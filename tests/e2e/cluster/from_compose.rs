@@ -127,7 +127,11 @@ impl Shop {
         let broken = "services: {web: {command: ['false'], restart: 'no'}}";
         fs::write(self.folder.join("broken.yaml"), broken).unwrap();
         let args = ["--adopt", "-f", "compose.yaml", "-f", "broken.yaml"];
-        self.expect_refusal(self.node, &args, &["service web: ", "of Docker Compose are restored"]);
+        self.expect_refusal(
+            self.node,
+            &args,
+            &["service web: ", "Docker Compose containers were restored"],
+        );
         self.expect_events("stop web, stop db, start db, stop db, start db, start web");
         assert_eq!(self.old_containers(), before);
         assert_eq!(self.nodes.run(self.node, &["ls", "-q"]), "");
@@ -151,7 +155,11 @@ fn a_cluster_refuses_a_running_project_and_adopts_it_with_all_its_data() {
     }
     shop.expect_refusal("a", &["--adopt"], &["run `fizz up --adopt` on node b"]);
     for (name, change, refusal) in [
-        ("moved", "volumes: ['./other:/bind']", "shop/data at /bind, and there would be"),
+        (
+            "moved",
+            "volumes: ['./other:/bind']",
+            "shop/data at /bind, but the new deployment would have",
+        ),
         (
             "pinned",
             "deploy: {placement: {constraints: [node.hostname==a]}}",
@@ -207,7 +215,7 @@ fn a_single_node_continues_an_interrupted_adoption_and_never_runs_both_container
     let mut start = start.stderr(Stdio::null()).spawn().unwrap();
     shop.nodes.wait_until("the new container waits", || {
         let containers = shop.nodes.run_json("a", &["-p", "shop", "ps", "-a"]).to_string();
-        containers.contains("of Docker Compose runs on the same data")
+        containers.contains("is using the same data; stop it with `docker compose down`")
     });
     start.kill().unwrap();
     start.wait().unwrap();

@@ -197,7 +197,7 @@ fn copies_outlive_the_builder_and_a_replica_waits_for_the_only_holder() {
     up.wait().unwrap();
     nodes.wait_until("the replica names the node that it waits for", || {
         let containers = nodes.run("c", &["-f", &shop.file(), "ps", "--all", "-o", "json"]);
-        containers.contains("which only nodes that are away or failing can have: a;")
+        containers.contains("which can only be on offline or failing nodes: a;")
     });
     nodes.lab("start", &["a"]);
     shop.run(&nodes, "c", &["up", "--no-build", "--wait"]);
@@ -268,5 +268,8 @@ fn an_image_is_pushed_from_the_nodes_engine_or_from_another_one() {
         assert_eq!(listed(&nodes, "b", name).unwrap()["services"][0], "shop/web");
     }
     let error = String::from_utf8(push("nowhere:1").stderr).unwrap();
-    assert!(error.contains("finds an image nowhere:1 on this machine"), "{error}");
+    assert!(
+        error.contains("image nowhere:1 was not found in `docker` or `podman` on this machine"),
+        "{error}"
+    );
 }

@@ -40,7 +40,7 @@ fn files_with(directory: &Path, needle: &str) -> Vec<String> {
 
 fn is_open(nodes: &Nodes, node: &str) -> bool {
     let output = nodes.fizz(node, &["secret", "unlock"]).stderr(Stdio::piped()).output().unwrap();
-    output.status.success() && text(&output.stderr).contains("are open")
+    output.status.success() && text(&output.stderr).contains("are unlocked")
 }
 
 /// Gives a share to node `a`, and returns the message.
@@ -122,12 +122,12 @@ fn locked_secrets_open_by_another_node_or_by_three_of_five_people() {
     assert!(text(&output.stderr).contains("hint: unlock them with"), "{output:?}");
     let give = |share: &str| give_share(&nodes, share);
     assert!(give(shares[4]).contains("a has 1 of 3 shares"));
-    assert!(give(shares[4]).contains("share 5 was given already"));
+    assert!(give(shares[4]).contains("share 5 was already entered"));
     let last = if shares[0].ends_with('a') { 'b' } else { 'a' };
     let mistyped = format!("{}{last}", &shares[0][..shares[0].len() - 1]);
     assert!(give(&mistyped).contains("a share is mistyped"));
     assert!(give(shares[0]).contains("a has 2 of 3 shares"));
-    assert!(give(shares[2]).contains("open on a"));
+    assert!(give(shares[2]).contains("unlocked on a"));
     nodes.wait_until("both nodes run their replicas", || has_value("a") && has_value("b"));
 
     let new_shares = nodes.run("b", &["secret", "shares"]);
@@ -199,7 +199,7 @@ fn shares_are_sealed_to_people_and_foreign_and_replaced_ones_are_named() {
     let people: Vec<_> = (0..5).map(|_| age_identity()).collect();
     let mut args = vec!["secret", "shares"];
     args.extend(people.iter().flat_map(|(_, recipient)| ["-r", recipient]));
-    assert_eq!(nodes.expect_error("a", &args[..10]), "there are 5 shares, and 4 recipients");
+    assert_eq!(nodes.expect_error("a", &args[..10]), "got 4 recipients for 5 shares");
     let output = nodes.run("a", &args);
     assert!(!output.contains("fizz-share-"), "{output}");
     let sealed: Vec<&str> =
@@ -213,11 +213,11 @@ fn shares_are_sealed_to_people_and_foreign_and_replaced_ones_are_named() {
     nodes.lab("kill", &["a"]);
     nodes.lab("start", &["a"]);
     for (input, expected) in [
-        (&foreign, "this share is of another cluster"),
+        (&foreign, "this share belongs to another cluster"),
         (&replaced, "this share was replaced"),
         (&shares[1], "a has 1 of 3 shares"),
         (&shares[3], "a has 2 of 3 shares"),
-        (&shares[4], "open on a"),
+        (&shares[4], "unlocked on a"),
     ] {
         let message = give_share(&nodes, input);
         assert!(message.contains(expected), "expected `{expected}`: {message}");

@@ -110,7 +110,7 @@ fn a_service_waits_for_a_removed_volume_and_for_a_disk_that_is_not_mounted() {
     lab.nodes.retry_exec_in_service("a", "db", "echo precious > /d/row");
     lab.expect("a", "stop", true, &[]);
     lab.prune("a");
-    let loss = "volume shop_data had data, and no longer exists on a";
+    let loss = "volume shop_data had data, but no longer exists on a";
     lab.expect("a", "start", false, &[loss, "`fizz volume reset shop_data`"]);
     for command in ["ps", "explain db", "volume ls", "volume inspect shop_data"] {
         lab.expect("a", command, true, &[loss]);
@@ -129,7 +129,7 @@ fn a_service_waits_for_a_removed_volume_and_for_a_disk_that_is_not_mounted() {
     );
     assert_eq!(lab.content(lab.node_of_db(&["a"])), "empty");
     lab.expect("a", "volume reset shop_data", false, &["is not lost: it is on a"]);
-    lab.expect("a", "down -v", true, &["- volume shop_data   is deleted from a"]);
+    lab.expect("a", "down -v", true, &["- volume shop_data   will be deleted from a"]);
 
     lab.nodes.shell("a", "mkdir /run/disk /run/spare && mount -t tmpfs disk /run/spare && mount --bind /run/spare /run/disk");
     lab.write("db", "'/run/disk/db:/d'", "");
@@ -148,7 +148,7 @@ fn a_service_waits_for_a_removed_volume_and_for_a_disk_that_is_not_mounted() {
     lab.nodes.retry_exec_in_service("a", "db", "echo precious > /d/row");
     lab.expect("a", "down", true, &[]);
     lab.nodes.shell("a", "rm /run/disk/db/row");
-    lab.expect("a", "up --wait", false, &["path /run/disk/db on a had data, and is empty now"]);
+    lab.expect("a", "up --wait", false, &["path /run/disk/db on a had data, but is now empty"]);
     lab.write(
         "db",
         "{type: bind, source: /run/disk/db, target: /d, x-fizz: {disposable: true}}",
@@ -178,7 +178,7 @@ fn a_volume_of_compose_is_used_where_it_is_and_waited_for_when_its_node_is_remov
     lab.wait_for_output("a", "volume ls", "unreachable");
     lab.expect("a", "volume reset shop_data", false, &["`fizz node rm c`"]);
     lab.expect("a", "node rm c", true, &["! volume shop_data   stays on c; shop/db waits until"]);
-    let loss = "volume shop_data has its data on c, which is no longer in the cluster";
+    let loss = "volume shop_data is stored on c, which is no longer in the cluster";
     ["a", "b"].iter().for_each(|node| lab.wait_for_output(node, "ps", loss));
     assert!(["a", "b"].iter().all(|node| lab.nodes.shell(node, "docker volume ls -q").is_empty()));
 
@@ -186,7 +186,7 @@ fn a_volume_of_compose_is_used_where_it_is_and_waited_for_when_its_node_is_remov
     lab.create_compose_volume("b", "precious");
     lab.expect("a", "volume adopt shop_data --node b", true, &[]);
     assert_eq!((lab.node_of_db(&["a", "b"]), lab.content("b").as_str()), ("b", "precious"));
-    lab.expect("a", "down -v", true, &["is deleted from b"]);
+    lab.expect("a", "down -v", true, &["will be deleted from b"]);
     lab.nodes.wait_until("the volume is deleted", || {
         lab.nodes.shell("b", "docker volume ls -q").is_empty()
     });
@@ -215,7 +215,7 @@ fn a_replica_stays_with_its_anonymous_volume_unless_its_node_dies() {
         node,
         "leave",
         false,
-        &["the anonymous volume at /d of shop/db is on this node only"],
+        &["the anonymous volume at /d of shop/db is only on this node"],
     );
     lab.expect(other, &format!("uncordon {node}"), true, &[]);
 
@@ -273,7 +273,7 @@ fn a_plan_says_what_happens_to_data() {
         "a",
         "up --dry-run",
         true,
-        &["exists on a with other `driver_opts` (device)", "`fizz volume rm shop_bound`"],
+        &["exists on a with different `driver_opts` (device)", "`fizz volume rm shop_bound`"],
     );
     lab.nodes.retry_exec_in_service("a", "db", "echo precious > /d/row");
     lab.wait_for_output("a", "rollback --dry-run", "! path /run/old   no longer used by db");

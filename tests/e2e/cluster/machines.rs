@@ -62,8 +62,10 @@ fn a_node_that_was_restored_from_a_snapshot_starts_its_newer_containers() {
 
 /// Waits until the daemon of node `c` refuses requests because it is a copy of `b`.
 fn wait_until_c_is_held(nodes: &Nodes) {
-    let cause =
-        format!("copy of the data directory of node `b`, which already runs at {}", nodes.ip("b"));
+    let cause = format!(
+        "copy of the data directory of node `b`, which is already running at {}",
+        nodes.ip("b")
+    );
     nodes.wait_until("the copy is told", || {
         let output = nodes.fizz("c", &["nodes"]).output().unwrap();
         !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(&cause)

@@ -69,7 +69,7 @@ fn three_nodes_form_a_cluster_and_rejoin_it_without_a_token() {
     assert!(output.status.success() && output.stdout.is_empty(), "{output:?}");
     let stderr = String::from_utf8(output.stderr).unwrap();
     assert!(
-        stderr.starts_with("Cluster `fizz` is made, and node `a` is its first member."),
+        stderr.starts_with("Created cluster `fizz` with node `a` as its first member."),
         "{stderr}"
     );
     let address = nodes.address("a");
@@ -80,11 +80,11 @@ fn three_nodes_form_a_cluster_and_rejoin_it_without_a_token() {
 
     fs::write(&token.0, nodes.run("a", &["token", "create"])).unwrap();
     let joined = nodes.run_for_stderr("b", &["join", &address, "--token-file", &token.0]);
-    assert_eq!(joined, "Node `b` is a member of cluster `fizz`, which has 2 nodes.");
+    assert_eq!(joined, "Node `b` joined cluster `fizz`, which has 2 nodes.");
     // Through the other member, with the cluster's secret, and without a port, as the default is the right one.
     let other = nodes.address("b").replace(":7780", "");
     let joined = nodes.run_for_stderr("c", &["join", &other, "--secret-file", &secret.0]);
-    assert_eq!(joined, "Node `c` is a member of cluster `fizz`, which has 3 nodes.");
+    assert_eq!(joined, "Node `c` joined cluster `fizz`, which has 3 nodes.");
     for node in ["a", "b", "c"] {
         nodes.wait_for_members(node, &THREE_ALIVE);
     }
@@ -118,13 +118,13 @@ fn a_refused_join_names_the_reason_and_the_next_step() {
     let create_token = |args: &[&str]| nodes.run("a", &[&["token", "create"], args].concat());
     let join =
         |address: &str, token: &str| nodes.expect_error("b", &["join", address, "--token", token]);
-    let hint = "get a new one from `fizz token create`";
+    let hint = "get a new one with `fizz token create`";
 
     let expired = create_token(&["--ttl", "1s"]);
     let revoked = create_token(&["--uses", "0"]);
     let id = nodes.run("a", &["token", "ls", "-q"]).lines().last().unwrap().to_owned();
     nodes.run("a", &["token", "revoke", &id]);
-    assert_eq!(join(&address, &revoked), format!("the token was revoked: {hint}"));
+    assert_eq!(join(&address, &revoked), format!("the token was revoked; {hint}"));
     let valid = create_token(&[]);
     let mistyped = "a token is mistyped: compare it with the output of `fizz token create`";
     let (last_char, prefix) = (valid.chars().last().unwrap(), &valid[..valid.len() - 1]);
@@ -134,15 +134,15 @@ fn a_refused_join_names_the_reason_and_the_next_step() {
     assert_eq!(
         join(&unused_port, &valid),
         format!(
-            "can't open a stream to {unused_port}: nothing listens there: check address and port, and that \
+            "can't connect to {unused_port}: connection refused; check the address and port, and that \
              `fizz daemon` runs there"
         )
     );
     assert_eq!(
         join(&other_cluster, &valid),
         format!(
-            "can't open a stream to {other_cluster}: the node there is of another cluster: check the address, or \
-             get a token of that cluster"
+            "can't connect to {other_cluster}: that node belongs to another cluster; check the address, or \
+             get a token for that cluster"
         )
     );
     let forged = Token::mint(
@@ -152,25 +152,25 @@ fn a_refused_join_names_the_reason_and_the_next_step() {
     assert_eq!(
         join(&address, &forged.unwrap().text()),
         format!(
-            "can't open a stream to {address}: it hung up on the first message: the token or secret is not \
-             that cluster's, or what listens there is not a fizz; check the address, and get a new token \
-             from `fizz token create`"
+            "can't connect to {address}: the connection was closed after the first message: the token or secret is not \
+             valid for that cluster, or the server is not a Fizz node; check the address, and get a new token \
+             with `fizz token create`"
         )
     );
     sleep(Duration::from_secs(1));
-    assert_eq!(join(&address, &expired), format!("the token has expired: {hint}"));
+    assert_eq!(join(&address, &expired), format!("the token has expired; {hint}"));
 
     nodes.run_with_input("b", &["join", &address, "-"], &valid);
     let repeated = join(&address, &valid);
-    assert_eq!(repeated, "this node is in the cluster `fizz` already: `fizz leave` it first");
+    assert_eq!(repeated, "this node is already in the cluster `fizz`; run `fizz leave` first");
     nodes.run("c", &["leave", "--force"]);
     assert_eq!(
         nodes.expect_error("c", &["join", &address, "--token", &valid]),
-        format!("the token was good for 1 node(s), and they have come: {hint}")
+        format!("the token has already been used by 1 node(s), which is its limit; {hint}")
     );
     let without_token = nodes.expect_error("c", &["join", &address]);
     assert!(
-        without_token.starts_with("a token is needed to join: get one from `fizz token create`"),
+        without_token.starts_with("a token is required to join; run `fizz token create`"),
         "{without_token}"
     );
     let states = nodes.run_json("a", &["token", "ls"]);
@@ -186,13 +186,16 @@ fn a_node_leaves_a_dead_one_is_removed_and_both_can_rejoin() {
     let create_token = || nodes.run("a", &["token", "create"]);
     let address = nodes.address("b");
     let output = nodes.run_for_stderr("c", &["leave"]);
-    assert_eq!(output, "Node `c` has left cluster `fizz`, and is on its own.");
+    assert_eq!(output, "Node `c` left cluster `fizz` and is now standalone.");
     nodes.wait_for_members("c", &[("c", "alive")]);
     for node in ["a", "b"] {
         nodes.wait_for_members(node, &two_alive);
     }
     let error = nodes.expect_error("c", &["leave"]);
-    assert!(error.starts_with("this node is in no cluster: make one with `fizz init`"), "{error}");
+    assert!(
+        error.starts_with("this node is not in a cluster; create one with `fizz init`"),
+        "{error}"
+    );
     nodes.run("c", &["join", &address, "--token", &create_token()]);
     for node in ["a", "b", "c"] {
         nodes.wait_for_members(node, &THREE_ALIVE);
@@ -210,7 +213,7 @@ fn a_node_leaves_a_dead_one_is_removed_and_both_can_rejoin() {
     });
     nodes.wait_for_members("b", &two_alive);
     let rotated = nodes.run_for_stderr("b", &["cluster", "rotate-keys"]);
-    assert!(rotated.starts_with("The cluster has key number 2 now."), "{rotated}");
+    assert!(rotated.starts_with("Rotated the cluster key to number 2."), "{rotated}");
     nodes.wait_until("node a has it, too", || epoch("a") == Some(2));
 
     nodes.lab("start", &["c"]);
@@ -232,17 +235,14 @@ fn a_node_is_labelled_from_any_node_and_all_nodes_know_the_labels() {
     nodes.wait_until("all nodes know the labels", || {
         ["a", "b", "c"].iter().all(|node| nodes.run(node, &["nodes"]).contains("zone=cellar"))
     });
-    assert_eq!(
-        nodes.expect_error("a", &["node", "label", "b", "disk-"]),
-        "label `disk` is not there"
-    );
-    assert_eq!(nodes.expect_error("a", &["node", "label", "x", "k=v"]), "there is no node `x`");
+    assert_eq!(nodes.expect_error("a", &["node", "label", "b", "disk-"]), "label `disk` not found");
+    assert_eq!(nodes.expect_error("a", &["node", "label", "x", "k=v"]), "node `x` not found");
     let error = nodes.expect_error("a", &["node", "label", "b", "a b=c"]);
-    assert!(error.contains("`a b` can't be a label's key: use 1 to 128 letters"), "{error}");
+    assert!(error.contains("`a b` can't be a label key: use 1 to 128 letters"), "{error}");
     nodes.lab("kill", &["b"]);
     nodes.wait_for_members("a", &[("a", "alive"), ("b", "dead"), ("c", "alive")]);
     let error = nodes.expect_error("a", &["node", "label", "b", "k=v"]);
-    assert_eq!(error, "node `b`, which has it, does not answer: it is dead");
+    assert_eq!(error, "it is on node `b`, which is not responding: it is dead");
 }
 
 #[test]

@@ -99,7 +99,7 @@ fn containers_wait_for_their_file_servers_and_start_when_these_answer() {
     assert!(table.contains("Pending: waiting for NFS server localhost:12049"), "{table}");
     nodes.wait_until("`up` shows the reason", || fs::read_to_string(&log.0).unwrap().contains(v4));
     let away = ["NFS server 127.0.0.1", "NFS server localhost:12049", "CIFS server 127.0.0.1"];
-    assert_eq!(server_faults(&nodes), away.map(|server| format!("{server} does not answer")));
+    assert_eq!(server_faults(&nodes), away.map(|server| format!("{server} does not respond")));
 
     nodes.shell("a", &format!("({START_NFS}{START_SAMBA}) </dev/null >/run/files/log 2>&1"));
     for service in ["v3", "v4", "smb"] {
@@ -117,8 +117,8 @@ fn containers_wait_for_their_file_servers_and_start_when_these_answer() {
     signal_servers("STOP");
     let mut restart = nodes.fizz("a", &["-p", "shop", "restart", "v4", "smb"]);
     let mut restart = restart.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-    wait_for_reason(&nodes, "v4", &format!("{v4}: no answer in 5 s"));
-    wait_for_reason(&nodes, "smb", &format!("{smb}: no answer in 5 s"));
+    wait_for_reason(&nodes, "v4", &format!("{v4}: no response within 5 s"));
+    wait_for_reason(&nodes, "smb", &format!("{smb}: no response within 5 s"));
     signal_servers("CONT");
     wait_until_running(&nodes, "v4");
     wait_until_running(&nodes, "smb");
@@ -128,6 +128,6 @@ fn containers_wait_for_their_file_servers_and_start_when_these_answer() {
     let mut up = nodes.fizz("a", &["-f", &file.0, "up", "-d", "--wait", "--wait-timeout", "1"]);
     assert!(!up.output().unwrap().status.success());
     let wrong = "waiting for NFS server 127.0.0.1:111 of volume shop_wrong";
-    wait_for_reason(&nodes, "wrong", &format!("{wrong}: another service has its port"));
+    wait_for_reason(&nodes, "wrong", &format!("{wrong}: another service is using its port"));
     nodes.run("a", &["-p", "shop", "down", "--volumes"]);
 }

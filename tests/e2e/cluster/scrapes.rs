@@ -45,7 +45,7 @@ fn a_node_is_scraped_over_tcp_and_runs_while_another_program_has_the_port() {
     let ports = &report[0]["checks"][0];
     assert_eq!(ports["state"], "warning", "{ports}");
     let fault = ports["summary"].as_str().unwrap();
-    assert!(fault.starts_with("TCP port 9465 is taken by python3 (process "), "{fault}");
+    assert!(fault.starts_with("TCP port 9465 is in use by python3 (process "), "{fault}");
 
     nodes.shell("b", &format!("kill {other_program_pid}"));
     let address = nodes.address("b").replace(":7780", ":9465");

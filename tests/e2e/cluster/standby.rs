@@ -38,7 +38,7 @@ fn a_service_continues_with_a_standby_copy_and_its_dead_node_keeps_its_data_asid
     let warning = nodes.run_for_stderr(&holder, &["-p", "shop", "ps"]);
     assert!(warning.contains("was started with a standby copy of its data from 2"), "{warning}");
     assert!(warning.contains("Z; later writes are lost"), "{warning}");
-    assert!(nodes.run(&holder, &["volume", "ls"]).contains("restored from the copy of 2"));
+    assert!(nodes.run(&holder, &["volume", "ls"]).contains("restored from a copy dated 2"));
     nodes.wait_until("the third node has a copy", || {
         copy_on(&holder).is_some_and(|(node, _)| node != "a")
     });

@@ -67,7 +67,7 @@ fn a_node_leaves_after_its_containers_have_moved_and_not_while_it_has_the_only_c
     assert_eq!(only_node(&nodes, "data"), data_node);
 
     let error = nodes.expect_error(data_node, &["leave"]);
-    let reason = "volume `data_data` of data/one is on this node only";
+    let reason = "volume `data_data` of data/one is only on this node";
     assert!(error.starts_with(reason), "{error}");
     nodes.run(other, &["-p", "data", "down", "-v"]);
     nodes.wait_until("the volume is gone", || {
@@ -75,7 +75,7 @@ fn a_node_leaves_after_its_containers_have_moved_and_not_while_it_has_the_only_c
         output.stdout.is_empty()
     });
     let output = nodes.run_for_stderr(data_node, &["leave"]);
-    assert!(output.ends_with("has left cluster `fizz`, and is on its own."), "{output}");
+    assert!(output.ends_with("left cluster `fizz` and is now standalone."), "{output}");
     // The last replica may still start on the node that has left.
     nodes.wait_until("all replicas run on the others", || {
         let nodes_of_replicas = running_nodes(&nodes, "spread");

@@ -183,7 +183,7 @@ fn another_machine_restores_a_volume_before_its_project_is_deployed() {
     let (repo, password) = (shop.path("repo"), shop.path("password"));
     let args = |verb| ["volume", verb, "shop_data", "--repo", &repo, "--password-file", &password];
     let error = nodes.expect_error("a", &["volume", "backup", "shop_data"]);
-    assert!(error.contains("name a repository with `--repo`"), "{error}");
+    assert!(error.contains("specify a repository with `--repo`"), "{error}");
     let repository_bytes = || -> u64 {
         let usage = stdout_of(Command::new("du").args(["-sb", &repo]));
         usage.split_whitespace().next().unwrap().parse().unwrap()
@@ -312,7 +312,7 @@ fn containers_are_unpaused_after_a_timeout_and_after_the_daemons_death() {
     let error = nodes.expect_error("a", &["secret", "rm", "word"]);
     assert!(error.contains("is used by the backup of `shop_data`"), "{error}");
     let error = nodes.expect_error("a", &["volume", "backup", "shop_data"]);
-    assert!(error.contains("raise `pause_timeout`") && !is_paused(), "{error}");
+    assert!(error.contains("increase `pause_timeout`") && !is_paused(), "{error}");
     assert!(shop.snapshots("a", "shop_data").is_empty());
 
     shop.up("a", &service, &shop.extension(""));

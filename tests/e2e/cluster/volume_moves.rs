@@ -132,7 +132,10 @@ fn a_database_moves_under_writes_with_all_data_and_services_of_its_group() {
 
     nodes.shell("b", "mkdir -p /run/shop/logs && echo other > /run/shop/logs/log");
     let error = nodes.expect_error("b", &["volume", "mv", "shop_data", "b"]);
-    assert!(error.contains("stays on a: on b: `/run/shop/logs` has data there already"), "{error}");
+    assert!(
+        error.contains("stays on a: on b: `/run/shop/logs` already has data on that node"),
+        "{error}"
+    );
     assert_eq!(nodes.shell("b", "cat /run/shop/logs/log; rm -r /run/shop"), "other");
     let error = nodes.expect_error("b", &["volume", "mv", "shop_date", "b"]);
     assert_eq!(error, "no node has local data `shop_date`");
@@ -140,7 +143,7 @@ fn a_database_moves_under_writes_with_all_data_and_services_of_its_group() {
     let output = nodes.run_for_stderr("b", &["volume", "mv", "shop_data", "b"]);
     for expected in [
         "Moving /run/shop/logs, shop_data from a to b, with shop/db, shop/reader\n",
-        "The services were away for ",
+        "Downtime: ",
         "a keeps the old data as /run/shop/logs.before-2",
     ] {
         assert!(output.contains(expected), "{output}");
@@ -168,7 +171,7 @@ fn a_service_continues_with_its_data_when_its_move_is_cancelled_or_a_daemon_or_n
     shop.replace_rsync("b", "#!/no/such/program");
     let error = nodes.expect_error("a", &["volume", "mv", "shop_data", "b"]);
     assert!(
-        error.ends_with("on b: rsync is not installed: install the package `rsync` there"),
+        error.ends_with("on b: rsync is not installed; install the `rsync` package on that node"),
         "{error}"
     );
     shop.replace_rsync("b", "#!/bin/sh\nexec /run/rsync \"$@\"");
@@ -199,7 +202,7 @@ fn a_service_continues_with_its_data_when_its_move_is_cancelled_or_a_daemon_or_n
 
     let output = hang();
     nodes.lab("kill", &["b"]);
-    assert!(output().contains("stays on a: b does not answer"));
+    assert!(output().contains("stays on a: b is not responding"));
     shop.expect_writes_on("a");
     nodes.lab("start", &["b"]);
     nodes.wait_until("b has removed its copy", || shop.volumes_on("b").is_empty());

@@ -120,10 +120,7 @@ fn a_wrong_file_is_sent_once_more_and_then_fails_the_pass_by_its_name() {
     let Err(PassError::Remote(why)) = link.try_pass(PassKind::Last) else {
         panic!("it has passed")
     };
-    assert!(
-        why.contains("/source/db` differs from the original, although it was sent twice"),
-        "{why}"
-    );
+    assert!(why.contains("/source/db` differs from the original after two attempts"), "{why}");
     assert_eq!(runs(&link), 4);
     assert_eq!(fs::read_to_string(link.complete_copy().join("db")).unwrap(), "right");
     assert!(!link.directory.join("target.fizz-copy/complete-2").exists());

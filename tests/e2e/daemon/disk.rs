@@ -26,7 +26,7 @@ fn expect_refusals_and_restarts(machine: &Machine, reason: &str) {
     machine.wait_until("a change is refused with its reason", |machine| {
         // While the daemon restarts, its only error is that it stops.
         let error = machine.try_deploy(&compose_file(2), &[]).unwrap_err();
-        error.contains(reason) && error.contains("can't keep a change")
+        error.contains(reason) && error.contains("can't save changes")
     });
     machine.wait_until("the container runs", |machine| machine.running("shop").len() == 1);
     let before = machine.running("shop");

@@ -56,16 +56,16 @@ fn failed(fault: &str) -> (String, Vec<String>) {
 fn the_command_examines_a_machine_without_a_daemon_and_says_so() {
     let output = run_on_machine("$fizz --host unix:///run/no-fizz.sock --runtime none || true");
     let stderr = String::from_utf8(output.stderr).unwrap();
-    assert!(stderr.contains("there is no socket /run/no-fizz.sock; this command looks by itself"));
+    assert!(stderr.contains("socket /run/no-fizz.sock does not exist; running the checks locally"));
     let stdout = String::from_utf8(output.stdout).unwrap();
     let header = "This machine (Fizz ";
     assert!(stdout.starts_with(header) && !stdout.contains('\x1b'), "{stdout}");
     let expected_lines = [
-        "\nok           udp         UDP 7780, TCP 7780 and UDP 7781 are free; no daemon was asked \
-         about other members\n",
-        "\nok           mtu         packets of 1500 bytes go out of this machine\n",
-        "\nok           range       10.100.0.0/16 is this cluster's alone\n",
-        "\nok           runtime     none is wanted (`runtime.kind: none`)\n",
+        "\nok           udp         UDP 7780, TCP 7780 and UDP 7781 are free; checking other nodes \
+         requires the daemon\n",
+        "\nok           mtu         this machine can send packets of 1500 bytes\n",
+        "\nok           range       10.100.0.0/16 is used only by this cluster\n",
+        "\nok           runtime     disabled (`runtime.kind: none`)\n",
         "\n15 checks: ",
     ];
     for expected in expected_lines {
@@ -85,8 +85,8 @@ time.sleep(600)'";
     let report = examine(&script, "");
     let (state, faults) = check_result(&report, "udp");
     assert_eq!((state.as_str(), faults.len()), ("failed", 2), "{faults:?}");
-    assert!(faults[0].starts_with("UDP port 7780 is taken by python3 (process "), "{faults:?}");
-    assert!(faults[1].starts_with("TCP port 7780 is taken by python3 (process "), "{faults:?}");
+    assert!(faults[0].starts_with("UDP port 7780 is in use by python3 (process "), "{faults:?}");
+    assert!(faults[1].starts_with("TCP port 7780 is in use by python3 (process "), "{faults:?}");
     assert!(cures(&report, "udp").contains("set `cluster.listen`"));
     // The ports are in use at another address than this one.
     assert_eq!(check_result(&examine(&script, "--cluster-listen 192.0.2.7:7780"), "udp").0, "ok");
@@ -95,7 +95,7 @@ time.sleep(600)'";
 #[test]
 fn a_link_with_a_too_small_mtu_is_reported() {
     let report = examine("ip link set eth0 mtu 1300", "");
-    let fault = "this machine's link takes packets of 1300 bytes, and the mesh sends 1360";
+    let fault = "this machine's MTU is 1300 bytes, but the mesh needs 1360";
     assert_eq!(check_result(&report, "mtu"), failed(fault));
 }
 
@@ -103,10 +103,7 @@ fn a_link_with_a_too_small_mtu_is_reported() {
 fn a_userspace_wireguard_device_needs_dev_net_tun() {
     let script = "mount -t tmpfs none /dev/net";
     let report = examine(script, "--network-driver userspace");
-    assert_eq!(
-        check_result(&report, "wireguard"),
-        failed("a process can't be a WireGuard device here")
-    );
+    assert_eq!(check_result(&report, "wireguard"), failed("userspace WireGuard is not available"));
     assert!(cures(&report, "wireguard").contains("modprobe tun"));
     let report = examine(script, "--network-driver auto");
     // The result depends on this machine's kernel.
@@ -118,7 +115,10 @@ fn a_userspace_wireguard_device_needs_dev_net_tun() {
     if kernel.success() {
         assert_eq!(check_result(&report, "wireguard").0, "ok");
     } else {
-        assert_eq!(check_result(&report, "wireguard"), failed("nothing speaks WireGuard here"));
+        assert_eq!(
+            check_result(&report, "wireguard"),
+            failed("neither kernel nor userspace WireGuard is available")
+        );
         assert!(cures(&report, "wireguard").contains("linux-modules-extra-$(uname -r)"));
     }
     assert_eq!(check_result(&examine(script, "--network-driver bridge"), "wireguard").0, "ok");
@@ -128,7 +128,7 @@ fn a_userspace_wireguard_device_needs_dev_net_tun() {
 fn missing_requirements_of_bpf_are_reported() {
     let report = examine("mount -t tmpfs none /sys/kernel; mount -t tmpfs none /sys/fs/bpf", "");
     let (state, faults) = check_result(&report, "bpf");
-    let expected = ["the kernel does not describe its types (BTF)", "/sys/fs/bpf is not mounted"];
+    let expected = ["the kernel has no BTF type information", "/sys/fs/bpf is not mounted"];
     assert_eq!((state.as_str(), faults), ("warning", expected.map(str::to_owned).to_vec()));
     let with_bpffs = examine("mount -t bpf bpf /sys/fs/bpf", "");
     let (state, faults) = check_result(&with_bpffs, "bpf");
@@ -139,7 +139,7 @@ fn missing_requirements_of_bpf_are_reported() {
     if unprivileged_disabled.trim() != "0" {
         let script = "mount -t bpf bpf /sys/fs/bpf; fizz=\"setpriv --bounding-set -all --inh-caps -all $fizz\"";
         let report = examine(script, "--network-driver bridge");
-        assert_eq!(check_result(&report, "bpf").1, ["the kernel takes no BPF programs"]);
+        assert_eq!(check_result(&report, "bpf").1, ["the kernel does not accept BPF programs"]);
     }
 }
 
@@ -161,7 +161,7 @@ fn routes_addresses_and_docker_ranges_that_overlap_with_the_mesh_are_reported() 
     let script = "mkdir -p /etc/docker; mount -t tmpfs none /etc/docker; \
                   echo '{\"default-address-pools\": [{\"base\": \"10.96.0.0/12\", \"size\": 24}]}' >/etc/docker/daemon.json";
     let (state, faults) = check_result(&examine(script, ""), "range");
-    let fault = "10.100.0.0/16 overlaps with a range that Docker takes networks from: 10.96.0.0/12";
+    let fault = "10.100.0.0/16 overlaps with a Docker address pool: 10.96.0.0/12";
     assert_eq!((state.as_str(), faults), ("warning", vec![fault.to_owned()]));
 }
 
@@ -182,16 +182,16 @@ fn a_missing_a_silent_and_an_outdated_runtime_are_reported() {
     let (state, faults) = check_result(&report, "runtime");
     assert_eq!(
         (state.as_str(), faults),
-        ("failed", vec!["no container runtime is here".to_owned()])
+        ("failed", vec!["no container runtime was found".to_owned()])
     );
     let report = examine("true", "--runtime docker --runtime-socket /nowhere.sock");
-    assert_eq!(check_result(&report, "runtime"), failed("the container runtime does not answer"));
+    assert_eq!(check_result(&report, "runtime"), failed("the container runtime does not respond"));
     let script = format!(
         "mount -t tmpfs none /run; python3 -c '{OLD_DOCKER}' & {}",
         shell_poll_until("[ -S /run/d.sock ]")
     );
     let report = examine(&script, "--runtime docker --runtime-socket /run/d.sock");
-    assert_eq!(check_result(&report, "runtime"), failed("the container runtime will not do"));
+    assert_eq!(check_result(&report, "runtime"), failed("the container runtime is not supported"));
     assert!(cures(&report, "runtime").contains("Docker 20.10 or newer"));
 }
 
@@ -217,7 +217,7 @@ fn a_firewall_that_drops_forwarded_packets_is_reported() {
     let without_nft = format!("mount -t tmpfs none /run; {without_nft}");
     assert_eq!(
         check_result(&examine(&without_nft, ""), "forwarding").1,
-        ["the program `nft` is missing"]
+        ["`nft` is not installed"]
     );
 }
 
@@ -230,7 +230,7 @@ fn a_silent_resolver_and_a_file_without_resolvers_are_reported() {
         check_result(&examine(&script, ""), "dns")
     };
     let (state, faults) = check_resolv_conf("nameserver 127.0.0.9\\n");
-    let fault = "the resolver 127.0.0.9 does not answer";
+    let fault = "the resolver 127.0.0.9 does not respond";
     assert_eq!((state.as_str(), faults), ("warning", vec![fault.to_owned()]));
     assert_eq!(check_resolv_conf("search example.com\\n").1, ["the host has no resolver"]);
 }
@@ -251,9 +251,6 @@ fn a_full_disk_missing_inodes_and_a_read_only_disk_are_reported() {
     let (no_inodes, _) = check_disk("nr_inodes=20", create_files);
     assert_eq!(no_inodes, failed("the disk with the daemon's data has no inodes left (/run/d)"));
     let (read_only, _) = check_disk("size=2m", "mount -o remount,ro /run/d");
-    assert_eq!(
-        read_only,
-        failed("the daemon's data are on a file system that can only be read (/run/d)")
-    );
+    assert_eq!(read_only, failed("the daemon's data are on a read-only file system (/run/d)"));
     assert_eq!(check_disk("size=2m", "true").0.0, "ok");
 }

@@ -8,7 +8,8 @@ use super::{check_result, cures};
 use crate::cluster::nodes::Nodes;
 
 /// The result of the check `mtu` without a fault.
-const LARGE_PACKETS_PASS: &str = "packets of 1420 bytes pass through the mesh, whole and both ways";
+const LARGE_PACKETS_PASS: &str =
+    "packets of 1420 bytes cross the mesh unfragmented in both directions";
 
 /// The report of a node's daemon.
 fn examine(nodes: &Nodes, node: &str) -> Value {
@@ -50,14 +51,16 @@ fn accept_packets(nodes: &Nodes, node: &str) {
 #[test]
 fn blocked_ports_are_reported_with_their_direction_and_node() {
     let nodes = Nodes::cluster(3, "none");
-    wait_for_result(&nodes, "a", "udp", "ok", &["all 2 other members answer"]);
+    wait_for_result(&nodes, "a", "udp", "ok", &["all 2 other nodes respond"]);
     wait_for_result(&nodes, "a", "mtu", "ok", &[LARGE_PACKETS_PASS]);
     // Only packets between these two are dropped, so node c keeps both alive.
     let a_address = nodes.address("a").replace(":7780", "");
     drop_packets(&nodes, "b", &format!("ip saddr {a_address} udp dport 7780"));
     let fault = "UDP from this node to b is blocked (port 7780)";
     let report = wait_for_result(&nodes, "a", "udp", "failed", &[fault]);
-    assert!(cures(&report, "udp").contains("let UDP port 7780 in on b: `ufw allow 7780/udp`"));
+    assert!(
+        cures(&report, "udp").contains("allow inbound UDP port 7780 on b: `ufw allow 7780/udp`")
+    );
     wait_for_result(
         &nodes,
         "b",
@@ -65,9 +68,9 @@ fn blocked_ports_are_reported_with_their_direction_and_node() {
         "failed",
         &["UDP from a to this node is blocked (port 7780)"],
     );
-    wait_for_result(&nodes, "c", "udp", "ok", &["all 2 other members answer"]);
+    wait_for_result(&nodes, "c", "udp", "ok", &["all 2 other nodes respond"]);
     accept_packets(&nodes, "b");
-    wait_for_result(&nodes, "a", "udp", "ok", &["all 2 other members answer"]);
+    wait_for_result(&nodes, "a", "udp", "ok", &["all 2 other nodes respond"]);
 
     drop_packets(&nodes, "b", "udp dport 7781");
     wait_for_result(
@@ -75,10 +78,10 @@ fn blocked_ports_are_reported_with_their_direction_and_node() {
         "a",
         "udp",
         "failed",
-        &["nothing passes through the mesh to b (UDP port 7781)"],
+        &["b is unreachable through the mesh (UDP port 7781)"],
     );
     accept_packets(&nodes, "b");
-    wait_for_result(&nodes, "a", "udp", "ok", &["all 2 other members answer"]);
+    wait_for_result(&nodes, "a", "udp", "ok", &["all 2 other nodes respond"]);
 
     drop_packets(&nodes, "b", "tcp dport 7780");
     wait_for_result(
@@ -92,7 +95,7 @@ fn blocked_ports_are_reported_with_their_direction_and_node() {
 
     let address = nodes.address("c");
     nodes.lab("kill", &["c"]);
-    let fault = format!("c ({address}) answers neither by UDP nor by TCP");
+    let fault = format!("c ({address}) does not respond over UDP or TCP");
     wait_for_result(&nodes, "a", "udp", "warning", &[&fault]);
 }
 
@@ -107,7 +110,7 @@ fn dropped_large_packets_are_reported_with_the_size_that_passes() {
         "a",
         "mtu",
         "failed",
-        &["packets of more than 1328 bytes to b disappear (MTU)"],
+        &["packets of more than 1328 bytes to b are dropped (MTU)"],
     );
     assert!(cures(&report, "mtu").contains("set `network.mtu: 1328` in /etc/fizz/config.yaml"));
     for node in ["a", "b"] {
@@ -124,7 +127,7 @@ fn dropped_large_packets_are_reported_with_the_size_that_passes() {
         "a",
         "mtu",
         "ok",
-        &["packets of 1328 bytes pass through the mesh, whole and both ways"],
+        &["packets of 1328 bytes cross the mesh unfragmented in both directions"],
     );
 }
 
@@ -157,11 +160,11 @@ fn every_node_can_report_the_faults_of_another_node() {
     assert_eq!(nodes.fizz("a", &["doctor"]).output().unwrap().status.code(), Some(0));
     assert_eq!(nodes.fizz("a", &["doctor", "--strict"]).output().unwrap().status.code(), Some(1));
     let error = nodes.expect_error("a", &["doctor", "--node", "x"]);
-    assert_eq!(error, "there is no node `x`");
+    assert_eq!(error, "node `x` not found");
 
     // A daemon is examined with its own settings, and the command says so.
     let stderr = nodes.run_for_stderr("a", &["doctor", "--network-overlay", "10.200.0.0/16"]);
-    assert!(stderr.contains("--network-overlay had no effect; with --local"), "{stderr}");
+    assert!(stderr.contains("--network-overlay had no effect; use --local"), "{stderr}");
 }
 
 #[test]
@@ -175,7 +178,13 @@ fn a_firewall_on_a_member_is_reported_with_its_table_and_chain() {
     let cures = cures(&report, "forwarding");
     let command = cures.split('`').nth(1).unwrap().to_owned();
     nodes.shell("a", &command);
-    wait_for_result(&nodes, "a", "forwarding", "ok", &["on, and no filter drops what is led on"]);
+    wait_for_result(
+        &nodes,
+        "a",
+        "forwarding",
+        "ok",
+        &["on, and no firewall rule drops forwarded packets"],
+    );
 }
 
 #[test]
@@ -191,7 +200,7 @@ fn a_duplicate_machine_id_is_reported_with_both_names() {
         "warning",
         &["this machine has the same machine-id as b"],
     );
-    let summary = "this machine's id, and each node's keys, are there once";
+    let summary = "this machine's ID and each node's keys are unique";
     wait_for_result(&nodes, "c", "identity", "ok", &[summary]);
 }
 
@@ -230,7 +239,7 @@ fn a_node_answers_dns_beside_a_resolver_that_listens_at_all_addresses() {
     expect_answers("started after dnsmasq");
     let pid = nodes.shell("a", "cat /run/dnsmasq.pid");
     let summary = format!(
-        "127.0.0.1 answers, and does not ask this node in turn; containers are answered beside dnsmasq (process {pid}), which has port 53"
+        "127.0.0.1 responds, with no loop back to this node; Fizz serves containers alongside dnsmasq (process {pid}), which uses port 53"
     );
     wait_for_result(&nodes, "a", "dns", "ok", &[&summary]);
     nodes.shell("a", "kill $(cat /run/dnsmasq.pid)");
@@ -250,13 +259,13 @@ fn a_resolver_that_sends_queries_back_is_reported_as_a_loop() {
     let mesh_address = mesh_address();
     set_resolver(&nodes, "a", &mesh_address);
     let fault =
-        format!("a DNS loop: /etc/resolv.conf names this node's own server, {mesh_address}");
+        format!("DNS loop: /etc/resolv.conf lists this node's own DNS server, {mesh_address}");
     wait_for_result(&nodes, "a", "dns", "failed", &[&fault]);
     let dnsmasq = format!(
         "dnsmasq --no-resolv --no-hosts --server={mesh_address} --listen-address=127.0.0.9 --bind-interfaces --pid-file=/run/dnsmasq.pid --conf-file=/dev/null --user=root"
     );
     nodes.shell("a", &dnsmasq);
     set_resolver(&nodes, "a", "127.0.0.9");
-    let fault = "a DNS loop: the resolver 127.0.0.9 passes questions back to this node";
+    let fault = "DNS loop: the resolver 127.0.0.9 forwards queries back to this node";
     wait_for_result(&nodes, "a", "dns", "failed", &[fault]);
 }

@@ -298,7 +298,7 @@ pub(crate) fn text(bytes: &[u8]) -> String {
 /// Standard error of `fizz` as text, without the warning that the daemon is slow to answer: on a busy machine, any
 /// command may print it.
 pub(crate) fn stderr_text(bytes: &[u8]) -> String {
-    let is_warning = |line: &str| line.contains(" does not answer; this command waits on");
+    let is_warning = |line: &str| line.contains(" is not responding; still waiting");
     let text = String::from_utf8_lossy(bytes);
     let mut lines = text.split_inclusive('\n').peekable();
     let mut filtered = String::new();

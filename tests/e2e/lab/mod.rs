@@ -101,7 +101,7 @@ fn starting_a_running_lab_again_starts_only_what_is_missing() {
     assert_eq!((&before[0], &before[2]), (&pid("a"), &pid("c")), "a running node was restarted");
     assert_ne!(before[1], pid("b"));
     let error = lab.expect_error(&["up", "--nodes", "2"]);
-    assert!(error.contains("is there already, with 3 nodes and --runtime none; end it"), "{error}");
+    assert!(error.contains("already exists with 3 nodes and --runtime none; remove it"), "{error}");
     assert_eq!(pid("a"), before[0]);
 }
 
@@ -141,9 +141,7 @@ fn a_paused_daemon_runs_and_does_not_answer() {
     lab.wait_until("the daemon is paused", |lab| lab.states() == ["paused", "running"]);
     let output = lab.command(&["exec", "a", "--", "timeout", "0.3", "fizz", "nodes"]).output();
     assert_eq!(output.unwrap().status.code(), Some(124), "the daemon answered");
-    assert!(
-        lab.expect_error(&["up"]).contains("node a is paused: let it go on with `fizz lab resume`")
-    );
+    assert!(lab.expect_error(&["up"]).contains("node a is paused; run `fizz lab resume`"));
     lab.run(&["resume", "a"]);
     lab.shell("a", "fizz nodes");
     assert_eq!(lab.node("a")["daemon"], daemon, "the daemon was restarted");

@@ -60,7 +60,7 @@ fn packets_are_lost_at_the_configured_rate() {
     assert_eq!(lab.ping("c", "a", 20), 20);
     let error = lab.command(&["loss", "half"]).output().unwrap();
     let error = String::from_utf8_lossy(&error.stderr).into_owned();
-    assert!(error.contains("`half` is not a share of packets: write 0% to 100%"), "{error}");
+    assert!(error.contains("`half` is not a valid percentage; use 0% to 100%"), "{error}");
 }
 
 #[test]

@@ -482,7 +482,7 @@ async fn the_driver_auto_selects_the_kernels_device_if_it_works() {
         // This kernel has no WireGuard module.
         assert!(matches!(auto, SelectedDevice { device: Device::Userspace(_), degraded: true }));
         let message = kernel.unwrap_err().to_string();
-        assert!(message.contains("this kernel has no WireGuard devices"), "{message}");
+        assert!(message.contains("this kernel does not support WireGuard devices"), "{message}");
         assert!(message.contains("modprobe wireguard"), "{message}");
         let mesh = mesh(1, &[1]);
         let error = Device::Kernel.ensure(&netns, &host1.desired_device(&mesh)).await.unwrap_err();

@@ -108,7 +108,7 @@ async fn a_name_in_use_by_another_container_is_a_conflict() {
     other.name = foreign_name.parse().unwrap();
     let error = fixture.runtime.create(&other).await.unwrap_err();
     assert!(
-        matches!(&error, RuntimeError::Conflict(reason) if reason.contains("not Fizz's")),
+        matches!(&error, RuntimeError::Conflict(reason) if reason.contains("that Fizz does not manage")),
         "{error}"
     );
 }

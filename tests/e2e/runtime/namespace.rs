@@ -102,7 +102,7 @@ async fn networks_ports_and_builds_are_refused_by_containerd() {
     if !fixture.is_containerd() {
         return;
     }
-    super::expect_unsupported(&fixture, "project's networks", |request| {
+    super::expect_unsupported(&fixture, "project networks", |request| {
         join_networks(request, &[("front", &[])])
     })
     .await;

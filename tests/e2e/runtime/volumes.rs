@@ -41,7 +41,7 @@ async fn a_volume_is_created_once_listed_and_removed() {
     let other = VolumeSpec { driver_options: Default::default(), ..spec.clone() };
     let error = fixture.runtime.ensure_volume(&other, &fixture.project_labels()).await.unwrap_err();
     assert!(
-        matches!(&error, RuntimeError::Conflict(reason) if reason.contains("holds data")),
+        matches!(&error, RuntimeError::Conflict(reason) if reason.contains("contains data")),
         "{error}"
     );
     // The error does not contain the options' values, as these may be passwords.

@@ -85,7 +85,7 @@ fn assert_formats_match_docker_compose(stack: &Stack) {
     stack
         .fizz(&["ps", "--format", "{{.Size}}"])
         .expect_failure()
-        .stderr_contains(&["no field `.Size`", "there are ID"]);
+        .stderr_contains(&["unknown field `.Size`", "available fields: ID"]);
     assert!(stdout(&["ls", "--format", "{{.Name}} {{.Status}}"]).contains("listed running(1)\n"));
     // The name is the engine's, and Podman's has the registry.
     let repository = if is_podman() { "docker.io/library/busybox" } else { "busybox" };

@@ -32,7 +32,7 @@ fn changed_shop_containers(
 fn the_shop_example_can_be_used_changed_scaled_and_removed() {
     let mut shop = Stack::example("shop");
     shop.set("SHOP_PORT", SHOP_PORT);
-    shop.up().stderr_contains(&["Plan for shop, which is new:", "+ service web: created"]);
+    shop.up().stderr_contains(&["Plan for shop (new project):", "+ service web: created"]);
     let url = format!("http://127.0.0.1:{SHOP_PORT}");
     assert!(http_get(&[&url]).contains("<h1>Shop</h1>"));
     let items = format!("{url}/cgi-bin/items");

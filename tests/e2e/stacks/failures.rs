@@ -129,11 +129,11 @@ networks: {no-such-network: {external: true}}
     engine().docker(&run);
     let stack = Stack::new("preflight", file);
     let problems = [
-        "compose.yaml:7:5: services.web.container_name: web-1 has no place",
-        "compose.yaml:8:25: services.api.ports: api-1 has no place",
+        "compose.yaml:7:5: services.web.container_name: web-1 can't be placed",
+        "compose.yaml:8:25: services.api.ports: api-1 can't be placed",
         "host port 18097/tcp is taken by container preflight-foreign",
-        "services.api.pid: container `no-such-container` is not there",
-        "networks.no-such-network: external network `no-such-network` is not there",
+        "services.api.pid: container `no-such-container` not found",
+        "networks.no-such-network: external network `no-such-network` not found",
     ];
     stack.fizz(&["up", "--dry-run"]).expect_failure().stderr_contains(&problems);
     stack.fizz(&["up", "-d"]).expect_failure().stderr_contains(&problems);
@@ -152,7 +152,7 @@ volumes: {data: {external: true, name: no-such-volume}}
     let stack = Stack::new("novolume", file);
     for mode in ["--dry-run", "-d"] {
         stack.fizz(&["up", mode]).expect_failure().stderr_contains(&[
-            "volumes.data: external volume `no-such-volume` is not there",
+            "volumes.data: external volume `no-such-volume` not found",
             "volume create no-such-volume",
         ]);
     }
@@ -170,7 +170,7 @@ services:
     stack
         .fizz(&["up", "--dry-run"])
         .expect_failure()
-        .stderr_contains(&["services.web: web-1 has no place", "it has no label disk"]);
+        .stderr_contains(&["services.web: web-1 can't be placed", "it has no label disk"]);
     stack.edit("compose.yaml", "==", "!=");
     stack.fizz(&["up", "--dry-run"]).expect_success();
     assert!(!machine().is_deployed(&stack.project));
@@ -272,7 +272,7 @@ secrets: {key: {file: key.txt}}
     let before = running_services(&stack);
     assert_eq!(before.len(), 3);
     for args in [&["up", "--wait"][..], &["up", "--wait"], &["up", "-d"]] {
-        stack.fizz(args).expect_success().stderr_contains(&["Plan for twice: nothing changes"]);
+        stack.fizz(args).expect_success().stderr_contains(&["Plan for twice: no changes"]);
         assert_eq!(running_services(&stack), before);
     }
     stack.wait_until("`prepare` has exited again", |stack| stack.running() == before);

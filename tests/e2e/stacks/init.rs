@@ -40,7 +40,7 @@ fn pre_start_runs_before_the_first_start_and_again_after_each_change() {
     for mode in ["--wait", "-d"] {
         stack.fizz(&["up", mode]).expect_failure().stderr_contains(&[
             "app-pre_start-1",
-            "ended with status 3",
+            "exited with status 3",
             "a table is missing",
             "fizz logs app-pre_start-1 -p init",
         ]);

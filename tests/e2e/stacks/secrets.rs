@@ -36,7 +36,7 @@ fn a_stored_secret_is_mounted_rotated_and_restored_by_a_rollback() {
     stack
         .fizz(&["up", "-d"])
         .expect_failure()
-        .stderr_contains(&["compose.yaml:", "there is no secret `kept_password`"]);
+        .stderr_contains(&["compose.yaml:", "secret `kept_password` not found"]);
     assert_eq!(stack.remaining_objects(), "", "nothing is created when a secret is missing");
     stack.write("password", FIRST);
     stack.fizz(&["secret", "create", "kept_password", "password"]).expect_success();

@@ -90,11 +90,11 @@ fn reason_label(reason: RejectReason) -> &'static str {
 impl ClusterMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
         registry.register("node_info", "This node's name", self.node.clone());
-        let help = "Nodes by state, as this node sees them, this one among them";
+        let help = "Nodes by state, as seen by this node, including itself";
         registry.register("members", help, self.members.clone());
-        let help = "Whether a node is alive, as this node sees it";
+        let help = "Whether a node is alive, as seen by this node";
         registry.register("member_up", help, self.up.clone());
-        let help = "How long a member takes to answer this node";
+        let help = "Round-trip time from this node to a member";
         registry.register_with_unit(
             "member_round_trip",
             help,
@@ -124,18 +124,18 @@ impl ClusterMetrics {
         registry.register("local_health_score", help, self.local_health_score.clone());
         let help = "The former name of fizz_local_health_score";
         registry.register("illness", help, self.local_health_score.clone());
-        let help = "How far this node's clock is ahead of the other members'";
+        let help = "How far this node's clock is ahead of the other members' clocks";
         registry.register_with_unit("clock_error", help, Unit::Seconds, self.clock_error.clone());
-        let help = "The number of the cluster's newest key that this node has";
+        let help = "The number of the newest cluster key that this node has";
         registry.register("key_epoch", help, self.key_epoch.clone());
-        let help = "How long ago another member was last seen with the same state as this node";
+        let help = "Time since another member was last seen with the same state as this node";
         registry.register_with_unit(
             "state_agreed_age",
             help,
             Unit::Seconds,
             self.last_in_sync_age.clone(),
         );
-        let help = "Whether this node has compared its state with the others' and writes";
+        let help = "Whether this node has synchronized its state with the other members and accepts writes";
         registry.register("cluster_ready", help, self.ready.clone());
     }
 

@@ -35,17 +35,17 @@ struct MemberLabel {
 
 impl HostMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
-        let help = "Free bytes of the file systems with the data of Fizz and of the runtime";
+        let help = "Free bytes on the file systems that hold Fizz's and the runtime's data";
         registry.register_with_unit("disk_free", help, Unit::Bytes, self.free.clone());
-        let help = "Size of the file systems with the data of Fizz and of the runtime";
+        let help = "Size of the file systems that hold Fizz's and the runtime's data";
         registry.register_with_unit("disk_size", help, Unit::Bytes, self.size.clone());
-        let help = "When WireGuard last agreed on keys with a member, in seconds since 1970; 0 is never. \
-                    Members that are reached through a relay have none";
+        let help = "Time of the last WireGuard handshake with a member, in seconds since 1970; 0 means never. Absent \
+             for members that are reached through a relay";
         let name = "mesh_last_handshake_timestamp";
         registry.register_with_unit(name, help, Unit::Seconds, self.handshake.clone());
-        let help = "Bytes that came from a member through the mesh";
+        let help = "Bytes received from a member through the mesh";
         registry.register_with_unit("mesh_received", help, Unit::Bytes, self.received.clone());
-        let help = "Bytes that were sent to a member through the mesh";
+        let help = "Bytes sent to a member through the mesh";
         registry.register_with_unit("mesh_sent", help, Unit::Bytes, self.sent.clone());
     }
 

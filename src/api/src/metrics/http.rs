@@ -84,25 +84,25 @@ impl EncodeMetric for Durations {
 
 impl HttpMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
-        let help = "Whether the HTTP proxy listens, while there are routes";
+        let help = "Whether the HTTP proxy is listening, if there are routes";
         registry.register("http_listening", help, self.listening.clone());
-        let help = "Connections of clients that are open to the HTTP proxy";
+        let help = "Open client connections to the HTTP proxy";
         registry.register("http_connections", help, self.connections.clone());
         let help = "HTTP requests that matched no route";
         registry.register("http_unrouted_requests", help, self.unrouted.clone());
-        let help = "HTTP requests of a route through this node, by the class of their status";
+        let help = "HTTP requests for a route through this node, by status class";
         registry.register("http_requests", help, self.requests.clone());
-        let help = "HTTP requests that were sent to a replica a second time";
+        let help = "HTTP requests that were retried on a replica";
         registry.register("http_retries", help, self.retries.clone());
-        let help = "How long the HTTP requests of a route took";
+        let help = "Duration of a route's HTTP requests";
         registry.register("http_request_duration_seconds", help, self.durations.clone());
-        let help = "When a certificate that routes use expires; 0 if there is none yet";
+        let help = "When a certificate used by routes expires; 0 if it has not been issued yet";
         registry.register(
             "certificate_expiry_timestamp_seconds",
             help,
             self.certificate_expiry.clone(),
         );
-        let help = "Whether the last order of a certificate has failed";
+        let help = "Whether the last order for a certificate failed";
         registry.register("certificate_failing", help, self.certificate_failing.clone());
     }
 

@@ -52,19 +52,19 @@ impl IngressMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
         let help = "Whether eBPF programs forward the published ports";
         registry.register("ingress_programs", help, self.uses_ebpf.clone());
-        let help = "How many replicas accept a published port's new connections";
+        let help = "Replicas that accept new connections on a published port";
         registry.register("ingress_backends", help, self.backends.clone());
-        let help = "Connections that are open to a replica through this node";
+        let help = "Open connections to a replica through this node";
         registry.register("ingress_open_connections", help, self.open_connections.clone());
         let help = "Connections that this node routed to a replica";
         registry.register("ingress_connections", help, self.connections.clone());
         let help = "Connections that a replica refused";
         registry.register("ingress_refused", help, self.refused.clone());
-        let help = "How often a replica left a connection unanswered";
+        let help = "Connection attempts to a replica that timed out";
         registry.register("ingress_silent", help, self.unanswered.clone());
         let help = "Open connections that a replica reset";
         registry.register("ingress_resets", help, self.resets.clone());
-        let help = "How long a replica takes to answer a connection's first packet, smoothed";
+        let help = "Smoothed time that a replica takes to respond to a connection's first packet";
         registry.register("ingress_answer_seconds", help, self.answer_seconds.clone());
         let help =
             "Whether a replica is ejected from load balancing because a connection to it failed";

@@ -179,22 +179,22 @@ impl Metrics {
         let registry = &mut self.registry;
         let build = Info::new(vec![("version", env!("CARGO_PKG_VERSION"))]);
         registry.register("build", "The version of Fizz", build);
-        let (name, help) = ("node_loop_iterations", "Iterations of the node's loop");
+        let (name, help) = ("node_loop_iterations", "Iterations of the node's event loop");
         registry.register(name, help, self.loop_iterations.clone());
         registry.register("node_events", "Events that the node handled", self.loop_events.clone());
-        registry.register("commits", "Groups of writes made durable", self.commits.clone());
-        let help = "How long a group of writes took to become durable";
+        registry.register("commits", "Batches of writes committed to disk", self.commits.clone());
+        let help = "Time to commit a batch of writes to disk";
         registry.register_with_unit("commit", help, Unit::Seconds, self.commit_seconds.clone());
-        let help = "Whether the container runtime answers";
+        let help = "Whether the container runtime is responding";
         registry.register("runtime_up", help, self.runtime_up.clone());
         registry.register("containers", "Containers by state", self.containers.clone());
         registry.register("deployments", "Deployments", self.deployments.clone());
-        let help = "Services by whether they are as wanted";
+        let help = "Services, by whether they have converged";
         registry.register("services", help, self.services.clone());
         registry.register("nodes", "Known nodes", self.nodes.clone());
         let help = "Requests to the API by route, method and status";
         registry.register("api_requests", help, self.requests.clone());
-        let help = "How long the API took to begin its answer";
+        let help = "Time until the API started its response";
         registry.register_with_unit(
             "api_request",
             help,
@@ -205,14 +205,14 @@ impl Metrics {
         registry.register("api_streams", help, self.streams.clone());
         let help = "The number of the last event in the event log";
         registry.register("event_last_id", help, self.events_last.clone());
-        let help = "Bytes of images that came from other members";
+        let help = "Bytes of images received from other members";
         registry.register_with_unit(
             "image_received",
             help,
             Unit::Bytes,
             self.image_received.clone(),
         );
-        let help = "Bytes of images that were sent to other members";
+        let help = "Bytes of images sent to other members";
         registry.register_with_unit("image_sent", help, Unit::Bytes, self.image_sent.clone());
         self.per_service.register(registry);
         self.host.register(registry);

@@ -59,20 +59,20 @@ struct ReplicaCounts {
 
 impl ServiceMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
-        registry.register("service_ready", "Whether a service is as wanted", self.ready.clone());
-        let help = "Whether a service cannot become ready without a person's help";
+        registry.register("service_ready", "Whether a service has converged", self.ready.clone());
+        let help = "Whether a service cannot become ready without manual intervention";
         registry.register("service_stuck", help, self.stuck.clone());
-        let help = "How many replicas of a service are to run; jobs and cron services have none";
+        let help = "Desired replicas of a service; absent for jobs and cron services";
         registry.register("service_replicas_wanted", help, self.wanted.clone());
-        let help = "How many replicas of a service run and pass their health check";
+        let help = "Replicas of a service that are running and pass their health check";
         registry.register("service_replicas_healthy", help, self.healthy.clone());
-        let help = "How many of a service's healthy replicas are of its newest version";
+        let help = "Healthy replicas of a service that run its newest version";
         registry.register("service_replicas_updated", help, self.updated.clone());
         // `going` means progressing, and `returning` means rolling back.
         let help = "1 for the stage of a service's update: going, canary, paused or returning; \
                     absent when it is done";
         registry.register("service_rollout", help, self.rollout.clone());
-        let help = "How often a container of this node was restarted";
+        let help = "Restarts of a container on this node";
         registry.register("container_restarts", help, self.restarts.clone());
     }
 

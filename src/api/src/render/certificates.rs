@@ -70,11 +70,11 @@ fn certificate(
             .contains(&state);
     let renewal_advice = match key.kind {
         CertificateKind::Managed if is_ordered => Some(
-            "no certificate is ordered while the cluster's secrets are locked: run `fizz secret unlock`",
+            "certificates can't be ordered while the cluster's secrets are locked: run `fizz secret unlock`",
         ),
         CertificateKind::Managed => used.source.as_ref().and_then(CertificateSource::advice),
         CertificateKind::UserProvided | CertificateKind::Authority => Some(
-            "Fizz does not renew what was added from files: add its successor with `fizz cert add`",
+            "Fizz does not renew certificates that were added from files: add a new one with `fizz cert add`",
         ),
     };
     let advice = failure.map(|failure| failure.problem.advice());

@@ -44,11 +44,11 @@ fn state(view: &NodeView, next_step: &UpgradeStep) -> (UpgradeState, Option<Stri
         UpgradeStep::Blocked(UpgradeBlocker::Paused) => (UpgradeState::Paused, None),
         UpgradeStep::Blocked(UpgradeBlocker::Aborted) => (UpgradeState::Aborted, None),
         UpgradeStep::Blocked(UpgradeBlocker::Failed(id, why)) => {
-            let reason = format!("{} went back to what it ran before: {why}", view.name_of(*id));
+            let reason = format!("{} rolled back to its previous binary: {why}", view.name_of(*id));
             (UpgradeState::Failed, Some(reason))
         }
         UpgradeStep::Blocked(UpgradeBlocker::NotReady(id)) => {
-            let reason = format!("{} is away, or its container runtime is", view.name_of(*id));
+            let reason = format!("{} or its container runtime is down", view.name_of(*id));
             (UpgradeState::Waiting, Some(reason))
         }
     }

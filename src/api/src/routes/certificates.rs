@@ -33,7 +33,7 @@ const CLOCK_TOLERANCE: Millis = Millis::from_secs(300);
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(super) struct KindQuery {
-    /// Its kind, where several have its name.
+    /// Its kind, if several certificates have this name.
     kind: Option<wire::CertificateKind>,
 }
 
@@ -73,12 +73,12 @@ fn parse_added(
     let bundle = Bundle::from_bytes(&added.pem.0).map_err(|why| format!("pem: {why}"))?;
     check_certificate(&bundle.pem).map_err(|why| format!("pem: {why}"))?;
     if bundle.info.not_after <= now {
-        return Err("pem: the certificate has expired; add its successor".to_owned());
+        return Err("pem: the certificate has expired; add a renewed one".to_owned());
     }
     if now + CLOCK_TOLERANCE < bundle.info.not_before {
         let start = bundle.info.not_before.utc();
         return Err(format!(
-            "pem: the certificate is valid only from {start}, and would replace the one in use; add it then"
+            "pem: the certificate is not valid until {start}, and would replace the one in use; add it after that time"
         ));
     }
     let key = match (&added.authority_for, bundle.info.names.first()) {
@@ -86,7 +86,9 @@ fn parse_added(
             let domain = domain.strip_prefix("*.").unwrap_or(domain);
             let name = domain.parse().map_err(|why| format!("authority_for: {why}"))?;
             if !bundle.is_authority {
-                return Err("pem: the certificate is no authority's, as it lacks `CA:TRUE`; leave `--authority` out".to_owned());
+                return Err(
+                    "pem: not a CA certificate (no `CA:TRUE`); omit `--authority`".to_owned()
+                );
             }
             fizz_certificates::issue(&bundle, &name, now).map_err(|why| format!("pem: {why}"))?;
             CertificateId { name, kind: CertificateKind::Authority }
@@ -95,10 +97,12 @@ fn parse_added(
             CertificateId { name: name.clone(), kind: CertificateKind::UserProvided }
         }
         (None, None) if bundle.is_authority => {
-            return Err("pem: the first certificate is an authority's; name its domain with `--authority`, or put the server's certificate first".to_owned());
+            return Err("pem: the first certificate is a CA certificate; specify its domain with `--authority`, or put \
+                 the server's certificate first".to_owned());
         }
         (None, None) => {
-            return Err("pem: the certificate has no host in `subjectAltName`, and clients ignore its common name; have it issued again".to_owned());
+            return Err("pem: the certificate has no host in `subjectAltName`, and clients ignore its common name; have \
+                 it reissued".to_owned());
         }
     };
     Ok((key, bundle))
@@ -116,17 +120,16 @@ pub(super) async fn renew(
             return Ok(StatusCode::ACCEPTED);
         }
         Some(CertificateSource::Covered(key)) if key.kind == CertificateKind::Managed => {
-            format!("it is served with that of `{}`: renew that one", key.name)
+            format!("it uses the certificate of `{}`: renew that one", key.name)
         }
         Some(CertificateSource::Covered(_)) => {
-            "its certificate was added from files: add the successor with `fizz cert add`"
-                .to_owned()
+            "its certificate was added from files: add a new one with `fizz cert add`".to_owned()
         }
         Some(source) => source.advice().unwrap_or_default().to_owned(),
-        None => "no route has that host with HTTPS".to_owned(),
+        None => "no route serves that host over HTTPS".to_owned(),
     };
     Err(ApiError::Certificate(Refusal::Conflict(format!(
-        "no certificate is ordered for `{host}`: {why}"
+        "can't order a certificate for `{host}`: {why}"
     ))))
 }
 
@@ -147,7 +150,7 @@ pub(super) async fn remove(
             let kinds = several.iter().map(|key| wire::CertificateKind::from(key.kind).to_string());
             let kinds = kinds.collect::<Vec<_>>().join(", ");
             let why = format!(
-                "there are several certificates `{name}`: name one of {kinds} with `--kind`"
+                "several certificates are named `{name}`: choose one of {kinds} with `--kind`"
             );
             return Err(ApiError::Certificate(Refusal::Conflict(why)));
         }
@@ -186,14 +189,14 @@ fn parse_account(
             && domain.parse::<HostName>().is_ok()
     };
     if !email.rsplit_once('@').is_some_and(is_address) {
-        problems.push(format!("email: `{email}` is no address; write it like `ops@example.com`"));
+        problems.push(format!("email: `{email}` is invalid; use the form `ops@example.com`"));
     }
     if !directory.starts_with("https://") || directory.parse::<axum::http::Uri>().is_err() {
-        problems.push(format!("directory: `{directory}` is no URL that begins with `https://`"));
+        problems.push(format!("directory: `{directory}` is not an `https://` URL"));
     }
     if external_id.is_some() != external_key.is_some() {
         problems.push(
-            "external_id: it belongs together with `external_key`; send both, or neither"
+            "external_id: must be set together with `external_key`; send both, or neither"
                 .to_owned(),
         );
     }

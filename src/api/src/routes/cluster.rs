@@ -99,7 +99,7 @@ pub(super) async fn backup(
     extract::Json(payload): extract::Json<wire::MakeBackup>,
 ) -> ApiResult<Response> {
     if payload.recipients.is_empty() {
-        let problem = "recipients: name at least one age key: a backup has every secret";
+        let problem = "recipients: specify at least one age key, as a backup has every secret";
         return Err(ApiError::Invalid(vec![problem.to_owned()]));
     }
     let recipients = age_recipients(&payload.recipients).map_err(ApiError::Invalid)?;
@@ -114,7 +114,7 @@ pub(super) fn age_recipients(texts: &[String]) -> Result<Vec<x25519::Recipient>,
         match text.parse::<x25519::Recipient>() {
             Ok(recipient) => recipients.push(recipient),
             Err(why) => {
-                problems.push(format!("recipients: `{text}` is no age key (`age1...`): {why}"))
+                problems.push(format!("recipients: `{text}` is not an age key (`age1...`): {why}"))
             }
         }
     }
@@ -169,7 +169,7 @@ pub(super) async fn create_token(
     extract::Json(payload): extract::Json<wire::CreateToken>,
 ) -> ApiResult<(StatusCode, Json<wire::NewToken>)> {
     if !(1..=TOKEN_TTL_MS_MAX).contains(&payload.ttl_ms) {
-        let why = format!("ttl_ms: use 1 to {TOKEN_TTL_MS_MAX}");
+        let why = format!("ttl_ms: must be between 1 and {TOKEN_TTL_MS_MAX}");
         return Err(ApiError::Invalid(vec![why]));
     }
     let created = app.backend.cluster.create_token(Millis(payload.ttl_ms), payload.uses).await;

@@ -31,7 +31,7 @@ use crate::{
 
 /// The action's name in the error for an access token that was not created with `--trusted`.
 const ADD_IMAGE_ACTION: &str =
-    "giving an image to the cluster, which can replace the images of all projects,";
+    "adding an image to the cluster, which can replace the images of all projects,";
 
 /// The path at which other nodes prune their images.
 const PRUNE_PATH: &str = "/v1/cluster/images/prune";
@@ -40,28 +40,28 @@ const PRUNE_PATH: &str = "/v1/cluster/images/prune";
 pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::get("/v1/cluster/images", read(Cluster), list)
-            .summary("Lists the images that the nodes store themselves")
+            .summary("Lists the images in the nodes' own image stores")
             .list_response::<wire::ClusterImage>("Images"),
         Route::post("/v1/cluster/images", deploy(Cluster), load)
-            .summary("Gives the images of a Docker or OCI archive to the cluster")
+            .summary("Adds the images in a Docker or OCI archive to the cluster")
             .query::<LoadQuery>()
             .tar_body()
             .list_response::<wire::ClusterImage>("The archive's images"),
         Route::post(PRUNE_PATH, deploy(Cluster), prune)
-            .summary("Removes the images that no deployment and no past version uses")
-            .list_response::<wire::PrunedImages>("What each node has removed"),
+            .summary("Removes images that no deployment or past version uses")
+            .list_response::<wire::PrunedImages>("The images removed from each node"),
         Route::post("/v1/nodes/{id}/images/build", deploy(Cluster), images::build_on_node)
             .on_named_node()
             .summary("Builds an image on a node")
             .query::<images::BuildQuery>()
-            .header(wire::header::CREDENTIALS, "Base64 of a JSON list of RegistryCredentials")
+            .header(wire::header::CREDENTIALS, "A base64-encoded JSON list of RegistryCredentials")
             .tar_body()
-            .stream_response::<wire::Progress>(NDJSON, "Steps; the last has `image` or `error`"),
+            .stream_response::<wire::Progress>(NDJSON, "Progress, ending in `image` or `error`"),
         Route::post("/v1/nodes/{id}/images/share", deploy(Cluster), share)
             .on_named_node()
-            .summary("Gives an image of a node's engine to the cluster")
+            .summary("Adds an image from a node's container runtime to the cluster")
             .json_body::<wire::ShareImage>()
-            .stream_response::<wire::Progress>(NDJSON, "Steps; the last has `image` or `error`"),
+            .stream_response::<wire::Progress>(NDJSON, "Progress, ending in `image` or `error`"),
     ]
 }
 
@@ -81,7 +81,7 @@ async fn list(
     let own =
         stored.map_err(store_error)?.into_iter().map(|image| render::stored_image(&view, image));
     let unreachable = view.unreachable().filter(|_| scope == Scope::Cluster);
-    warnings.extend(unreachable.map(|node| fan_out::no_answer_warning(&view, node, "it is away")));
+    warnings.extend(unreachable.map(|node| fan_out::no_answer_warning(&view, node, "it is down")));
     let images = match scope {
         Scope::Node => own.collect(),
         Scope::Cluster => {
@@ -115,7 +115,7 @@ async fn load(
     digests.sort();
     digests.dedup();
     if name.is_some() && digests.len() != 1 {
-        let problem = format!("name: the archive has {} images; leave the name out", digests.len());
+        let problem = format!("name: the archive contains {} images; omit the name", digests.len());
         return Err(ApiError::Invalid(vec![problem]));
     }
     let now = (app.backend.clock)().wall;
@@ -184,7 +184,7 @@ async fn prune(
         match result {
             Ok(list) => pruned.extend(list),
             Err(error) => {
-                warnings.push(format!("node {} keeps its images: {error}", view.name_of(node)))
+                warnings.push(format!("could not prune node {}: {error}", view.name_of(node)))
             }
         }
     }

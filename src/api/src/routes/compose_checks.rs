@@ -113,7 +113,8 @@ impl Found<'_> {
         if let Some((node, names)) = select(all(), |container| container.set_aside) {
             return refuse(
                 format!(
-                    "the adoption of project `{project}` on node {node} is not finished: {names} of Docker Compose still exist"
+                    "the adoption of project `{project}` on node {node} is not finished: Docker Compose's containers \
+                     {names} still exist"
                 ),
                 format!("run `fizz up --adopt` on node {node} to finish it"),
             );
@@ -128,7 +129,7 @@ impl Found<'_> {
         });
         let Some((node, detail)) = running.or(stopped) else { return Ok(()) };
         let ways_out = match self.is_deployed {
-            true => "Fizz runs it, too; remove Compose's containers with `docker compose down`"
+            true => "Fizz also runs it; remove Compose's containers with `docker compose down`"
                 .to_owned(),
             false => format!(
                 "on node {node}, run `fizz up --adopt` to replace them and keep all their data, or remove them with \
@@ -137,7 +138,7 @@ impl Found<'_> {
         };
         refuse(
             detail,
-            format!("{ways_out}; if that is another project, choose another name with `-p`"),
+            format!("{ways_out}; if that is a different project, choose another name with `-p`"),
         )
     }
 
@@ -149,7 +150,7 @@ impl Found<'_> {
         if let Some((node, names)) = elsewhere {
             let detail = format!("Docker Compose has project `{project}` on node {node}: {names}");
             return refuse(detail, match replaced {
-                Some(_) => "it is on this node, too; run `docker compose down` where its data is not needed".to_owned(),
+                Some(_) => "it is also on this node; run `docker compose down` on the node whose data is not needed".to_owned(),
                 None => format!("run `fizz up --adopt` on node {node}"),
             });
         }
@@ -159,7 +160,7 @@ impl Found<'_> {
         if let Some((_, names)) = select(&self.local, is_left) {
             return refuse(
                 format!(
-                    "no service of project `{project}` would replace these containers of Docker Compose: {names}"
+                    "no service of project `{project}` would replace these Docker Compose containers: {names}"
                 ),
                 "use the same files and profiles as with Compose, or stop them with `docker stop`"
                     .to_owned(),
@@ -169,10 +170,10 @@ impl Found<'_> {
         match replaced {
             None if !self.is_deployed => refuse(
                 format!("Docker Compose has no containers of project `{project}`"),
-                "`docker compose ls --all` shows the names for `-p`; to deploy a new project, leave `--adopt` out".to_owned(),
+                "`docker compose ls --all` lists the names for `-p`; to deploy a new project, omit `--adopt`".to_owned(),
             ),
             Some((_, names)) if self.is_deployed && !is_resumed => refuse(
-                format!("Fizz already has a project `{project}`, beside these containers of Docker Compose: {names}"),
+                format!("Fizz already has a project `{project}`, in addition to these Docker Compose containers: {names}"),
                 "remove one of the two first, with `fizz down` or `docker compose down`".to_owned(),
             ),
             Some(_) | None if dry_run => Ok(()),
@@ -180,7 +181,7 @@ impl Found<'_> {
                 let is_ready = |old: &wire::ComposeContainer| old.set_aside && !old.running;
                 match select(&self.local, |old| self.is_replaced(old) && !is_ready(old)) {
                     Some((_, names)) => refuse(
-                        format!("these containers of Docker Compose are not set aside: {names}"),
+                        format!("these Docker Compose containers have not been set aside: {names}"),
                         "run `fizz up --adopt` again".to_owned(),
                     ),
                     None => Ok(()),
@@ -230,7 +231,7 @@ fn adopt_data(
                     ComposeMountKind::NamedVolume | ComposeMountKind::Bind => &mount.source,
                 };
                 problems.push(format!(
-                    "\n  {} has {source} at {}, and there would be {change}",
+                    "\n  {} has {source} at {}, but the new deployment would have {change}",
                     old.name, mount.target
                 ));
             }
@@ -240,8 +241,8 @@ fn adopt_data(
         return Ok(());
     }
     refuse(
-        format!("the new containers would not get all data of project `{}`:{}", project.name, problems.concat()),
-        "use the same folder, files, variables and `--scale` as with Compose, and change them after the adoption".to_owned(),
+        format!("the new containers would not get all the data of project `{}`:{}", project.name, problems.concat()),
+        "use the same directory, files, variables and `--scale` as with Compose, and change them after the adoption".to_owned(),
     )
 }
 
@@ -331,8 +332,8 @@ mod tests {
             ),
             (&["db a"], false, "has stopped containers", "ok"),
             (&["db b running"], false, "on node b, run `fizz up --adopt`", "--adopt` on node b"),
-            (&["db a", "db b"], false, "stopped containers", "it is on this node, too"),
-            (&["db a running"], true, "Fizz runs it, too", "Fizz already has"),
+            (&["db a", "db b"], false, "stopped containers", "it is also on this node"),
+            (&["db a running"], true, "Fizz also runs it", "Fizz already has"),
             (&["db a"], true, "ok", "Fizz already has"),
             (&["db a aside"], true, "is not finished", "ok"),
             (&["db a aside"], false, "is not finished", "ok"),
@@ -387,12 +388,18 @@ mod tests {
                 NamedVolume,
                 "shop_old",
                 1,
-                Some("shop_old at /d, and there would be shop_data"),
+                Some("shop_old at /d, but the new deployment would have shop_data"),
             ),
-            (&bind, Bind, "/home/shop", 1, Some("/home/shop at /d, and there would be /srv/shop")),
+            (
+                &bind,
+                Bind,
+                "/home/shop",
+                1,
+                Some("/home/shop at /d, but the new deployment would have /srv/shop"),
+            ),
             (&named, AnonymousVolume, "0a", 1, Some("an anonymous volume at /d")),
-            (&anonymous, NamedVolume, "shop_data", 1, Some("there would be an anonymous volume")),
-            (&json!([]), Bind, "/srv/shop", 1, Some("there would be nothing")),
+            (&anonymous, NamedVolume, "shop_data", 1, Some("would have an anonymous volume")),
+            (&json!([]), Bind, "/srv/shop", 1, Some("would have nothing")),
             (&anonymous, AnonymousVolume, "0a", 2, Some("no replica 2")),
         ] {
             let (source, target) = (source.to_owned(), "/d".to_owned());

@@ -32,12 +32,12 @@ pub(super) fn routes() -> Vec<Route> {
             .summary("Lists the containers that Docker Compose has created for a project")
             .list_response::<wire::ComposeContainer>("Containers"),
         Route::post("/v1/compose-projects/{project}/containers/{id}/set-aside", ADMIN, set_aside)
-            .summary("Stops and renames such a container of this node, so that a deployment can adopt its data")
+            .summary("Stops and renames a Docker Compose container on this node, so that a deployment can adopt its data")
             .empty_response("204", "The container is stopped"),
         Route::post("/v1/compose-projects/{project}/containers/{id}/restore", ADMIN, restore)
             .summary("Restores a container that was set aside, if the project is not deployed")
             .json_body::<wire::RestoreComposeContainer>()
-            .empty_response("204", "The container is as it was before"),
+            .empty_response("204", "The container is restored"),
         Route::delete(containers, ADMIN, remove)
             .summary("Removes the containers that were set aside, if the deployment has their volumes")
             .empty_response("204", "The containers are removed, and their volumes are kept"),

@@ -36,7 +36,7 @@ pub(super) struct ContainersQuery {
     project: Option<String>,
     /// Only containers of these services, separated by commas.
     service: Option<String>,
-    /// Also containers that have ended, and those of `fizz run`.
+    /// Include containers that have exited, and those created by `fizz run`.
     #[serde(default)]
     all: bool,
 }
@@ -67,7 +67,7 @@ pub(super) async fn get_one(
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RemoveQuery {
-    /// Remove the container even if it runs.
+    /// Remove the container even if it is running.
     #[serde(default)]
     force: bool,
     /// Remove its anonymous volumes, too.
@@ -178,7 +178,7 @@ fn exit_code_of(view: &NodeView, id: ContainerId) -> Option<ApiResult<i64>> {
     if !record.state.has_ended() {
         return None;
     }
-    let reason = record.reason.as_deref().unwrap_or("for no known reason");
+    let reason = record.reason.as_deref().unwrap_or("unknown reason");
     let did_not_run = || ApiError::Conflict(format!("`{}` did not run: {reason}", record.name));
     Some(record.exit_code.ok_or_else(did_not_run))
 }

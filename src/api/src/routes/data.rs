@@ -35,18 +35,18 @@ const DISK_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::get("/v1/data", read(Filtered), list)
-            .summary("Lists the volumes and paths in which services keep data, with their state and last backup")
+            .summary("Lists the volumes and paths in which services store data, with their state and last backup")
             .query::<DataQuery>()
             .list_response::<wire::Data>("The data"),
         Route::post("/v1/volume-resets", deploy(Cluster), reset)
-            .summary("Gives up lost data, so that its services start empty")
+            .summary("Abandons lost data, so that its services start with empty storage")
             .json_body::<wire::ResetVolume>()
-            .empty_response("204", "The services no longer wait for it"),
+            .empty_response("204", "The services no longer wait for the data"),
         Route::post("/v1/nodes/{id}/volume-adoptions", deploy(Cluster), adopt)
             .on_named_node()
-            .summary("Makes services use the data that a node has, and no longer that of other nodes")
+            .summary("Makes services use the data on the given node instead of the data on other nodes")
             .json_body::<wire::AdoptVolume>()
-            .empty_response("204", "The node's data is the one that counts"),
+            .empty_response("204", "The services now use that node's data"),
     ]
 }
 
@@ -110,16 +110,16 @@ async fn check_content(app: &App, name: &str) -> ApiResult<Option<ProjectName>> 
         (None, None) => Ok(Some(DataFinding::Missing)),
     };
     let probed = timeout(DISK_TIMEOUT, spawn_blocking(probe)).await.ok().and_then(Result::ok);
-    let problem = match probed.unwrap_or_else(|| Err("its disk does not answer".to_owned())) {
+    let problem = match probed.unwrap_or_else(|| Err("its disk is not responding".to_owned())) {
         Ok(Some(DataFinding::Filled(_))) => return Ok(project),
         Ok(Some(DataFinding::Missing)) => "does not exist".to_owned(),
         Ok(Some(DataFinding::Empty { .. })) => "is empty".to_owned(),
-        Ok(None) => "has a driver or `driver_opts`, so Fizz keeps no record of it".to_owned(),
+        Ok(None) => "has a driver or `driver_opts`, so Fizz does not track it".to_owned(),
         Err(error) => format!("cannot be read ({error})"),
     };
     let view = app.backend.view();
     Err(ApiError::Refused(Refusal::Conflict(format!(
-        "`{name}` {problem} on {}. Name the node that has the data, or start empty with `fizz volume reset {name}`",
+        "`{name}` {problem} on {}. Specify the node that has the data, or start empty with `fizz volume reset {name}`",
         view.name_of(view.me)
     ))))
 }

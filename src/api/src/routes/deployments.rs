@@ -77,7 +77,7 @@ pub(super) async fn deploy(
 ) -> ApiResult<Response> {
     let (dry_run, adopt) = (deploy.dry_run, deploy.adopt);
     if adopt {
-        trust.require_trusted("adopting the containers of Docker Compose")?;
+        trust.require_trusted("adopting Docker Compose containers")?;
     }
     let (project, mut request) = deploy_request(deploy, &app.backend.seal)?;
     let state = &app.backend.view().state;
@@ -108,7 +108,7 @@ pub(super) async fn deploy(
         networks::remove(&app, &new_networks).await;
     }
     let NodeResponse::Planned(mut planned) = response? else {
-        return Err(ApiError::Internal("the node did not tell its plan".into()));
+        return Err(ApiError::Internal("the node did not return a plan".into()));
     };
     // The preflight checks that this machine has what the project needs. After violations it is skipped: its errors
     // would reveal resources outside the project.
@@ -289,7 +289,7 @@ fn seal_bytes(
 fn random_number() -> ApiResult<u64> {
     let mut bytes = [0; 8];
     let filled = OsRng.try_fill_bytes(&mut bytes);
-    filled.map_err(|why| ApiError::Internal(format!("the system has no random number: {why}")))?;
+    filled.map_err(|why| ApiError::Internal(format!("could not get random bytes: {why}")))?;
     Ok(u64::from_be_bytes(bytes))
 }
 
@@ -348,14 +348,13 @@ fn down_request(project: &str, query: wire::RemoveDeployment) -> ApiResult<DownR
         Some(wire::RemovedImages::Local) => Some(RemovedImages::Local),
         Some(wire::RemovedImages::All) => Some(RemovedImages::All),
         Some(wire::RemovedImages::Other(other)) => {
-            problems.push(format!("images: `{other}` is not known; use `local` or `all`"));
+            problems.push(format!("images: unknown value `{other}`; use `local` or `all`"));
             None
         }
     };
     if query.remove_orphans && !services.is_empty() {
         problems.push(
-            "remove_orphans: only a whole deployment has orphans; leave `services` or this out"
-                .to_owned(),
+            "remove_orphans: applies only to a whole deployment; omit it or `services`".to_owned(),
         );
     }
     if !problems.is_empty() {

@@ -78,7 +78,7 @@ pub(super) async fn get(
 fn last_event_id(headers: &HeaderMap) -> ApiResult<Option<u64>> {
     let Some(value) = headers.get("last-event-id") else { return Ok(None) };
     let id = value.to_str().ok().and_then(|text| text.parse().ok());
-    id.map(Some).ok_or_else(|| ApiError::Query("Last-Event-ID is not the id of an event".into()))
+    id.map(Some).ok_or_else(|| ApiError::Query("Last-Event-ID is not an event id".into()))
 }
 
 async fn next(
@@ -96,7 +96,7 @@ async fn next(
 
 /// The event that tells a subscriber that it has missed events, as the log no longer keeps them.
 fn gap(id: u64, at_ms: u64) -> wire::Event {
-    let reason = format!("events up to {id} are no longer kept: read everything again");
+    let reason = format!("events up to {id} are no longer available: reload the current state");
     wire::Event {
         id,
         at_ms,

@@ -71,14 +71,14 @@ impl ExistingVolumes {
                 }
                 // Podman and containerd store the options as mount(8) needs them.
                 keys if keys.is_empty() || mount_options(wanted) == volume.options => return None,
-                keys => format!("other `driver_opts` ({keys})"),
+                keys => format!("different `driver_opts` ({keys})"),
             };
             Some(wire::DataChange {
                 effect: wire::DataEffect::OptionsDiffer,
                 subject: format!("volume {}", volume.name),
                 message: format!(
-                    "exists on {} with {difference}, and containers keep using it as it is. To create it again, run \
-                     `fizz down` and `fizz volume rm {}`, or give it another name",
+                    "exists on {} with {difference}, and containers keep using it unchanged. To recreate it, run `fizz \
+                     down` and `fizz volume rm {}`, or give it another name",
                     volume.node_name, volume.name
                 ),
                 last_backup_ms: None,

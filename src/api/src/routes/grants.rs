@@ -55,7 +55,7 @@ pub(super) async fn create(
     let GrantRequest { name, role, projects, trusted, ttl_ms } = parse_request(&payload)?;
     let (mut id, mut secret) = ([0; 8], Zeroizing::new([0; 32]));
     let filled = OsRng.try_fill_bytes(&mut id).and_then(|()| OsRng.try_fill_bytes(&mut *secret));
-    filled.map_err(|why| ApiError::Internal(format!("the system has no random number: {why}")))?;
+    filled.map_err(|why| ApiError::Internal(format!("could not get random bytes: {why}")))?;
     let id = TokenId(u64::from_be_bytes(id));
     let token = AccessToken::new(id, app.backend.authority.id(), secret);
     let now = (app.backend.clock)().wall;
@@ -97,16 +97,16 @@ fn parse_request(payload: &wire::CreateGrant) -> ApiResult<GrantRequest> {
         }
     }
     if !(1..=TTL_MS_MAX).contains(&payload.ttl_ms) {
-        problems.push(format!("ttl_ms: use 1 to {TTL_MS_MAX}, which is a year"));
+        problems.push(format!("ttl_ms: must be between 1 and {TTL_MS_MAX} (one year)"));
     }
     let projects =
         if projects.is_empty() { ProjectSelector::all() } else { projects.into_iter().collect() };
     if role == Some(AccessRole::Admin) && !projects.is_all() {
-        let why = "projects: `admin` is about the whole cluster; leave them out, or use `deploy`";
+        let why = "projects: the role `admin` applies to the whole cluster; omit the projects, or use `deploy`";
         problems.push(why.to_owned());
     }
     if role == Some(AccessRole::Read) && payload.trusted {
-        problems.push("trusted: `read` changes nothing; leave it out, or use `deploy`".to_owned());
+        problems.push("trusted: has no effect with `read`; omit it, or use `deploy`".to_owned());
     }
     let trusted = payload.trusted || role == Some(AccessRole::Admin);
     match (name, role) {

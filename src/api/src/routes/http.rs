@@ -70,10 +70,10 @@ pub(super) async fn proxies(
 pub(super) struct LogQuery {
     /// Only requests for this host, which may be a wildcard.
     host: Option<String>,
-    /// Send further requests as they are answered.
+    /// Keep streaming new requests.
     #[serde(default)]
     follow: bool,
-    /// At most this many of the last requests; by default 100.
+    /// Return at most this many of the most recent requests; 100 by default.
     tail: Option<usize>,
 }
 
@@ -116,7 +116,7 @@ impl NodeLog {
         }
         let entries =
             timeout(TAIL_TIMEOUT, async { self.open(tail, false).await.collect().await }).await;
-        entries.unwrap_or_else(|_| vec![self.warning("it took too long")])
+        entries.unwrap_or_else(|_| vec![self.warning("timed out")])
     }
 
     /// All further requests. There is one warning for each outage of the node.

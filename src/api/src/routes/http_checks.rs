@@ -30,7 +30,7 @@ pub(super) fn leave_out_derived_routes(
 ) -> Option<FieldError> {
     let error = state.supports(HTTP_ROUTES).err()?;
     let message = format!(
-        "the labels for proxies become no routes yet, as {error}; deploy it again after the upgrade"
+        "proxy labels are not converted to routes yet, because {error}; deploy again after the upgrade"
     );
     remove_derived_routes(model).then(|| FieldError::new(&["services"], message))
 }
@@ -46,8 +46,8 @@ pub(super) fn port_violations(app: &App, project: &Arc<ProjectSpec>) -> Problems
                 address.port(),
             );
             let why = format!(
-                "leaves the project: port {port} is that of the HTTP proxy; use a route in `x-fizz.http`, or ask for a \
-                 grant with `--trusted`"
+                "leaves the project: port {port} belongs to the HTTP proxy; use a route in `x-fizz.http`, or an access \
+                 token created with `--trusted`"
             );
             problems.error(Position::default(), path, why);
         }
@@ -83,7 +83,7 @@ pub(super) async fn warnings(app: &App, project: &Arc<ProjectSpec>) -> Vec<Field
             let route = if is_visible(&deployed.service) {
                 deployed.route.name()
             } else {
-                "those of others".to_owned()
+                "those of other projects".to_owned()
             };
             let publisher = if is_visible(&publisher) {
                 publisher.to_string()
@@ -92,8 +92,8 @@ pub(super) async fn warnings(app: &App, project: &Arc<ProjectSpec>) -> Vec<Field
             };
             let port = address.port();
             let message = format!(
-                "{publisher} publishes port {port}, so Fizz's proxy does not listen there, and routes such as {route} \
-                 get no requests on it; publish another port, or remove the routes"
+                "{publisher} publishes port {port}, so Fizz's proxy does not listen on it, and routes such as {route} \
+                 receive no requests there; publish another port, or remove the routes"
             );
             warnings.push(FieldError::new(&["services"], message));
         }
@@ -154,7 +154,7 @@ fn certificate_warnings(
                 let path = ["services", service.name.as_str(), "x-fizz", "http"];
                 warnings.push(FieldError::new(
                     &path,
-                    format!("{host} gets no certificate, as {advice}"),
+                    format!("{host} gets no certificate, because {advice}"),
                 ));
             }
         }

@@ -245,7 +245,7 @@ fn header_credentials(headers: &HeaderMap) -> ApiResult<Vec<wire::RegistryCreden
     let Some(value) = headers.get(wire::header::CREDENTIALS) else { return Ok(Vec::new()) };
     // The error's text is left out, as it could contain a part of the credentials.
     let unreadable = || {
-        let reason = "is not a JSON list of RegistryCredentials in base64";
+        let reason = "is not a base64-encoded JSON list of RegistryCredentials";
         ApiError::Query(format!("the header `{}` {reason}", wire::header::CREDENTIALS))
     };
     let json = BASE64.decode(value.as_bytes()).map_err(|_| unreadable())?;

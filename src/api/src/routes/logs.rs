@@ -43,10 +43,10 @@ pub(super) struct LogsQuery {
     service: Option<String>,
     /// Only the output of this container.
     container: Option<String>,
-    /// Send further lines as containers write them.
+    /// Keep streaming new lines as containers write them.
     #[serde(default)]
     follow: bool,
-    /// At most this many of the last lines of each container.
+    /// Return at most this many of the most recent lines of each container.
     tail: Option<u64>,
     /// Only lines that were written at this time or later.
     since_ms: Option<u64>,
@@ -158,7 +158,7 @@ fn convert_line(
         Err(why) if is_single => Some(Err(why)),
         Err(why) => {
             let name = record.name.as_str();
-            Some(Ok(warning_line(name, format!("no output of {name}: {why}"))))
+            Some(Ok(warning_line(name, format!("could not read the logs of {name}: {why}"))))
         }
     }
 }

@@ -59,19 +59,19 @@ pub(super) async fn readiness_problems(app: &App) -> Vec<String> {
     let view = app.backend.view();
     if view.cluster.as_ref().is_some_and(|cluster| !cluster.ready) {
         // Until then the node defers all requests, so a request to its loop would time out.
-        reasons.push("the node has not compared its state with the other members' yet".to_owned());
+        reasons.push("the node has not synchronized with the other members yet".to_owned());
     } else if !node_answers(app).await {
         reasons
-            .push(format!("the node's loop did not answer within {} s", READY_TIMEOUT.as_secs()));
+            .push(format!("the event loop did not respond within {} s", READY_TIMEOUT.as_secs()));
     }
     let view = app.backend.view();
     if view.state.nodes().get(&view.me).is_none() {
-        reasons.push("the node's state is not loaded from its disk yet".to_owned());
+        reasons.push("the node has not loaded its state from disk yet".to_owned());
     }
     match &view.runtime {
         RuntimeStatus::Up => {}
         RuntimeStatus::Unknown => {
-            reasons.push("the container runtime was not asked yet".to_owned());
+            reasons.push("the container runtime has not been checked yet".to_owned());
         }
         RuntimeStatus::Down(why) => reasons.push(format!("the container runtime: {why}")),
     }

@@ -81,15 +81,16 @@ fn cluster() -> Vec<Route> {
             .response::<wire::Cluster>("200", "The cluster"),
         Route::post("/v1/cluster/init", ADMIN, cluster::init)
             .summary("Creates a cluster with this node as its only member; the daemon restarts after the response")
-            .response::<wire::Founded>("200", "The cluster's id and its secret, which can't be read again"),
+            .response::<wire::Founded>("200", "The cluster's id and its secret, which is shown only once"),
         Route::post("/v1/cluster/backup", ADMIN, cluster::backup)
-            .summary("Sends a backup of everything that users made, encrypted to the age keys in the request; it contains all secrets in the clear")
+            .summary("Returns a backup of everything that users created, encrypted to the age keys in the request; once \
+                 decrypted, it contains all secrets in plain text")
             .json_body::<wire::MakeBackup>()
             .raw_response(cluster::AGE, "An age file with a `Backup`, as JSON"),
         Route::post("/v1/cluster/restore", ADMIN, cluster::restore)
-            .summary("Creates a cluster with this node as its only member, with the content of a backup; the daemon restarts after the response")
+            .summary("Creates a one-node cluster from a backup; the daemon restarts after the response")
             .json_body::<wire::Backup>()
-            .response::<wire::Founded>("200", "The cluster's id and its secret, which can't be read again"),
+            .response::<wire::Founded>("200", "The cluster's id and its secret, which is shown only once"),
         Route::post("/v1/cluster/join", ADMIN, cluster::join)
             .summary("Joins a cluster through one of its members; the daemon restarts after the response")
             .json_body::<wire::Join>()
@@ -105,9 +106,9 @@ fn cluster() -> Vec<Route> {
             .summary("Lists join tokens, without their secrets")
             .list_response::<wire::Token>("Tokens"),
         Route::post("/v1/tokens", ADMIN, cluster::create_token)
-            .summary("Creates a token with which nodes can join")
+            .summary("Creates a join token")
             .json_body::<wire::CreateToken>()
-            .response::<wire::NewToken>("201", "The token, which can't be read again"),
+            .response::<wire::NewToken>("201", "The token, which is shown only once"),
         Route::delete("/v1/tokens/{id}", ADMIN, cluster::revoke_token)
             .summary("Revokes a token")
             .empty_response("204", "The token is revoked"),
@@ -118,18 +119,18 @@ fn cluster() -> Vec<Route> {
 fn grants() -> Vec<Route> {
     vec![
         Route::get("/v1/grants", ADMIN, grants::list)
-            .summary("Lists access tokens and their rights, without their secrets")
+            .summary("Lists access tokens and their permissions, without their secrets")
             .list_response::<wire::Grant>("Grants"),
         Route::post("/v1/grants", ADMIN, grants::create)
-            .summary("Creates an access token for remote clients of the API")
+            .summary("Creates an access token for remote API clients")
             .json_body::<wire::CreateGrant>()
-            .response::<wire::NewGrant>("201", "The token, which can't be read again"),
+            .response::<wire::NewGrant>("201", "The token, which is shown only once"),
         Route::delete("/v1/grants/{name}", ADMIN, grants::revoke)
             .summary("Revokes an access token")
             .empty_response("204", "The token is revoked"),
         Route::get("/v1/authority", read(Common), grants::authority)
             .summary(
-                "Sends the certificate of the cluster's authority, which signs the nodes' certificates",
+                "Returns the certificate of the cluster's CA, which signs the nodes' certificates",
             )
             .raw_response(grants::PEM, "The certificate, as PEM"),
     ]
@@ -142,10 +143,10 @@ fn nodes() -> Vec<Route> {
             .query::<nodes::NodesQuery>()
             .list_response::<wire::Node>("Nodes"),
         Route::get("/v1/nodes/{id}", read(Common), nodes::get_one)
-            .summary("Shows a node, by id, name or prefix of the id")
+            .summary("Shows a node, by id, name or id prefix")
             .response::<wire::Node>("200", "The node"),
         Route::get("/v1/names/{name}", read(Cluster), names::get_one)
-            .summary("Looks up a name or an address, as the node's DNS server answers it")
+            .summary("Resolves a name or an address with the node's DNS server")
             .query::<names::NameQuery>()
             .response::<wire::NameAnswer>("200", "The records"),
         Route::get("/v1/ingress", read(Filtered), ingress::list)
@@ -172,16 +173,16 @@ fn nodes() -> Vec<Route> {
             .empty_response("204", "The image is removed"),
         Route::get("/v1/nodes/{id}/doctor", read(Cluster), doctor::get_one)
             .on_named_node()
-            .summary("Diagnoses a node, and says what to do; takes some seconds")
+            .summary("Diagnoses a node and suggests fixes; takes a few seconds")
             .response::<wire::Examination>("200", "All checks"),
         Route::get("/v1/nodes/{id}/sight", ADMIN, doctor::check_peer)
             .summary(
-                "Sends this node's observations of another member, for that member's diagnosis",
+                "Returns this node's observations of another member, for that member's diagnosis",
             )
             .query::<wire::PeerCheckQuery>()
             .response::<wire::PeerCheck>("200", "The observations"),
         Route::get("/v1/doctor", read(Cluster), doctor::get_local)
-            .summary("Diagnoses the node that answers")
+            .summary("Diagnoses the node that receives the request")
             .response::<wire::Examination>("200", "All checks"),
     ]
 }
@@ -196,18 +197,18 @@ fn deployments() -> Vec<Route> {
             .summary("Applies a model, or only plans it with `dry_run`")
             .json_body::<wire::Deploy>()
             .response::<wire::Plan>("200", "The plan, with `dry_run`")
-            .response::<wire::Deployed>("202", "The change is durable, and is being carried out"),
+            .response::<wire::Deployed>("202", "The change is saved and is being applied"),
         Route::get(project, read(Project), deployments::get_one)
             .summary("Shows a deployment")
             .response::<wire::Deployment>("200", "The deployment"),
         Route::delete(project, deploy(Project), deployments::remove)
             .summary("Removes a deployment, or some of its services")
             .query::<wire::RemoveDeployment>()
-            .response::<wire::Accepted>("202", "The change is durable, and is being carried out"),
+            .response::<wire::Accepted>("202", "The change is saved and is being applied"),
         Route::post("/v1/deployments/{project}/actions", deploy(Project), services::apply_action)
             .summary("Starts, stops, restarts, kills, removes or scales services")
             .json_body::<wire::ServiceAction>()
-            .response::<wire::Accepted>("202", "The change is durable, and is being carried out"),
+            .response::<wire::Accepted>("202", "The change is saved and is being applied"),
         Route::get("/v1/services", read(Filtered), services::list)
             .summary("Lists services")
             .query::<services::ServicesQuery>()
@@ -239,16 +240,16 @@ fn rollouts() -> Vec<Route> {
             .summary("Rolls a deployment, or one of its services, back to an earlier version")
             .json_body::<wire::Rollback>()
             .response::<wire::Plan>("200", "The plan, with `dry_run`")
-            .response::<wire::Deployed>("202", "The change is durable, and is being carried out"),
+            .response::<wire::Deployed>("202", "The change is saved and is being applied"),
         Route::post("/v1/deployments/{project}/migrate", deploy(Project), rollouts::migrate)
-            .summary("Migrates a deployment's networks to overlay networks, which span all nodes")
+            .summary("Migrates a deployment's networks to the mesh, so that they span all nodes")
             .json_body::<wire::Migrate>()
             .response::<wire::Plan>("200", "The plan, with `dry_run`")
-            .response::<wire::Deployed>("202", "The change is durable, and is being carried out"),
+            .response::<wire::Deployed>("202", "The change is saved and is being applied"),
         Route::post("/v1/deployments/{project}/rollout", deploy(Project), rollouts::control)
             .summary("Pauses, resumes, promotes or aborts rollouts")
             .json_body::<wire::RolloutAction>()
-            .response::<wire::Accepted>("202", "The change is durable, and is being carried out"),
+            .response::<wire::Accepted>("202", "The change is saved and is being applied"),
         Route::get(
             "/v1/deployments/{project}/services/{service}/explain",
             read(Project),
@@ -257,10 +258,10 @@ fn rollouts() -> Vec<Route> {
         .summary("Explains the placement of a service's replicas")
         .response::<wire::Explanation>(
             "200",
-            "The reasons for each replica, and what rules out other nodes",
+            "The reason for each replica's node, and why other nodes were rejected",
         ),
         Route::post("/v1/rebalance", deploy(Cluster), rollouts::rebalance)
-            .summary("Moves replicas to nodes that joined later, until all nodes have their share")
+            .summary("Spreads replicas evenly over all nodes, including nodes that joined later")
             .json_body::<wire::Rebalance>()
             .list_response::<wire::Move>(
                 "The moves, or with `dry_run` the moves that would be made",
@@ -276,20 +277,20 @@ fn containers() -> Vec<Route> {
             .query::<containers::ContainersQuery>()
             .list_response::<wire::Container>("Containers"),
         Route::get("/v1/containers/{id}", read(Container), containers::get_one)
-            .summary("Shows a container, by id, name or prefix of an id")
+            .summary("Shows a container, by id, name or id prefix")
             .response::<wire::Container>("200", "The container"),
         Route::delete("/v1/containers/{id}", deploy(Container), containers::remove)
             .on_containers_node()
-            .summary("Removes a one-off container, or one that has ended")
+            .summary("Removes a one-off container, or one that has exited")
             .query::<containers::RemoveQuery>()
-            .response::<wire::Accepted>("202", "The change is durable, and is being carried out"),
+            .response::<wire::Accepted>("202", "The change is saved and is being applied"),
         Route::get("/v1/containers/{id}/inspect", deploy(Container), containers::inspect)
             .on_containers_node()
             .summary("Shows a container in the runtime's own format")
             .raw_response(JSON, "The runtime's JSON"),
         Route::get("/v1/containers/{id}/wait", read(Container), containers::wait)
             .on_containers_node()
-            .summary("Waits until a container has ended")
+            .summary("Waits for a container to exit")
             .response::<wire::Ended>("200", "The exit code"),
         Route::get("/v1/containers/{id}/top", read(Container), containers::top)
             .on_containers_node()
@@ -305,7 +306,7 @@ fn containers() -> Vec<Route> {
         Route::post("/v1/containers/{id}/attach", deploy(Processes), sessions::attach)
             .on_containers_node()
             .summary(
-                "Attaches to a container's main process; starts a one-off container that waits for this",
+                "Attaches to a container's main process; starts a one-off container that is waiting",
             )
             .query::<sessions::AttachQuery>()
             .empty_response("101", session),
@@ -313,10 +314,10 @@ fn containers() -> Vec<Route> {
             .on_containers_node()
             .summary("Shows the resource usage of a container")
             .query::<stats::StatsQuery>()
-            .stream_response::<wire::Stats>(NDJSON, "One line; with `stream` one about every second"),
+            .stream_response::<wire::Stats>(NDJSON, "One line; with `stream`, about one per second"),
         Route::get("/v1/containers/{id}/archive", deploy(Processes), archive::get)
             .on_containers_node()
-            .summary("Sends a file or directory of a container as a tar stream")
+            .summary("Returns a file or directory from a container as a tar stream")
             .query::<archive::ArchiveQuery>()
             .raw_response(TAR, "The files"),
         Route::put("/v1/containers/{id}/archive", deploy(Processes), archive::put)
@@ -330,12 +331,12 @@ fn containers() -> Vec<Route> {
             .query::<stats::StatsFilter>()
             .stream_response::<wire::Stats>(
                 NDJSON,
-                "A line for each container; with `stream` one about every second",
+                "One line per container; with `stream`, about one per second",
             ),
         Route::get("/v1/logs", read(Filtered), logs::get)
-            .summary("Sends the logs of containers; with `follow` also of those that start later")
+            .summary("Streams container logs; with `follow`, includes containers that start later")
             .query::<logs::LogsQuery>()
-            .stream_response::<wire::LogLine>(NDJSON, "The lines, sorted by time; with `follow` in the order in which they are written"),
+            .stream_response::<wire::LogLine>(NDJSON, "The lines, sorted by time; with `follow`, as they are written"),
     ]
 }
 
@@ -356,17 +357,17 @@ fn resources() -> Vec<Route> {
         Route::post("/v1/images/pull", deploy(Common), images::pull)
             .summary("Pulls an image")
             .json_body::<wire::Pull>()
-            .stream_response::<wire::Progress>(NDJSON, "Steps; the last has `image` or `error`"),
+            .stream_response::<wire::Progress>(NDJSON, "Progress, ending in `image` or `error`"),
         Route::post("/v1/images/push", deploy(Cluster), images::push)
             .summary("Pushes an image to its registry")
             .json_body::<wire::Push>()
-            .stream_response::<wire::Progress>(NDJSON, "Steps; the last has `image` or `error`"),
+            .stream_response::<wire::Progress>(NDJSON, "Progress, ending in `image` or `error`"),
         Route::post("/v1/images/build", deploy(Cluster), images::build)
-            .summary("Builds an image from a context")
+            .summary("Builds an image from a build context")
             .query::<images::BuildQuery>()
-            .header(wire::header::CREDENTIALS, "Base64 of a JSON list of RegistryCredentials")
+            .header(wire::header::CREDENTIALS, "A base64-encoded JSON list of RegistryCredentials")
             .tar_body()
-            .stream_response::<wire::Progress>(NDJSON, "Steps; the last has `image` or `error`"),
+            .stream_response::<wire::Progress>(NDJSON, "Progress, ending in `image` or `error`"),
         Route::get("/v1/volumes", read(Filtered), volumes::list)
             .summary("Lists the volumes of deployments")
             .query::<volumes::VolumesQuery>()
@@ -380,7 +381,7 @@ fn resources() -> Vec<Route> {
             .query::<volumes::VolumeQuery>()
             .empty_response("204", "The volume is removed"),
         Route::get("/v1/events", read(Filtered), events::get)
-            .summary("Sends events as they happen; with `since`, also those after that event")
+            .summary("Streams events as they happen; with `since`, starts after that event")
             .query::<events::EventsQuery>()
             .header("Last-Event-ID", "Overrides `since`")
             .stream_response::<wire::Event>("text/event-stream", "The events"),
@@ -396,37 +397,35 @@ fn http() -> Vec<Route> {
             .summary("Lists the HTTP proxies of all nodes, with their traffic")
             .list_response::<wire::HttpProxy>("The proxy of each node"),
         Route::get("/v1/http/log", read(Filtered), http::log)
-            .summary("Sends the requests that the HTTP proxies have answered")
+            .summary("Streams the access log of the HTTP proxies")
             .query::<http::LogQuery>()
             .stream_response::<wire::HttpLogEntry>(
                 NDJSON,
-                "The last requests by their time; with `follow` also further ones",
+                "The most recent requests, sorted by time; with `follow`, also new ones",
             ),
         Route::get("/v1/certificates", read(Filtered), certificates::list)
             .summary("Lists the certificates that the cluster has or needs, without their keys")
             .list_response::<wire::Certificate>("Certificates"),
         Route::post("/v1/certificates", ADMIN, certificates::add)
-            .summary("Adds a certificate or an authority, or replaces the one of its name")
+            .summary("Adds a certificate or a CA, or replaces the one with the same name")
             .json_body::<wire::AddCertificate>()
             .response::<wire::Certificate>("201", "The certificate, without its key"),
         Route::post("/v1/certificates/{name}/renew", ADMIN, certificates::renew)
             .summary("Orders a host's certificate now")
-            .empty_response("202", "The order is due"),
+            .empty_response("202", "The order is scheduled"),
         Route::delete("/v1/certificates/{name}", ADMIN, certificates::remove)
-            .summary("Removes a certificate with its key")
+            .summary("Removes a certificate and its key")
             .query::<certificates::KindQuery>()
             .empty_response("204", "The certificate is removed"),
         Route::get("/v1/acme/account", ADMIN, certificates::account)
-            .summary("Shows the account that certificates are ordered with")
+            .summary("Shows the ACME account used to order certificates")
             .response::<wire::AcmeAccount>("200", "The account, without its key"),
         Route::post("/v1/acme/account", ADMIN, certificates::set_account)
-            .summary(
-                "Creates or changes that account, and agrees to the authority's terms of service",
-            )
+            .summary("Creates or updates the ACME account, and agrees to the CA's terms of service")
             .json_body::<wire::SetAcmeAccount>()
             .response::<wire::AcmeAccount>("200", "The account, without its key"),
         Route::delete("/v1/acme/account", ADMIN, certificates::remove_account)
-            .summary("Removes that account")
+            .summary("Removes the ACME account")
             .empty_response("204", "The account is removed"),
     ]
 }
@@ -434,39 +433,37 @@ fn http() -> Vec<Route> {
 fn secrets() -> Vec<Route> {
     vec![
         Route::get("/v1/secrets", ADMIN, secrets::list)
-            .summary("Lists the secrets that are kept in the cluster, without their values")
+            .summary("Lists the secrets stored in the cluster, without their values")
             .list_response::<wire::Secret>("Secrets"),
         Route::post("/v1/secrets", ADMIN, secrets::create)
-            .summary("Keeps a secret in the cluster")
+            .summary("Stores a secret in the cluster")
             .json_body::<wire::CreateSecret>()
             .response::<wire::Secret>("201", "The secret, without its value"),
         Route::get("/v1/secrets/{name}", ADMIN, secrets::get_one)
-            .summary("Shows who uses a secret")
+            .summary("Shows a secret and what uses it")
             .query::<secrets::SecretQuery>()
             .response::<wire::Secret>("200", "The secret, without its value"),
         Route::delete("/v1/secrets/{name}", ADMIN, secrets::remove)
-            .summary("Removes a secret that nothing uses")
+            .summary("Removes an unused secret")
             .query::<secrets::SecretQuery>()
-            .empty_response("204", "It is gone"),
+            .empty_response("204", "The secret is removed"),
         Route::post("/v1/secrets/{name}/rotate", ADMIN, secrets::rotate)
-            .summary("Gives a secret another value, and replaces the containers that use it")
+            .summary("Changes a secret's value, and replaces the containers that use it")
             .json_body::<wire::RotateSecret>()
-            .response::<wire::SecretRotated>("200", "What it changes"),
+            .response::<wire::SecretRotated>("200", "The resulting changes"),
         // While secrets are locked, decrypting them needs a key that is on no disk. Users keep Shamir shares of it.
         Route::get("/v1/cluster/lock", ADMIN, secrets_lock::show)
-            .summary("Tells whether the cluster's secrets are locked")
+            .summary("Shows whether the cluster's secrets are locked")
             .response::<wire::SecretsLock>("200", "The lock"),
         Route::post("/v1/cluster/lock", ADMIN, secrets_lock::lock)
-            .summary("Locks the cluster's secrets with a new key, and sends its shares")
+            .summary("Locks the cluster's secrets with a new key, and returns the key's shares")
             .json_body::<wire::LockSecrets>()
-            .response::<wire::LockShares>("200", "The shares, this once"),
+            .response::<wire::LockShares>("200", "The shares, which are shown only once"),
         Route::delete("/v1/cluster/lock", ADMIN, secrets_lock::remove_lock)
-            .summary("Takes the lock off the cluster's secrets")
-            .empty_response("204", "Nodes open them by themselves"),
+            .summary("Removes the lock from the cluster's secrets")
+            .empty_response("204", "Nodes can decrypt secrets without shares again"),
         Route::post("/v1/cluster/lock/shares", ADMIN, secrets_lock::add_share)
-            .summary(
-                "Gives this node a share of the key that the cluster's secrets are locked with",
-            )
+            .summary("Submits a share of the key that locks the cluster's secrets to this node")
             .json_body::<wire::GiveShare>()
             .response::<wire::SecretsLock>("200", "The lock"),
     ]
@@ -475,18 +472,18 @@ fn secrets() -> Vec<Route> {
 fn upgrades() -> Vec<Route> {
     vec![
         Route::get("/v1/cluster/upgrade", read(Common), upgrade::show)
-            .summary("Shows the last upgrade of the cluster")
+            .summary("Shows the last cluster upgrade")
             .response::<wire::Upgrade>("200", "The upgrade"),
         Route::put("/v1/cluster/upgrade/program", ADMIN, upgrade::upload)
-            .summary("Uploads a Fizz binary for an upgrade of the cluster to this node")
+            .summary("Uploads a Fizz binary to this node for a cluster upgrade")
             .bytes_body()
             .response::<wire::Program>("200", "The SHA-256 of the binary"),
         Route::post("/v1/cluster/upgrade", ADMIN, upgrade::start)
-            .summary("Upgrades all nodes to a Fizz binary, one after the other")
+            .summary("Upgrades all nodes to a Fizz binary, one at a time")
             .json_body::<wire::StartUpgrade>()
             .response::<wire::Upgrade>("200", "The upgrade, or with `dry_run` the planned one"),
         Route::post("/v1/cluster/upgrade/actions", ADMIN, upgrade::control)
-            .summary("Pauses, resumes or aborts the upgrade of the cluster")
+            .summary("Pauses, resumes or aborts the cluster upgrade")
             .json_body::<wire::UpgradeAction>()
             .response::<wire::Upgrade>("200", "The upgrade"),
     ]
@@ -498,16 +495,13 @@ fn meta() -> Vec<Route> {
             .summary("Shows the versions of Fizz, the runtime and the kernel")
             .response::<wire::Version>("200", "Versions"),
         Route::get("/v1/openapi.json", read(Common), meta::document)
-            .summary("Sends this document")
+            .summary("Returns this document")
             .raw_response(JSON, "This document"),
         Route::get("/metrics", read(Filtered), meta::metrics)
-            .summary("Sends the metrics for Prometheus")
-            .raw_response(
-                "text/plain",
-                "Prometheus text, or OpenMetrics where `Accept` asks for it",
-            ),
+            .summary("Returns the metrics for Prometheus")
+            .raw_response("text/plain", "Prometheus text, or OpenMetrics if `Accept` requests it"),
         Route::get("/healthz", read(Common), meta::healthz)
-            .summary("Answers while the process runs")
+            .summary("Responds as long as the process is running")
             .raw_response("text/plain", "`ok`"),
         Route::get("/readyz", read(Common), meta::ready)
             .summary("Shows whether the node can serve requests")

@@ -38,7 +38,7 @@ pub(super) async fn create(app: &App, request: &DeployRequest) -> ApiResult<Vec<
 pub(super) async fn remove(app: &App, names: &[String]) {
     for name in names {
         if let Err(error) = app.backend.runtime.remove_network(name).await {
-            warn!(network = name, %error, "it stays, though its deployment was refused");
+            warn!(network = name, %error, "could not remove the network of a refused deployment");
         }
     }
 }

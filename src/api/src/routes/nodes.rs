@@ -20,7 +20,7 @@ use crate::{
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NodesQuery {
-    /// Also nodes that have left.
+    /// Include nodes that have left.
     #[serde(default)]
     all: bool,
 }
@@ -65,7 +65,7 @@ pub(super) async fn set_availability(
         wire::NodeAvailability::Draining => Availability::Draining,
         wire::NodeAvailability::Other(other) => {
             let why =
-                format!("availability: `{other}` is not known; use open, cordoned or draining");
+                format!("availability: unknown value `{other}`; use open, cordoned or draining");
             return Err(ApiError::Invalid(vec![why]));
         }
     };

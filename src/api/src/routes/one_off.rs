@@ -40,7 +40,7 @@ pub(super) async fn run(
     let not_found = || ApiError::NotFound { kind: "service", name: key.to_string() };
     let record = view.state.services().get(&key).ok_or_else(not_found)?;
     let definition = serde_json::from_str(&record.template.definition)
-        .map_err(|why| ApiError::Internal(format!("the definition of {key}: {why}")))?;
+        .map_err(|why| ApiError::Internal(format!("invalid definition of {key}: {why}")))?;
     let (request, overrides) = run_request(key, &definition, run.clone())?;
     // An access token without `--trusted` must not gain access to the node or to other projects.
     if trust == Trust::Confined {
@@ -67,7 +67,7 @@ pub(super) async fn run(
         | NodeResponse::Moves(_)
         | NodeResponse::SecretRotated(_)
         | NodeResponse::SecretsLocked(_) => {
-            Err(ApiError::Internal("the node did not tell the container's id".into()))
+            Err(ApiError::Internal("the node did not return the container's id".into()))
         }
     }
 }
@@ -88,7 +88,7 @@ fn run_request(
 ) -> ApiResult<(RunRequest, Value)> {
     let mut problems = Vec::new();
     if run.service_ports && !run.publish.is_empty() {
-        problems.push("publish: not together with `service_ports`; leave one out".to_owned());
+        problems.push("publish: conflicts with `service_ports`; omit one".to_owned());
     }
     let container_name = json!(run.name);
     let name = match run.name.as_deref().map(str::parse).transpose() {
@@ -192,7 +192,7 @@ fn parse_environment(list: &[String], problems: &mut Vec<String>) -> Map<String,
                 environment.insert(name.to_owned(), value.into());
             }
             Some(_) | None => problems.push(format!(
-                "environment: `{line}` is not `NAME=value`; the node does not know the caller's own"
+                "environment: `{line}` is not `NAME=value`; the node can't read the client's environment"
             )),
         }
     }

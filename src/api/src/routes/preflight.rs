@@ -78,7 +78,7 @@ async fn check_external_volumes(
     let error = |(key, spec): (&String, &VolumeSpec)| {
         let name = &spec.name;
         let message = format!(
-            "external volume `{name}` is not there; make it with `docker volume create {name}`, or leave `external` out"
+            "external volume `{name}` not found; create it with `docker volume create {name}`, or remove `external`"
         );
         FieldError::new(&["volumes", key], message)
     };
@@ -103,7 +103,8 @@ async fn check_external_networks(
         if let Err(RuntimeError::NotFound { .. }) = result {
             let (name, program) = (&spec.name, info.name);
             let message = format!(
-                "external network `{name}` is not there; make it with `{program} network create {name}`, or leave `external` out"
+                "external network `{name}` not found; create it with `{program} network create {name}`, or remove \
+                 `external`"
             );
             errors.push(FieldError::new(&["networks", key], message));
         }
@@ -188,7 +189,7 @@ async fn check_containers(
         let Some(name) = name.filter(|name| !is_known(name)) else { continue };
         let result = app.backend.runtime.inspect(&RuntimeId(name.as_str().into())).await;
         if let Err(RuntimeError::NotFound { .. }) = result {
-            let message = format!("container `{name}` is not there; start it first");
+            let message = format!("container `{name}` not found; start it first");
             errors.push(FieldError::new(&["services", service.name.as_str(), key], message));
         }
     }
@@ -210,7 +211,7 @@ fn check_machine(service: &ServiceSpec, info: &RuntimeInfo) -> Vec<FieldError> {
     let mut errors = vec![];
     let devices = spec.resources.devices.iter().map(|device| &device.source);
     for device in devices.filter(|device| is_missing(device)) {
-        let message = format!("this machine has no device {device}; connect it, or take it out");
+        let message = format!("this machine has no device {device}; connect it, or remove it");
         errors.push(FieldError::new(&["services", name, "devices"], message));
     }
     for mount in &spec.mounts {
@@ -219,9 +220,8 @@ fn check_machine(service: &ServiceSpec, info: &RuntimeInfo) -> Vec<FieldError> {
             && is_missing(&bind.source)
         {
             let source = &bind.source;
-            let message = format!(
-                "there is no {source}; make it, or let it be made with `create_host_path: true`"
-            );
+            let message =
+                format!("{source} does not exist; create it, or set `create_host_path: true`");
             errors.push(FieldError::new(&["services", name, "volumes"], message));
         }
     }
@@ -281,7 +281,7 @@ mod tests {
         assert_eq!(errors.len(), 3, "{errors:#?}");
         for (error, start) in errors.iter().zip([
             "services.a.devices: this machine has no device /dev/no-such",
-            "services.a.volumes: there is no /no/such",
+            "services.a.volumes: /no/such does not exist",
             "services.a.runtime: docker has no runtime `kata`",
         ]) {
             assert!(error.starts_with(start), "{error}");

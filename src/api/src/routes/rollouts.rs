@@ -93,7 +93,7 @@ fn rollback_request(project: &str, payload: wire::Rollback) -> ApiResult<Rollbac
     let mut problems = Vec::new();
     let service = parse_services("service", payload.service.as_slice(), &mut problems).pop();
     if payload.content.is_some() && payload.version.is_none() {
-        problems.push("content: it tells versions of one number apart; set `version`".to_owned());
+        problems.push("content: selects among versions of one number; set `version`".to_owned());
     }
     if !problems.is_empty() {
         return Err(ApiError::Invalid(problems));
@@ -126,7 +126,7 @@ fn verb(action: wire::RolloutVerb) -> Result<RolloutVerb, String> {
         wire::RolloutVerb::Promote => Ok(RolloutVerb::Promote),
         wire::RolloutVerb::Abort => Ok(RolloutVerb::Abort),
         wire::RolloutVerb::Other(other) => {
-            Err(format!("action: `{other}` is not known; use pause, resume, promote or abort"))
+            Err(format!("action: unknown value `{other}`; use pause, resume, promote or abort"))
         }
     }
 }
@@ -158,7 +158,7 @@ pub(super) async fn rebalance(
 }
 
 fn unexpected_response() -> ApiError {
-    ApiError::Internal("the node told something else than what it was asked for".into())
+    ApiError::Internal("the node returned an unexpected response".into())
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ use crate::{
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SecretQuery {
-    /// Its scope, where several have its name.
+    /// Its scope, if several secrets have this name.
     scope: Option<String>,
 }
 
@@ -66,8 +66,8 @@ pub(super) async fn create(
             SecretScope::Project(_) | SecretScope::Service(_) => format!(" for {taken}"),
         };
         return Err(ApiError::Refused(Refusal::Conflict(format!(
-            "there is a secret `{name}`{suffix} already: give it another value with `fizz secret rotate {name}`, or \
-             choose another name"
+            "secret `{name}` already exists{suffix}: change its value with `fizz secret rotate {name}`, or choose \
+             another name"
         ))));
     }
     let path = SecretPath::External(scope.clone(), name.clone());
@@ -95,7 +95,7 @@ pub(super) async fn rotate(
     let rotated = app.send_request(Request::RotateSecret(Box::new(request))).await;
     drop(models);
     let NodeResponse::SecretRotated(plans) = rotated? else {
-        return Err(ApiError::Internal("the node did not tell its plans".into()));
+        return Err(ApiError::Internal("the node did not return its plans".into()));
     };
     let view = app.backend.view();
     let plans = plans.into_iter();
@@ -115,7 +115,7 @@ pub(super) async fn remove(
 
 fn seal(app: &App, path: &SecretPath, value: &wire::SecretValue) -> ApiResult<SealedSecret> {
     if value.0.is_empty() {
-        return Err(ApiError::Invalid(vec!["value: it is empty".to_owned()]));
+        return Err(ApiError::Invalid(vec!["value: must not be empty".to_owned()]));
     }
     (app.backend.seal)(path, &value.0)
         .map_err(|why| ApiError::Encryption { name: "value".to_owned(), why })

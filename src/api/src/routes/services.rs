@@ -122,7 +122,7 @@ fn verb(action: wire::ServiceAction, problems: &mut Vec<String>) -> Option<Servi
         V::Scale => &["scale"],
         V::Other(name) => {
             problems.push(format!(
-                "action: `{name}` is not known; use start, stop, restart, kill, remove or scale"
+                "action: unknown value `{name}`; use start, stop, restart, kill, remove or scale"
             ));
             return None;
         }
@@ -138,7 +138,7 @@ fn verb(action: wire::ServiceAction, problems: &mut Vec<String>) -> Option<Servi
     for (field, _) in
         fields.iter().filter(|(field, is_set)| *is_set && !allowed_fields.contains(field))
     {
-        problems.push(format!("{field}: `{}` does not have it; leave it out", action.action));
+        problems.push(format!("{field}: not supported by `{}`; omit it", action.action));
     }
     let grace = action.timeout_ms.map(Millis);
     match action.action {

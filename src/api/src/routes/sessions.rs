@@ -80,14 +80,14 @@ pub(super) async fn exec(
     extract::Json(exec): extract::Json<wire::Exec>,
 ) -> ApiResult<Response> {
     if exec.command.is_empty() {
-        return Err(ApiError::Invalid(vec!["command: say what to run".to_owned()]));
+        return Err(ApiError::Invalid(vec!["command: must not be empty".to_owned()]));
     }
     let permit = app.stream_permit()?;
     let view = app.backend.view();
     let record = lookup::container(&view, &id)?;
     let id = lookup::runtime_id(&view, &record)?;
     if !record.state.is_up() {
-        let why = format!("`{}` is {} and nothing can run in it", record.name, record.state);
+        let why = format!("`{}` is {}, so it can't run a command", record.name, record.state);
         return Err(ApiError::Conflict(why));
     }
     let (detach, stdin) = (exec.detach, exec.stdin);
@@ -98,7 +98,7 @@ pub(super) async fn exec(
     };
     let exit_code = async {
         let no_exit_code =
-            || ApiError::Conflict("the runtime does not tell how it ended".to_owned());
+            || ApiError::Conflict("the runtime did not report an exit code".to_owned());
         process.exit_code.await?.ok_or_else(no_exit_code)
     };
     let session =
@@ -159,7 +159,7 @@ async fn wait_until_created(app: &App, text: &str) -> ApiResult<(Arc<ContainerRe
         let record = lookup::container(&view, &id)?;
         lookup::require_local(&view, &record)?;
         if record.state.has_ended() {
-            let reason = record.reason.as_deref().unwrap_or("it has ended");
+            let reason = record.reason.as_deref().unwrap_or("it has exited");
             return Err(ApiError::Conflict(format!(
                 "`{}` is {}: {reason}",
                 record.name, record.state
@@ -227,11 +227,11 @@ impl PendingSession {
             if let Err(why) =
                 forward_output(&mut writer, runtime_output, self.exit_code, error_receiver).await
             {
-                debug!(%why, "a session's client went away");
+                debug!(%why, "a session's client disconnected");
             }
         };
         tokio::select! {
-            () = input => debug!("a session's client hung up"),
+            () = input => debug!("a session's client closed the connection"),
             () = output => {}
         }
     }
@@ -249,7 +249,7 @@ async fn forward_input(
     while let Some(frame) = frames.next().await {
         let event = match frame {
             Ok(ClientFrame::Stdin(_) | ClientFrame::StdinEnd) if !stdin => {
-                return Some(ApiError::Frame("standard input was not asked for".to_owned()));
+                return Some(ApiError::Frame("standard input was not requested".to_owned()));
             }
             Ok(ClientFrame::Stdin(bytes)) => SessionInput::Bytes(bytes),
             Ok(ClientFrame::Resize(columns, rows)) => SessionInput::Resize(columns, rows),

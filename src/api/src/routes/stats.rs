@@ -61,7 +61,7 @@ pub(super) async fn get_one(
     let record = lookup::container(&view, &id)?;
     lookup::runtime_id(&view, &record)?;
     if !record.state.is_up() {
-        let why = format!("`{}` is {} and uses nothing", record.name, record.state);
+        let why = format!("`{}` is {}, so it has no resource usage", record.name, record.state);
         return Err(ApiError::Conflict(why));
     }
     let filter = Filter { container: Some(record.id), ..Filter::default() };
@@ -178,7 +178,7 @@ async fn measure(
         Ok(None | Some(Err(RuntimeError::NotFound { .. }))) => Ok(None),
         Ok(Some(Err(why))) => Err(why),
         Err(_) => {
-            debug!(container = %record.name, "was not measured in time");
+            debug!(container = %record.name, "timed out reading resource usage");
             Ok(None)
         }
     }

@@ -46,7 +46,7 @@ pub(super) async fn start(
         let planned = planned.map_err(ApiError::Cluster)?;
         return Ok(Json(render::planned_upgrade(&view, &planned)));
     }
-    let no_binary = || ApiError::Invalid(vec!["program: say which one to run".to_owned()]);
+    let no_binary = || ApiError::Invalid(vec!["program: specify the new binary".to_owned()]);
     let (binary, signature) = (binary.ok_or_else(no_binary)?, payload.signature);
     let info = app.backend.cluster.check_binary(binary, signature.as_deref()).await;
     let info = info.map_err(ApiError::Cluster)?;
@@ -64,7 +64,7 @@ pub(super) async fn control(
         wire::UpgradeVerb::Resume => UpgradeVerb::Resume,
         wire::UpgradeVerb::Abort => UpgradeVerb::Abort,
         wire::UpgradeVerb::Other(other) => {
-            let why = format!("action: `{other}` is not known; use pause, resume or abort");
+            let why = format!("action: unknown value `{other}`; use pause, resume or abort");
             return Err(ApiError::Invalid(vec![why]));
         }
     };

@@ -40,21 +40,21 @@ pub(super) fn routes() -> Vec<Route> {
             .summary("Lists the volumes and paths that have backups configured, or that are lost")
             .list_response::<wire::VolumeProtection>("Volumes and paths"),
         Route::post(CHECK, ADMIN, check)
-            .summary("Tries the repository of a volume or path without a backup, and creates it if it is new")
+            .summary("Tests the repository of a volume or path without making a backup, and creates it if it is new")
             .json_body::<VolumeBackupRequest>()
             .response::<wire::VolumeBackupChecked>("200", "The repository"),
         Route::post(CREATE, ADMIN, create)
-            .summary("Backs up a volume or path with restic, and answers when that is done")
+            .summary("Backs up a volume or path with restic, and responds when the backup is complete")
             .json_body::<VolumeBackupRequest>()
             .response::<wire::VolumeBackedUp>("200", "The backup"),
         Route::post(LIST, ADMIN, list)
-            .summary("Lists the backups of a volume or path, the oldest first")
+            .summary("Lists the backups of a volume or path, oldest first")
             .json_body::<VolumeBackupRequest>()
             .list_response::<wire::VolumeSnapshot>("Backups"),
         Route::post(RESTORE, ADMIN, restore)
-            .summary("Restores a volume or path that no running container uses, and keeps its present data aside")
+            .summary("Restores a volume or path that no running container uses, and sets its current data aside")
             .json_body::<VolumeBackupRequest>()
-            .response::<wire::VolumeRestored>("200", "The backup, and where the previous data is"),
+            .response::<wire::VolumeRestored>("200", "The backup, and the location of the previous data"),
     ]
 }
 
@@ -103,7 +103,7 @@ async fn restore(
 
 fn refuse_restore_fields(request: &VolumeBackupRequest) -> ApiResult<()> {
     match request.snapshot.as_ref().or(request.from.as_ref()) {
-        Some(_) => Err(invalid("`snapshot` and `from` are for a restore".to_owned())),
+        Some(_) => Err(invalid("`snapshot` and `from` apply only to a restore".to_owned())),
         None => Ok(()),
     }
 }
@@ -135,14 +135,14 @@ impl<'a> DataNodes<'a> {
         let is_intact = self.living.iter().any(|node| !lost.contains(node));
         let why = match (self.requested, &self.living[..]) {
             (_, [_, ..]) if self.source.is_moving(self.view) => {
-                "is being moved; wait for the end of the move".to_owned()
+                "is being moved; wait for the move to finish".to_owned()
             }
             (Some(node), nodes) if is_restore && is_intact && !nodes.contains(&node) => {
                 format!("is on {living}, where its services would stay; restore it there")
             }
             (Some(node), _) | (None, &[node]) => return Ok(node),
             (None, []) if !is_restore && self.dead.is_empty() && !lost.is_empty() => {
-                "is lost, as its node is no longer in the cluster".to_owned()
+                "is lost, because its node is no longer in the cluster".to_owned()
             }
             (None, []) if self.dead.is_empty() => return Ok(self.view.me),
             (None, []) if is_restore => {
@@ -166,7 +166,7 @@ async fn run<T: Serialize>(
     let (source, repository) = (parse_source(&request.volume)?, parse_repository(&request)?);
     let options = BackupOptions { verify: request.verify, new_repository: request.new_repository };
     if (options.verify || options.new_repository) && path != CREATE {
-        return Err(invalid("`verify` and `new_repository` are for a backup".to_owned()));
+        return Err(invalid("`verify` and `new_repository` apply only to a backup".to_owned()));
     }
     if node != app.backend.view().me {
         return forward(app, node, path, request).await;
@@ -213,7 +213,7 @@ fn parse_repository(
         bucket_lookup: request.s3_bucket_lookup.clone(),
     };
     let Some(text) = &request.repository else {
-        let error = || invalid("`secrets` and the options for S3 need a `repository`".to_owned());
+        let error = || invalid("`secrets` and the S3 options require a `repository`".to_owned());
         let has_no_options = request.secrets.is_empty() && s3 == S3Options::default();
         return has_no_options.then_some(None).ok_or_else(error);
     };
@@ -224,7 +224,7 @@ fn parse_repository(
     for (name, value) in &request.secrets {
         let known = BackupCredential::ALL.into_iter().find(|(known, _)| known == name);
         let (_, credential) =
-            known.ok_or_else(|| invalid(format!("secrets: `{name}` is not known")))?;
+            known.ok_or_else(|| invalid(format!("secrets: unknown name `{name}`")))?;
         credentials.insert(credential, value.0.clone());
     }
     Ok(Some((repository, credentials)))

@@ -23,12 +23,12 @@ use crate::{
 pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::get("/v1/volume-locations", read(Cluster), locations)
-            .summary("Lists the nodes that have local volumes and the data of bind mounts, with their moves")
+            .summary("Lists the nodes that hold local volumes and bind mount data, with any moves")
             .query::<LocationsQuery>()
             .list_response::<wire::VolumeLocation>("The locations"),
         Route::post("/v1/nodes/{id}/volume-moves", deploy(Cluster), start)
             .on_named_node()
-            .summary("Starts or cancels the move of a node's data, with its services, to another node")
+            .summary("Starts or cancels moving a node's data and its services to another node")
             .json_body::<wire::MoveVolume>()
             .response::<wire::VolumeLocation>("200", "The data's location, with the move"),
     ]

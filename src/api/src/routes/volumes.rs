@@ -33,7 +33,7 @@ use crate::{
 pub(super) struct VolumesQuery {
     /// Only volumes of this project.
     project: Option<String>,
-    /// Also volumes that no deployment created.
+    /// Include volumes that no deployment created.
     #[serde(default)]
     all: bool,
 }
@@ -42,7 +42,7 @@ pub(super) struct VolumesQuery {
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(super) struct VolumeQuery {
-    /// The node's id or name; needed where several nodes have a volume of the name.
+    /// The node's id or name; required if several nodes have a volume with this name.
     node: Option<String>,
 }
 
@@ -151,7 +151,7 @@ pub(super) async fn remove(
         return forget(&app, data).await;
     }
     if !has_project(&volume) {
-        let why = format!("volume `{}` was not made by Fizz, which leaves it alone", volume.name);
+        let why = format!("volume `{}` was not created by Fizz; remove it yourself", volume.name);
         return Err(ApiError::Conflict(why));
     }
     let view = app.backend.view();
@@ -180,10 +180,10 @@ async fn forget(app: &App, data: &wire::Data) -> ApiResult<StatusCode> {
         return Err(ApiError::Refused(Refusal::Conflict(
             match data.kind == wire::DataKind::Path {
                 true => {
-                    format!("Fizz removes no paths: remove {description} on {node_name} yourself")
+                    format!("Fizz keeps paths: remove {description} on {node_name} yourself")
                 }
                 false => format!(
-                    "{description} is on {node_name}, which is dead: remove it when that node has returned"
+                    "{description} is on {node_name}, which is dead: remove it when that node is back online"
                 ),
             },
         )));

@@ -64,7 +64,7 @@ impl Account {
         }
         let external_account = external_account.map(|(id, key)| {
             let key = URL_SAFE_NO_PAD.decode(key.trim_end_matches('=')).map(Zeroizing::new);
-            let key = key.map_err(|_| "the key of the external account is not base64url")?;
+            let key = key.map_err(|_| "the external account key is not valid base64url")?;
             Ok::<_, String>(ExternalAccountKey::new(id, &key))
         });
         let external_account = external_account.transpose()?;

@@ -57,9 +57,10 @@ impl HttpClient {
         });
         match roots {
             _ if !store.is_empty() => {}
-            Some(_) => return Err("the authority's root is no certificate in PEM".to_owned()),
+            Some(_) => return Err("the CA's root is not a PEM certificate".to_owned()),
             None => {
-                return Err("this node trusts no certificates; install ca-certificates".to_owned());
+                return Err("this node has no trusted root certificates; install ca-certificates"
+                    .to_owned());
             }
         }
         let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
@@ -81,7 +82,7 @@ impl HttpClient {
     ) -> Result<BytesResponse, Box<dyn Error + Send + Sync>> {
         let uri = request.uri().clone();
         let authority = uri.authority().filter(|_| uri.scheme() == Some(&Scheme::HTTPS));
-        let authority = authority.ok_or("ACME needs a URL that begins with `https://`")?;
+        let authority = authority.ok_or("the ACME URL must start with `https://`")?;
         let host = authority.host().trim_matches(['[', ']']).to_owned();
         let stream = TcpStream::connect((host.as_str(), uri.port_u16().unwrap_or(443))).await?;
         let stream = self.tls.connect(ServerName::try_from(host)?, stream).await?;
@@ -114,7 +115,7 @@ impl instant_acme::HttpClient for HttpClient {
             let why = match timeout(REQUEST_TIMEOUT, client.send(request)).await {
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(error)) => with_causes(&*error),
-                Err(_) => format!("no answer in {} s", REQUEST_TIMEOUT.as_secs()),
+                Err(_) => format!("no response within {} s", REQUEST_TIMEOUT.as_secs()),
             };
             Err(instant_acme::Error::Other(Box::new(Unreachable(format!("{uri}: {why}")))))
         })

@@ -124,8 +124,8 @@ impl HttpResponse {
         while let Some(chunk) = self.chunk().await? {
             if body.len() + chunk.len() > bytes_max {
                 return Err(CliError::Daemon {
-                    message: format!("the daemon's answer is longer than {bytes_max} bytes"),
-                    hint: "ask for less: one project, one service, one container".into(),
+                    message: format!("the daemon's response is larger than {bytes_max} bytes"),
+                    hint: "limit the request to one project, service or container".into(),
                 });
             }
             body.extend_from_slice(&chunk);
@@ -150,9 +150,9 @@ impl HttpResponse {
 pub(crate) fn not_a_daemon(daemon: &Daemon, error: &dyn std::fmt::Display) -> CliError {
     daemon.probe_before_next_use();
     CliError::Daemon {
-        message: format!("what answers at {daemon} is not a Fizz daemon, or it broke off: {error}"),
+        message: format!("the server at {daemon} is not a Fizz daemon, or disconnected: {error}"),
         hint: format!(
-            "see that this is {}, and the daemon's log (`{}`)",
+            "check that this is {}, and check the daemon's log (`{}`)",
             daemon.expected_address(),
             daemon.command_on_daemon_host("journalctl -u fizz")
         ),
@@ -162,9 +162,9 @@ pub(crate) fn not_a_daemon(daemon: &Daemon, error: &dyn std::fmt::Display) -> Cl
 fn connection_lost(daemon: &Daemon, error: &hyper::Error) -> CliError {
     daemon.probe_before_next_use();
     CliError::Daemon {
-        message: format!("the daemon at {daemon} broke off in the middle of an answer: {error}"),
+        message: format!("the daemon at {daemon} disconnected during a response: {error}"),
         hint: format!(
-            "see whether it stopped or restarted: `{}`",
+            "check whether it stopped or restarted: `{}`",
             daemon.command_on_daemon_host("journalctl -u fizz")
         ),
     }

@@ -73,7 +73,7 @@ impl Daemon {
         }
         context.socket.map(|socket| Self::Local(socket.into())).ok_or_else(|| {
             CliError::Usage(format!(
-                "context `{name}` has neither `ssh` nor `at` nor `socket`: this release of Fizz knows no other way to a daemon"
+                "context `{name}` has no `ssh`, `at` or `socket`; this version of Fizz supports no other way to connect"
             ))
         })
     }
@@ -86,12 +86,12 @@ impl Daemon {
         let path = host.strip_prefix("unix://").unwrap_or(host);
         if let Some(node) = host.strip_prefix("ssh://") {
             return Err(CliError::Usage(format!(
-                "a daemon behind SSH has a context: make one with `fizz context create NAME --ssh ssh://{node}`"
+                "connecting over SSH requires a context; create one with `fizz context create NAME --ssh ssh://{node}`"
             )));
         }
         if host.contains("://") && !host.starts_with("unix://") || !path.starts_with('/') {
             return Err(CliError::Usage(format!(
-                "`{host}` can't be a daemon's address: use unix:///absolute/path or https://node"
+                "`{host}` is not a valid daemon address; use unix:///absolute/path or https://node"
             )));
         }
         Ok(Self::Local(path.into()))
@@ -140,7 +140,7 @@ impl Daemon {
             Self::Tls(endpoint) if problem.kind == ProblemKind::Unauthenticated => {
                 let file = endpoint.token_file().display();
                 problem.hint = format!(
-                    "make another token on a node with `fizz access create`, and write it to {file}"
+                    "create a new token on a node with `fizz access create`, and save it to {file}"
                 );
                 problem
             }
@@ -206,17 +206,17 @@ impl fmt::Display for Daemon {
 /// The error for a socket to which no connection is possible, with a hint for its cause.
 fn connect_error(socket: &Path, error: &io::Error) -> CliError {
     let path = socket.display();
-    let start_hint = "start it with `sudo systemctl start fizz` or `sudo fizz daemon`, or name another \
-                 one with `--host unix:///path` or `--context NAME`";
+    let start_hint = "start it with `sudo systemctl start fizz` or `sudo fizz daemon`, or select another daemon with \
+         `--host unix:///path` or `--context NAME`";
     let group_hint = "join the group `fizz` (`sudo usermod -aG fizz \"$USER\"`, then log in again), or use \
                 sudo";
     let is_kind = |kind| error.kind() == kind;
     let (message, hint) = if is_kind(io::ErrorKind::NotFound) {
-        (format!("the Fizz daemon does not run: there is no socket {path}"), start_hint)
+        (format!("the Fizz daemon is not running: socket {path} does not exist"), start_hint)
     } else if is_kind(io::ErrorKind::ConnectionRefused) {
-        (format!("the Fizz daemon does not run: nobody listens at {path}"), start_hint)
+        (format!("the Fizz daemon is not running: nothing is listening on {path}"), start_hint)
     } else if is_kind(io::ErrorKind::PermissionDenied) {
-        (format!("you may not talk to the Fizz daemon: no permission for {path}"), group_hint)
+        (format!("can't connect to the Fizz daemon: permission denied for {path}"), group_hint)
     } else {
         (format!("can't reach the Fizz daemon at {path}: {error}"), start_hint)
     };

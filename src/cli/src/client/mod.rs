@@ -84,7 +84,7 @@ impl Client {
             return Ok(());
         }
         Err(CliError::Usage(format!(
-            "`fizz {command}` is about one node, and any of {} may answer: make a context for the one that you mean, as by \
+            "`fizz {command}` applies to a single node, but any of {} may respond; create a context for that node with \
              `fizz context create NODE {options}`",
             nodes.join(", "),
         )))
@@ -242,7 +242,7 @@ impl Client {
             .header(header::CONTENT_TYPE, "application/json");
         let reply = self.send_with_failover(request, json_body(body)?).await?;
         if reply.status != StatusCode::SWITCHING_PROTOCOLS {
-            return Err(malformed_response("it did not switch to a session"));
+            return Err(malformed_response("the connection was not upgraded to a session"));
         }
         Ok(Session::new(reply.upgraded().await?))
     }
@@ -284,9 +284,9 @@ impl Client {
         request: hyper::http::request::Builder,
         body: RequestBody,
     ) -> Result<HttpResponse, CliError> {
-        let request = request.body(body).map_err(|error| {
-            CliError::Usage(format!("this can't be asked of the daemon: {error}"))
-        })?;
+        let request = request
+            .body(body)
+            .map_err(|error| CliError::Usage(format!("can't build the request: {error}")))?;
         let (parts, body) = request.into_parts();
         // A request with a body can't be repeated. Commands begin with a request that has none.
         let mut remaining_nodes =
@@ -332,8 +332,8 @@ impl Client {
                 && !self.is_responsive().await
             {
                 output.warn(&format!(
-                    "the daemon at {} does not answer; this command waits on\n  hint: `{}` shows whether it runs, `{}` \
-                     what it does",
+                    "the daemon at {} is not responding; still waiting\n  hint: check its status with `{}` and its log \
+                     with `{}`",
                     self.daemon,
                     self.daemon.command_on_daemon_host("systemctl status fizz"),
                     self.daemon.command_on_daemon_host("journalctl -u fizz"),
@@ -371,7 +371,7 @@ impl Client {
         match version {
             Some(version) => CliError::Daemon {
                 message: format!(
-                    "the daemon (Fizz {}, API {}) does not know what this command (Fizz {}) asks: {status}",
+                    "the daemon (Fizz {}, API {}) does not support this request from the client (Fizz {}): {status}",
                     version.version,
                     version.api,
                     env!("CARGO_PKG_VERSION"),
@@ -386,7 +386,7 @@ impl Client {
 
 fn json_body(body: &impl Serialize) -> Result<RequestBody, CliError> {
     let bytes = serde_json::to_vec(body)
-        .map_err(|error| CliError::Usage(format!("this can't be asked of the daemon: {error}")))?;
+        .map_err(|error| CliError::Usage(format!("can't build the request: {error}")))?;
     Ok(full_body(bytes))
 }
 

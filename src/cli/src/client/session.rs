@@ -41,7 +41,7 @@ fn decode_frame(bytes: &[u8]) -> Result<Option<(Frame, usize)>, CliError> {
     let [kind, length @ ..] = *header;
     let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
     if length > frame::BYTES_MAX {
-        return Err(malformed_response("a frame of the session is too long"));
+        return Err(malformed_response("a session frame is too long"));
     }
     let Some(payload) = rest.get(..length) else { return Ok(None) };
     let frame = match kind {
@@ -50,7 +50,7 @@ fn decode_frame(bytes: &[u8]) -> Result<Option<(Frame, usize)>, CliError> {
         frame::EXIT => match payload.try_into() {
             Ok(status) => Frame::Exit(i64::from_be_bytes(status)),
             Err(_) => {
-                return Err(malformed_response("the session's exit status has no eight bytes"));
+                return Err(malformed_response("the session's exit status is not 8 bytes long"));
             }
         },
         frame::ERROR => Frame::Error(match serde_json::from_slice::<wire::Problem>(payload) {
@@ -58,9 +58,7 @@ fn decode_frame(bytes: &[u8]) -> Result<Option<(Frame, usize)>, CliError> {
             Err(_) => String::from_utf8_lossy(payload).into_owned(),
         }),
         _ => {
-            return Err(malformed_response(&format!(
-                "the session has a frame of the unknown kind {kind}"
-            )));
+            return Err(malformed_response(&format!("unknown session frame type {kind}")));
         }
     };
     Ok(Some((frame, HEADER_BYTES + length)))
@@ -93,7 +91,7 @@ impl Session {
                 return Ok(Some(frame));
             }
             let read = self.reader.read_buf(&mut self.buffer).await;
-            if read.map_err(CliError::io("the session broke off"))? == 0 {
+            if read.map_err(CliError::io("the session was interrupted"))? == 0 {
                 return Ok(None);
             }
         }
@@ -129,7 +127,7 @@ impl SessionWriter {
             self.0.write_all(&encode_frame(kind, payload)).await?;
             self.0.flush().await
         };
-        result.await.map_err(CliError::io("the session broke off"))
+        result.await.map_err(CliError::io("the session was interrupted"))
     }
 }
 

@@ -99,8 +99,8 @@ fn parse_document<T: DeserializeOwned>(line: &[u8]) -> Result<T, CliError> {
 /// The error for a response that does not follow the protocol, such as one from a daemon of another version.
 pub(crate) fn malformed_response(reason: &str) -> CliError {
     CliError::Daemon {
-        message: format!("the daemon's answer can't be understood: {reason}"),
-        hint: "compare both versions with `fizz version`; they should be the same".into(),
+        message: format!("invalid response from the daemon: {reason}"),
+        hint: "check with `fizz version` that the client and daemon versions match".into(),
     }
 }
 

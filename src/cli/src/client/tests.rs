@@ -211,7 +211,7 @@ async fn a_session_carries_input_output_and_exit_status() {
 async fn the_error_without_a_daemon_says_how_to_start_it() {
     let client = Client::for_host("unix:///no/such/fizz.sock").unwrap();
     let error = client.get::<Value>(&Route::new(&["version"])).await.unwrap_err().to_string();
-    assert!(error.contains("does not run") && error.contains("systemctl start fizz"), "{error}");
+    assert!(error.contains("is not running") && error.contains("systemctl start fizz"), "{error}");
     assert!(Client::for_host("tcp://1.2.3.4:5").is_err());
     assert!(Client::for_host("relative.sock").is_err());
 }
@@ -223,7 +223,7 @@ async fn the_error_for_an_abandoned_socket_says_that_nobody_listens() {
     let client = Client::for_host(path.to_str().unwrap()).unwrap();
     let error = client.get::<Value>(&Route::new(&["version"])).await.unwrap_err().to_string();
     std::fs::remove_file(path).unwrap();
-    assert!(error.contains("nobody listens"), "{error}");
+    assert!(error.contains("nothing is listening"), "{error}");
 }
 
 /// Waits for a response that takes this long, from a daemon that accepts no connection.
@@ -250,7 +250,7 @@ async fn a_stuck_daemon_is_reported_once_and_the_command_keeps_waiting() {
         let output = test.output().unwrap();
         assert!(output.status.success(), "{output:?}");
         let stderr = String::from_utf8_lossy(&output.stderr);
-        for text in ["does not answer; this command waits on", "systemctl status fizz"] {
+        for text in ["is not responding; still waiting", "systemctl status fizz"] {
             assert_eq!(stderr.matches(text).count(), warnings, "{seconds} s: {stderr}");
         }
     }
@@ -339,6 +339,9 @@ async fn a_node_that_is_not_ready_is_skipped_and_the_error_for_a_revoked_token_n
     assert_eq!(not_ready, (Err("wait\n  hint: ?".to_owned()), false));
     assert_eq!(skipped, (Ok(nodes), false));
     let error = revoked.0.unwrap_err();
-    assert!(error.starts_with("the access token was revoked\n  hint: make another"), "{error}");
-    assert!(error.ends_with(&format!("write it to {}", file.display())) && revoked.1, "{error}");
+    assert!(
+        error.starts_with("the access token was revoked\n  hint: create a new token"),
+        "{error}"
+    );
+    assert!(error.ends_with(&format!("save it to {}", file.display())) && revoked.1, "{error}");
 }

@@ -39,10 +39,10 @@ pub(crate) struct BackupArgs {
     /// Write to this file instead of standard output
     #[arg(short, long, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
     pub(crate) output: Option<PathBuf>,
-    /// Encrypt to this age key, `age1...`; can be given several times
+    /// Encrypt to this age key, `age1...` (repeatable)
     #[arg(short, long = "recipient", value_name = "KEY")]
     pub(crate) recipients: Vec<String>,
-    /// Encrypt to the age keys in this file, one on each line; can be given several times
+    /// Encrypt to the age keys in this file, one per line (repeatable)
     #[arg(short = 'R', long = "recipients-file", value_name = "FILE",
           value_hint = clap::ValueHint::FilePath)]
     pub(crate) recipients_files: Vec<PathBuf>,
@@ -56,7 +56,7 @@ pub(crate) struct BackupArgs {
 pub(crate) async fn backup(invocation: &Invocation, args: BackupArgs) -> Result<(), CliError> {
     if args.output.is_none() && io::stdout().is_terminal() {
         return Err(CliError::Usage(
-            "a backup is no text for a terminal: name a file with -o, or redirect the output"
+            "refusing to write a backup to a terminal; specify a file with -o, or redirect the output"
                 .into(),
         ));
     }
@@ -108,7 +108,7 @@ fn recipients(args: &BackupArgs) -> Result<Vec<String>, CliError> {
             keys.push(parse_recipient(line).map_err(error_at)?);
         }
         if keys.len() == previous_count {
-            return Err(CliError::Usage(format!("{} has no age key", path.display())));
+            return Err(CliError::Usage(format!("{} contains no age key", path.display())));
         }
     }
     Ok(keys)
@@ -117,16 +117,15 @@ fn recipients(args: &BackupArgs) -> Result<Vec<String>, CliError> {
 fn parse_recipient(text: &str) -> Result<String, String> {
     if text.starts_with("ssh-") {
         return Err(
-            "fizz encrypts to age keys (`age1...`), not to SSH keys: make one with `age-keygen`"
-                .into(),
+            "SSH keys are not supported; generate an age key (`age1...`) with `age-keygen`".into(),
         );
     }
     if text.starts_with("AGE-SECRET-KEY-") {
-        return Err("this is a secret key: use its public one, which `age-keygen -y` prints".into());
+        return Err("this is a secret key; use its public key, which `age-keygen -y` prints".into());
     }
     let key: x25519::Recipient = text.parse().map_err(|error| {
         format!(
-            "`{text}` is no age key ({error}): `age-keygen` makes one, which begins with `age1`"
+            "`{text}` is not a valid age key ({error}); generate one with `age-keygen` (it starts with `age1`)"
         )
     })?;
     Ok(key.to_string())
@@ -147,7 +146,7 @@ pub(crate) fn read_passphrase_file(path: &Path) -> Result<SecretString, CliError
     let text = read_secret_file(path)?;
     let line = text.trim_end_matches(['\n', '\r']);
     if line.is_empty() || line.contains('\n') {
-        let message = format!("{} must have a passphrase, on one line", path.display());
+        let message = format!("{} must contain a passphrase on a single line", path.display());
         return Err(CliError::Usage(message));
     }
     Ok(line.to_owned().into())
@@ -157,7 +156,7 @@ pub(crate) fn read_passphrase_file(path: &Path) -> Result<SecretString, CliError
 async fn prompt_for_passphrase(output: &Output) -> Result<SecretString, CliError> {
     if !io::stdin().is_terminal() {
         return Err(CliError::Usage(
-            "a backup has every secret, so it is encrypted: name an age key with -r or -R, or give a passphrase \
+            "a backup contains all secrets and must be encrypted; specify an age key with -r or -R, or a passphrase \
              with --passphrase-file"
                 .into(),
         ));
@@ -166,9 +165,9 @@ async fn prompt_for_passphrase(output: &Output) -> Result<SecretString, CliError
     if first.is_empty() {
         return Err(CliError::Usage("the passphrase is empty".into()));
     }
-    let second = terminal::ask_secret(output, "The same again: ").await?;
+    let second = terminal::ask_secret(output, "Confirm passphrase: ").await?;
     if *first != *second {
-        return Err(CliError::Usage("the passphrases are not the same".into()));
+        return Err(CliError::Usage("the passphrases don't match".into()));
     }
     Ok(first.as_str().to_owned().into())
 }
@@ -199,9 +198,9 @@ mod tests {
         let key = x25519::Identity::generate().to_public().to_string();
         assert_eq!(parse_recipient(&key), Ok(key));
         for (text, expected) in [
-            ("ssh-ed25519 AAAA", "not to SSH keys"),
-            ("AGE-SECRET-KEY-1X", "use its public one"),
-            ("age1x", "`age1x` is no age key"),
+            ("ssh-ed25519 AAAA", "SSH keys are not supported"),
+            ("AGE-SECRET-KEY-1X", "use its public key"),
+            ("age1x", "`age1x` is not a valid age key"),
         ] {
             let error = parse_recipient(text).unwrap_err();
             assert!(error.contains(expected), "{error}");

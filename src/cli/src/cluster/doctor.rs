@@ -33,7 +33,7 @@ const INDENT: &str = "             ";
 pub(crate) struct DoctorArgs<D: Args> {
     #[command(flatten)]
     pub(crate) options: DoctorOptions,
-    #[command(flatten, next_help_heading = "Settings of the daemon, where none runs")]
+    #[command(flatten, next_help_heading = "Daemon settings (used when no daemon is running)")]
     settings: D,
 }
 
@@ -43,16 +43,16 @@ pub(crate) struct DoctorOptions {
     /// The options of the daemon's settings that the command line has.
     #[arg(skip)]
     pub(crate) daemon_settings: Vec<String>,
-    /// Look at another node: its name, its id, or the beginning of that
+    /// Check another node, given by name, ID or ID prefix
     #[arg(long, value_name = "NODE", conflicts_with_all = ["all", "local"])]
     node: Option<String>,
-    /// Look at every node
+    /// Check all nodes
     #[arg(short, long, conflicts_with = "local")]
     all: bool,
-    /// Look from this command, and ask no daemon
+    /// Run the checks locally, without contacting a daemon
     #[arg(long)]
     local: bool,
-    /// Fail on warnings, too
+    /// Treat warnings as failures
     #[arg(long)]
     strict: bool,
     #[command(flatten)]
@@ -78,8 +78,8 @@ pub(crate) async fn doctor<D: Args>(
     {
         let settings = options.daemon_settings.join(", ");
         output.warn(&format!(
-            "a daemon runs, and was examined with its own settings: {settings} had no effect; with --local \
-             this command looks by itself, with the settings that it is given"
+            "the running daemon was checked with its own settings, so {settings} had no effect; use --local to run the \
+             checks without the daemon, with the settings you pass"
         ));
     }
     match options.listing.format {
@@ -117,7 +117,7 @@ async fn examine_local<D: Args>(
             Err(error) => {
                 let message = error.to_string();
                 let reason = message.lines().next().unwrap_or_default();
-                invocation.output.note(&format!("{reason}; this command looks by itself"));
+                invocation.output.note(&format!("{reason}; running the checks locally"));
             }
         }
     }
@@ -136,7 +136,7 @@ async fn examine_all(invocation: &Invocation) -> Result<(Vec<Examination>, Vec<S
     for (node, result) in nodes.iter().zip(join_all(requests).await) {
         match result {
             Ok(examination) => examinations.push(examination),
-            Err(error) => warnings.push(format!("node {} was not looked at: {error}", node.name)),
+            Err(error) => warnings.push(format!("node {} was not checked: {error}", node.name)),
         }
     }
     Ok((examinations, warnings))
@@ -181,7 +181,7 @@ fn state_label(state: &CheckState) -> (&str, Style) {
 
 fn write_details(text: &mut String, finding: &Finding, colour: bool, columns: Option<usize>) {
     let cure = finding.cure.iter().enumerate();
-    let cure = cure.map(|(index, step)| (if index == 0 { "do" } else { "" }, step));
+    let cure = cure.map(|(index, step)| (if index == 0 { "fix" } else { "" }, step));
     let lines = [("seen", &finding.seen), ("why", &finding.why)].into_iter().chain(cure);
     for (label, line) in lines.filter(|line| !line.1.is_empty()) {
         let label = styled(colour, FAINT, &format!("{label:5}"));
@@ -246,7 +246,7 @@ ok           udp         all 2 other members answer
 failed       mtu         too large
              seen none came
              why  it hangs
-             do   set it
+             fix  set it
                   or let it
 warning      mtu         and slow
 not checked  bpf         only root

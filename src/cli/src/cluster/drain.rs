@@ -41,18 +41,18 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// `fizz drain`.
 #[derive(Args, Debug)]
 pub(crate) struct DrainArgs {
-    /// The node: its name, its id, or the beginning of that
+    /// Node name, ID or ID prefix
     pub(crate) node: String,
-    /// Don't wait until its containers are gone
+    /// Don't wait for the containers to move
     #[arg(short, long)]
     pub(crate) detach: bool,
-    /// Stop the services that can run nowhere else, for maintenance; `fizz start` starts them again
+    /// Stop services that can't run anywhere else, for maintenance; start them again with `fizz start`
     #[arg(long, conflicts_with = "detach")]
     pub(crate) stop: bool,
-    /// How many seconds to wait at most; it goes on draining
+    /// Maximum time to wait in seconds; the drain continues after a timeout
     #[arg(short, long, value_name = "SECONDS", conflicts_with = "detach")]
     pub(crate) timeout: Option<u64>,
-    /// Do not ask for confirmation of changes to data
+    /// Don't ask to confirm changes to data
     #[arg(short, long)]
     pub(crate) yes: bool,
 }
@@ -60,7 +60,7 @@ pub(crate) struct DrainArgs {
 /// `fizz cordon` and `fizz uncordon`.
 #[derive(Args, Debug)]
 pub(crate) struct NodeArgs {
-    /// The node: its name, its id, or the beginning of that
+    /// Node name, ID or ID prefix
     pub(crate) node: String,
 }
 
@@ -78,14 +78,14 @@ pub(crate) async fn cordon(invocation: &Invocation, args: NodeArgs) -> Result<()
     let node = set_availability(invocation, &args.node, NodeAvailability::Cordoned).await?;
     invocation
         .output
-        .note(&format!("Node `{}` takes no new containers; what runs on it stays.", node.name));
+        .note(&format!("Node `{}` takes no new containers; existing ones stay.", node.name));
     Ok(())
 }
 
 /// `fizz uncordon`.
 pub(crate) async fn uncordon(invocation: &Invocation, args: NodeArgs) -> Result<(), CliError> {
     let node = set_availability(invocation, &args.node, NodeAvailability::Open).await?;
-    invocation.output.note(&format!("Node `{}` takes containers again.", node.name));
+    invocation.output.note(&format!("Node `{}` accepts containers again.", node.name));
     Ok(())
 }
 
@@ -95,7 +95,7 @@ pub(crate) async fn drain(invocation: &Invocation, args: DrainArgs) -> Result<()
     let node = set_availability(invocation, &args.node, NodeAvailability::Draining).await?;
     let output = &invocation.output;
     if args.detach {
-        output.note(&format!("Node `{0}` is draining; `fizz drain {0}` waits for it.", node.name));
+        output.note(&format!("Node `{0}` is draining; run `fizz drain {0}` to wait.", node.name));
         return Ok(());
     }
     let mut drain = Drain {
@@ -114,13 +114,13 @@ pub(crate) async fn drain(invocation: &Invocation, args: DrainArgs) -> Result<()
     drain.display.finish();
     let start_commands: Vec<String> = drain.stopped_services.iter().map(start_command).collect();
     if !start_commands.is_empty() {
-        output.note(&format!("Stopped until you start it again: {}", start_commands.join(", ")));
+        output.note(&format!("To restart stopped services, run: {}", start_commands.join(", ")));
     }
     match drained {
         Ok(Ok(())) => {
             if drain.unmovable.is_empty() {
                 output.note(&format!(
-                    "Node `{0}` is drained; `fizz uncordon {0}` gives it containers again.",
+                    "Node `{0}` is drained; run `fizz uncordon {0}` to schedule containers on it again.",
                     node.name
                 ));
                 return Ok(());
@@ -137,7 +137,7 @@ pub(crate) async fn drain(invocation: &Invocation, args: DrainArgs) -> Result<()
         Err(_) => {
             let remaining: Vec<&str> = drain.rows.values().map(|row| row.name.as_str()).collect();
             let (remaining, hint) = (remaining.join(", "), interrupted_text(&node.name));
-            Err(CliError::Failed(format!("timeout: still there: {remaining}\n  hint: {hint}")))
+            Err(CliError::Failed(format!("timed out waiting for {remaining}\n  hint: {hint}")))
         }
     }
 }
@@ -149,7 +149,7 @@ fn start_command((project, service): &(String, String)) -> String {
 
 fn interrupted_text(node: &str) -> String {
     format!(
-        "node `{node}` goes on draining; `fizz drain {node}` waits again, `fizz uncordon {node}` ends it"
+        "node `{node}` is still draining; run `fizz drain {node}` to keep waiting, or `fizz uncordon {node}` to cancel"
     )
 }
 
@@ -182,8 +182,8 @@ impl Drain<'_> {
             let node: Node = client.get(&Route::new(&["nodes", &self.node.id])).await?;
             if node.state == NodeState::Dead {
                 return Err(CliError::Failed(format!(
-                    "node `{}` died while it was draining\n  hint: `fizz ps -a` shows which of its containers run \
-                     on other nodes",
+                    "node `{}` went down while draining\n  hint: run `fizz ps -a` to see which of its containers are \
+                     running on other nodes",
                     node.name
                 )));
             }
@@ -192,14 +192,14 @@ impl Drain<'_> {
             has_started |= is_draining;
             if has_started && !is_draining {
                 return Err(CliError::Failed(format!(
-                    "node `{}` is {} now: somebody ended the drain",
+                    "node `{}` is now {}: the drain was cancelled",
                     node.name, node.availability
                 )));
             }
             if !has_started && start_deadline <= Instant::now() {
                 return Err(CliError::Failed(format!(
-                    "node `{0}` is still {1}: somebody ended the drain at once, or that node can't be reached\n  \
-                     hint: `fizz nodes` shows its state, `fizz drain {0}` tries again",
+                    "node `{0}` is still {1}: the drain was cancelled immediately, or the node is unreachable\n  hint: \
+                     check its state with `fizz nodes`, and retry with `fizz drain {0}`",
                     node.name, node.availability
                 )));
             }
@@ -289,11 +289,11 @@ impl Drain<'_> {
         let (names, node) = (names.join(", "), &self.node.name);
         let stop_hint = match self.stop_unmovable || self.stoppable_services.is_empty() {
             true => String::new(),
-            false => format!("`fizz drain --stop {node}` stops it for maintenance, "),
+            false => format!("run `fizz drain --stop {node}` to stop them for maintenance, or "),
         };
         format!(
-            "All that can leave node `{node}` has left. What can run nowhere else stays: {names}.\n  \
-             hint: {stop_hint}`fizz uncordon {node}` ends the drain"
+            "All movable containers have left node `{node}`. These can't run anywhere else and remain: {names}.\n  \
+             hint: {stop_hint}run `fizz uncordon {node}` to cancel the drain"
         )
     }
 
@@ -320,7 +320,7 @@ impl Drain<'_> {
             let explanation =
                 explanations.get(&(container.project.as_str(), container.service.as_str()));
             let reason = match container.one_off {
-                true => Some("it was started by `fizz run`, and stays until it exits".to_owned()),
+                true => Some("it was started by `fizz run` and stays until it exits".to_owned()),
                 false => explanation.and_then(|explanation| {
                     // `slot` is the replica number.
                     explain::unmovable_reason(explanation, &self.node.id, container.slot)

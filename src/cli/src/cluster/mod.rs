@@ -60,10 +60,10 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// `fizz init`.
 #[derive(Args, Debug)]
 pub(super) struct InitArgs {
-    /// Write the cluster's secret into this new file, for its owner only
+    /// Write the cluster secret to this new file, readable only by its owner
     #[arg(long, value_name = "PATH", value_hint = clap::ValueHint::FilePath)]
     pub(super) secret_file: Option<PathBuf>,
-    /// Print the cluster's secret
+    /// Print the cluster secret
     #[arg(long)]
     pub(super) show_secret: bool,
     #[command(flatten)]
@@ -73,19 +73,19 @@ pub(super) struct InitArgs {
 /// `fizz join`.
 #[derive(Args, Debug)]
 pub(super) struct JoinArgs {
-    /// A member of the cluster: HOST, or HOST:PORT where the port is not 7780
+    /// Address of a cluster member: HOST or HOST:PORT (the default port is 7780)
     pub(super) address: String,
     /// `-` reads the token from standard input
     #[arg(value_name = "-", value_parser = ["-"])]
     pub(super) stdin: Option<String>,
-    /// A token from `fizz token create`, or `-` for standard input (also FIZZ_TOKEN)
+    /// Join token from `fizz token create`, or `-` for standard input (also FIZZ_TOKEN)
     #[arg(long, conflicts_with_all = ["stdin", "token_file", "secret_file"])]
     pub(super) token: Option<String>,
-    /// A file with the token
+    /// Read the join token from this file
     #[arg(long, value_name = "FILE", conflicts_with_all = ["stdin", "secret_file"],
           value_hint = clap::ValueHint::FilePath)]
     pub(super) token_file: Option<PathBuf>,
-    /// A file with the cluster's secret, as `fizz init --secret-file` wrote it
+    /// Read the cluster secret from this file, as written by `fizz init --secret-file`
     #[arg(long, value_name = "FILE", conflicts_with = "stdin",
           value_hint = clap::ValueHint::FilePath)]
     pub(super) secret_file: Option<PathBuf>,
@@ -94,13 +94,13 @@ pub(super) struct JoinArgs {
 /// `fizz leave`.
 #[derive(Args, Debug)]
 pub(super) struct LeaveArgs {
-    /// Leave at once: do not move what runs here, and leave even if no other member can be told
+    /// Leave immediately without moving containers, even if no other member can be notified
     #[arg(short, long)]
     pub(super) force: bool,
-    /// How long what runs here may take to move to other nodes
+    /// How long to wait for containers to move to other nodes
     #[arg(long, value_name = "SPAN", default_value = "5m", value_parser = parse_lifetime)]
     pub(super) timeout: Millis,
-    /// Do not ask for confirmation of changes to data
+    /// Don't ask to confirm changes to data
     #[arg(short, long)]
     pub(super) yes: bool,
 }
@@ -108,13 +108,13 @@ pub(super) struct LeaveArgs {
 /// `fizz cluster`.
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Show the cluster as this node sees it
+    /// Show the cluster's status as seen by this node
     Status(StatusArgs),
-    /// Save what people made, with all secrets, encrypted to age keys or a passphrase
+    /// Back up the cluster's configuration and secrets, encrypted with age keys or a passphrase
     Backup(BackupArgs),
-    /// Give the cluster another key; members that are away get it when they come back
+    /// Rotate the cluster key; offline members receive it when they reconnect
     RotateKeys(RotateKeysArgs),
-    /// Upgrade all nodes, one after the other
+    /// Upgrade all nodes, one at a time
     Upgrade(UpgradeArgs),
 }
 
@@ -178,13 +178,13 @@ fn cluster_route(action: &str) -> Route {
 
 fn create_secret_file(path: &Path) -> Result<File, CliError> {
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
-    file.map_err(CliError::io(format!("can't make {} for the secret", path.display())))
+    file.map_err(CliError::io(format!("can't create the secret file {}", path.display())))
 }
 
 fn write_secret(mut file: File, path: &Path, secret: &str) -> Result<(), CliError> {
     let result = writeln!(file, "{secret}").and_then(|()| file.sync_all());
     result.map_err(CliError::io(format!(
-        "the cluster is made, but its secret could not be written to {}, so it is printed",
+        "the cluster was created, but its secret was printed because it could not be written to {}",
         path.display()
     )))
 }
@@ -192,15 +192,15 @@ fn write_secret(mut file: File, path: &Path, secret: &str) -> Result<(), CliErro
 fn created_text(cluster: &Cluster, address: &str, secret_file: Option<&Path>) -> String {
     let secret = match secret_file {
         Some(path) => format!(
-            "The cluster's secret is in {}. Keep it safe: who has it can join without a token.\n",
+            "Saved the cluster secret to {}. Keep it safe: anyone who has it can join without a token.\n",
             path.display()
         ),
         None => String::new(),
     };
     format!(
-        "Cluster `{}` is made, and node `{}` is its first member.\n{secret}\n\
-         To let another machine in, make a token here:\n    fizz token create\n\
-         and there, where `fizz daemon` runs:\n    fizz join {address} --token TOKEN",
+        "Created cluster `{}` with node `{}` as its first member.\n{secret}\nTo add another machine, create a token \
+         on this node:\n    fizz token create\nThen, with `fizz daemon` running on the other machine, run \
+         there:\n    fizz join {address} --token TOKEN",
         cluster.name, cluster.node
     )
 }
@@ -218,7 +218,7 @@ pub(super) async fn join(invocation: &Invocation, args: JoinArgs) -> Result<(), 
     let members: u32 = cluster.members.values().sum();
     let nodes = if members == 1 { "1 node".to_owned() } else { format!("{members} nodes") };
     invocation.output.note(&format!(
-        "Node `{}` is a member of cluster `{}`, which has {nodes}.",
+        "Node `{}` joined cluster `{}`, which has {nodes}.",
         cluster.node, joined.cluster
     ));
     Ok(())
@@ -248,8 +248,8 @@ fn read_join_token(args: &JoinArgs) -> Result<String, CliError> {
     let variable = || std::env::var(TOKEN_VARIABLE).ok().filter(|token| !token.is_empty());
     args.token.clone().or_else(variable).ok_or_else(|| {
         CliError::Usage(format!(
-            "a token is needed to join: get one from `fizz token create` on a member, and give it with \
-             --token, --token-file, {TOKEN_VARIABLE}, or `-` for standard input; or use --secret-file"
+            "a token is required to join; run `fizz token create` on a member, and pass the token with --token, \
+             --token-file, {TOKEN_VARIABLE} or `-` for standard input, or use --secret-file"
         ))
     })
 }
@@ -285,7 +285,7 @@ pub(super) async fn leave(invocation: &Invocation, args: LeaveArgs) -> Result<()
     }
     let cluster = wait_for_restart(client, |cluster| cluster.id.is_none()).await?;
     invocation.output.note(&format!(
-        "Node `{}` has left cluster `{}`, and is on its own.",
+        "Node `{}` left cluster `{}` and is now standalone.",
         cluster.node, old_cluster.name
     ));
     Ok(())
@@ -312,8 +312,8 @@ async fn wait_for_restart(
             Err(error) => return Err(error),
             Ok(cluster) => {
                 return Err(CliError::Failed(format!(
-                    "it is done, but the daemon is not ready after {} s: {}\n  hint: see `fizz cluster \
-                     status`, and the daemon's log (`{}`)",
+                    "the change was made, but the daemon is not ready after {} s: {}\n  hint: check `fizz cluster \
+                     status` and the daemon's log (`{}`)",
                     RESTART_TIMEOUT.as_secs(),
                     cluster.problems.join("; "),
                     client.command_on_daemon_host("journalctl -u fizz"),
@@ -336,7 +336,7 @@ pub(super) async fn cluster(
             let rotated: Rotated =
                 invocation.client.post(&cluster_route("rotate"), &json!({})).await?;
             invocation.output.note(&format!(
-                "The cluster has key number {} now. Tokens from before are of no use any more.",
+                "Rotated the cluster key to number {}. Earlier join tokens are no longer valid.",
                 rotated.key_epoch
             ));
             Ok(())
@@ -355,18 +355,18 @@ async fn status(invocation: &Invocation, args: &StatusArgs) -> Result<(), CliErr
 fn status_text(cluster: &Cluster) -> String {
     let Some(id) = &cluster.id else {
         return format!(
-            "Node `{}` is in no cluster: make one with `fizz init`, or come into one with `fizz join`",
+            "Node `{}` is not in a cluster; create one with `fizz init`, or join one with `fizz join`",
             cluster.node
         );
     };
     let members = cluster.members.iter().map(|(state, count)| format!("{count} {state}"));
     let clock = match cluster.clock_error_ms {
-        None => "not known: too few others have told theirs".to_owned(),
-        Some(0) => "as the others'".to_owned(),
+        None => "unknown: too few nodes have reported their time".to_owned(),
+        Some(0) => "in sync with the other nodes".to_owned(),
         Some(offset_ms) if offset_ms < 0 => {
-            format!("{} ms behind the others'", offset_ms.unsigned_abs())
+            format!("{} ms behind the other nodes", offset_ms.unsigned_abs())
         }
-        Some(offset_ms) => format!("{offset_ms} ms ahead of the others'"),
+        Some(offset_ms) => format!("{offset_ms} ms ahead of the other nodes"),
     };
     let ready = match cluster.problems.as_slice() {
         [] => "yes".to_owned(),
@@ -434,12 +434,12 @@ mod tests {
     fn the_message_of_init_says_how_others_join() {
         let cluster = Cluster { name: "fizz".into(), node: "a".into(), ..Cluster::default() };
         let expected = "\
-Cluster `fizz` is made, and node `a` is its first member.
-The cluster's secret is in /root/s. Keep it safe: who has it can join without a token.
+Created cluster `fizz` with node `a` as its first member.
+Saved the cluster secret to /root/s. Keep it safe: anyone who has it can join without a token.
 
-To let another machine in, make a token here:
+To add another machine, create a token on this node:
     fizz token create
-and there, where `fizz daemon` runs:
+Then, with `fizz daemon` running on the other machine, run there:
     fizz join 10.0.0.5:7780 --token TOKEN";
         assert_eq!(created_text(&cluster, "10.0.0.5:7780", Some(Path::new("/root/s"))), expected);
     }
@@ -447,7 +447,9 @@ and there, where `fizz daemon` runs:
     #[test]
     fn the_status_lists_problems() {
         let single_node = Cluster { node: "a".into(), ..Cluster::default() };
-        assert!(status_text(&single_node).contains("is in no cluster: make one with `fizz init`"));
+        assert!(
+            status_text(&single_node).contains("is not in a cluster; create one with `fizz init`")
+        );
         let cluster = Cluster {
             name: "fizz".into(),
             id: Some("00ff".into()),
@@ -465,7 +467,7 @@ Cluster   fizz (00ff)
 Members   2 alive, 1 dead
 Key       number 2
 Node      a
-Clock     30 ms behind the others'
+Clock     30 ms behind the other nodes
 Ready     no: the container runtime: no socket";
         assert_eq!(status_text(&cluster), expected);
     }

@@ -25,10 +25,10 @@ const LABELS_CHARS: usize = 40;
 /// `fizz nodes`.
 #[derive(Args, Debug)]
 pub(crate) struct NodesArgs {
-    /// Also those that have left
+    /// Include nodes that have left the cluster
     #[arg(short, long)]
     pub(crate) all: bool,
-    /// Only display ids
+    /// Only display IDs
     #[arg(short, long)]
     pub(crate) quiet: bool,
     #[command(flatten)]
@@ -41,11 +41,11 @@ pub(crate) enum NodeCommand {
     /// List nodes
     #[command(visible_alias = "list")]
     Ls(NodesArgs),
-    /// Show everything about nodes
+    /// Show detailed information about nodes
     Inspect(InspectArgs),
-    /// Give a node labels (`key=value`), and take some (`key-`)
+    /// Set (`key=value`) or remove (`key-`) node labels
     Label(LabelArgs),
-    /// Put nodes out of the cluster, and give the others another key
+    /// Remove nodes from the cluster and rotate the cluster key
     #[command(visible_alias = "remove")]
     Rm(RmArgs),
 }
@@ -53,7 +53,7 @@ pub(crate) enum NodeCommand {
 /// `fizz node inspect`.
 #[derive(Args, Debug)]
 pub(crate) struct InspectArgs {
-    /// Nodes: names, ids, or beginnings of ids
+    /// Node names, IDs or ID prefixes
     #[arg(required = true, value_name = "NODE")]
     pub(crate) nodes: Vec<String>,
 }
@@ -61,9 +61,9 @@ pub(crate) struct InspectArgs {
 /// `fizz node label`.
 #[derive(Args, Debug)]
 pub(crate) struct LabelArgs {
-    /// The node: its name, its id, or the beginning of that
+    /// Node name, ID or ID prefix
     pub(crate) node: String,
-    /// `key=value` gives a label, `key-` takes it
+    /// `key=value` sets a label, `key-` removes it
     #[arg(required = true, value_name = "LABEL", value_parser = parse_label)]
     pub(crate) labels: Vec<(String, Option<String>)>,
 }
@@ -71,13 +71,13 @@ pub(crate) struct LabelArgs {
 /// `fizz node rm`.
 #[derive(Args, Debug)]
 pub(crate) struct RmArgs {
-    /// Nodes: names, ids, or beginnings of ids
+    /// Node names, IDs or ID prefixes
     #[arg(required = true, value_name = "NODE")]
     pub(crate) nodes: Vec<String>,
-    /// Even if it is alive
+    /// Remove the node even if it is alive
     #[arg(short, long)]
     pub(crate) force: bool,
-    /// Keep the cluster's key: whoever has the node's disk can still read what members say
+    /// Don't rotate the cluster key; anyone with the node's disk can still decrypt traffic between nodes
     #[arg(long)]
     pub(crate) no_rotate: bool,
     /// Do not ask for confirmation of changes to data
@@ -93,7 +93,7 @@ fn parse_label(text: &str) -> Result<(String, Option<String>), String> {
     };
     let pair = pair.filter(|(key, _)| !key.is_empty());
     pair.map(|(key, value)| (key.to_owned(), value)).ok_or_else(|| {
-        format!("`{text}` is no label: write `key=value` to give one, and `key-` to take it")
+        format!("invalid label `{text}`: use `key=value` to set a label, or `key-` to remove it")
     })
 }
 
@@ -271,8 +271,8 @@ fn overused_token_warnings(nodes: &[Node]) -> Vec<String> {
     }
     let warning = |(token, nodes): (&str, Vec<&str>)| {
         format!(
-            "more nodes came with token {token} than it allows: {}; put out those that you do not know \
-             with `fizz node rm`",
+            "more nodes joined with token {token} than it allows: {}; remove any that you don't recognize with `fizz \
+             node rm`",
             nodes.join(", ")
         )
     };
@@ -361,7 +361,7 @@ b      0123456789ab   alive (draining)   10.0.0.6:7780   -     About a minute   
         let warnings =
             overused_token_warnings(&[node_with_token("b", true), node_with_token("c", true)]);
         assert!(
-            warnings[0].starts_with("more nodes came with token 00ff than it allows: b, c;"),
+            warnings[0].starts_with("more nodes joined with token 00ff than it allows: b, c;"),
             "{warnings:?}"
         );
     }

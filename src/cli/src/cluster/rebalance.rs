@@ -13,7 +13,7 @@ use crate::{
 /// `fizz rebalance`.
 #[derive(Args, Debug)]
 pub(crate) struct RebalanceArgs {
-    /// Show what would move, and move nothing
+    /// Show which replicas would move, without moving them
     #[arg(long)]
     pub(crate) dry_run: bool,
     #[command(flatten)]
@@ -33,12 +33,12 @@ pub(crate) async fn rebalance(
         ListFormat::Table => {}
     }
     if moves.is_empty() {
-        output.note("Nothing moves: no move would give nodes a fairer share.");
+        output.note("Nothing to move: no move would improve the balance.");
         return Ok(());
     }
     moves.iter().try_for_each(|replica_move| output.line(&move_text(replica_move)))?;
     if !args.dry_run {
-        output.note("They move one after another; `fizz ps` shows how far they are.");
+        output.note("Replicas move one at a time; `fizz ps` shows the progress.");
     }
     Ok(())
 }

@@ -36,18 +36,18 @@ const WORK_FACTOR_MAX: u8 = 22;
 /// The options of `fizz init` for backups.
 #[derive(Args, Debug, Default)]
 pub(crate) struct RestoreArgs {
-    /// Make the cluster with all that is in a backup of `fizz cluster backup`; `-` reads standard input
+    /// Restore the cluster from a file created by `fizz cluster backup`; `-` reads standard input
     #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
     pub(crate) restore: Option<PathBuf>,
-    /// A file with the age key that opens the backup; can be given several times
+    /// File with the age key that decrypts the backup; can be repeated
     #[arg(short, long = "identity", value_name = "FILE", requires = "restore",
           value_hint = clap::ValueHint::FilePath)]
     pub(crate) identities: Vec<PathBuf>,
-    /// A file with the passphrase that opens the backup
+    /// File with the passphrase that decrypts the backup
     #[arg(long, value_name = "FILE", requires = "restore", conflicts_with = "identities",
           value_hint = clap::ValueHint::FilePath)]
     pub(crate) passphrase_file: Option<PathBuf>,
-    /// Only list what the backup has
+    /// Only list the contents of the backup
     #[arg(long, requires = "restore")]
     pub(crate) dry_run: bool,
 }
@@ -72,7 +72,7 @@ pub(crate) async fn read(output: &Output, args: &RestoreArgs) -> Result<Option<B
         let plaintext =
             decryptor.decrypt(identities.iter().map(|identity| &**identity as &dyn Identity));
         let plaintext = plaintext.map_err(|error| failed(error_text(&error, by_passphrase)))?;
-        let damaged = |error: io::Error| failed(format!("it is damaged or not complete: {error}"));
+        let damaged = |error: io::Error| failed(format!("it is damaged or incomplete: {error}"));
         read_content(plaintext).map_err(damaged)?
     } else {
         content
@@ -92,12 +92,12 @@ fn error_text(error: &DecryptError, by_passphrase: bool) -> String {
     let is_wrong_key =
         matches!(error, DecryptError::DecryptionFailed | DecryptError::KeyDecryptionFailed);
     if by_passphrase && is_wrong_key {
-        return "the passphrase is not the right one".to_owned();
+        return "the passphrase is incorrect".to_owned();
     }
     if matches!(error, DecryptError::NoMatchingKeys) {
-        return "it was encrypted to other keys than these".to_owned();
+        return "none of the given keys can decrypt it".to_owned();
     }
-    format!("it is damaged or not complete: {error}")
+    format!("it is damaged or incomplete: {error}")
 }
 
 type BoxedIdentity = Box<dyn Identity + Send + Sync>;
@@ -112,18 +112,18 @@ async fn read_identities(
     let passphrase = match (&args.passphrase_file, by_passphrase) {
         (Some(path), true) => read_passphrase_file(path)?,
         (None, true) if io::stdin().is_terminal() => {
-            let question = format!("Passphrase of {name}: ");
+            let question = format!("Passphrase for {name}: ");
             SecretString::from(terminal::ask_secret(output, &question).await?.as_str().to_owned())
         }
         (None, true) => {
             return Err(CliError::Usage(format!(
-                "{name} is encrypted with a passphrase: give it with --passphrase-file"
+                "{name} is encrypted with a passphrase: provide it with --passphrase-file"
             )));
         }
         (_, false) if args.identities.is_empty() => {
             return Err(CliError::Usage(format!(
-                "{name} is encrypted to age keys: name the file that has one of them with --identity; or open it \
-                 with `age -d`, and hand over what comes out: `age -d ... | fizz init --restore -`"
+                "{name} is encrypted to age keys: pass a file that contains one of them with --identity, or decrypt the \
+                 backup first: `age -d ... | fizz init --restore -`"
             )));
         }
         (_, false) => {
@@ -147,8 +147,8 @@ fn read_identity_file(path: &Path) -> Result<Vec<BoxedIdentity>, CliError> {
         .and_then(|file| file.into_identities().ok());
     identities.filter(|identities| !identities.is_empty()).ok_or_else(|| {
         CliError::Usage(format!(
-            "{} is no file with age keys (`AGE-SECRET-KEY-1...`), as `age-keygen` makes them. With an SSH key or a \
-             plugin, open the backup with `age -d`, and hand over what comes out: `age -d ... | fizz init --restore -`",
+            "{} is not an age key file (`AGE-SECRET-KEY-1...`, as created by `age-keygen`); to use an SSH key or a \
+             plugin, decrypt the backup first: `age -d ... | fizz init --restore -`",
             path.display()
         ))
     })
@@ -170,8 +170,8 @@ pub(crate) fn listing(backup: &Backup) -> String {
         text += &columns(["DATA", "NODE", "LAST BACKUP", "REPOSITORY"], data.iter().map(data_row));
     }
     let lists: [(&str, Vec<&String>); 4] = [
-        ("Logins to registries", backup.registries.iter().map(|login| &login.registry).collect()),
-        ("Secrets of the cluster", backup.secrets.iter().map(|secret| &secret.name).collect()),
+        ("Registry logins", backup.registries.iter().map(|login| &login.registry).collect()),
+        ("Cluster secrets", backup.secrets.iter().map(|secret| &secret.name).collect()),
         ("Access tokens", backup.grants.keys().collect()),
         ("Certificates", backup.certificates.iter().map(|certificate| &certificate.name).collect()),
     ];
@@ -187,13 +187,12 @@ fn data_advice(backup: &Backup) -> Option<&'static str> {
     match &backup.data {
         Some(data) if data.is_empty() => None,
         Some(_) => Some(
-            "Services with data wait until it is back. Join the other nodes, and run `fizz volume restore --all`.",
+            "Services with data wait until it is restored. Join the other nodes, then run `fizz volume restore --all`.",
         ),
         None if backup.projects.is_empty() => None,
         None => Some(
-            "The backup does not list the volumes. Services whose data has `x-fizz.backup` wait for \
-             `fizz volume restore --all`. Other services start at once, with empty volumes unless you have \
-             restored them.",
+            "The backup does not list the volumes. Services whose data has `x-fizz.backup` wait for `fizz volume \
+             restore --all`. Other services start immediately, with empty volumes unless you have restored them.",
         ),
     }
 }
@@ -239,7 +238,7 @@ pub(crate) fn restored_text(backup: &Backup, node: &str) -> String {
     let projects: Vec<&str> = backup.projects.keys().map(String::as_str).collect();
     let mut text = match projects.as_slice() {
         [] => "The backup has no projects.".to_owned(),
-        projects => format!("What the backup has is starting: {}.", projects.join(", ")),
+        projects => format!("Starting the restored projects: {}.", projects.join(", ")),
     };
     text.extend(data_advice(backup).map(|advice| format!("\n{advice}")));
     if !backup.grants.is_empty() {
@@ -257,7 +256,7 @@ pub(crate) fn restored_text(backup: &Backup, node: &str) -> String {
         |saved: &&SavedNode| saved.name == node && saved.availability != NodeAvailability::Open;
     if let Some(saved) = backup.nodes.values().find(is_cordoned) {
         text += &format!(
-            "\nNode `{node}` is {} as it was, and gets no containers: `fizz uncordon {node}` changes that.",
+            "\nNode `{node}` is still {} and gets no containers; run `fizz uncordon {node}` to allow them.",
             saved.availability
         );
     }
@@ -341,7 +340,7 @@ mod tests {
         assert!(listing.starts_with("Backup of cluster `home`, made "), "{listing}");
         assert!(listing.ends_with("\ncellar   draining       disk=ssd"), "{listing}");
         let result = restored_text(&backup, "cellar");
-        assert!(result.ends_with("`fizz uncordon cellar` changes that."), "{result}");
+        assert!(result.ends_with("`fizz uncordon cellar` to allow them."), "{result}");
         assert_eq!(restored_text(&backup, "attic"), "The backup has no projects.");
     }
 }

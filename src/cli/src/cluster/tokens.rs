@@ -19,12 +19,12 @@ use crate::{
 /// `fizz token`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenCommand {
-    /// Make a token, and print it
+    /// Create a join token and print it
     Create(CreateArgs),
     /// List tokens
     #[command(visible_alias = "list")]
     Ls(LsArgs),
-    /// Make tokens useless
+    /// Revoke tokens
     #[command(visible_alias = "rm")]
     Revoke(RevokeArgs),
 }
@@ -32,10 +32,10 @@ pub(crate) enum TokenCommand {
 /// `fizz token create`.
 #[derive(Args, Debug)]
 pub(crate) struct CreateArgs {
-    /// How long it is good: 30m, 12h, 7d
+    /// How long the token is valid, such as 30m, 12h or 7d
     #[arg(long, value_name = "SPAN", default_value = "1h", value_parser = parse_lifetime)]
     pub(crate) ttl: Millis,
-    /// How many nodes may come with it; 0 is any number
+    /// How many nodes can join with the token; 0 means unlimited
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(crate) uses: u16,
 }
@@ -43,7 +43,7 @@ pub(crate) struct CreateArgs {
 /// `fizz token ls`.
 #[derive(Args, Debug)]
 pub(crate) struct LsArgs {
-    /// Only display ids
+    /// Only display IDs
     #[arg(short, long)]
     pub(crate) quiet: bool,
     #[command(flatten)]
@@ -53,7 +53,7 @@ pub(crate) struct LsArgs {
 /// `fizz token revoke`.
 #[derive(Args, Debug)]
 pub(crate) struct RevokeArgs {
-    /// Ids of tokens, as `fizz token ls` shows them
+    /// Token IDs, as shown by `fizz token ls`
     #[arg(required = true, value_name = "ID")]
     pub(crate) ids: Vec<String>,
 }
@@ -62,7 +62,7 @@ pub(crate) struct RevokeArgs {
 pub(crate) fn parse_lifetime(text: &str) -> Result<Millis, String> {
     parse_duration(text)
         .filter(|millis| millis.0 > 0)
-        .ok_or_else(|| format!("`{text}` is no span of time: write 30m, 12h or 7d"))
+        .ok_or_else(|| format!("invalid duration `{text}`: use a value such as 30m, 12h or 7d"))
 }
 
 /// `fizz token`.
@@ -143,7 +143,7 @@ mod tests {
         assert_eq!(parse_lifetime("90m"), Ok(Millis(5_400_000)));
         assert_eq!(parse_lifetime("7d"), Ok(Millis(604_800_000)));
         for invalid in ["", "0s", "soon", "1"] {
-            assert!(parse_lifetime(invalid).unwrap_err().contains("write 30m"), "{invalid}");
+            assert!(parse_lifetime(invalid).unwrap_err().contains("such as 30m"), "{invalid}");
         }
     }
 

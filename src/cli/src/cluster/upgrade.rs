@@ -20,13 +20,13 @@ use crate::{
 #[derive(Args, Debug)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct UpgradeArgs {
-    /// The program that all nodes are to run, by default this `fizz`; a signature is taken from FILE.minisig
+    /// The binary to install on all nodes, by default this `fizz`; its signature is read from FILE.minisig
     #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
     file: Option<PathBuf>,
-    /// The first node to run it [default: the first by name]
+    /// The node to upgrade first [default: the first by name]
     #[arg(long, value_name = "NODE")]
     canary: Option<String>,
-    /// Show the order and what would hold it back, and change nothing
+    /// Show the upgrade order and anything that would block it, without changing anything
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -38,13 +38,13 @@ pub(crate) struct UpgradeArgs {
 /// The subcommands of `fizz cluster upgrade`, which control an upgrade in progress.
 #[derive(Debug, Subcommand)]
 enum UpgradeCommand {
-    /// Show how far each node is
+    /// Show the upgrade progress of each node
     Status(ControlArgs),
-    /// Let no further node begin for now
+    /// Pause the upgrade before the next node starts
     Pause(ControlArgs),
-    /// Continue; a node that has failed tries again
+    /// Resume the upgrade, retrying any node that failed
     Resume(ControlArgs),
-    /// End the upgrade; nodes that were upgraded stay so
+    /// Cancel the upgrade; upgraded nodes keep the new version
     Abort(ControlArgs),
 }
 
@@ -99,7 +99,7 @@ async fn start(invocation: &Invocation, args: &UpgradeArgs) -> Result<Upgrade, C
     if !args.dry_run {
         let file = match &args.file {
             Some(file) => file.clone(),
-            None => std::env::current_exe().map_err(CliError::io("can't find this program"))?,
+            None => std::env::current_exe().map_err(CliError::io("can't find the fizz binary"))?,
         };
         request.signature = read_signature(&file)?;
         let program =
@@ -142,7 +142,7 @@ fn print(invocation: &Invocation, listing: Listing, upgrade: &Upgrade) -> Result
 
 fn text(upgrade: &Upgrade) -> String {
     if upgrade.state == UpgradeState::None {
-        return "No upgrade of the cluster was asked for.".to_owned();
+        return "No cluster upgrade has been requested.".to_owned();
     }
     let mut text = String::new();
     if let (Some(version), Some(program)) = (&upgrade.version, &upgrade.program) {
@@ -152,15 +152,15 @@ fn text(upgrade: &Upgrade) -> String {
     text.push_str(&match (&upgrade.program, &upgrade.reason) {
         (Some(_), None) => format!("State     {}", upgrade.state),
         (Some(_), Some(reason)) => format!("State     {}: {reason}", upgrade.state),
-        (None, None) => "Not started. Nothing would hold it back".to_owned(),
+        (None, None) => "Not started. Nothing would block it".to_owned(),
         (None, Some(reason)) => format!("Not started. It would wait: {reason}"),
     });
     let hint = match upgrade.state {
         UpgradeState::Failed => {
-            "\nAll other nodes wait. Try again with `fizz cluster upgrade resume`, or end the upgrade with \
-             `fizz cluster upgrade abort`"
+            "\nAll other nodes are waiting. Retry with `fizz cluster upgrade resume`, or cancel the upgrade with `fizz \
+             cluster upgrade abort`"
         }
-        UpgradeState::Aborted => "\nNodes that were upgraded stay so",
+        UpgradeState::Aborted => "\nUpgraded nodes keep the new version",
         UpgradeState::None
         | UpgradeState::Running
         | UpgradeState::Waiting
@@ -201,7 +201,7 @@ mod tests {
         let expected = "\
 Upgrade   0.3.0 (abababababab)
 State     failed: cellar went back to what it ran before: it hangs
-All other nodes wait. Try again with `fizz cluster upgrade resume`, or end the upgrade with `fizz cluster upgrade abort`
+All other nodes are waiting. Retry with `fizz cluster upgrade resume`, or cancel the upgrade with `fizz cluster upgrade abort`
 
 NODE     VERSION   STATE
 cellar   0.2.0     failed
@@ -216,7 +216,7 @@ attic    0.2.0     waiting";
         );
         let ready_text = text(&Upgrade { state: UpgradeState::Running, reason: None, ..dry_run });
         assert!(
-            ready_text.starts_with("Not started. Nothing would hold it back\n\nNODE"),
+            ready_text.starts_with("Not started. Nothing would block it\n\nNODE"),
             "{ready_text}"
         );
     }

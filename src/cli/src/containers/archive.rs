@@ -83,7 +83,7 @@ pub(crate) async fn unpack(
     }
     drop(sender);
     // The thread has read the whole queue or failed, so it is about to end.
-    let result = thread.join().unwrap_or_else(|_| Err(io::Error::other("the unpacking broke off")));
+    let result = thread.join().unwrap_or_else(|_| Err(io::Error::other("extraction failed")));
     result.map_err(CliError::io(message))
 }
 
@@ -124,7 +124,7 @@ fn unpack_in(archive: &mut tar::Archive<impl Read>, directory: &Path) -> io::Res
         let name = entry.path()?.into_owned();
         if !entry.unpack_in(directory).map_err(with_cause)? {
             return Err(io::Error::other(format!(
-                "{}: the name leads out of the directory",
+                "{}: the path points outside the directory",
                 name.display()
             )));
         }

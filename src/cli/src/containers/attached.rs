@@ -104,7 +104,7 @@ async fn copy_streams(
                 Some(Frame::Exit(status)) => return Ok(SessionEnd::Exited(status)),
                 Some(Frame::Error(text)) => return Err(CliError::Failed(text)),
                 None => return Err(CliError::Failed(
-                    "the daemon ended the session before the process ended; see its log".into(),
+                    "the daemon closed the session before the process exited; check the daemon's log".into(),
                 )),
             },
             () = &mut input => return Ok(SessionEnd::Detached),

@@ -184,7 +184,7 @@ fn status(container: &Container, now: WallTime) -> String {
         Some(NodeState::Dead) => return format!("Lost: node {} is dead", container.node_name),
         Some(state) => text.push_str(&format!(", node {state}")),
         None if is_unknown(container) => {
-            return format!("Unknown: the container runtime of {} is away", container.node_name);
+            return format!("Unknown: the container runtime on {} is down", container.node_name);
         }
         None => {}
     }

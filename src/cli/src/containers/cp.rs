@@ -35,11 +35,11 @@ const LINKS_MAX: usize = 40;
 /// `fizz cp`.
 #[derive(Args, Debug)]
 pub(crate) struct CpArgs {
-    /// SERVICE:PATH, a path here, or `-` for a tar stream
+    /// SERVICE:PATH, a local path, or `-` for a tar stream
     pub(crate) source: String,
-    /// SERVICE:PATH, a path here, or `-` for a tar stream
+    /// SERVICE:PATH, a local path, or `-` for a tar stream
     pub(crate) destination: String,
-    /// Copy to or from the replica of this index [default: to all replicas, from the first]
+    /// Copy to or from the replica with this index [default: to all replicas, from the first]
     #[arg(long, value_name = "INDEX")]
     pub(crate) index: Option<u32>,
     /// Follow a symbolic link in the source
@@ -99,12 +99,12 @@ pub(crate) async fn cp(invocation: &Invocation, args: CpArgs) -> Result<(), CliE
             upload_stdin(&invocation.client, &containers, &path).await
         }
         (CopyEndpoint::Container { .. }, CopyEndpoint::Container { .. }) => Err(CliError::Usage(
-            "copying between services is not supported; copy here first".into(),
+            "copying between services is not supported; copy to this machine first".into(),
         )),
         (
             CopyEndpoint::Local(_) | CopyEndpoint::Stdio,
             CopyEndpoint::Local(_) | CopyEndpoint::Stdio,
-        ) => Err(CliError::Usage("one end of a copy is a container: SERVICE:PATH".into())),
+        ) => Err(CliError::Usage("source or destination must be SERVICE:PATH".into())),
     }
 }
 
@@ -122,8 +122,8 @@ async fn containers_of(
     if selected.is_empty() {
         let index_text = args.index.map(|index| format!(" with index {index}")).unwrap_or_default();
         return Err(CliError::Failed(format!(
-            "service \"{service}\" has no container{index_text}\n  hint: `fizz ps -a {service}` shows what there \
-             is; `fizz up -d {service}` starts it"
+            "service \"{service}\" has no container{index_text}\n  hint: list its containers with `fizz ps -a \
+             {service}`, or start it with `fizz up -d {service}`"
         )));
     }
     Ok(selected)
@@ -290,7 +290,7 @@ async fn resolve_links(
         }
         path = link_target(&path, &target);
     }
-    Err(CliError::Failed(format!("{path} in the container is a link that leads nowhere")))
+    Err(CliError::Failed(format!("{path} in the container is a broken symbolic link")))
 }
 
 /// The path to which a symbolic link at a path points.
@@ -354,9 +354,9 @@ fn upload_target(
         Some(false) if source.is_dir() => {
             Err(CliError::Failed(format!("can't copy a directory over the file {destination}")))
         }
-        None if destination.ends_with('/') && !source.is_dir() => {
-            Err(CliError::Failed(format!("there is no directory {destination} in the container")))
-        }
+        None if destination.ends_with('/') && !source.is_dir() => Err(CliError::Failed(format!(
+            "directory {destination} does not exist in the container"
+        ))),
         Some(false) | None => Ok((parent.to_owned(), name.to_owned())),
     }
 }

@@ -27,10 +27,10 @@ pub(crate) struct ExecArgs {
     /// Index of the container if service has multiple replicas
     #[arg(long)]
     pub(crate) index: Option<u32>,
-    /// Keep STDIN open even if not attached (always on; for old habits)
+    /// Keep STDIN open even if not attached (always on; accepted for compatibility)
     #[arg(short, long, hide = true)]
     pub(crate) interactive: bool,
-    /// Allocate a pseudo-TTY (on when standard output is a terminal; for old habits)
+    /// Allocate a pseudo-TTY (on when standard output is a terminal; accepted for compatibility)
     #[arg(short, long, hide = true, overrides_with = "no_tty")]
     pub(crate) tty: bool,
     /// Disable pseudo-TTY allocation
@@ -42,12 +42,12 @@ pub(crate) struct ExecArgs {
     /// Run the command as this user
     #[arg(short, long)]
     pub(crate) user: Option<String>,
-    /// Path to workdir directory for this command
+    /// Working directory for the command
     #[arg(short, long)]
     pub(crate) workdir: Option<String>,
-    /// The service
+    /// Service name
     pub(crate) service: String,
-    /// The command and its arguments
+    /// Command and its arguments
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
     pub(crate) command: Vec<String>,
 }
@@ -70,7 +70,7 @@ pub(crate) async fn exec(invocation: &Invocation, args: ExecArgs) -> Result<(), 
         SessionEnd::Signalled(status) => Err(CliError::Exit(status)),
         // `docker exec` exits with the same status in this case.
         SessionEnd::Detached => {
-            Err(CliError::Failed("left the terminal; the command runs on".into()))
+            Err(CliError::Failed("detached from the terminal; the command is still running".into()))
         }
     }
 }

@@ -10,10 +10,10 @@ use crate::{client::Route, error::CliError, invocation::Invocation};
 /// `fizz inspect`.
 #[derive(Args, Debug)]
 pub(crate) struct InspectArgs {
-    /// Containers: ids, beginnings of ids, or names; or services of the project
+    /// Container names, IDs or ID prefixes, or services of the project
     #[arg(required = true)]
     pub(crate) names: Vec<String>,
-    /// Show the container runtime's own account instead
+    /// Show the container runtime's own inspect output instead
     #[arg(long)]
     pub(crate) runtime: bool,
 }

@@ -20,7 +20,7 @@ use crate::{
 /// `fizz logs`.
 #[derive(Args, Debug)]
 pub(crate) struct LogsArgs {
-    /// Services; all by default
+    /// Services to show logs for [default: all]
     pub(crate) services: Vec<String>,
     /// Follow log output
     #[arg(short, long)]
@@ -28,10 +28,10 @@ pub(crate) struct LogsArgs {
     /// Index of the container if service has multiple replicas
     #[arg(long)]
     pub(crate) index: Option<u32>,
-    /// Show logs since a time (2026-01-02T13:23:37Z) or a span before now (42m)
+    /// Show logs since a timestamp (2026-01-02T13:23:37Z) or a relative time (42m)
     #[arg(long, value_name = "TIME")]
     pub(crate) since: Option<String>,
-    /// Show logs before a time (2026-01-02T13:23:37Z) or a span before now (42m)
+    /// Show logs before a timestamp (2026-01-02T13:23:37Z) or a relative time (42m)
     #[arg(long, value_name = "TIME")]
     pub(crate) until: Option<String>,
     /// Number of lines to show from the end of the logs of each container, or `all`
@@ -112,7 +112,7 @@ fn logs_route(
     let tail = match args.tail.as_str() {
         "all" | "-1" => None,
         text => Some(text.parse::<u64>().map_err(|_| {
-            CliError::Usage(format!("`{text}` is no number of lines: use --tail 100 or --tail all"))
+            CliError::Usage(format!("invalid line count `{text}`; use --tail 100 or --tail all"))
         })?),
     };
     let parse_option =

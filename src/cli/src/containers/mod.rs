@@ -121,8 +121,8 @@ fn select_replica(
     container.ok_or_else(|| {
         let index_text = index.map(|index| format!(" with index {index}")).unwrap_or_default();
         CliError::Failed(format!(
-            "service \"{service}\" has no running container{index_text}\n  \
-             hint: `fizz ps -a {service}` shows what there is; `fizz up -d {service}` starts it"
+            "service \"{service}\" has no running container{index_text}\n  hint: list its containers with `fizz ps -a \
+             {service}`, or start it with `fizz up -d {service}`"
         ))
     })
 }

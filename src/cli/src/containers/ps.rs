@@ -231,14 +231,14 @@ fn parse_statuses(status: &[String], filter: &[String]) -> Result<Vec<String>, C
             Some(("status", value)) => statuses.push(value.to_owned()),
             _ => {
                 return Err(CliError::Usage(format!(
-                    "`{property}` is no filter: use status=STATUS, as in status=running"
+                    "invalid filter `{property}`: use status=STATUS, such as status=running"
                 )));
             }
         }
     }
     if let Some(unknown) = statuses.iter().find(|text| !STATUSES.contains(&text.as_str())) {
         let known = STATUSES.join(", ");
-        return Err(CliError::Usage(format!("`{unknown}` is no status: there are {known}")));
+        return Err(CliError::Usage(format!("invalid status `{unknown}`: use one of {known}")));
     }
     Ok(statuses)
 }
@@ -341,6 +341,6 @@ shop-x-1     busybox   \"sleep 1000000000000…\"   x         2 minutes ago   Pe
         assert_eq!(parsed, ["dead", "exited"]);
         assert!(parse_statuses(&[], &["name=b".into()]).is_err());
         let error = parse_statuses(&["runing".into()], &[]).unwrap_err().to_string();
-        assert!(error.contains("`runing` is no status: there are pending, running,"), "{error}");
+        assert!(error.contains("invalid status `runing`: use one of pending, running,"), "{error}");
     }
 }

@@ -70,10 +70,10 @@ pub(crate) struct RunArgs {
     /// Run command with all service's ports enabled and mapped to the host
     #[arg(short = 'P', long, conflicts_with = "publish")]
     pub(crate) service_ports: bool,
-    /// Keep STDIN open even if not attached (always on; for old habits)
+    /// Keep STDIN open even if not attached (always on; accepted for compatibility)
     #[arg(short, long, hide = true)]
     pub(crate) interactive: bool,
-    /// Allocate a pseudo-TTY (on when standard output is a terminal; for old habits)
+    /// Allocate a pseudo-TTY (on when standard output is a terminal; accepted for compatibility)
     #[arg(short, long, hide = true, overrides_with = "no_tty")]
     pub(crate) tty: bool,
     /// Disable pseudo-TTY allocation
@@ -161,7 +161,7 @@ async fn wait_until_created(
         let event = tokio::select! {
             event = next_container_event(events, id) => event?,
             () = tokio::time::sleep(pending_reasons::NOTICE_INTERVAL) => {
-                invocation.output.note(&format!("Waiting for container {id} to be made{reason}"));
+                invocation.output.note(&format!("Waiting for container {id} to be created{reason}"));
                 continue;
             }
             status = signals.next() => {
@@ -206,7 +206,7 @@ async fn attach(invocation: &Invocation, id: &str) -> Result<Session, CliError> 
 
 /// Prints that the container continues without the command.
 fn note_still_running(invocation: &Invocation, id: &str) {
-    invocation.output.note(&format!("container {id} goes on running; `fizz ps -a` lists it"));
+    invocation.output.note(&format!("container {id} is still running; `fizz ps -a` lists it"));
 }
 
 /// Ends a container after a signal to the command: removes it with `--rm`, and else leaves it running.
@@ -378,7 +378,7 @@ fn split_words(line: &str) -> Result<Vec<String>, CliError> {
         }
     }
     if quote.is_some() {
-        return Err(CliError::Usage(format!("`{line}` has a quote that does not end")));
+        return Err(CliError::Usage(format!("`{line}` has an unterminated quote")));
     }
     words.extend(word);
     Ok(words)

@@ -14,10 +14,10 @@ use crate::{
 /// `fizz wait`.
 #[derive(Args, Debug)]
 pub(crate) struct WaitArgs {
-    /// Services
+    /// Services to wait for
     #[arg(required = true)]
     pub(crate) services: Vec<String>,
-    /// Drops project when the first container stops
+    /// Take the project down when the first container stops
     #[arg(long)]
     pub(crate) down_project: bool,
 }

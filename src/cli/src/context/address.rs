@@ -27,15 +27,15 @@ impl FromStr for NodeAddress {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let invalid = |reason: &str| format!("`{text}` is no address of a node: {reason}");
-        let invalid_form = || invalid("write HOST, HOST:PORT or [IPV6]:PORT");
+        let invalid = |reason: &str| format!("`{text}` is not a valid node address; {reason}");
+        let invalid_form = || invalid("use HOST, HOST:PORT or [IPV6]:PORT");
         let (host, port) = match text.strip_prefix('[') {
             Some(rest) => {
                 let is_address = |(host, _): &(&str, &str)| host.parse::<Ipv6Addr>().is_ok();
                 rest.split_once(']').filter(is_address).ok_or_else(invalid_form)?
             }
             None if text.parse::<Ipv6Addr>().is_ok() => {
-                return Err(invalid(&format!("write an IPv6 address in brackets: `[{text}]`")));
+                return Err(invalid(&format!("put an IPv6 address in brackets: `[{text}]`")));
             }
             None => text.split_at(text.find(':').unwrap_or(text.len())),
         };
@@ -95,8 +95,8 @@ mod tests {
             "[::1]1",
             "10.0.0.5:x",
         ] {
-            assert!(parse_error(text).contains("write HOST, HOST:PORT or [IPV6]:PORT"), "{text}");
+            assert!(parse_error(text).contains("use HOST, HOST:PORT or [IPV6]:PORT"), "{text}");
         }
-        assert!(parse_error("fd00::5").ends_with("write an IPv6 address in brackets: `[fd00::5]`"));
+        assert!(parse_error("fd00::5").ends_with("put an IPv6 address in brackets: `[fd00::5]`"));
     }
 }

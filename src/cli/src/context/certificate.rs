@@ -115,8 +115,8 @@ impl ServerCertVerifier for Verifier {
 pub(super) fn explain_error(address: &str, error: &Error) -> (String, String) {
     let Error::InvalidCertificate(certificate) = error else {
         return (
-            format!("what answers at {address} does not speak TLS 1.3 as Fizz does: {error}"),
-            "see whether this is the port of `api.listen` on the node".to_owned(),
+            format!("the server at {address} does not support Fizz's TLS 1.3 handshake: {error}"),
+            "check that this is the node's `api.listen` port".to_owned(),
         );
     };
     let is_untrusted =
@@ -127,16 +127,15 @@ pub(super) fn explain_error(address: &str, error: &Error) -> (String, String) {
     );
     let (reason, hint) = if is_untrusted {
         (
-            "its certificate is neither of the access token's cluster nor of an authority that this machine trusts"
+            "its certificate was not issued by the access token's cluster or by a CA that this machine trusts"
                 .to_owned(),
-            "see whether address and token are of the same cluster; if the node has a certificate of your own \
-             (`api.certificate`), name the file of its authority in SSL_CERT_FILE",
+            "check that the address and the token belong to the same cluster; if the node uses your own certificate \
+             (`api.certificate`), set SSL_CERT_FILE to its CA file",
         )
     } else if is_name_mismatch {
-        (certificate.to_string(), "name the node as its certificate does")
+        (certificate.to_string(), "use a host name or address that the node's certificate lists")
     } else {
-        let hint =
-            "compare the clocks of this machine and the node, and look at its `api.certificate`";
+        let hint = "compare the clocks of this machine and the node, and check the node's `api.certificate`";
         (certificate.to_string(), hint)
     };
     (format!("{address} is not trusted: {reason}"), hint.to_owned())
@@ -199,7 +198,7 @@ mod tests {
         assert_eq!(verify_error(CLUSTER, trusted_roots, &[example], name), None);
         assert_eq!(verify_error(CLUSTER, trusted_roots, &[example, public], name), None);
         let error = verify_error(CLUSTER, Vec::new, &[example, public], name).unwrap();
-        assert!(error.contains("neither of the access token's cluster nor"), "{error}");
+        assert!(error.contains("not issued by the access token's cluster or"), "{error}");
     }
 
     #[test]
@@ -214,14 +213,14 @@ mod tests {
         ] {
             let name = if chain[0] == kitchen { "kitchen" } else { "api.example.com" };
             let error = verify_error(authority, trusted_roots, &chain, name).unwrap();
-            assert!(error.contains("is not trusted: its certificate is neither"), "{error}");
+            assert!(error.contains("is not trusted: its certificate was not issued"), "{error}");
         }
     }
 
     #[test]
     fn the_error_for_a_server_without_tls_has_a_hint() {
         let (message, hint) = explain_error("node1:80", &Error::General("no".to_owned()));
-        assert!(message.contains("node1:80 does not speak TLS 1.3"), "{message}");
+        assert!(message.contains("node1:80 does not support Fizz's TLS 1.3"), "{message}");
         assert!(hint.contains("`api.listen`"), "{hint}");
     }
 }

@@ -54,20 +54,20 @@ pub(crate) fn choose_daemon(
     environment: DaemonOptions,
 ) -> Result<DaemonChoice, String> {
     let conflict = |host: &str, context: &str, remedy: &str| {
-        format!("{host} and {context} each name a daemon, and a command speaks to one: {remedy}")
+        format!("{host} and {context} both select a daemon; {remedy}")
     };
     match (options, environment) {
         (DaemonOptions { host: Some(host), context: Some(context) }, _) => Err(conflict(
             &format!("`--host {host}`"),
             &format!("`--context {context}`"),
-            "leave one out",
+            "use only one",
         )),
         (DaemonOptions { host: Some(host), .. }, _) => Ok(DaemonChoice::Host(host)),
         (DaemonOptions { context: Some(context), .. }, _) => Ok(DaemonChoice::Context(context)),
         (_, DaemonOptions { host: Some(host), context: Some(context) }) => Err(conflict(
             &format!("{HOST_VARIABLE}={host}"),
             &format!("{CONTEXT_VARIABLE}={context}"),
-            "unset one, or say `--host` or `--context`",
+            "unset one, or pass `--host` or `--context`",
         )),
         (_, DaemonOptions { host: Some(host), .. }) => Ok(DaemonChoice::Host(host)),
         (_, DaemonOptions { context: Some(context), .. }) => Ok(DaemonChoice::Context(context)),

@@ -77,7 +77,7 @@ impl Contexts {
             Some(node) => problems.error(
                 node.position,
                 Path::default(),
-                "this is no mapping; write `contexts:` and below it a name for each daemon",
+                "expected a mapping; write `contexts:` with a name for each daemon below it",
             ),
         }
         contexts.check(&mut problems);
@@ -99,7 +99,7 @@ impl Contexts {
                 }
             }
             Some((Value::Scalar(_) | Value::List(_), position)) => {
-                problems.error(position, path, "this is no mapping; write a name for each daemon");
+                problems.error(position, path, "expected a mapping; write a name for each daemon");
             }
         }
         let Some(current) = self.root.get("current").map(|entry| &entry.node) else { return };
@@ -107,7 +107,7 @@ impl Contexts {
         if name != DEFAULT_CONTEXT && !self.contains(name) && current.value != Value::Null {
             let names = self.names().chain([DEFAULT_CONTEXT]);
             let reason = format!(
-                "there is no context `{name}`: name another, or remove this line{}",
+                "context `{name}` does not exist; choose another, or remove this line{}",
                 suggest::did_you_mean(name, names)
             );
             problems.error(current.position, Path::default().key("current"), reason);
@@ -123,11 +123,11 @@ impl Contexts {
     pub(crate) fn find(&self, name: &str) -> Result<Context, String> {
         let Some(entry) = self.entries().and_then(|entries| entries.get(name)) else {
             return Err(if name == DEFAULT_CONTEXT {
-                format!("`{DEFAULT_CONTEXT}` is this machine's own daemon, and always there")
+                format!("`{DEFAULT_CONTEXT}` is the built-in context for the local daemon")
             } else {
                 let names = self.names().chain([DEFAULT_CONTEXT]);
                 format!(
-                    "there is no context `{name}`{}\n  hint: `fizz context ls` lists all",
+                    "context `{name}` does not exist{}\n  hint: list contexts with `fizz context ls`",
                     suggest::did_you_mean(name, names)
                 )
             });
@@ -159,7 +159,7 @@ impl Contexts {
         check_name(name)?;
         if self.contains(name) {
             return Err(format!(
-                "there is a context `{name}` already; remove it with `fizz context rm {name}`, or take another name"
+                "context `{name}` already exists; remove it with `fizz context rm {name}`, or choose another name"
             ));
         }
         let mut keys = serde_json::Map::new();
@@ -179,7 +179,7 @@ impl Contexts {
         if contexts.node.value == Value::Null {
             *contexts = to_entry(&json!({}));
         }
-        let entries = contexts.node.as_map_mut().ok_or("`contexts` is no mapping")?;
+        let entries = contexts.node.as_map_mut().ok_or("`contexts` is not a mapping")?;
         entries.insert(name.to_owned(), to_entry(&Json::Object(keys)));
         Ok(())
     }
@@ -234,7 +234,7 @@ fn parse_context(node: &Node, path: &Path, problems: &mut Problems) -> Context {
         problems.error(
             node.position,
             path.clone(),
-            "this is no mapping; write `ssh: [USER@NODE]` or `at: [NODE]` below the name",
+            "expected a mapping; write `ssh: [USER@NODE]` or `at: [NODE]` below the name",
         );
         return context;
     };
@@ -265,7 +265,7 @@ fn parse_context(node: &Node, path: &Path, problems: &mut Problems) -> Context {
         }
     }
     if !context.ssh_nodes.is_empty() && !context.tls_nodes.is_empty() {
-        let reason = "`ssh` and `at` are two ways to a daemon: leave one out";
+        let reason = "`ssh` and `at` are mutually exclusive; remove one";
         problems.error(node.position, path.clone(), reason);
     }
     context
@@ -275,11 +275,14 @@ fn parse_context(node: &Node, path: &Path, problems: &mut Problems) -> Context {
 pub(super) fn check_name(name: &str) -> Result<(), String> {
     let is_valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-');
     if name == DEFAULT_CONTEXT {
-        return Err(format!("`{DEFAULT_CONTEXT}` is this machine's own daemon; take another name"));
+        return Err(format!(
+            "`{DEFAULT_CONTEXT}` is reserved for the local daemon; use another name"
+        ));
     }
     if !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !name.chars().all(is_valid) {
         return Err(format!(
-            "`{name}` can't be a context's name: write letters, digits, `_`, `.` and `-`, a letter or digit first"
+            "`{name}` is not a valid context name; use letters, digits, `_`, `.` and `-`, starting with a letter or \
+             digit"
         ));
     }
     Ok(())
@@ -287,20 +290,20 @@ pub(super) fn check_name(name: &str) -> Result<(), String> {
 
 /// Checks a node for ssh(1). `ssh` would take a text that begins with a dash for an option.
 pub(super) fn check_destination(text: &str) -> Result<(), String> {
-    let invalid = |reason: &str| Err(format!("`{text}` is no node for ssh: {reason}"));
+    let invalid = |reason: &str| Err(format!("`{text}` is not a valid SSH destination; {reason}"));
     let address = text.strip_prefix("ssh://");
     let host = address.unwrap_or(text).rsplit('@').next().unwrap_or_default();
     let is_valid = |c: char| c.is_ascii_alphanumeric() || "_.-@:%+=[]\\".contains(c);
     if host.is_empty() || text.starts_with('-') || host.starts_with('-') {
-        return invalid("write HOST, USER@HOST or ssh://USER@HOST:PORT");
+        return invalid("use HOST, USER@HOST or ssh://USER@HOST:PORT");
     }
     if !address.unwrap_or(text).chars().all(is_valid) {
         return invalid(
-            "write HOST, USER@HOST or ssh://USER@HOST:PORT, and the socket's path under `socket`",
+            "use HOST, USER@HOST or ssh://USER@HOST:PORT, and put the socket path in `socket`",
         );
     }
     if address.is_none() && host.matches(':').count() == 1 {
-        return invalid(&format!("with a port write `ssh://{text}`, or set it in ssh_config(5)"));
+        return invalid(&format!("for a port, use `ssh://{text}` or set it in ssh_config(5)"));
     }
     Ok(())
 }
@@ -309,7 +312,7 @@ pub(super) fn check_destination(text: &str) -> Result<(), String> {
 pub(super) fn check_socket(path: &str) -> Result<(), String> {
     if !path.starts_with('/') || !is_literal(path) || path.len() > SOCKET_PATH_BYTES_MAX {
         return Err(format!(
-            "`{path}` can't be a daemon's socket: write an absolute path of at most {SOCKET_PATH_BYTES_MAX} letters, \
+            "`{path}` is not a valid socket path; use an absolute path of at most {SOCKET_PATH_BYTES_MAX} letters, \
              digits, `/`, `_`, `.` and `-`"
         ));
     }
@@ -320,7 +323,7 @@ pub(super) fn check_socket(path: &str) -> Result<(), String> {
 fn check_file(path: &str) -> Result<(), String> {
     match path.starts_with('/') {
         true => Ok(()),
-        false => Err(format!("`{path}` is no absolute path to a file")),
+        false => Err(format!("`{path}` is not an absolute file path")),
     }
 }
 
@@ -407,21 +410,22 @@ mod tests {
                     default: {}\n  other:\n    socket: run/x\n  \"a b\": 5\n  both: {ssh: a, at: 'a b', token_file: x}\n";
         let message = problems(text);
         for expected in [
-            "contexts.yaml:1:10: current: there is no context `prdo`: name another, or remove this line; did you mean `prod`?",
-            "contexts.yaml:4:11: contexts.prod.ssh: `-oProxyCommand=x` is no node for ssh: write HOST,",
-            "`a b` is no node",
-            "with a port write `ssh://ops@node:22`",
-            "contexts.yaml:5:3: contexts.default: `default` is this machine's own daemon; take another name",
-            "contexts.yaml:7:13: contexts.other.socket: `run/x` can't be a daemon's socket: write an absolute path",
-            "`a b` can't be a context's name",
-            "this is no mapping; write `ssh: [USER@NODE]` or `at: [NODE]`",
-            "contexts.both.at: `a b` is no address of a node: write HOST, HOST:PORT",
-            "contexts.both.token_file: `x` is no absolute path to a file",
-            "contexts.both: `ssh` and `at` are two ways to a daemon: leave one out",
+            "contexts.yaml:1:10: current: context `prdo` does not exist; choose another, or remove this line; did \
+             you mean `prod`?",
+            "contexts.yaml:4:11: contexts.prod.ssh: `-oProxyCommand=x` is not a valid SSH destination; use HOST,",
+            "`a b` is not a valid SSH destination",
+            "for a port, use `ssh://ops@node:22`",
+            "contexts.yaml:5:3: contexts.default: `default` is reserved for the local daemon; use another name",
+            "contexts.yaml:7:13: contexts.other.socket: `run/x` is not a valid socket path; use an absolute path",
+            "`a b` is not a valid context name",
+            "expected a mapping; write `ssh: [USER@NODE]` or `at: [NODE]`",
+            "contexts.both.at: `a b` is not a valid node address; use HOST, HOST:PORT",
+            "contexts.both.token_file: `x` is not an absolute file path",
+            "contexts.both: `ssh` and `at` are mutually exclusive; remove one",
         ] {
             assert!(message.contains(expected), "no `{expected}` in\n{message}");
         }
-        assert!(problems("- a").contains("contexts.yaml:1:1: this is no mapping"));
+        assert!(problems("- a").contains("contexts.yaml:1:1: expected a mapping"));
         assert!(problems("contexts: [a]").contains("write a name for each daemon"));
         assert!(problems("contexts: [a").contains("not valid YAML"));
     }
@@ -443,7 +447,7 @@ mod tests {
     fn the_error_for_a_missing_context_suggests_a_similar_name() {
         let contexts = parse_contexts("contexts: {prod: {ssh: a}}");
         let error = contexts.find("prd").unwrap_err();
-        assert!(error.starts_with("there is no context `prd`; did you mean `prod`?"), "{error}");
-        assert!(contexts.find(DEFAULT_CONTEXT).unwrap_err().contains("always there"));
+        assert!(error.starts_with("context `prd` does not exist; did you mean `prod`?"), "{error}");
+        assert!(contexts.find(DEFAULT_CONTEXT).unwrap_err().contains("built-in context"));
     }
 }

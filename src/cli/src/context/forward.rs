@@ -107,10 +107,7 @@ impl SshEndpoint {
             let previous_id = self.socket_id();
             if !self.is_responsive().await {
                 let Some(output) = self.output else {
-                    return Err(CliError::Failed(format!(
-                        "nobody has logged in to `{}`",
-                        self.name
-                    )));
+                    return Err(CliError::Failed(format!("not logged in to `{}`", self.name)));
                 };
                 let (lock, has_waited) = self.lock_login(output).await?;
                 if let Some(LoginResult::Failed { message, hint }) =
@@ -130,8 +127,8 @@ impl SshEndpoint {
             }
         }
         Err(CliError::Daemon {
-            message: format!("the SSH connection of context `{}` ends again and again", self.name),
-            hint: format!("its log is {}", self.files.log.display()),
+            message: format!("the SSH connection for context `{}` keeps closing", self.name),
+            hint: format!("check its log: {}", self.files.log.display()),
         })
     }
 
@@ -222,7 +219,7 @@ impl SshEndpoint {
         let result = match timeout(LOCK_NOTE_DELAY, &mut waiting).await {
             Ok(result) => result,
             Err(_) => {
-                output.note("Waiting for another command, which logs in by SSH");
+                output.note("Waiting for another command to log in over SSH");
                 waiting.await
             }
         };
@@ -268,7 +265,7 @@ impl SshEndpoint {
             .stderr(messages)
             .status()
             .await
-            .map_err(CliError::io("can't run `ssh`, which Debian has in openssh-client"))?;
+            .map_err(CliError::io("can't run `ssh` (Debian package: openssh-client)"))?;
         if status.signal() == Some(Signal::SIGINT as i32) {
             return Err(CliError::Interrupted);
         }
@@ -276,7 +273,7 @@ impl SshEndpoint {
             let log = fs::read_to_string(&self.files.log).unwrap_or_default();
             return Err(CliError::Daemon {
                 message: format!("can't log in to {node}: {}", login_error(&log)),
-                hint: format!("see whether `{}` works", ssh_command(&self.context, node)),
+                hint: format!("check that `{}` works", ssh_command(&self.context, node)),
             });
         }
         let socket = self.context.socket();
@@ -335,7 +332,7 @@ fn write_login_result(mut file: &File, login: Option<&LoginResult>) -> Result<()
     let text = login.and_then(|login| serde_json::to_string(login).ok()).unwrap_or_default();
     let result = file.set_len(0).and_then(|()| file.rewind());
     let result = result.and_then(|()| file.write_all(text.as_bytes()));
-    result.map_err(CliError::io("can't write down which node is used"))
+    result.map_err(CliError::io("can't record which node is in use"))
 }
 
 /// The files of a context's connection, in a directory that only the user can access.
@@ -352,11 +349,11 @@ fn connection_files(context: &Context) -> Result<ConnectionFiles, CliError> {
     }
     let directory = PathBuf::from(format!("/tmp/fizz-{}", geteuid()));
     create_private_directory(&directory).map_err(CliError::io(format!(
-        "there is no safe place for the sockets of SSH connections: set XDG_RUNTIME_DIR, or see to {}",
+        "no safe directory for SSH sockets; set XDG_RUNTIME_DIR, or fix {}",
         directory.display()
     )))?;
     ConnectionFiles::in_directory(&directory, context)
-        .ok_or_else(|| CliError::Failed(format!("{} is too long a path", directory.display())))
+        .ok_or_else(|| CliError::Failed(format!("the path {} is too long", directory.display())))
 }
 
 fn is_owned_by_user(directory: &Path) -> bool {
@@ -374,7 +371,7 @@ fn create_private_directory(directory: &Path) -> io::Result<()> {
     let is_private = fs::symlink_metadata(directory)?.mode() & 0o077 == 0;
     match is_owned_by_user(directory) && is_private {
         true => Ok(()),
-        false => Err(io::Error::other("others may enter it, or it is not yours")),
+        false => Err(io::Error::other("other users can access it, or you don't own it")),
     }
 }
 

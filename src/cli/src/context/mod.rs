@@ -34,18 +34,18 @@ use tls::read_access_token;
 /// `fizz context`.
 #[derive(Debug, Subcommand)]
 pub(super) enum ContextCommand {
-    /// Make a context
+    /// Create a context
     Create(CreateArgs),
-    /// Choose the context that commands use; `default` is this machine's own daemon
+    /// Set the current context; `default` is the local daemon
     Use(UseArgs),
     /// List contexts
     #[command(visible_alias = "list")]
     Ls(LsArgs),
-    /// Print the name of the context that commands use here
+    /// Print the name of the context in use
     Show(ShowArgs),
-    /// Show everything about contexts
+    /// Display detailed information on contexts
     Inspect(InspectArgs),
-    /// Remove contexts with their access tokens, and end their SSH connections
+    /// Remove contexts and their access tokens, and close their SSH connections
     #[command(visible_alias = "remove")]
     Rm(RmArgs),
 }
@@ -54,23 +54,23 @@ pub(super) enum ContextCommand {
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("daemon").args(["ssh", "at", "socket"]).required(true).multiple(true)))]
 pub(super) struct CreateArgs {
-    /// The new context's name
+    /// Name of the new context
     #[arg(value_parser = parser_from(check_name))]
     name: String,
-    /// The nodes to log in to, as `ssh` takes them; the first that answers is used
+    /// Nodes to connect to over SSH, as you would pass them to `ssh`; the first that responds is used
     #[arg(long, value_name = "USER@HOST,...", value_delimiter = ',', value_parser = parser_from(check_destination))]
     ssh: Vec<String>,
-    /// The nodes whose API to use by TLS, at port 7782 unless they name another; the first that answers is used
+    /// Nodes to connect to over TLS (the default port is 7782); the first that responds is used
     #[arg(long, value_name = "HOST[:PORT],...", value_delimiter = ',', requires = "token_file",
           conflicts_with_all = ["ssh", "socket"], value_parser = parser_from(check_address))]
     at: Vec<String>,
-    /// A file with the access token for `--at`, from `fizz access create`; the context keeps a copy
+    /// File with the access token for `--at`, from `fizz access create`; the context keeps a copy
     #[arg(long, value_name = "FILE", requires = "at", value_hint = clap::ValueHint::FilePath)]
     token_file: Option<PathBuf>,
-    /// The daemon's socket, if it is not /run/fizz/fizz.sock
+    /// Path of the daemon's socket [default: /run/fizz/fizz.sock]
     #[arg(long, value_name = "PATH", value_parser = parser_from(check_socket))]
     socket: Option<String>,
-    /// A configuration file for `ssh` instead of your own
+    /// SSH configuration file to use instead of your own
     #[arg(long, value_name = "FILE", requires = "ssh", value_hint = clap::ValueHint::FilePath)]
     ssh_config: Option<PathBuf>,
 }
@@ -78,7 +78,7 @@ pub(super) struct CreateArgs {
 /// `fizz context use`.
 #[derive(Args, Debug)]
 pub(super) struct UseArgs {
-    /// The context
+    /// Context name
     #[arg(value_name = "CONTEXT")]
     name: String,
 }
@@ -100,7 +100,7 @@ pub(super) struct ShowArgs {}
 /// `fizz context inspect`.
 #[derive(Args, Debug)]
 pub(super) struct InspectArgs {
-    /// The contexts; the one that commands use by default
+    /// Contexts to inspect [default: the one in use]
     #[arg(value_name = "CONTEXT")]
     names: Vec<String>,
 }
@@ -108,10 +108,10 @@ pub(super) struct InspectArgs {
 /// `fizz context rm`.
 #[derive(Args, Debug)]
 pub(super) struct RmArgs {
-    /// Remove the current context, too
+    /// Allow removing the current context
     #[arg(short, long)]
     force: bool,
-    /// The contexts
+    /// Contexts to remove
     #[arg(value_name = "CONTEXT", required = true)]
     names: Vec<String>,
 }
@@ -168,9 +168,9 @@ fn create(invocation: &Invocation, store: &ContextStore, args: CreateArgs) -> Re
     invocation.output.line(&name)?;
     if let Some((file, _)) = saved_token {
         let file = file.display();
-        invocation.output.note(&format!("The token is kept in {file}, which only you may read"));
+        invocation.output.note(&format!("Saved the token to {file}, readable only by you"));
     }
-    invocation.output.note(&format!("`fizz context use {name}` has all commands speak to it"));
+    invocation.output.note(&format!("Run `fizz context use {name}` to switch to this context"));
     Ok(())
 }
 
@@ -179,7 +179,7 @@ fn use_context(invocation: &Invocation, store: &ContextStore, name: &str) -> Res
     invocation.output.line(name)?;
     if !matches!(invocation.globals.daemon_choice(), Ok(DaemonChoice::Current)) {
         invocation.output.warn(
-            "FIZZ_HOST or FIZZ_CONTEXT is set, and wins over the current context until you unset it",
+            "FIZZ_HOST or FIZZ_CONTEXT is set, and overrides the current context until you unset it",
         );
     }
     Ok(())
@@ -236,7 +236,7 @@ async fn rm(invocation: &Invocation, store: &ContextStore, args: &RmArgs) -> Res
         for name in &args.names {
             if contexts.current() == name && !args.force {
                 return Err(format!(
-                    "`{name}` is the current context; choose another with `fizz context use`, or say --force"
+                    "`{name}` is the current context; switch to another with `fizz context use`, or pass --force"
                 ));
             }
             removed.push((name, contexts.find(name)?));

@@ -160,25 +160,26 @@ pub(super) fn explain_unresponsive_daemon(
     socket: &str,
     state: SocketState,
 ) -> (String, String) {
-    let start_hint = "start it there with `sudo systemctl start fizz`; if it has another socket, make the context with `--socket`";
+    let start_hint = "start it on that node with `sudo systemctl start fizz`; if it uses another socket, create the \
+         context with `--socket`";
     let (message, hint) = match state {
         SocketState { exists: Some(false), .. } => (
-            format!("the Fizz daemon does not run on {node}: there is no socket {socket}"),
+            format!("the Fizz daemon is not running on {node}: socket {socket} does not exist"),
             start_hint,
         ),
         SocketState { exists: Some(true), is_writable: Some(false) } => (
-            format!("you may not talk to the Fizz daemon on {node}: no permission for {socket}"),
-            "join the group `fizz` there: `sudo usermod -aG fizz \"$USER\"`",
+            format!("can't connect to the Fizz daemon on {node}: permission denied for {socket}"),
+            "join the group `fizz` on that node: `sudo usermod -aG fizz \"$USER\"`",
         ),
         // A refusal by sshd and a daemon that was killed look the same to the client.
         SocketState { exists: Some(true), is_writable: Some(true) } => (
-            format!("nobody answers at {socket} on {node}"),
-            "see there whether the daemon runs (`systemctl status fizz`), and whether `AllowStreamLocalForwarding` is `no` \
-             in its sshd_config(5)",
+            format!("no response from {socket} on {node}"),
+            "on that node, check that the daemon is running (`systemctl status fizz`) and that \
+             `AllowStreamLocalForwarding` is not `no` in sshd_config(5)",
         ),
         SocketState { .. } => (
-            format!("no Fizz daemon answers at {socket} on {node}"),
-            "see there whether it runs (`systemctl status fizz`), and whether you are in the group `fizz`",
+            format!("no Fizz daemon is responding at {socket} on {node}"),
+            "on that node, check that it is running (`systemctl status fizz`) and that you are in the group `fizz`",
         ),
     };
     (message, hint.to_owned())
@@ -270,11 +271,11 @@ mod tests {
         for (text, expected) in [
             (
                 explain(Some(false), None),
-                "does not run on node1: there is no socket /run/fizz.sock",
+                "is not running on node1: socket /run/fizz.sock does not exist",
             ),
             (explain(Some(true), Some(false)), "usermod -aG fizz"),
             (explain(Some(true), Some(true)), "AllowStreamLocalForwarding"),
-            (explain(None, None), "no Fizz daemon answers at /run/fizz.sock on node1"),
+            (explain(None, None), "no Fizz daemon is responding at /run/fizz.sock on node1"),
         ] {
             assert!(text.contains(expected), "no `{expected}` in {text}");
         }

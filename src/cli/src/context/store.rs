@@ -46,7 +46,7 @@ impl ContextStore {
     ) -> Result<T, CliError> {
         let Some(path) = &self.path else {
             return Err(CliError::Usage(
-                "there is no place for contexts: set HOME or XDG_CONFIG_HOME".to_owned(),
+                "no directory to store contexts in; set HOME or XDG_CONFIG_HOME".to_owned(),
             ));
         };
         let write_error = || CliError::io(format!("can't write {}", path.display()));
@@ -110,7 +110,7 @@ mod tests {
         });
         assert_eq!(store.read().unwrap().names().collect::<Vec<_>>(), names);
         let error = store.update(|contexts| contexts.set_current("gone")).unwrap_err().to_string();
-        assert!(error.contains("there is no context `gone`"), "{error}");
+        assert!(error.contains("context `gone` does not exist"), "{error}");
         fs::remove_dir_all(directory).unwrap();
     }
 }

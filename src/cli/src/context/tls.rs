@@ -75,14 +75,14 @@ impl TlsEndpoint {
         let file = token_file.map(PathBuf::from).or_else(|| variable().map(PathBuf::from));
         let token_file = file.ok_or_else(|| {
             CliError::Usage(format!(
-                "there is no access token for {}: make one on a node with `fizz access create`, and name its file in \
-                 {TOKEN_FILE_VARIABLE}",
+                "no access token for {}; create one on a node with `fizz access create`, and set {TOKEN_FILE_VARIABLE} \
+                 to its file",
                 join_addresses(&nodes)
             ))
         })?;
         let token = read_access_token(&token_file)?;
         let tls_error =
-            |error: &dyn std::fmt::Display| CliError::Failed(format!("no TLS: {error}"));
+            |error: &dyn std::fmt::Display| CliError::Failed(format!("can't set up TLS: {error}"));
         let config = certificate::client_config(token.authority, system_roots);
         let config = config.map_err(|error| tls_error(&error))?;
         let authorization = HeaderValue::from_str(&format!("Bearer {}", *token.text()));
@@ -172,7 +172,7 @@ impl TlsEndpoint {
     }
 
     fn node(&self, index: usize) -> Result<&NodeAddress, CliError> {
-        let no_node = || CliError::Usage("there is no node to speak to: name one".to_owned());
+        let no_node = || CliError::Usage("no node to connect to; specify one".to_owned());
         self.nodes.get(index).ok_or_else(no_node)
     }
 
@@ -182,8 +182,9 @@ impl TlsEndpoint {
         node: &NodeAddress,
     ) -> Result<TlsStream<TcpStream>, (String, String)> {
         let no_answer = |error: &io::Error| {
-            let hint = "see whether the daemon runs there, has `api.listen` set to this port, and may be reached at it";
-            (format!("no Fizz daemon answers at {node}: {error}"), hint.to_owned())
+            let hint = "check that the daemon is running on that node, that `api.listen` is set to this port, and that \
+                 the port is reachable";
+            (format!("no Fizz daemon is responding at {node}: {error}"), hint.to_owned())
         };
         let stream = dial(node).await.map_err(|error| no_answer(&error))?;
         let connector = TlsConnector::from(Arc::clone(&self.config));
@@ -209,7 +210,7 @@ pub(super) fn read_access_token(file: &Path) -> Result<AccessToken, CliError> {
 
 /// Opens a TCP connection to the first of a node's addresses that accepts one.
 async fn dial(node: &NodeAddress) -> io::Result<TcpStream> {
-    let mut last_error = io::Error::other("the name has no address");
+    let mut last_error = io::Error::other("the name does not resolve to an address");
     for address in lookup_host((node.host().as_ref(), node.port)).await? {
         match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
             Ok(Ok(stream)) => {
@@ -233,7 +234,7 @@ fn set_socket_options(stream: &TcpStream) -> io::Result<()> {
 }
 
 fn timeout_error(limit: Duration) -> io::Error {
-    io::Error::other(format!("it is silent for {} s", limit.as_secs()))
+    io::Error::other(format!("timed out after {} s", limit.as_secs()))
 }
 
 fn join_addresses(nodes: &[NodeAddress]) -> String {
@@ -302,7 +303,7 @@ mod tests {
             connected = endpoint.connect() => connected.err().unwrap().to_string(),
             () = serve => unreachable!(),
         };
-        let expected = format!("what answers at {plain_address} does not speak TLS 1.3");
+        let expected = format!("the server at {plain_address} does not support Fizz's TLS 1.3");
         assert!(error.starts_with(&expected), "{error}");
         assert_eq!(endpoint.address(), plain_address);
         assert!(endpoint.reconnect().await.is_none(), "no node has answered");

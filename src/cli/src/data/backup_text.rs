@@ -10,8 +10,8 @@ const SHORT_ID_DIGITS: usize = 8;
 /// Tells that a repository was created.
 pub(crate) fn new_repository_text(repository: &str, node: &str) -> String {
     format!(
-        "Created the repository {repository} from node {node}. Keep its password outside the cluster: without it \
-         nothing can be restored."
+        "Created repository {repository} from node {node}. Keep its password outside the cluster: you can't restore \
+         anything without it."
     )
 }
 
@@ -20,7 +20,7 @@ pub(crate) fn note_restored(output: &Output, volume: &str, restored: &VolumeRest
     let VolumeRestored { snapshot, node_name, previous, warnings } = restored;
     warnings.iter().for_each(|warning| output.warn(warning));
     output.note(&format!(
-        "Restored {volume} on {node_name} from snapshot {}, made on {} at {}.",
+        "Restored {volume} on {node_name} from snapshot {}, taken on {} at {}.",
         short_id(&snapshot.id),
         snapshot.node_name,
         rfc3339(snapshot.created_ms / 1000, ""),

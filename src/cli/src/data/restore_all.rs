@@ -69,7 +69,7 @@ async fn restore_one(
             |why: &str| CliError::Failed(format!("`{}` of node `{former}` {why}", data.volume));
         if request.node.as_ref() != Some(former) {
             return Err(failed(
-                "is one of several of that name, so it needs a node named like its own",
+                "shares its name with other data, so it must be restored to a node with the original node's name",
             ));
         }
         let route = Route::new(&["volume-backups", "list"]);

@@ -33,7 +33,7 @@ use crate::{
 pub(crate) struct CreateBackupArgs {
     #[command(flatten)]
     data: BackupArgs,
-    /// Restore the new backup aside, and read all of it
+    /// Verify the new backup by restoring it to a temporary location and reading all of it
     #[arg(long)]
     verify: bool,
     /// Continue even if the repository that was used before is missing or has been replaced
@@ -53,10 +53,10 @@ pub(crate) struct BackupArgs {
 /// The options of all three commands.
 #[derive(Args, Debug)]
 struct RepositoryArgs {
-    /// On this node; by default the one that has the data
+    /// The node to use; by default the one that has the data
     #[arg(long)]
     node: Option<String>,
-    /// Use this restic repository, not that of x-fizz.backup; AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
+    /// Use this restic repository instead of x-fizz.backup's; AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
     /// RESTIC_REST_PASSWORD are read from the environment
     #[arg(short, long, visible_alias = "to", value_name = "REPOSITORY")]
     repo: Option<String>,
@@ -72,7 +72,7 @@ struct RepositoryArgs {
     /// Region of an S3 repository
     #[arg(long, value_name = "REGION", requires = "repo")]
     s3_region: Option<String>,
-    /// Where requests to an S3 repository name the bucket
+    /// How S3 requests address the bucket
     #[arg(long, value_name = "STYLE", requires = "repo", value_parser = S3Options::BUCKET_LOOKUPS)]
     s3_bucket_lookup: Option<String>,
     #[command(flatten)]
@@ -87,12 +87,12 @@ pub(crate) struct RestoreArgs {
     volume: Option<String>,
     #[command(flatten)]
     common: RepositoryArgs,
-    /// Id of the snapshot; the newest by default
+    /// Snapshot ID; the newest by default
     snapshot: Option<String>,
-    /// Restore a backup of this other volume or path
+    /// Restore from the backup of a different volume or path
     #[arg(long, value_name = "VOLUME")]
     from: Option<String>,
-    /// Restore all lost volumes and paths from the repositories of their x-fizz.backup
+    /// Restore all lost volumes and paths from their x-fizz.backup repositories
     #[arg(long, conflicts_with_all = ["volume", "from", "repo"])]
     all: bool,
 }

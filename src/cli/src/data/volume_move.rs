@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 use clap::Args;
-use fizz_model::Millis;
 use fizz_wire::{MoveState, MoveVolume, VolumeLocation, VolumeMove};
 use tokio::time::{Instant, sleep};
 
@@ -29,10 +28,10 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 pub(crate) struct MoveArgs {
     /// The name of a volume, or the absolute path of bind-mounted data
     volume: String,
-    /// The node that gets it; the node that has it cancels a move
+    /// The destination node; specify the current node to cancel a move
     #[arg(value_name = "NODE")]
     node: String,
-    /// Start the move, and do not wait for it
+    /// Start the move without waiting for it to finish
     #[arg(short, long)]
     detach: bool,
 }
@@ -50,7 +49,7 @@ pub(crate) async fn move_volume(invocation: &Invocation, args: &MoveArgs) -> Res
         let (volume, node) = (&after.volume, &after.node_name);
         output.note(&match was_moving {
             true => format!("The move is cancelled: {volume} stays on {node}."),
-            false => format!("{volume} is on {node} already."),
+            false => format!("{volume} is already on {node}."),
         });
         return Ok(());
     };
@@ -82,8 +81,8 @@ fn source(
     locations.sort_by_key(|location| location.node_name == to);
     locations.into_iter().next().ok_or_else(|| {
         CliError::Failed(format!(
-            "no node has local data `{volume}`\n  hint: name a volume as `fizz volume ls` does, or a writable bind \
-             mount by its absolute path"
+            "no node has local data `{volume}`\n  hint: use a volume name from `fizz volume ls`, or the absolute path \
+             of a writable bind mount"
         ))
     })
 }
@@ -113,7 +112,7 @@ fn progress_text(volume_move: &VolumeMove) -> Option<String> {
         MoveState::Copying if volume_move.pass == 1 => Some(format!("Copying: {sent} of {total}")),
         MoveState::Copying => Some(format!("Copying changes, pass {}: {sent}", volume_move.pass)),
         MoveState::Finishing if !volume_move.services.is_empty() => {
-            Some("Stopping the services, and copying the rest".to_owned())
+            Some("Stopping the services and copying the remaining data".to_owned())
         }
         MoveState::Done if !volume_move.services.is_empty() => {
             Some(format!("Starting the services on {}", volume_move.to_name))
@@ -132,21 +131,21 @@ fn waiting_text(volume_move: &VolumeMove) -> String {
     let unready = volume_move.services.iter().find(|moved| !moved.ready);
     match (&volume_move.state, unready) {
         (MoveState::Copying, _) if volume_move.pass == 0 => format!(
-            "Waiting for {to} to pull images and check the services, or for other copies from {from} to end"
+            "Waiting for {to} to pull images and check the services, or for other copies from {from} to finish"
         ),
         (MoveState::Copying, _) => format!("Waiting for {from} and {to} to compare their files"),
         (MoveState::Finishing, _) => {
-            "Waiting for the services to stop, and for the rest to be copied and verified"
+            "Waiting for the services to stop and the remaining data to be copied and verified"
                 .to_owned()
         }
-        (MoveState::Installing, _) => format!("Waiting for {to} to put the copy into place"),
+        (MoveState::Installing, _) => format!("Waiting for {to} to move the copy into place"),
         (MoveState::Done, Some(moved)) => {
             let reason = moved.stuck.as_ref().or(moved.waiting.as_ref());
             let reason = reason.map_or("it is not ready yet", String::as_str);
             format!("Waiting for {}: {reason}", moved.service)
         }
         (MoveState::Done, None) => format!("Waiting for {from} to rename its copy"),
-        (MoveState::Failed | MoveState::Other(_), _) => "Waiting for the move to end".to_owned(),
+        (MoveState::Failed | MoveState::Other(_), _) => "Waiting for the move to finish".to_owned(),
     }
 }
 
@@ -155,13 +154,11 @@ fn summary(done: &VolumeMove) -> String {
     let mut text = format!("Moved {} to {}.", decimal_bytes(done.total_bytes), done.to_name);
     let resumed = done.services.iter().filter_map(|service| service.ready_since_ms).max();
     if let Some((resumed, stopped)) = resumed.zip(done.stopped_ms) {
-        text.push_str(&format!(
-            " The services were away for {}.",
-            Millis(resumed.saturating_sub(stopped))
-        ));
+        let downtime = Duration::from_millis(resumed.saturating_sub(stopped));
+        text.push_str(&format!(" Downtime: {:.1} s.", downtime.as_secs_f64()));
     }
     if !done.kept_as.is_empty() {
-        let verb = if done.set_aside { "keeps" } else { "has yet to rename and keep" };
+        let verb = if done.set_aside { "keeps" } else { "will rename and keep" };
         let (from, kept) = (&done.from_name, done.kept_as.join(", "));
         text.push_str(&format!(
             "\n{from} {verb} the old data as {kept}. Remove it when you no longer need it."
@@ -189,7 +186,7 @@ impl MoveWatcher<'_> {
             let Some(volume_move) = self.poll().await? else {
                 if is_stalled {
                     return Err(CliError::Failed(format!(
-                        "the move of `{}` is no longer known",
+                        "can't find the move of `{}` any more",
                         self.volume
                     )));
                 }
@@ -215,7 +212,7 @@ impl MoveWatcher<'_> {
                 Some((service, reason)) if is_stalled => {
                     output.note(&summary(&VolumeMove { stopped_ms: None, ..volume_move.clone() }));
                     return Err(CliError::Failed(format!(
-                        "{service} does not become ready: {reason}"
+                        "{service} did not become ready: {reason}"
                     )));
                 }
                 None if !is_ready => last_progress = Instant::now(),
@@ -240,12 +237,12 @@ impl MoveWatcher<'_> {
         match volume_move {
             Some(VolumeMove { state: MoveState::Failed, reason, .. }) => {
                 Err(CliError::Failed(format!(
-                    "the move has failed, and {volume} stays on {owner}: {}",
+                    "the move failed, and {volume} stays on {owner}: {}",
                     reason.unwrap_or_default()
                 )))
             }
             Some(_) if location.node_dead => Err(CliError::Failed(format!(
-                "{owner}, which has {volume}, is dead: the services continue there when it returns"
+                "{owner}, which has {volume}, is dead: the services resume there when it is back online"
             ))),
             volume_move => Ok(volume_move),
         }
@@ -280,14 +277,14 @@ mod tests {
             to_name: "b".into(),
             total_bytes: 2_000_000,
             stopped_ms: Some(1_000),
-            services: vec![service(Some(1_400)), service(Some(2_250)), service(None)],
+            services: vec![service(Some(1_400)), service(Some(2_300)), service(None)],
             kept_as: vec!["data.before-1".into()],
             set_aside: true,
             ..VolumeMove::default()
         };
         assert_eq!(
             summary(&done),
-            "Moved 2MB to b. The services were away for 1s250ms.\n\
+            "Moved 2MB to b. Downtime: 1.3 s.\n\
              a keeps the old data as data.before-1. Remove it when you no longer need it."
         );
     }

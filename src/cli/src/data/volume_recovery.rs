@@ -21,7 +21,7 @@ pub(crate) struct AdoptArgs {
 pub(crate) struct ResetArgs {
     /// The name of a volume, or the absolute path of bind-mounted data
     volume: String,
-    /// Only on this node, if several have lost data of the name
+    /// Only reset data on this node, if several nodes lost data with this name
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
     /// Do not ask for confirmation
@@ -54,7 +54,7 @@ pub(crate) async fn reset(invocation: &Invocation, args: ResetArgs) -> Result<()
     });
     let changes = lost.map(|data| {
         let message = format!(
-            "{} will start without the data that {} had",
+            "{} will start without the data that was on {}",
             data_plan::users(data),
             data.node_name
         );

@@ -39,12 +39,12 @@ const FIELDS: [Field<Volume>; 10] = [
 /// `fizz volume`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {
-    /// List volumes: of the project, if one is named, else of all
+    /// List volumes of the specified project, or of all projects
     #[command(visible_alias = "list")]
     Ls(LsArgs),
-    /// Remove volumes, with what is in them
+    /// Remove volumes and their data
     Rm(RmArgs),
-    /// Show everything about volumes
+    /// Show detailed information about volumes
     Inspect(InspectArgs),
     /// Move a volume or bind-mounted data to another node, with the services that use it
     Mv(volume_move::MoveArgs),
@@ -52,11 +52,11 @@ pub(crate) enum VolumeCommand {
     Backup(volume_backups::CreateBackupArgs),
     /// List the backups of a volume or path
     Backups(volume_backups::BackupArgs),
-    /// Restore a volume or path from a backup; its present data is kept aside
+    /// Restore a volume or path from a backup; its current data is set aside, not deleted
     Restore(volume_backups::RestoreArgs),
-    /// Use the data that a node has, such as a disk from another machine, instead of lost data
+    /// Replace lost data with data already on a node, such as a disk from another machine
     Adopt(volume_recovery::AdoptArgs),
-    /// Give up lost data, so that its services start empty
+    /// Give up on lost data, so that its services start with empty volumes
     Reset(volume_recovery::ResetArgs),
 }
 
@@ -76,7 +76,7 @@ pub(crate) struct RmArgs {
     /// Names of volumes
     #[arg(required = true)]
     pub(crate) names: Vec<String>,
-    /// On this node, where several have a volume of the name
+    /// The node to use, if several have a volume with this name
     #[arg(long)]
     pub(crate) node: Option<String>,
 }
@@ -87,7 +87,7 @@ pub(crate) struct InspectArgs {
     /// Names of volumes
     #[arg(required = true)]
     pub(crate) names: Vec<String>,
-    /// On this node, where several have a volume of the name
+    /// The node to use, if several have a volume with this name
     #[arg(long)]
     pub(crate) node: Option<String>,
 }
@@ -95,7 +95,7 @@ pub(crate) struct InspectArgs {
 /// `fizz volumes`: those of the project, as `docker compose volumes` lists them.
 #[derive(Args, Debug)]
 pub(crate) struct VolumesArgs {
-    /// Those that these services mount; all by default
+    /// Only list volumes that these services mount; all by default
     pub(crate) services: Vec<String>,
     #[command(flatten)]
     pub(crate) list: LsArgs,
@@ -194,7 +194,7 @@ fn print(invocation: &Invocation, volumes: &[Volume], args: &LsArgs) -> Result<(
             output.warn(&format!("{loss}; {ways_out}"));
         }
         if let Some(failure) = &data.backup_failure {
-            output.warn(&format!("the last backup of {} has failed: {failure}", data.description));
+            output.warn(&format!("the last backup of {} failed: {failure}", data.description));
         }
     }
     if args.quiet {
@@ -254,7 +254,7 @@ fn standby_text(standby: &Standby) -> String {
     let mut parts: Vec<String> = copies.collect();
     parts.extend(parts.is_empty().then(|| "no copy".to_owned()));
     parts.extend(standby.restored_from_ms.map(|time| {
-        format!("restored from the copy of {}, later writes are lost", rfc3339(time / 1000, ""))
+        format!("restored from a copy dated {}, later writes are lost", rfc3339(time / 1000, ""))
     }));
     parts.extend(standby.failure.clone());
     parts.join("; ")

@@ -46,7 +46,7 @@ impl<'a> Adoption<'a> {
         let mut containers: Vec<ComposeContainer> =
             listed.map_err(|error| match error.is_kind(&ProblemKind::NoRoute) {
                 true => {
-                    CliError::Usage("the daemon is too old for `--adopt`: upgrade it first".into())
+                    CliError::Usage("the daemon is too old for `--adopt`; upgrade it first".into())
                 }
                 false => error,
             })?;
@@ -74,7 +74,7 @@ impl<'a> Adoption<'a> {
         }
         let names: Vec<&str> = self.containers.iter().map(|old| old.name.as_str()).collect();
         let text = format!(
-            "Replaces these containers of Docker Compose, and keeps their data: {}",
+            "Replacing these Docker Compose containers and keeping their data: {}",
             names.join(", ")
         );
         let output = &self.invocation.output;
@@ -126,7 +126,7 @@ impl<'a> Adoption<'a> {
         self.invocation.output.error(&CliError::Failed(lines.join("\n")));
         self.roll_back(watch).await.map_err(|error| self.unfinished(error))?;
         Err(CliError::Failed(format!(
-            "project {} was not adopted; its containers of Docker Compose are restored",
+            "project {} was not adopted; its Docker Compose containers were restored",
             self.project.name
         )))
     }

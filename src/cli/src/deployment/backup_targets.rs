@@ -45,7 +45,7 @@ async fn check_with_polls(invocation: &Invocation, project: &Project, polls_max:
             let why = first_line(&error);
             return invocation
                 .output
-                .warn(&format!("the backup repositories were not tried: {why}"));
+                .warn(&format!("the backup repositories were not checked: {why}"));
         }
     };
     let checks = untried.iter().flat_map(|data| {

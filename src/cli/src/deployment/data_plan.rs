@@ -84,7 +84,7 @@ pub(crate) async fn confirm_drain(
     });
     let changes = left.map(|data| {
         let message = format!(
-            "stays on {}; replicas of {} that move use that of another node",
+            "stays on {}; replicas of {} that move will use the data on another node",
             data.node_name,
             users(data)
         );

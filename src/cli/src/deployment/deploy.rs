@@ -33,7 +33,7 @@ pub(crate) struct DeployFlags {
     /// Build images before starting containers
     #[arg(long)]
     pub(crate) build: bool,
-    /// Don't build an image, even if it's policy
+    /// Don't build images, even if the pull policy says to
     #[arg(long, conflicts_with = "build")]
     pub(crate) no_build: bool,
     /// Pull image before running
@@ -165,8 +165,7 @@ pub(crate) async fn prepare(
         request.inactive.clear();
         if std::mem::take(&mut request.remove_orphans) {
             invocation.output.warn(
-                "the daemon is of an earlier version and cannot tell orphans from services whose \
-                 profiles are off: no orphan is removed",
+                "the daemon is too old to tell orphans from services with inactive profiles; orphans are kept",
             );
         }
         plan_result = plan_with_files(invocation, project, &mut request).await;
@@ -289,7 +288,7 @@ fn other_folder_warning(
     };
     let origin = if !folder.is_empty() && folder != request.working_dir {
         match services.is_empty() {
-            true => format!("was deployed from {folder}, and this folder takes its place"),
+            true => format!("was deployed from {folder}, and this directory replaces it"),
             false => format!("was deployed from {folder}, and {services} came from there"),
         }
     } else {
@@ -297,8 +296,8 @@ fn other_folder_warning(
         format!("was also deployed from {file}, and {services} may have come from there")
     };
     Some(format!(
-        "project {} {origin}; if that is another project, give this one a name of its own with -p, or `name:` in \
-         its file",
+        "project {} {origin}; if that is a different project, give this one another name with -p or `name:` in \
+         its Compose file",
         plan.project
     ))
 }
@@ -335,7 +334,7 @@ async fn note_conflict(invocation: &Invocation, project: &str, version: u64) {
     // The error for the conflict is printed in any case.
     let lines = history::changes_since(invocation, project, version).await.unwrap_or_default();
     if !lines.is_empty() {
-        output.note(&format!("Meanwhile project {project} was changed:\n{}", lines.join("\n")));
+        output.note(&format!("Project {project} has changed since:\n{}", lines.join("\n")));
     }
 }
 
@@ -382,7 +381,7 @@ fn confirm_plan(
     if removed.is_empty() || flags.yes || !io::stdin().is_terminal() {
         return Ok(true);
     }
-    let question = format!("Remove {} with all containers?", removed.join(", "));
+    let question = format!("Remove {}, including all containers?", removed.join(", "));
     match output.confirm(&question)? {
         true => Ok(true),
         false => Err(CliError::Failed("nothing was changed".into())),
@@ -456,7 +455,7 @@ mod tests {
         let plan = Plan { project: "shop".into(), ..Plan::default() };
         let with_orphan = Plan { orphans: vec!["db".into()], ..plan.clone() };
         for (folder, files, plan, expected) in [
-            ("/a/shop", &files[1..], &plan, Some("was deployed from /a/shop, and this folder")),
+            ("/a/shop", &files[1..], &plan, Some("was deployed from /a/shop, and this directory")),
             ("/a/shop", &files[1..], &with_orphan, Some("from /a/shop, and db came from there")),
             ("/b/shop", &files[..], &with_orphan, Some("from /a/shop/compose.yaml, and db may")),
             ("/b/shop", &files[..], &plan, None),

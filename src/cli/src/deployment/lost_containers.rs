@@ -13,9 +13,9 @@ use crate::containers;
 #[must_use]
 pub(crate) fn postponed_changes(snapshot: &Snapshot, filter: &ServiceFilter) -> Vec<String> {
     warnings(snapshot, filter, |container, intent| match intent {
-        None | Some(ServiceIntent::Remove) => Some("will be removed when the node returns"),
+        None | Some(ServiceIntent::Remove) => Some("will be removed when the node is back online"),
         Some(ServiceIntent::Stop) => {
-            container.state.is_up().then_some("will be stopped when the node returns")
+            container.state.is_up().then_some("will be stopped when the node is back online")
         }
         Some(ServiceIntent::Run | ServiceIntent::Other(_)) => None,
     })
@@ -26,7 +26,7 @@ pub(crate) fn postponed_changes(snapshot: &Snapshot, filter: &ServiceFilter) -> 
 pub(crate) fn missed_signals(snapshot: &Snapshot, filter: &ServiceFilter) -> Vec<String> {
     warnings(snapshot, filter, |container, intent| {
         let may_run = container.state.is_up() && intent == Some(&ServiceIntent::Run);
-        may_run.then_some("did not get the signal")
+        may_run.then_some("did not receive the signal")
     })
 }
 
@@ -84,13 +84,13 @@ mod tests {
         assert_eq!(
             postponed_changes(&snapshot, &all),
             [
-                "node b is dead: shop-cache-1, shop-deleted-1 will be removed when the node returns",
-                "node b is dead: shop-db-1 will be stopped when the node returns",
+                "node b is dead: shop-cache-1, shop-deleted-1 will be removed when the node is back online",
+                "node b is dead: shop-db-1 will be stopped when the node is back online",
             ]
         );
         assert_eq!(
             missed_signals(&snapshot, &all),
-            ["node b is dead: shop-web-1 did not get the signal"]
+            ["node b is dead: shop-web-1 did not receive the signal"]
         );
         assert!(postponed_changes(&snapshot, &["web".to_owned()].into()).is_empty());
     }

@@ -96,7 +96,7 @@ fn container_reason(service: &Service, container: &Container) -> Option<String> 
     }
     // The container runtime of its node does not answer.
     if container.runtime_away {
-        return Some(format!("the container runtime of {} is away", container.node_name));
+        return Some(format!("the container runtime on {} is unreachable", container.node_name));
     }
     if let Some(operation) = operation::from_container(container) {
         return Some(operation::text(&operation));

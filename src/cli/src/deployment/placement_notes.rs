@@ -23,8 +23,8 @@ fn lines_with_paths(plan: &Plan, exists_here: impl Fn(&str) -> bool) -> Vec<Stri
         let bound_by_image = same_service.find(|service| service.paths.is_empty() && service.node != bound_by_data.node)?;
         let (service, data_node, image_node) = (&bound_by_data.service, &bound_by_data.node, &bound_by_image.node);
         Some(format!(
-            "  {service} cannot start anew: its data is on {data_node}, and its image is built on {image_node}; build and \
-             deploy it on {data_node}"
+            "  {service} can't be recreated: its data is on {data_node}, but its image is built on {image_node}; build \
+             and deploy it on {data_node}"
         ))
     });
     let mut groups: BTreeMap<(&str, bool, bool), Vec<&TiedService>> = BTreeMap::new();
@@ -41,8 +41,8 @@ fn lines_with_paths(plan: &Plan, exists_here: impl Fn(&str) -> bool) -> Vec<Stri
         let (run, their) = if services.len() == 1 { ("runs", "its") } else { ("run", "their") };
         if by_image {
             return format!(
-                "  {names} {run} only on {node} and other nodes that have the image: `fizz image push` \
-                 gives it to all nodes"
+                "  {names} {run} only on {node} and other nodes that have the image: `fizz image push` copies it to all \
+                 nodes"
             );
         }
         let mut paths: Vec<&str> =
@@ -51,7 +51,7 @@ fn lines_with_paths(plan: &Plan, exists_here: impl Fn(&str) -> bool) -> Vec<Stri
         paths.dedup();
         let verb = if has_no_data_yet { "will be" } else { "is" };
         let has_unused_data = services.iter().any(|service| !service.here) && paths.iter().any(|path| exists_here(path));
-        let unused = if has_unused_data { "; what is there on this machine is not used" } else { "" };
+        let unused = if has_unused_data { "; the files on this machine are not used" } else { "" };
         let paths = name_list(paths.into_iter());
         format!("  {names} {run} only on {node}, where {their} data {verb}: {paths}{unused}")
     });
@@ -99,7 +99,7 @@ mod tests {
         assert_eq!(
             unused_data,
             [
-                "  db runs only on b, where its data is: /1, /2, /3, /4 and 2 more; what is there on this machine is not \
+                "  db runs only on b, where its data is: /1, /2, /3, /4 and 2 more; the files on this machine are not \
               used"
             ]
         );
@@ -111,7 +111,7 @@ mod tests {
             notes(vec![tied("app", "b", &["/srv"], false), tied("app", "a", &[], false)], &[]);
         assert_eq!(
             lines[0],
-            "  app cannot start anew: its data is on b, and its image is built on a; build and deploy it on b"
+            "  app can't be recreated: its data is on b, but its image is built on a; build and deploy it on b"
         );
         assert_eq!(lines.len(), 3);
     }

@@ -65,7 +65,7 @@ pub(crate) fn text(plan: &Plan, colour: bool) -> String {
     }
     if !plan.orphans.is_empty() {
         lines.push(format!(
-            "  orphans, which stay: {} (remove them with --remove-orphans)",
+            "  orphaned services are kept: {} (remove them with --remove-orphans)",
             plan.orphans.join(", ")
         ));
     }
@@ -91,8 +91,8 @@ fn heading(plan: &Plan) -> String {
     let (project, version) = (&plan.project, plan.version);
     match (has_changes(plan), version) {
         (false, _) if !plan.data.is_empty() => format!("Plan for {project}: no service changes"),
-        (false, _) => format!("Plan for {project}: nothing changes"),
-        (true, 0) => format!("Plan for {project}, which is new:"),
+        (false, _) => format!("Plan for {project}: no changes"),
+        (true, 0) => format!("Plan for {project} (new project):"),
         (true, _) if unchanged == 0 => format!("Plan for {project}, now at version {version}:"),
         (true, _) => {
             let plural = if unchanged == 1 { "" } else { "s" };
@@ -264,7 +264,7 @@ Plan for shop, now at version 3 (1 service unchanged):
       image                    \"web:1\" -> \"web:2\"
       environment.DB_PASSWORD  (hidden) -> (hidden)
       init                     + true
-  orphans, which stay: cron (remove them with --remove-orphans)";
+  orphaned services are kept: cron (remove them with --remove-orphans)";
         assert_eq!(text(&plan, false), expected);
         assert_eq!(removed_services(&plan), ["old"]);
     }
@@ -272,7 +272,7 @@ Plan for shop, now at version 3 (1 service unchanged):
     #[test]
     fn a_plan_without_changes_is_one_line() {
         let plan = Plan { project: "shop".into(), version: 1, ..Plan::default() };
-        assert_eq!(text(&plan, false), "Plan for shop: nothing changes");
+        assert_eq!(text(&plan, false), "Plan for shop: no changes");
     }
 
     #[test]

@@ -26,7 +26,7 @@ fn row(reason: &ReplaceReason) -> Option<(String, String)> {
         }
         ReplaceCause::Config => (format!("file {target}"), "its contents changed".into()),
         ReplaceCause::Secret => (format!("secret {name}"), "its value changed".into()),
-        ReplaceCause::Network => ("networks".into(), "they now span the nodes".into()),
+        ReplaceCause::Network => ("networks".into(), "they now span all nodes".into()),
         ReplaceCause::Dependent => ("job".into(), format!("it runs before each version of {name}")),
         ReplaceCause::Forced => {
             ("containers".into(), "recreated because of --force-recreate".into())

@@ -26,11 +26,11 @@ pub(crate) fn status(service: &Service) -> (String, Severity) {
             (format!("Paused at {replicas}{failure_suffix}"), Severity::Warning)
         }
         RolloutStage::RollingBack => {
-            (format!("Going back, {replicas}{failure_suffix}"), Severity::Warning)
+            (format!("Rolling back, {replicas}{failure_suffix}"), Severity::Warning)
         }
         RolloutStage::Canary => (format!("{replicas}, canary"), severity(service)),
         RolloutStage::Done if service.failed.is_some() => {
-            (format!("Went back{failure_suffix}"), Severity::Failed)
+            (format!("Rolled back{failure_suffix}"), Severity::Failed)
         }
         RolloutStage::Done => (replicas, Severity::Done),
         RolloutStage::Progressing | RolloutStage::Other(_) => (replicas, severity(service)),
@@ -49,7 +49,7 @@ fn severity(service: &Service) -> Severity {
 #[must_use]
 pub(crate) fn replicas_text(service: &Service) -> String {
     let word = match (&service.stage, &service.previous) {
-        (RolloutStage::RollingBack, _) => "well",
+        (RolloutStage::RollingBack, _) => "healthy",
         (RolloutStage::Done, _) | (_, Some(_)) => "updated",
         (_, None) => "up",
     };
@@ -168,14 +168,14 @@ impl RolloutWait {
             (RolloutStage::Done, Some(failure_suffix))
                 if !self.failed_before.contains(&service.name) =>
             {
-                return failed(format!("its update failed, and it went back{failure_suffix}"));
+                return failed(format!("its update failed and was rolled back{failure_suffix}"));
             }
             (RolloutStage::RollingBack, _) => return ConditionStatus::Waiting,
             _ => {}
         }
         // An init container is rolled back with its service, which reports the reason.
         if init::service_of(&service.name).is_none() && !self.has_first_revision(service) {
-            return failed("another change came after this one".into());
+            return failed("this change was superseded by a newer one".into());
         }
         let is_incomplete =
             service.stage == RolloutStage::Progressing && service.previous.is_some();
@@ -214,8 +214,8 @@ pub(crate) fn canary_hints(snapshot: &Snapshot, filter: &ServiceFilter) -> Vec<S
     let canaries = snapshot.services(filter).filter(|service| canaries_are_updated(service));
     let hint = |service: &Service| {
         format!(
-            "Service {0} waits with its canaries, {1}.\n  `fizz rollout promote {0}` changes the others \
-             too, `fizz rollout abort {0}` goes back.",
+            "Service {0} is waiting for its canaries to be promoted, {1}.\n  Run `fizz rollout promote {0}` to update \
+             the other replicas, or `fizz rollout abort {0}` to roll back.",
             service.name,
             replicas_text(service)
         )
@@ -232,19 +232,19 @@ pub(crate) async fn failure_details(
     let name = &service.name;
     match service.stage {
         RolloutStage::Paused => format!(
-            "\n  hint: `fizz rollout resume {name} -p {project}` goes on, `fizz rollout abort {name} -p \
-             {project}` goes back"
+            "\n  hint: run `fizz rollout resume {name} -p {project}` to continue, or `fizz rollout abort {name} -p \
+             {project}` to roll back"
         ),
         RolloutStage::Done if service.failed.is_some() => {
             // Without the history, the text has no version number, but is still useful.
             let versions = history::list_revisions(invocation, project).await.unwrap_or_default();
             let current = match history::current_version_name(&versions, name) {
-                Some(version) => format!("version {version} of it runs again"),
-                None => "what it was before runs again".into(),
+                Some(version) => format!("version {version} is running again"),
+                None => "the previous version is running again".into(),
             };
             format!(
-                "\n  now: {current}, {} of {} replicas well{}\n  hint: `fizz history {name} -p {project}` \
-                 shows its versions",
+                "\n  now: {current}, {} of {} replicas healthy{}\n  hint: `fizz history {name} -p {project}` shows its \
+                 versions",
                 service.healthy,
                 service.replicas,
                 nodes_suffix(service)
@@ -315,13 +315,13 @@ mod tests {
         assert_eq!(text(json!({"previous": null})), "2/10 up");
         assert_eq!(text(json!({"mode": "global"})), "2 updated");
         assert_eq!(text(json!({"stage": "canary"})), "2/10 updated, canary");
-        assert_eq!(text(json!({"stage": "returning"})), "Going back, 2/10 well");
+        assert_eq!(text(json!({"stage": "returning"})), "Rolling back, 2/10 healthy");
         let paused = json!({"stage": "paused", "failed": failed_change()});
         assert_eq!(text(paused), "Paused at 2/10 updated: shop-web-1: no");
         assert_eq!(text(json!({"stage": "done", "updated": 10})), "10/10 updated");
         assert_eq!(
             text(json!({"stage": "done", "failed": failed_change()})),
-            "Went back: shop-web-1: no"
+            "Rolled back: shop-web-1: no"
         );
     }
 
@@ -339,7 +339,7 @@ mod tests {
         let rolled_back = json!({"stage": "returning", "failed": failed_change()});
         assert_eq!(status_of(&waiting, web(rolled_back)), ConditionStatus::Waiting);
         let rolled_back = json!({"stage": "done", "failed": failed_change()});
-        let reason = "its update failed, and it went back: shop-web-1: no";
+        let reason = "its update failed and was rolled back: shop-web-1: no";
         assert_eq!(status_of(&waiting, web(rolled_back)), failed(reason));
         let paused = json!({"stage": "paused", "failed": failed_change()});
         let reason = "its update is paused at 2/10 updated: shop-web-1: no";
@@ -394,7 +394,7 @@ mod tests {
         let aborted = json!({"stage": "returning", "revision": "r0"});
         assert_eq!(status_of(&waiting, web(aborted)), ConditionStatus::Waiting);
         let replaced = status_of(&waiting, web(json!({"stage": "done", "revision": "r0"})));
-        assert_eq!(replaced, failed("another change came after this one"));
+        assert_eq!(replaced, failed("this change was superseded by a newer one"));
         let init_container =
             |revision: &str| service("web-pre_start-0", json!({"revision": revision}));
         assert_eq!(status_of(&waiting, init_container("r2")), ConditionStatus::Done);

@@ -93,7 +93,7 @@ impl Snapshot {
             .find(|container| containers::init_container_service(container).is_some());
         let hint = |container: &Container| {
             format!(
-                "\n  hint: `fizz logs {} -p {}` shows all that this step of `pre_start` wrote",
+                "\n  hint: `fizz logs {} -p {}` shows the full output of this `pre_start` step",
                 container.service, container.project
             )
         };

@@ -34,7 +34,7 @@ pub(crate) struct UpArgs {
     /// Options that `create` has too.
     #[command(flatten)]
     pub(crate) flags: DeployFlags,
-    /// Replace the project's containers of Docker Compose on this node, and keep all their data. Implies --wait
+    /// Replace the project's Docker Compose containers on this node, keeping all their data. Implies --wait
     #[arg(long, conflicts_with_all = [
         "services", "no_deps", "no_start", "renew_anon_volumes", "abort_on_container_exit",
         "abort_on_container_failure", "exit_code_from",

@@ -113,8 +113,8 @@ impl<'a> ProjectWatcher<'a> {
         self.display.finish();
         result.unwrap_or_else(|_| {
             Err(CliError::Failed(format!(
-                "timeout: project {} is not there after {} s\n  hint: `fizz ps -a -p {0}` shows what \
-                 is missing, `fizz logs -p {0}` why; the work goes on",
+                "timeout: project {} is not ready after {} s; work continues in the background\n  hint: `fizz ps -a -p \
+                 {0}` shows what is missing, and `fizz logs -p {0}` shows why",
                 self.project,
                 timeout.as_secs()
             )))
@@ -256,7 +256,7 @@ impl<'a> ProjectWatcher<'a> {
 /// The text for a user who interrupts a command whose work continues.
 #[must_use]
 pub(crate) fn continuation_text(project: &str) -> String {
-    format!("The nodes go on with it; `fizz watch {project}` shows it again.")
+    format!("Work continues in the background; follow it with `fizz watch {project}`.")
 }
 
 /// The error with which a command ends after a signal, by the exit status of that signal.
@@ -290,13 +290,13 @@ async fn show_failure(invocation: &Invocation, snapshot: &Snapshot, service: &st
     for container in snapshot.failing_containers(service).take(3) {
         let lines = last_lines(invocation, container).await.unwrap_or_default();
         if !lines.is_empty() {
-            output.note(&format!("The last lines of {}:", container.name));
+            output.note(&format!("Last log lines of {}:", container.name));
         }
         for line in lines {
             output.note(&format!("{} {}", styled(output.colour_err, FAINT, "  |"), line.line));
         }
         if let Some(check) = container.health.iter().rev().find(|result| !result.passed) {
-            output.note(&format!("Its last health check said: {}", check.output.trim_end()));
+            output.note(&format!("Last health check output: {}", check.output.trim_end()));
         }
     }
 }

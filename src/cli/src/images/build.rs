@@ -95,11 +95,11 @@ async fn select_buildx(
     let has_platform = service.container.platform.is_some();
     let Some(key) = buildx::key_requiring_buildx(definition, has_platform) else { return Ok(None) };
     let why = match flags.node {
-        Some(_) => "which builds on this machine; leave `--on` out",
+        Some(_) => "which builds on this machine; omit `--on`",
         None => match Builder::find().await {
             Some(builder) => return Ok(Some(builder)),
             None => {
-                "and `docker buildx inspect` fails on this machine; install Docker with its buildx plugin"
+                "but `docker buildx inspect` fails on this machine; install Docker with the buildx plugin"
             }
         },
     };
@@ -107,7 +107,7 @@ async fn select_buildx(
     if key != buildx::CACHE_KEY {
         return Err(CliError::Failed(message));
     }
-    invocation.output.warn(&format!("{message}; no cache is exported now"));
+    invocation.output.warn(&format!("{message}; building without exporting the cache"));
     Ok(None)
 }
 
@@ -173,7 +173,7 @@ async fn build_on_node(
         }
     }
     Err(CliError::Failed(format!(
-        "service {}: the build broke off; see the daemon's log",
+        "service {}: the build was interrupted; check the daemon's log",
         service.name
     )))
 }
@@ -188,7 +188,7 @@ fn show_output(invocation: &Invocation, lines: &VecDeque<String>, flags: &BuildF
 /// `fizz build`.
 #[derive(Args, Debug)]
 pub(crate) struct BuildArgs {
-    /// Services; all by default
+    /// Services to build [default: all]
     pub(crate) services: Vec<String>,
     /// Set build-time variables for services
     #[arg(long, value_name = "NAME=VALUE")]
@@ -196,7 +196,7 @@ pub(crate) struct BuildArgs {
     /// Do not use cache when building the image
     #[arg(long)]
     pub(crate) no_cache: bool,
-    /// Build on this node, as for its architecture
+    /// Build on this node, for example to target its architecture
     #[arg(long, value_name = "NODE", conflicts_with = "push")]
     pub(crate) on: Option<String>,
     /// Always attempt to pull a newer version of the image

@@ -65,7 +65,7 @@ impl BuildContext {
     pub(crate) fn open(directory: &Path, dockerfile: &Dockerfile) -> Result<Self, CliError> {
         if !directory.is_dir() {
             return Err(CliError::Failed(format!(
-                "the build's context {} is not a directory; see `build.context`",
+                "build context {} is not a directory; check `build.context`",
                 directory.display()
             )));
         }

@@ -48,7 +48,7 @@ pub(crate) fn plan_build(
     let context = string(build, "context").unwrap_or_else(|| ".".into());
     if is_remote(&context) {
         return Err(build_error(format!(
-            "context: `{context}` is remote; clone it and name its directory"
+            "context: `{context}` is remote; clone it and specify the local directory"
         )));
     }
     let dockerfile = match string(build, "dockerfile_inline") {
@@ -169,7 +169,7 @@ fn ulimits(build: &Value) -> Result<BTreeMap<String, (i64, i64)>, String> {
         };
         limits
             .map(|limits| (name.clone(), limits))
-            .ok_or_else(|| format!("ulimits.{name}: it needs `soft` and `hard`"))
+            .ok_or_else(|| format!("ulimits.{name}: both `soft` and `hard` are required"))
     };
     entries.map(parse_limit).collect()
 }

@@ -99,7 +99,7 @@ impl Builder {
         };
         let reference = images.into_iter().next().map(|image| image.reference);
         reference
-            .ok_or_else(|| CliError::Failed(format!("docker buildx wrote no image for {name}")))
+            .ok_or_else(|| CliError::Failed(format!("docker buildx produced no image for {name}")))
     }
 }
 
@@ -158,7 +158,7 @@ fn command(build: &Value, plan: &BuildPlan, platforms: &[String]) -> Result<Comm
         let context = context.as_str().unwrap_or_default();
         if context.starts_with("service:") {
             return Err(CliError::Failed(format!(
-                "build.additional_contexts.{name}: `{context}` is not supported; name that service's image as \
+                "build.additional_contexts.{name}: `{context}` is not supported; refer to that service's image as \
                  `docker-image://IMAGE`, and build it first"
             )));
         }
@@ -179,8 +179,8 @@ fn add_secrets(command: &mut Command, build: &Value, project: &Project) -> Resul
         }
         let Some(value) = project.secrets.get(key).and_then(|text| BASE64.decode(text).ok()) else {
             return Err(CliError::Failed(format!(
-                "build.secrets: `{key}` is external, and the cluster hands no secret to this machine; give it a \
-                 `file` or an `environment`"
+                "build.secrets: `{key}` is external, and cluster secrets are never sent to this machine; define it \
+                 with `file` or `environment`"
             )));
         };
         let variable = format!("FIZZ_BUILD_SECRET_{index}");

@@ -34,14 +34,14 @@ const FIELDS: [Field<ClusterImage>; 6] = [
 /// `fizz image`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ImageCommand {
-    /// List the images of the cluster, and the nodes that have them
+    /// List the cluster's images and the nodes that store them
     #[command(visible_alias = "list")]
     Ls(LsArgs),
-    /// Give images of this machine's Docker or Podman to the cluster
+    /// Push images from the local Docker or Podman to the cluster
     Push(PushArgs),
-    /// Give the images of an archive to the cluster, as `docker save` writes it
+    /// Load images into the cluster from a `docker save` archive
     Load(LoadArgs),
-    /// Remove the images that no deployment and none of its past versions use, on all nodes
+    /// Remove images that no current or past version of a deployment uses, on all nodes
     Prune(PruneArgs),
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct LsArgs {
 /// `fizz image push`.
 #[derive(Args, Debug)]
 pub(crate) struct PushArgs {
-    /// Names of images
+    /// Image names
     #[arg(required = true)]
     names: Vec<String>,
 }
@@ -66,10 +66,10 @@ pub(crate) struct PushArgs {
 /// `fizz image load`.
 #[derive(Args, Debug)]
 pub(crate) struct LoadArgs {
-    /// The archive, in Docker's or the OCI format; `-` is standard input
+    /// Archive in Docker or OCI format, or `-` for standard input
     #[arg(default_value = "-")]
     archive: PathBuf,
-    /// The name for its image, instead of the names in it
+    /// Name for the image, instead of the names in the archive
     #[arg(long, value_name = "NAME[:TAG]")]
     name: Option<String>,
 }
@@ -178,7 +178,7 @@ async fn load(invocation: &Invocation, args: &LoadArgs) -> Result<(), CliError> 
         let file = tokio::fs::File::open(&args.archive).await.map_err(cannot_read())?;
         image_archive::upload(invocation, file, name).await?
     } else if std::io::stdin().is_terminal() {
-        let message = "name an archive, or pipe one in: `docker save app:7 | fizz image load`";
+        let message = "specify an archive, or pipe one in: `docker save app:7 | fizz image load`";
         return Err(CliError::Usage(message.into()));
     } else {
         image_archive::upload(invocation, tokio::io::stdin(), name).await?
@@ -199,7 +199,7 @@ async fn load(invocation: &Invocation, args: &LoadArgs) -> Result<(), CliError> 
 
 async fn prune(invocation: &Invocation, args: &PruneArgs) -> Result<(), CliError> {
     let (client, output) = (&invocation.client, &invocation.output);
-    let question = "Remove all images of the cluster that no deployment uses, also pushed ones?";
+    let question = "Remove all cluster images that no deployment uses, including pushed images?";
     if !args.yes && std::io::stdin().is_terminal() && !output.confirm(question)? {
         return Ok(());
     }

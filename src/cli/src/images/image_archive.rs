@@ -58,7 +58,7 @@ pub(crate) async fn upload_saved(
         }
     }
     Err(CliError::Failed(format!(
-        "neither `docker` nor `podman` finds an image {name} on this machine\n  hint: build or pull it first, or send \
+        "image {name} was not found in `docker` or `podman` on this machine\n  hint: build or pull it first, or load \
          an archive with `fizz image load FILE`"
     )))
 }
@@ -84,7 +84,5 @@ pub(crate) async fn upload_output(
 
 /// The error for a program that did not write an image. It has printed the reason itself.
 pub(crate) fn program_failed(program: &str, name: &str, status: ExitStatus) -> CliError {
-    CliError::Failed(format!(
-        "{program} failed for image {name} ({status}); see its messages above"
-    ))
+    CliError::Failed(format!("{program} failed for image {name} ({status}); see its output above"))
 }

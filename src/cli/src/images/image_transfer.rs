@@ -101,7 +101,7 @@ impl ImageTransfers<'_> {
                 self.display.step(&row(status, Severity::Working));
             }
         }
-        let message = format!("the {verb} of {image} broke off; see the daemon's log");
+        let message = format!("the {verb} of {image} was interrupted; check the daemon's log");
         Err(CliError::Failed(message))
     }
 }

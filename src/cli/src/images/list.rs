@@ -35,12 +35,12 @@ const FIELDS: [Field<Image>; 10] = [
 /// `fizz images`.
 #[derive(Args, Debug)]
 pub(crate) struct ImagesArgs {
-    /// Services; all by default
+    /// Services to list images for [default: all]
     pub(crate) services: Vec<String>,
     /// Only display IDs
     #[arg(short, long)]
     pub(crate) quiet: bool,
-    /// Output format: table, json with an entry for each image, or a Go template: '{{.ContainerName}} {{.ID}}'
+    /// Output format: table, json (one entry per image), or a Go template: '{{.ContainerName}} {{.ID}}'
     #[arg(
         short,
         long,
@@ -50,7 +50,7 @@ pub(crate) struct ImagesArgs {
         value_parser = FormatParser
     )]
     pub(crate) output: RowFormat,
-    /// The same, but json has an entry for each container, as in `docker compose`
+    /// Like --output, but json has one entry per container, as in `docker compose`
     #[arg(
         long,
         value_name = "FORMAT",

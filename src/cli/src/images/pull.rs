@@ -35,11 +35,11 @@ const PULLS_MAX: usize = 4;
 /// `--pull`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum PullWhen {
-    /// At each time.
+    /// Always pull.
     Always,
-    /// When the image is not there.
+    /// Pull if the image is missing.
     Missing,
-    /// Not at all.
+    /// Never pull.
     Never,
 }
 
@@ -54,7 +54,7 @@ pub(crate) struct PullArgs {
     /// Also pull services declared as dependencies
     #[arg(long)]
     pub(crate) include_deps: bool,
-    /// Pull what it can and ignores images with pull failures
+    /// Continue if some images fail to pull
     #[arg(long)]
     pub(crate) ignore_pull_failures: bool,
     /// Ignore images that can be built
@@ -238,8 +238,8 @@ pub(crate) async fn prepare(
             to_pull.iter().filter(|service| may_build(service) && present(service).is_none());
         if let Some(service) = to_build.iter().chain(missing).next() {
             return Err(CliError::Failed(format!(
-                "service {} is to be built, and this node has no container runtime to build it with\n  hint: build it \
-                 with `fizz build --on NODE`, or add --no-build to deploy the image that is there",
+                "service {} needs to be built, but this node has no container runtime\n  hint: build it with `fizz \
+                 build --on NODE`, or add --no-build to deploy the existing image",
                 service.name
             )));
         }
@@ -337,7 +337,7 @@ pub(crate) async fn pull(invocation: &Invocation, args: PullArgs) -> Result<(), 
         });
         for service in only_built {
             let image = &service.container.image;
-            invocation.output.note(&format!(" Image {image}  Skipped: it is built"));
+            invocation.output.note(&format!(" Image {image}  Skipped: it is built from source"));
         }
     }
     let buildable: Vec<_> = services_to_pull.iter().filter(|service| service.has_build).collect();
@@ -363,7 +363,7 @@ pub(crate) async fn pull(invocation: &Invocation, args: PullArgs) -> Result<(), 
     let not_pulled: Vec<&str> = not_pulled.map(|service| service.name.as_str()).collect();
     if !not_pulled.is_empty() {
         let names = not_pulled.join(" ");
-        invocation.output.note(&format!("What no registry has can be built: fizz build {names}"));
+        invocation.output.note(&format!("To build the missing images, run: fizz build {names}"));
     }
     report_failures(invocation, results, args.ignore_pull_failures)
 }

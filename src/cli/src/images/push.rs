@@ -37,7 +37,7 @@ pub(crate) struct PushFlags {
     /// Push without printing progress information
     #[arg(short, long)]
     pub(crate) quiet: bool,
-    /// Push what it can and ignores images with push failures
+    /// Continue if some images fail to push
     #[arg(long)]
     pub(crate) ignore_push_failures: bool,
 }

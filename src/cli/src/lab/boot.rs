@@ -199,13 +199,13 @@ pub(super) async fn wait_until_ready(paths: &LabPaths, node: LabNode) -> Result<
             restart_ended_programs(node, init)?;
         }
         let problem = if ENDED_CHECKS_MAX < ended_checks {
-            "does not stay up"
+            "keeps exiting"
         } else if init.is_none() {
             "did not boot"
         } else if inspect_node(paths, node, init, &processes).0 == NodeState::Paused {
-            "is paused: let it go on with `fizz lab resume`"
+            "is paused; run `fizz lab resume`"
         } else if deadline < Instant::now() {
-            "does not answer"
+            "is not responding"
         } else {
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;
@@ -267,7 +267,7 @@ fn kill_lab(paths: &LabPaths) -> Result<(), CliError> {
 fn kill_all(processes: Vec<Process>, thaw: impl Fn()) -> Result<(), CliError> {
     for process in &processes {
         let killed = process.signal(Signal::SIGKILL);
-        killed.map_err(CliError::io(format!("can't end process {}", process.pid)))?;
+        killed.map_err(CliError::io(format!("can't kill process {}", process.pid)))?;
     }
     let mut checks = 0;
     while let Some(process) = processes.iter().find(|process| process.is_alive()) {
@@ -275,7 +275,7 @@ fn kill_all(processes: Vec<Process>, thaw: impl Fn()) -> Result<(), CliError> {
         checks += 1;
         if checks == KILL_CHECKS_MAX {
             return Err(CliError::Failed(format!(
-                "process {} does not end; look at it, and try again",
+                "process {} does not exit; check its state and try again",
                 process.pid
             )));
         }

@@ -97,7 +97,7 @@ pub(super) fn create_and_enter(lab: &LabName, node: LabNode) -> Result<(), CliEr
         groups.push(path);
     }
     unshare(CloneFlags::CLONE_NEWCGROUP)
-        .map_err(|error| CliError::io("can't make a control group namespace")(error.into()))?;
+        .map_err(|error| CliError::io("can't create a control group namespace")(error.into()))?;
     for (hierarchy, path) in hierarchies.iter().zip(&groups) {
         if hierarchy.is_unified {
             let processes_group = path.join(PROCESSES_GROUP);
@@ -175,7 +175,7 @@ fn remove(group: &Path) -> Result<(), CliError> {
             attempts += 1;
             if attempts == ATTEMPTS_MAX {
                 let message = format!(
-                    "can't remove the control group {}; end what is in it and try again",
+                    "can't remove the control group {}; stop its processes and try again",
                     path.display()
                 );
                 return Err(CliError::io(message)(error));

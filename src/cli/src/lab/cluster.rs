@@ -57,7 +57,7 @@ pub(super) async fn wait_until_all_alive(
             }
             if deadline < Instant::now() {
                 return Err(CliError::Failed(format!(
-                    "node {node} sees {alive} of {} nodes alive after {} s; its log is {}",
+                    "node {node} sees {alive} of {} nodes alive after {} s; check its log: {}",
                     record.nodes,
                     CONVERGENCE_TIMEOUT.as_secs(),
                     paths.log_file(node, "fizz").display()

@@ -153,10 +153,10 @@ pub(super) fn require_programs(programs: &[(&str, &str)], purpose: &str) -> Resu
     let missing: Vec<String> = programs
         .iter()
         .filter(|(program, _)| find_program(program).is_none())
-        .map(|(program, package)| format!("`{program}` is not installed; its package is {package}"))
+        .map(|(program, package)| format!("`{program}` is missing; install the package {package}"))
         .collect();
     if missing.is_empty() {
         return Ok(());
     }
-    Err(CliError::Failed(format!("{purpose} needs what is not there:\n  {}", missing.join("\n  "))))
+    Err(CliError::Failed(format!("{purpose} needs more programs:\n  {}", missing.join("\n  "))))
 }

@@ -35,9 +35,9 @@ use crate::{
 pub(crate) struct ExecArgs {
     #[command(flatten)]
     lab: LabOption,
-    /// The node
+    /// Node name
     node: LabNode,
-    /// The command and its arguments
+    /// Command and its arguments
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
     command: Vec<String>,
 }

@@ -76,7 +76,7 @@ impl FromStr for Share {
             (total <= SHARE_MAX).then_some(total)
         };
         hundredths(text).map(Self).ok_or_else(|| {
-            format!("`{text}` is not a share of packets: write 0% to 100%, like 10% or 0.5%")
+            format!("`{text}` is not a valid percentage; use 0% to 100%, like 10% or 0.5%")
         })
     }
 }
@@ -88,13 +88,13 @@ pub(super) fn parse_partition(text: &str, nodes: &[LabNode]) -> Result<BlockedPa
         Some((from, to)) if !to.contains('>') && !text.contains('/') => {
             let (from, to) = (parse_group(text, from, nodes)?, parse_group(text, to, nodes)?);
             if let Some(common) = from.intersection(&to).next() {
-                return Err(format!("`{text}`: node {common} stands on both sides of `>`"));
+                return Err(format!("`{text}`: node {common} is on both sides of `>`"));
             }
             pairs(&from, &to).collect()
         }
         Some(_) => {
             return Err(format!(
-                "`{text}`: write either groups, like `a,b/c`, or one direction, like `a>b`"
+                "`{text}`: specify either groups, like `a,b/c`, or one direction, like `a>b`"
             ));
         }
         None => {
@@ -104,7 +104,7 @@ pub(super) fn parse_partition(text: &str, nodes: &[LabNode]) -> Result<BlockedPa
             let mut unnamed: BTreeSet<LabNode> = nodes.iter().copied().collect();
             for node in groups.iter().flatten() {
                 if !unnamed.remove(node) {
-                    return Err(format!("`{text}`: node {node} stands in two groups"));
+                    return Err(format!("`{text}`: node {node} is in two groups"));
                 }
             }
             groups.push(unnamed);
@@ -119,7 +119,7 @@ pub(super) fn parse_partition(text: &str, nodes: &[LabNode]) -> Result<BlockedPa
         }
     };
     if blocked_pairs.is_empty() {
-        return Err(format!("`{text}` parts nobody: name fewer nodes, or two groups, like `a/b`"));
+        return Err(format!("`{text}` separates no nodes; list fewer, or two groups like `a/b`"));
     }
     Ok(blocked_pairs)
 }
@@ -133,12 +133,12 @@ fn parse_group(
     let mut group = BTreeSet::new();
     for name in names.split(',').map(str::trim) {
         if name.is_empty() {
-            return Err(format!("`{partition}`: a node's name is missing; write it like `a,b/c`"));
+            return Err(format!("`{partition}`: a node name is missing; use the form `a,b/c`"));
         }
         let node = name.parse().map_err(|error| format!("`{partition}`: {error}"))?;
         check_node(node, nodes).map_err(|error| format!("`{partition}`: {error}"))?;
         if !group.insert(node) {
-            return Err(format!("`{partition}`: node {node} is named twice"));
+            return Err(format!("`{partition}`: node {node} is listed twice"));
         }
     }
     Ok(group)
@@ -240,16 +240,16 @@ mod tests {
     fn an_invalid_partition_is_refused_with_the_reason() {
         for (text, error) in [
             ("a,d", "`a,d`: the lab has no node d, only a to c"),
-            ("x!", "`x!`: `x!` is not a node: they are a to z, then n27 to n250"),
-            ("a//b", "`a//b`: a node's name is missing; write it like `a,b/c`"),
-            ("", "``: a node's name is missing; write it like `a,b/c`"),
-            ("a>", "`a>`: a node's name is missing; write it like `a,b/c`"),
-            ("a/b,a", "`a/b,a`: node a stands in two groups"),
-            ("a,a", "`a,a`: node a is named twice"),
-            ("a>b,a", "`a>b,a`: node a stands on both sides of `>`"),
-            ("a>b>c", "`a>b>c`: write either groups, like `a,b/c`, or one direction, like `a>b`"),
-            ("a>b/c", "`a>b/c`: write either groups, like `a,b/c`, or one direction, like `a>b`"),
-            ("a,b,c", "`a,b,c` parts nobody: name fewer nodes, or two groups, like `a/b`"),
+            ("x!", "`x!`: `x!` is not a node; nodes are named a to z, then n27 to n250"),
+            ("a//b", "`a//b`: a node name is missing; use the form `a,b/c`"),
+            ("", "``: a node name is missing; use the form `a,b/c`"),
+            ("a>", "`a>`: a node name is missing; use the form `a,b/c`"),
+            ("a/b,a", "`a/b,a`: node a is in two groups"),
+            ("a,a", "`a,a`: node a is listed twice"),
+            ("a>b,a", "`a>b,a`: node a is on both sides of `>`"),
+            ("a>b>c", "`a>b>c`: specify either groups, like `a,b/c`, or one direction, like `a>b`"),
+            ("a>b/c", "`a>b/c`: specify either groups, like `a,b/c`, or one direction, like `a>b`"),
+            ("a,b,c", "`a,b,c` separates no nodes; list fewer, or two groups like `a/b`"),
         ] {
             assert_eq!(parse_partition(text, &nodes(3)).unwrap_err(), error);
         }
@@ -273,9 +273,7 @@ mod tests {
         {
             assert_eq!(
                 invalid.parse::<Share>().unwrap_err(),
-                format!(
-                    "`{invalid}` is not a share of packets: write 0% to 100%, like 10% or 0.5%"
-                )
+                format!("`{invalid}` is not a valid percentage; use 0% to 100%, like 10% or 0.5%")
             );
         }
     }

@@ -32,7 +32,7 @@ const PREFIX_BITS: u8 = 24;
 
 /// Creates the switch's bridge, unless it exists.
 pub(super) fn create_bridge() -> Result<(), CliError> {
-    with_netlink("make the switch's bridge", async |netlink| {
+    with_netlink("create the switch's bridge", async |netlink| {
         if link_index(netlink, BRIDGE).await?.is_some() {
             return Ok(());
         }
@@ -43,7 +43,7 @@ pub(super) fn create_bridge() -> Result<(), CliError> {
 
 /// Whether the switch has an interface for a node.
 pub(super) fn has_switch_port(node: LabNode) -> Result<bool, CliError> {
-    with_netlink("look at the switch's ports", async |netlink| {
+    with_netlink("list the switch's ports", async |netlink| {
         Ok(link_index(netlink, &node.switch_port()).await?.is_some())
     })
 }
@@ -54,7 +54,7 @@ pub(super) fn create_switch_port(
     lab_number: u8,
     namespace: &File,
 ) -> Result<(), CliError> {
-    with_netlink(&format!("make the port of node {node}"), async |netlink| {
+    with_netlink(&format!("create the port of node {node}"), async |netlink| {
         let bridge = link_index(netlink, BRIDGE).await?.ok_or(Error::RequestFailed)?;
         let peer = veth_peer(node, lab_number, namespace.as_raw_fd());
         let port = LinkMessageBuilder::<LinkVeth>::new(&node.switch_port(), NODE_INTERFACE)

@@ -40,9 +40,9 @@ const BPF_FS: &str = "/sys/fs/bpf";
 /// `fizz lab machine`.
 #[derive(Args, Debug)]
 pub(crate) struct MachineArgs {
-    /// The lab
+    /// Lab name
     name: LabName,
-    /// A node, or `switch`
+    /// Node name, or `switch`
     role: Role,
 }
 
@@ -51,21 +51,21 @@ pub(super) async fn machine(invocation: &Invocation, args: MachineArgs) -> Resul
     // Standard input is the lab's lock. Other commands can find this
     // process by its command line now, so release the lock.
     let dev_null = File::open("/dev/null").map_err(CliError::io("can't open /dev/null"))?;
-    dup2_stdin(dev_null).map_err(|error| CliError::io("can't let go of the lock")(error.into()))?;
+    dup2_stdin(dev_null).map_err(|error| CliError::io("can't release the lock")(error.into()))?;
     // In its own session, the process gets no SIGINT from the terminal. The call fails if it leads a session already.
     let _ = setsid();
     let paths = LabPaths::new(args.name);
     match args.role {
         Role::Switch => std::future::pending().await,
         Role::Node(node) if getpid() == Pid::from_raw(1) => {
-            let record = paths.record()?.ok_or_else(|| {
-                CliError::Failed(format!("there is no record of a lab `{}`", paths.name))
-            })?;
+            let record = paths
+                .record()?
+                .ok_or_else(|| CliError::Failed(format!("lab `{}` has no record", paths.name)))?;
             set_up_namespaces(&paths, node, record.runtime)?;
             Machine { invocation, paths, node, record, programs: Vec::new() }.run().await
         }
         Role::Node(_) => Err(CliError::Usage(
-            "`fizz lab machine` is a node's first process, and this is no new machine; use `fizz lab up`"
+            "`fizz lab machine` only runs as the init process of a new node; use `fizz lab up`"
                 .to_owned(),
         )),
     }
@@ -154,7 +154,7 @@ impl Machine<'_> {
                     self.reap();
                     // Commands that wait for the node must not take an earlier end for a failure to start.
                     empty_log(&self.paths.log_file(self.node, "machine"))
-                        .map_err(CliError::io("can't empty the log"))?;
+                        .map_err(CliError::io("can't truncate the log"))?;
                     self.start_all()?;
                 }
             }

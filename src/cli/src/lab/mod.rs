@@ -41,31 +41,31 @@ use up::{note, note_lock_wait};
 /// `fizz lab`.
 #[derive(Debug, Subcommand)]
 pub(super) enum LabCommand {
-    /// Make a lab, or boot what does not run of it
+    /// Create a lab, or boot its stopped nodes
     Up(up::UpArgs),
-    /// Remove a lab with everything on it
+    /// Remove a lab and everything in it
     Down(up::DownArgs),
     /// List labs
     Ls(status::LsArgs),
-    /// Show how a lab's nodes are
+    /// Show the status of a lab's nodes
     Status(status::StatusArgs),
     /// Run a command on a node
     Exec(exec::ExecArgs),
-    /// Part nodes from one another: `a,b/c` are groups, `a>b` is one direction
+    /// Partition the network: `a,b/c` separates groups, `a>b` blocks one direction
     Partition(PartitionArgs),
-    /// End partitions and loss
+    /// Remove all partitions and packet loss
     Heal(HealArgs),
-    /// Lose a share of the packets between nodes at random; 0% ends it
+    /// Drop a percentage of packets between nodes at random; 0% turns it off
     Loss(LossArgs),
-    /// Take the power from nodes
+    /// Power off nodes abruptly
     Kill(NodesArgs),
-    /// Boot nodes that are off, with the data they had
+    /// Boot powered-off nodes with their existing data
     Start(NodesArgs),
-    /// Stop nodes' daemons where they are (SIGSTOP)
+    /// Pause the daemons on nodes (SIGSTOP)
     Pause(NodesArgs),
-    /// Let nodes' daemons go on (SIGCONT)
+    /// Resume the daemons on nodes (SIGCONT)
     Resume(NodesArgs),
-    /// Be the first process of a node
+    /// Run as the init process of a node
     #[command(hide = true)]
     Machine(machine::MachineArgs),
 }
@@ -75,7 +75,7 @@ pub(super) enum LabCommand {
 pub(super) struct NodesArgs {
     #[command(flatten)]
     lab: LabOption,
-    /// The nodes
+    /// Node names
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<LabNode>,
 }
@@ -85,8 +85,8 @@ pub(super) struct NodesArgs {
 pub(super) struct PartitionArgs {
     #[command(flatten)]
     lab: LabOption,
-    /// Groups that hear each other, like `a,b/c`, or one direction that is dropped, like `a>b`; several
-    /// add up
+    /// Groups to separate, like `a,b/c`, or one direction to block, like `a>b`; multiple partitions
+    /// are combined
     #[arg(required = true, value_name = "PARTITION")]
     partitions: Vec<String>,
 }
@@ -103,9 +103,9 @@ pub(super) struct HealArgs {
 pub(super) struct LossArgs {
     #[command(flatten)]
     lab: LabOption,
-    /// How much, like 10%
+    /// Percentage of packets to drop, like 10%
     share: Share,
-    /// Whose packets, to them and from them [default: all nodes']
+    /// Nodes whose incoming and outgoing packets are dropped [default: all]
     #[arg(value_name = "NODE")]
     nodes: Vec<LabNode>,
 }
@@ -114,7 +114,7 @@ pub(super) struct LossArgs {
 pub(super) async fn lab(invocation: &Invocation, command: LabCommand) -> Result<(), CliError> {
     if !nix::unistd::geteuid().is_root() {
         return Err(CliError::Usage(
-            "`fizz lab` makes namespaces, which takes root: run `sudo fizz lab ...`".to_owned(),
+            "`fizz lab` needs root to create namespaces; run `sudo fizz lab ...`".to_owned(),
         ));
     }
     match command {
@@ -207,7 +207,7 @@ async fn start(invocation: &Invocation, args: NodesArgs) -> Result<(), CliError>
     result.await.map_err(|error| CliError::Failed(error.to_string()))??;
     for node in nodes {
         boot::wait_until_ready(&paths, node).await?;
-        note(&invocation.output, &format!(" Node {node}  Answers at {}", paths.host(node)));
+        note(&invocation.output, &format!(" Node {node}  Listening on {}", paths.host(node)));
     }
     Ok(())
 }
@@ -220,12 +220,12 @@ fn signal(invocation: &Invocation, args: NodesArgs, signal: Signal) -> Result<()
         let (_, daemon) = node_state::inspect_node(&paths, node, init, &processes);
         let daemon = daemon.ok_or_else(|| {
             CliError::Failed(format!(
-                "the daemon of node {node} does not run; start it with `fizz lab start {node}`"
+                "the daemon of node {node} is not running; start it with `fizz lab start {node}`"
             ))
         })?;
         let sent = daemon.signal(signal);
         sent.map_err(CliError::io(format!("can't send {signal} to the daemon of node {node}")))?;
-        let state = if signal == Signal::SIGSTOP { "Paused" } else { "Runs" };
+        let state = if signal == Signal::SIGSTOP { "Paused" } else { "Resumed" };
         note(&invocation.output, &format!(" Node {node}  {state}"));
     }
     Ok(())

@@ -31,11 +31,11 @@ const METRICS_PORT: u16 = 9464;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Engine {
-    /// A dockerd for each node.
+    /// One dockerd per node.
     Docker,
-    /// A Podman service for each node.
+    /// One Podman service per node.
     Podman,
-    /// A containerd for each node, without Docker.
+    /// One containerd per node, without Docker.
     Containerd,
     /// Nodes run no containers.
     None,
@@ -78,7 +78,7 @@ impl FromStr for LabName {
             return Ok(Self(text.to_owned()));
         }
         Err(format!(
-            "`{text}` can't be a lab's name: use 1 to 32 small letters, digits and `-`, and no `-` first"
+            "`{text}` is not a valid lab name; use 1 to 32 lowercase letters, digits and `-`, not starting with `-`"
         ))
     }
 }
@@ -155,7 +155,7 @@ impl FromStr for LabNode {
         };
         // `n027` parses as a number, too, but a node has only one name.
         number.map(Self).filter(|node| node.to_string() == text).ok_or_else(|| {
-            format!("`{text}` is not a node: they are a to z, then n27 to n{NODES_MAX}")
+            format!("`{text}` is not a node; nodes are named a to z, then n27 to n{NODES_MAX}")
         })
     }
 }
@@ -201,7 +201,7 @@ impl FromStr for Role {
 /// The option that names a lab.
 #[derive(Args, Clone, Debug)]
 pub(super) struct LabOption {
-    /// The lab's name
+    /// Lab name
     #[arg(long, value_name = "NAME", env = "FIZZ_LAB", default_value = "lab")]
     pub(super) name: LabName,
 }
@@ -224,7 +224,7 @@ mod tests {
             let error = invalid.parse::<LabNode>().unwrap_err();
             assert_eq!(
                 error,
-                format!("`{invalid}` is not a node: they are a to z, then n27 to n250")
+                format!("`{invalid}` is not a node; nodes are named a to z, then n27 to n250")
             );
         }
     }
@@ -245,7 +245,7 @@ mod tests {
         for invalid in ["", "-a", "A", "a/b", "..", "a b", too_long.as_str()] {
             let error = invalid.parse::<LabName>().unwrap_err();
             assert!(
-                error.starts_with(&format!("`{invalid}` can't be a lab's name: use 1 to")),
+                error.starts_with(&format!("`{invalid}` is not a valid lab name; use 1 to")),
                 "{error}"
             );
         }

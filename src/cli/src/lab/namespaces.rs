@@ -79,13 +79,13 @@ pub(super) fn in_new_node<T: Send>(
 /// new PID namespace. From then on, the thread cannot start threads.
 pub(super) fn create_pid_namespace() -> Result<(), CliError> {
     unshare(CloneFlags::CLONE_NEWPID)
-        .map_err(|error| CliError::io("can't make a process namespace")(error.into()))
+        .map_err(|error| CliError::io("can't create a PID namespace")(error.into()))
 }
 
 /// The network namespace of this thread.
 pub(super) fn current_network() -> Result<File, CliError> {
     let file = File::open("/proc/thread-self/ns/net");
-    file.map_err(CliError::io("can't open the network's namespace"))
+    file.map_err(CliError::io("can't open the network namespace"))
 }
 
 /// Runs an operation on a new thread, after `change_namespaces` has entered or created the thread's namespaces.
@@ -94,7 +94,7 @@ fn on_new_thread<T: Send>(
     operation: impl FnOnce() -> Result<T, CliError> + Send,
 ) -> Result<T, CliError> {
     let run = move || {
-        change_namespaces().map_err(CliError::io("can't enter or make namespaces"))?;
+        change_namespaces().map_err(CliError::io("can't enter or create namespaces"))?;
         operation()
     };
     thread::scope(|scope| {
@@ -118,7 +118,7 @@ fn open_namespaces(
     // If the process has ended, its id may belong to another one, whose namespaces were opened.
     match files {
         Ok(files) if process.is_alive() => Ok(files),
-        Ok(_) => Err(io::Error::other("it has ended")),
+        Ok(_) => Err(io::Error::other("it has exited")),
         Err(error) => Err(error),
     }
     .map_err(CliError::io(format!("can't enter the namespaces of process {}", process.pid)))

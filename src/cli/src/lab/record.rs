@@ -141,7 +141,7 @@ impl LabPaths {
     /// Creates a directory and its parents.
     pub(super) fn create_dir(path: &Path) -> Result<(), CliError> {
         let created = DirBuilder::new().recursive(true).mode(0o755).create(path);
-        created.map_err(CliError::io(format!("can't make {}", path.display())))
+        created.map_err(CliError::io(format!("can't create {}", path.display())))
     }
 
     /// The lab's record, if there is one.
@@ -153,7 +153,8 @@ impl LabPaths {
     pub(super) fn require_record(&self) -> Result<LabRecord, CliError> {
         self.record()?.filter(|record| record.ready).ok_or_else(|| {
             CliError::Failed(format!(
-                "there is no lab `{}`; make one with `sudo fizz lab up --name {}`, or see `sudo fizz lab ls`",
+                "lab `{}` does not exist; create it with `sudo fizz lab up --name {}`, or list labs with `sudo fizz \
+                 lab ls`",
                 self.name, self.name
             ))
         })
@@ -183,8 +184,7 @@ impl LabPaths {
         }
         let number =
             (1..=LABS_MAX).find(|number| !used_numbers.contains(number)).ok_or_else(|| {
-                let message =
-                    "there are as many labs as there can be; end one with `fizz lab down`";
+                let message = "too many labs; remove one with `fizz lab down`";
                 CliError::Failed(message.to_owned())
             })?;
         let record = LabRecord { number, ..record };
@@ -264,7 +264,7 @@ fn lock(path: &Path, on_wait: impl FnOnce()) -> Result<Lock, CliError> {
             return Ok(Lock { directory });
         }
     }
-    Err(failed(io::Error::other("it is removed again and again")))
+    Err(failed(io::Error::other("it keeps being removed")))
 }
 
 /// Reads a JSON file, if it exists.
@@ -294,7 +294,7 @@ fn write<T: Serialize>(path: &Path, value: &T) -> Result<(), CliError> {
 fn remove(path: &Path) -> Result<(), CliError> {
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(CliError::io(format!(
-            "can't remove {}; end what uses it and try `fizz lab down` again",
+            "can't remove {}; stop the processes that use it and run `fizz lab down` again",
             path.display()
         ))(error)),
         Ok(()) | Err(_) => Ok(()),

@@ -49,7 +49,7 @@ pub(super) fn spawn_namespace_holder(
     log: &Path,
 ) -> Result<(), CliError> {
     let log = empty_log(log).and_then(|file| Ok((file.try_clone()?, file)));
-    let (stdout, stderr) = log.map_err(CliError::io(format!("can't write a log of {role}")))?;
+    let (stdout, stderr) = log.map_err(CliError::io(format!("can't write the log of {role}")))?;
     let mut command = Command::new(own_binary());
     command
         .arg0("fizz")

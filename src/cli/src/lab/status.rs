@@ -120,7 +120,7 @@ pub(super) fn status(invocation: &Invocation, args: StatusArgs) -> Result<(), Cl
             ))?;
             if !faults.blocked_pairs.is_empty() {
                 let pairs = faults.blocked_pairs.iter().map(|(from, to)| format!("{from}>{to}"));
-                output.line(&format!("parted: {}", pairs.collect::<Vec<_>>().join(" ")))?;
+                output.line(&format!("partitioned: {}", pairs.collect::<Vec<_>>().join(" ")))?;
             }
             if let Some(loss) = faults.loss {
                 let nodes: Vec<String> = loss.nodes.iter().map(ToString::to_string).collect();

@@ -30,7 +30,7 @@ pub(super) fn ensure_running(paths: &LabPaths, lock: &Lock) -> Result<Process, C
     })?;
     find_running(paths)?.ok_or_else(|| {
         CliError::Failed(format!(
-            "the switch ended at once; {} may say why",
+            "the switch exited immediately; check {}",
             paths.run_dir.join("switch.log").display()
         ))
     })
@@ -64,14 +64,13 @@ pub(super) fn disconnect_node(switch: Process, node: LabNode) -> Result<(), CliE
 pub(super) fn apply_faults(paths: &LabPaths, faults: &Faults) -> Result<(), CliError> {
     let Some(switch) = find_running(paths)? else {
         return Err(CliError::Failed(format!(
-            "the switch of lab `{}` does not run; run `sudo fizz lab up --name {}`",
+            "the switch of lab `{}` is not running; run `sudo fizz lab up --name {}`",
             paths.name, paths.name
         )));
     };
     let nft = find_program("nft").ok_or_else(|| {
         CliError::Failed(
-            "`nft` is not installed, and the switch drops packets by it; its package is nftables"
-                .to_owned(),
+            "the switch needs `nft` to drop packets; install the package nftables".to_owned(),
         )
     })?;
     let rules = nft_rules(faults);
@@ -94,7 +93,7 @@ pub(super) fn apply_faults(paths: &LabPaths, faults: &Faults) -> Result<(), CliE
             return Ok(());
         }
         let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        Err(CliError::Failed(format!("nft refused the switch's rules: {stderr}")))
+        Err(CliError::Failed(format!("nft rejected the switch's rules: {stderr}")))
     })
 }
 

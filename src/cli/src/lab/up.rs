@@ -31,13 +31,13 @@ const NODES_DEFAULT: u8 = 3;
 pub(crate) struct UpArgs {
     #[command(flatten)]
     lab: LabOption,
-    /// How many nodes [default: 3, or as many as there are]
+    /// Number of nodes [default: 3, or that of the existing lab]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(NODES_MAX)))]
     nodes: Option<u8>,
-    /// What runs containers on each node [default: docker, or what is there]
+    /// Container runtime on each node [default: docker, or that of the existing lab]
     #[arg(long, value_name = "RUNTIME")]
     runtime: Option<Engine>,
-    /// Leave the nodes on their own, instead of making them one cluster
+    /// Keep the nodes standalone instead of forming a cluster
     #[arg(long)]
     no_cluster: bool,
 }
@@ -65,7 +65,7 @@ pub(super) async fn up(invocation: &Invocation, args: UpArgs) -> Result<(), CliE
         None => {
             let created = create(&output, &paths, &lock, &args, &mut signals).await;
             if created.is_err() {
-                note(&output, &format!(" Lab {}  Removing, as it did not come up", paths.name));
+                note(&output, &format!(" Lab {}  Failed to start, removing", paths.name));
                 boot::remove_lab(&paths)?;
             }
             created?
@@ -138,7 +138,7 @@ async fn boot_missing(
 async fn set_up(output: &Output, paths: &LabPaths, record: LabRecord) -> Result<(), CliError> {
     for node in record.nodes() {
         boot::wait_until_ready(paths, node).await?;
-        note(output, &format!(" Node {node}  Answers at {}", paths.host(node)));
+        note(output, &format!(" Node {node}  Listening on {}", paths.host(node)));
     }
     if record.cluster {
         if !record.ready {
@@ -147,7 +147,7 @@ async fn set_up(output: &Output, paths: &LabPaths, record: LabRecord) -> Result<
         // With injected faults, nodes may not be able to see one another.
         if paths.faults()? == Faults::default() {
             cluster::wait_until_all_alive(paths, record).await?;
-            note(output, &format!(" Cluster  {} see one another", node_count(record.nodes)));
+            note(output, &format!(" Cluster  {} connected", node_count(record.nodes)));
         }
     }
     Ok(())
@@ -166,7 +166,8 @@ fn check_options(
         return Ok(record);
     }
     Err(CliError::Failed(format!(
-        "lab `{name}` is there already, with {} and --runtime {}{}; end it with `sudo fizz lab down --name {name}`, or give this one another --name",
+        "lab `{name}` already exists with {} and --runtime {}{}; remove it with `sudo fizz lab down --name {name}`, or \
+         choose another --name",
         node_count(record.nodes),
         record.runtime,
         if record.cluster { " as one cluster" } else { "" },
@@ -180,7 +181,7 @@ pub(super) fn down(invocation: &Invocation, args: DownArgs) -> Result<(), CliErr
     let paths = LabPaths::new(args.lab.name);
     let started_at = Instant::now();
     if !paths.exists() && namespace_holders(&paths)?.0.is_empty() {
-        output.warn(&format!("there is no lab `{}`", paths.name));
+        output.warn(&format!("lab `{}` does not exist", paths.name));
         return Ok(());
     }
     let _lock = paths.lock(|| note_lock_wait(&output))?;

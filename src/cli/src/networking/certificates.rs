@@ -41,30 +41,30 @@ const SILENT_POLLS_MAX: u32 = 20;
 /// `fizz cert`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum CertCommand {
-    /// List certificates, and say what is wrong with them
+    /// List certificates and any problems with them
     #[command(visible_alias = "list")]
     Ls(Listing),
-    /// Add a certificate or an authority of your own, or its successor
+    /// Add or replace your own certificate or certificate authority (CA)
     Add(AddArgs),
-    /// Order a host's certificate now, and wait for it
+    /// Order a certificate for a host now, and wait for it
     Renew(RenewArgs),
-    /// Remove a certificate with its key
+    /// Remove a certificate and its key
     #[command(visible_alias = "remove")]
     Rm(RmArgs),
-    /// Show or set the ACME account; setting it agrees to the authority's terms of service
+    /// Show or set the ACME account; setting it accepts the CA's terms of service
     Account(AccountArgs),
 }
 
 /// `fizz cert add`.
 #[derive(Args, Debug)]
 pub(crate) struct AddArgs {
-    /// The certificate, followed by the intermediate ones, in PEM
+    /// PEM file with the certificate, followed by any intermediates
     #[arg(value_name = "CERTIFICATE")]
     certificate: PathBuf,
-    /// Its private key, unless that is in the same file
+    /// Private key file, if the key is not in the certificate file
     #[arg(value_name = "KEY")]
     key: Option<PathBuf>,
-    /// It is an authority, which is to sign the certificates of all hosts in this domain
+    /// Add the certificate as a CA that signs certificates for all hosts in this domain
     #[arg(long, value_name = "DOMAIN")]
     authority: Option<HostName>,
 }
@@ -72,10 +72,10 @@ pub(crate) struct AddArgs {
 /// `fizz cert renew`.
 #[derive(Args, Debug)]
 pub(crate) struct RenewArgs {
-    /// The host
+    /// Host name
     #[arg(value_name = "HOST")]
     host: HostName,
-    /// Do not wait
+    /// Don't wait for the certificate
     #[arg(short, long)]
     detach: bool,
 }
@@ -83,10 +83,10 @@ pub(crate) struct RenewArgs {
 /// `fizz cert rm`.
 #[derive(Args, Debug)]
 pub(crate) struct RmArgs {
-    /// Its name, as `fizz cert ls` shows it
+    /// Certificate name, as shown by `fizz cert ls`
     #[arg(value_name = "NAME")]
     name: HostName,
-    /// Its kind, where several have the name
+    /// Kind of certificate, if several have the same name
     #[arg(long, value_name = "KIND", value_parser = PossibleValuesParser::new(CertificateKind::SPELLINGS))]
     kind: Option<String>,
 }
@@ -94,22 +94,22 @@ pub(crate) struct RmArgs {
 /// `fizz cert account`.
 #[derive(Args, Debug)]
 pub(crate) struct AccountArgs {
-    /// The address at which the authority reaches you
+    /// Contact email address for the CA
     #[arg(long, value_name = "ADDRESS")]
     email: Option<String>,
-    /// The authority's directory, if it is not Let's Encrypt
+    /// ACME directory URL [default: Let's Encrypt]
     #[arg(long, value_name = "URL", requires = "email")]
     directory: Option<String>,
-    /// The certificate that the authority's server is verified with, if the nodes do not trust it
+    /// Root certificate to verify the ACME server with, if the nodes don't already trust it
     #[arg(long, value_name = "FILE", requires = "email")]
     root: Option<PathBuf>,
-    /// The id of your account with the authority (external account binding)
+    /// Your account ID at the CA (external account binding)
     #[arg(long, value_name = "ID", requires_all = ["email", "eab_key_file"])]
     eab_id: Option<String>,
-    /// The file with the key of that account
+    /// File with the external account binding key
     #[arg(long, value_name = "FILE", requires = "eab_id")]
     eab_key_file: Option<PathBuf>,
-    /// Remove the account: no certificate is ordered any more
+    /// Remove the account and stop ordering certificates
     #[arg(long, conflicts_with = "email")]
     remove: bool,
 }
@@ -165,14 +165,15 @@ fn problem_text(certificate: &Certificate, now: WallTime) -> Option<String> {
     let name = &certificate.name;
     let mut text = format!("{name}: {}", certificate.advice.as_ref()?);
     if let Some(detail) = &certificate.detail {
-        text = format!("{text}\n  seen: {detail}");
+        text = format!("{text}\n  details: {detail}");
     }
     if let Some(ms) =
         certificate.next_order_ms.filter(|_| certificate.state == CertificateState::Failed)
     {
         let (time, relative) = (rfc3339(ms / 1000, ""), relative_time(now, ms));
-        text =
-            format!("{text}\n  next try: {time}, {relative}; `fizz cert renew '{name}'` tries now");
+        text = format!(
+            "{text}\n  next attempt: {time}, {relative}; or run `fizz cert renew '{name}'`"
+        );
     }
     Some(text)
 }
@@ -208,7 +209,7 @@ fn read_pem(path: &Path) -> Result<Zeroizing<String>, CliError> {
     {
         let kib = PEM_BYTES_MAX >> 10;
         return Err(CliError::Usage(format!(
-            "{} has over {kib} KiB, and no chain of certificates has",
+            "{} is over {kib} KiB, which is too large for a certificate chain",
             path.display()
         )));
     }
@@ -241,7 +242,7 @@ async fn renew(invocation: &Invocation, args: &RenewArgs) -> Result<(), CliError
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Err(CliError::Failed(format!("no route has `{host}` any more")))
+    Err(CliError::Failed(format!("no route uses `{host}` any more")))
 }
 
 async fn account(invocation: &Invocation, args: AccountArgs) -> Result<(), CliError> {
@@ -254,7 +255,7 @@ async fn account(invocation: &Invocation, args: AccountArgs) -> Result<(), CliEr
         Some(email) => {
             let key = args
                 .eab_key_file
-                .map(|path| read_credential_file(&path, "the account's key"))
+                .map(|path| read_credential_file(&path, "the account key"))
                 .transpose()?;
             let request = SetAcmeAccount {
                 email,
@@ -287,8 +288,8 @@ mod tests {
             next_order_ms: Some(7_200_000),
             ..Certificate::default()
         };
-        let expected = "shop.example.com: wait\n  seen: too many certificates\n  next try: 1970-01-01T02:00:00Z, in 2 \
-                        hours; `fizz cert renew 'shop.example.com'` tries now";
+        let expected = "shop.example.com: wait\n  details: too many certificates\n  next attempt: \
+                        1970-01-01T02:00:00Z, in 2 hours; or run `fizz cert renew 'shop.example.com'`";
         assert_eq!(problem_text(&failed, WallTime(0)).unwrap(), expected);
         assert_eq!(problem_text(&Certificate::default(), WallTime(0)), None);
     }

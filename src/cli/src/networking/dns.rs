@@ -14,22 +14,22 @@ use crate::{
 /// `fizz dns`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum DnsCommand {
-    /// Show what a name leads to, as a container or a node is answered
+    /// Show what a name resolves to for a container or a node
     Query(QueryArgs),
 }
 
 /// `fizz dns query`.
 #[derive(Args, Debug)]
 pub(crate) struct QueryArgs {
-    /// The name; or an address, to be told its name
+    /// Name to resolve, or an address for a reverse lookup
     pub(crate) name: String,
-    /// The type of record: A, AAAA, SRV, PTR or ANY [default: A]
+    /// Record type: A, AAAA, SRV, PTR or ANY [default: A]
     #[arg(value_name = "TYPE")]
     pub(crate) kind: Option<String>,
-    /// Ask as a container of this service does; the node itself asks by default, which knows whole names only
+    /// Query as a container of this service; by default the node queries, and resolves only full names
     #[arg(long, value_name = "SERVICE")]
     pub(crate) from: Option<String>,
-    /// Index of the container that asks if the service has multiple replicas
+    /// Index of the container to query as, if the service has multiple replicas
     #[arg(long, requires = "from")]
     pub(crate) index: Option<u32>,
     #[command(flatten)]
@@ -84,26 +84,26 @@ fn explain_outcome(answer: &NameAnswer) -> Option<(String, bool)> {
         NameOutcome::Found => return None,
         NameOutcome::NoData => {
             format!(
-                "{name} exists, and has no {kind} record: no replica is ready, or it is of another type"
+                "{name} exists but has no {kind} record: no replica is ready, or it has only other record types"
             )
         }
         NameOutcome::NoName => format!(
-            "{name} does not exist for {asker}\n  hint: short names are of the asker's own project and networks; \
-             `fizz dns query SERVICE.PROJECT.fizz.internal` asks as the node, which sees all"
+            "{name} does not exist for {asker}\n  hint: short names resolve only within the client's project and \
+             networks; `fizz dns query SERVICE.PROJECT.fizz.internal` queries as the node, which sees all services"
         ),
         NameOutcome::Forwarded => {
             let resolvers = match answer.resolvers.as_slice() {
-                [] => "the resolvers of its host".to_owned(),
+                [] => "the host's resolvers".to_owned(),
                 addresses => addresses.join(", "),
             };
             return Some((
-                format!("{name} is none of the cluster's: {resolvers} are asked for {asker}"),
+                format!("{name} is not a cluster name: forwarded to {resolvers} for {asker}"),
                 true,
             ));
         }
         // `UnknownClient`: the client has no address yet in the mesh, the WireGuard network between the nodes.
         NameOutcome::UnknownClient | NameOutcome::Other(_) => {
-            format!("{asker} has no address of the mesh yet, and is told to ask again")
+            format!("{asker} has no mesh address yet, so its queries must be retried")
         }
     };
     Some((text, false))
@@ -129,10 +129,10 @@ mod tests {
         let (reason, is_expected) =
             explain_outcome(&answer("forwarded", &["10.0.0.1", "10.0.0.2"])).unwrap();
         assert!(
-            reason.contains("10.0.0.1, 10.0.0.2 are asked for shop-web-1") && is_expected,
+            reason.contains("forwarded to 10.0.0.1, 10.0.0.2 for shop-web-1") && is_expected,
             "{reason}"
         );
         assert!(!explain_outcome(&answer("no-data", &[])).unwrap().1);
-        assert!(explain_outcome(&answer("stranger", &[])).unwrap().0.contains("no address"));
+        assert!(explain_outcome(&answer("stranger", &[])).unwrap().0.contains("no mesh address"));
     }
 }

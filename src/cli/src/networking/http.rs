@@ -23,7 +23,7 @@ pub(crate) enum HttpCommand {
     /// List the HTTP routes of all projects
     #[command(visible_alias = "list")]
     Ls(Listing),
-    /// Show the requests that the proxies of all nodes have answered
+    /// Show the requests handled by the proxies on all nodes
     #[command(visible_alias = "logs")]
     Log(LogArgs),
 }
@@ -31,13 +31,13 @@ pub(crate) enum HttpCommand {
 /// `fizz http log`.
 #[derive(Args, Debug)]
 pub(crate) struct LogArgs {
-    /// Only requests for this host
+    /// Only show requests for this host
     #[arg(value_name = "HOST")]
     host: Option<HostName>,
     /// Follow new requests
     #[arg(short, long)]
     follow: bool,
-    /// Number of the last requests to show
+    /// Number of recent requests to show
     #[arg(short = 'n', long, value_name = "COUNT", default_value = "100")]
     tail: usize,
     #[command(flatten)]
@@ -112,7 +112,7 @@ fn problems(routes: &[HttpRoute], proxies: &[HttpProxy]) -> Vec<String> {
     let shadowed = routes.iter().filter_map(|route| {
         let winner = route.shadowed_by.as_ref()?;
         Some(format!(
-            "{} of {} gets no requests: {winner} has the same route",
+            "{} of {} receives no requests: {winner} has the same route",
             url(route),
             route.service
         ))
@@ -126,11 +126,11 @@ fn problems(routes: &[HttpRoute], proxies: &[HttpProxy]) -> Vec<String> {
                 .map(|listener| format!("the proxy of {node_name} leaves {}", listener.summary())),
         );
         problems.extend(
-            error.iter().map(|error| format!("the proxy of {node_name} does not work: {error}")),
+            error.iter().map(|error| format!("the proxy of {node_name} is not working: {error}")),
         );
     }
     if !routes.is_empty() && proxies.iter().all(|proxy| !proxy.enabled) {
-        problems.push("no node serves these routes: `http.enabled` is off on all".to_owned());
+        problems.push("no node serves these routes: `http.enabled` is off on all nodes".to_owned());
     }
     problems
 }
@@ -142,7 +142,7 @@ async fn log(invocation: &Invocation, args: LogArgs) -> Result<(), CliError> {
         if !routes.iter().any(|route| may_serve(route, host)) {
             invocation
                 .output
-                .warn(&format!("no route is for {host}; `fizz http ls` lists the routes"));
+                .warn(&format!("no route matches {host}; list routes with `fizz http ls`"));
         }
     }
     let route = Route::new(&["http", "log"])

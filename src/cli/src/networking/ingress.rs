@@ -27,7 +27,7 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// `fizz ingress`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum IngressCommand {
-    /// List published ports, their replicas, and what came to them by all nodes
+    /// List published ports with their replicas and traffic across all nodes
     #[command(visible_alias = "list")]
     Ls(LsArgs),
 }
@@ -35,10 +35,10 @@ pub(crate) enum IngressCommand {
 /// `fizz ingress ls`.
 #[derive(Args, Debug)]
 pub(crate) struct LsArgs {
-    /// Only what came by this node
+    /// Only show traffic that arrived through this node
     #[arg(long)]
     pub(crate) node: Option<String>,
-    /// Show them again each second, with how many connections came meanwhile
+    /// Refresh every second, showing the number of new connections
     #[arg(short, long)]
     pub(crate) watch: bool,
     #[command(flatten)]
@@ -107,7 +107,7 @@ async fn collect_ingress(
             ingress.node_name == *node || ingress.node.starts_with(node.as_str())
         });
         if nodes.is_empty() {
-            return Err(CliError::Failed(format!("there is no node `{node}` that answers")));
+            return Err(CliError::Failed(format!("node `{node}` is unknown or unreachable")));
         }
     }
     if let Some(project) = invocation.globals.project_name.as_deref() {
@@ -126,7 +126,7 @@ fn belongs_to(port: &IngressPort, project: &str) -> bool {
 fn port_warnings(nodes: &[NodeIngress]) -> Vec<String> {
     let degraded = |ingress: &NodeIngress| {
         let reason = ingress.degraded.as_ref()?;
-        Some(format!("{}: its firewall carries the ports: {reason}", ingress.node_name))
+        Some(format!("{}: ports are routed by its firewall: {reason}", ingress.node_name))
     };
     nodes.iter().filter_map(degraded).chain(port_conflicts(nodes)).collect()
 }
@@ -137,7 +137,8 @@ fn port_conflicts(nodes: &[NodeIngress]) -> impl Iterator<Item = String> {
     ports.filter_map(|(node, port)| {
         let (program, port, node) = (port.taken_by.as_ref()?, port_name(port), &node.node_name);
         Some(format!(
-            "port {port} of node {node} is taken by {program}: what comes to it there goes to no replica; stop that program, or publish another port"
+            "port {port} on node {node} is in use by {program}, so its traffic does not reach any replica; stop that \
+             program, or publish another port"
         ))
     })
 }
@@ -356,7 +357,7 @@ PORT       SERVICE    REPLICA   NODE   ADDRESS         STATE                    
         node.ports[0].taken_by = Some("nginx (process 7)".into());
         let warnings = port_warnings(&[node]);
         assert!(
-            warnings[0].starts_with("port 8080/tcp of node a is taken by nginx (process 7): "),
+            warnings[0].starts_with("port 8080/tcp on node a is in use by nginx (process 7), "),
             "{warnings:?}"
         );
     }

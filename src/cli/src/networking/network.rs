@@ -14,19 +14,19 @@ use crate::{
 /// `fizz network`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum NetworkCommand {
-    /// Have the networks of what was deployed on one node span all nodes; its services are replaced one by one
+    /// Extend a single-node project's networks to all nodes, replacing its services one at a time
     Migrate(MigrateArgs),
 }
 
 /// `fizz network migrate`.
 #[derive(Args, Debug)]
 pub(crate) struct MigrateArgs {
-    /// The project; that of this folder by default
+    /// The project; by default the one in the current directory
     project: Option<String>,
     /// Show the plan and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Don't wait until it is done
+    /// Don't wait for the rollout to finish
     #[arg(short, long)]
     detach: bool,
 }

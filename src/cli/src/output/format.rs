@@ -141,7 +141,7 @@ pub(crate) fn parse_time(text: &str, now: WallTime) -> Result<WallTime, CliError
         .or_else(|| parse_duration(text).map(|duration| now.0.saturating_sub(duration.0)));
     parsed.map(WallTime).ok_or_else(|| {
         CliError::Usage(format!(
-            "`{text}` is no time: use 2026-01-02T13:23:37Z, seconds since 1970, or a span like 42m"
+            "`{text}` is not a valid time; use 2026-01-02T13:23:37Z, a Unix timestamp, or a duration like 42m"
         ))
     })
 }

@@ -21,7 +21,7 @@ use super::error::CliError;
 pub(super) enum Ansi {
     /// Never.
     Never,
-    /// Also into files and pipes.
+    /// Always, even in files and pipes.
     Always,
     /// On a terminal, unless `NO_COLOR` is set.
     #[default]
@@ -31,14 +31,14 @@ pub(super) enum Ansi {
 /// How progress is shown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum ProgressMode {
-    /// Lines that change on a terminal, plain ones elsewhere.
+    /// Live updates on a terminal, plain lines elsewhere.
     #[default]
     Auto,
-    /// Lines that change.
+    /// Live updates.
     Tty,
     /// One line for each change.
     Plain,
-    /// Nothing but failures.
+    /// Only failures.
     Quiet,
 }
 

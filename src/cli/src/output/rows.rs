@@ -70,7 +70,7 @@ impl RowFormat {
             // The former name in `docker compose`, which other lists accept, too.
             "pretty" => Ok(Self::Table),
             _ if !source.contains("{{") => {
-                Err("use table, json, or a template with fields, as '{{.Name}}'".into())
+                Err("use table, json, or a template with fields, such as '{{.Name}}'".into())
             }
             _ => {
                 let template = Template::parse(text, text.len() - source.len())?;
@@ -150,7 +150,7 @@ impl TypedValueParser for FormatParser {
 impl RowTemplate {
     /// The rows as lines, without a line break at the end.
     fn text<T>(&self, fields: &[Field<T>], rows: &[T]) -> Result<String, CliError> {
-        let invalid = |error| CliError::Usage(format!("in the template: {error}"));
+        let invalid = |error| CliError::Usage(format!("invalid template: {error}"));
         let labels = fields.iter().find(|field| field.0 == LABEL_FIELD);
         let headings =
             visible_fields(fields).map(|field| (field.0.to_owned(), field.1.into())).collect();
@@ -192,7 +192,7 @@ fn visible_fields<T>(fields: &[Field<T>]) -> impl Iterator<Item = &Field<T>> {
 /// A row as JSON: its serialized form, with its fields in addition.
 fn document<T: Serialize>(fields: &[Field<T>], row: &T) -> Result<Value, CliError> {
     let mut document = serde_json::to_value(row)
-        .map_err(|error| CliError::Failed(format!("can't print it as JSON: {error}")))?;
+        .map_err(|error| CliError::Failed(format!("can't format the output as JSON: {error}")))?;
     if let Some(document) = document.as_object_mut() {
         document.extend(values(fields, row));
     }
@@ -236,8 +236,8 @@ mod tests {
     #[test]
     fn an_unknown_field_is_an_error_even_without_rows() {
         let error = printed("{{.Names}}", &[]).unwrap_err();
-        assert_eq!(error, "in the template: there is no field `.Names`; there are Name, ID");
-        assert!(printed("{{.Label \"a\"}}", &[]).unwrap_err().contains("no field `.Label`"));
+        assert_eq!(error, "invalid template: unknown field `.Names`; available fields: Name, ID");
+        assert!(printed("{{.Label \"a\"}}", &[]).unwrap_err().contains("unknown field `.Label`"));
         assert!(matches!(RowFormat::parse("pretty"), Ok(RowFormat::Table)));
         assert!(printed("yaml", &[]).unwrap_err().contains("use table, json, or a template"));
     }

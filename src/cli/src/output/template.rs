@@ -143,7 +143,7 @@ impl<'a> Printer<'a> {
                 return Ok(Flow::Next);
             }
             Value::Bool(_) | Value::Number(_) | Value::String(_) => {
-                return Err(format!("`range` takes a list, and not `{value}`"));
+                return Err(format!("`range` needs a list, not `{value}`"));
             }
         };
         if items.is_empty() {
@@ -271,7 +271,7 @@ impl<'a> Printer<'a> {
             };
             value = fields.get(name).ok_or_else(|| {
                 let names: Vec<&str> = fields.keys().map(String::as_str).collect();
-                format!("there is no field `.{name}`; there are {}", names.join(", "))
+                format!("unknown field `.{name}`; available fields: {}", names.join(", "))
             })?;
         }
         Ok(value.clone())
@@ -399,52 +399,52 @@ mod tests {
     #[test]
     fn syntax_errors_have_their_position() {
         for (source, expected) in [
-            ("{{.Name}} {{foo}}", "at character 13: there is no function `foo`"),
-            ("é {{.Name", "at character 3: a `{{` has no `}}`"),
-            ("{{.Name}}{{if .Name}}a", "at character 10: `{{if}}` has no `{{end}}`"),
-            ("{{if .Name}}a{{else}}b{{else}}c{{end}}", "at character 1: `{{if}}` has no"),
+            ("{{.Name}} {{foo}}", "at character 13: unknown function `foo`"),
+            ("é {{.Name", "at character 3: unclosed `{{`: expected `}}`"),
+            ("{{.Name}}{{if .Name}}a", "at character 10: `{{if}}` has no matching `{{end}}`"),
+            ("{{if .Name}}a{{else}}b{{else}}c{{end}}", "at character 1: `{{if}}` has no matching"),
             ("{{range .Publishers}}{{else .Name}}{{end}}", "at character 28: only `if` or `with`"),
-            ("{{eq .Name 'a'}}", "at character 12: a text stands in double quotes"),
-            ("{{eq .Name \"a}}", "at character 12: a text in quotes has no end"),
+            ("{{eq .Name 'a'}}", "at character 12: strings need double quotes"),
+            ("{{eq .Name \"a}}", "at character 12: unterminated string"),
             ("{{.Name | .State}}", "at character 11: only a function takes arguments"),
-            ("{{.Name | }}", "a value is missing in `{{.Name |}}`"),
-            ("{{$y = 1}}", "no variable `$y`"),
-            ("{{if true}}{{$x := 1}}{{end}}{{$x}}", "at character 32: there is no variable `$x`"),
-            ("{{len 1x}}", "at character 7: `1x` is no number"),
-            ("{{break}}", "`break` is in no `range`"),
+            ("{{.Name | }}", "missing value in `{{.Name |}}`"),
+            ("{{$y = 1}}", "undefined variable `$y`"),
+            ("{{if true}}{{$x := 1}}{{end}}{{$x}}", "at character 32: undefined variable `$x`"),
+            ("{{len 1x}}", "at character 7: invalid number `1x`"),
+            ("{{break}}", "`break` is outside a `range`"),
             ("{{.Label}}", "`.Label` takes the name of one label"),
             ("{{.Label .Publishers}}", "`.Label` takes the name of one label"),
-            ("{{define \"a\"}}{{end}}", "`define` is not there"),
-            ("{{end .Name}}", "at character 7: here a `}}` is missing"),
-            ("{{.Name, .State}}", "at character 8: here a value"),
-            ("{{/* a }}", "this `/*` has no `*/`"),
+            ("{{define \"a\"}}{{end}}", "`define` is not supported"),
+            ("{{end .Name}}", "at character 7: expected `}}`"),
+            ("{{.Name, .State}}", "at character 8: expected a value"),
+            ("{{/* a }}", "unclosed `/*`: expected `*/`"),
         ] {
             let error = printed(source).unwrap_err();
             assert!(error.contains(expected), "{source}: {error}");
         }
         let nested = |depth: usize| "{{if 1}}".repeat(depth) + "a" + &"{{end}}".repeat(depth);
         assert_eq!(printed(&nested(50)).as_deref(), Ok("a"));
-        assert!(printed(&nested(51)).unwrap_err().contains("at most 50 parts"));
+        assert!(printed(&nested(51)).unwrap_err().contains("limited to 50 levels"));
         assert!(printed(&format!("{{{{{}1", "(".repeat(4_000))).is_err());
     }
 
     #[test]
     fn errors_list_the_known_fields_and_functions() {
         for (source, expected) in [
-            ("{{.Nam}}", "no field `.Nam`; there are Name, State,"),
-            ("{{sprintf .Name}}", "no function `sprintf`; there are and, eq,"),
-            ("{{.Name", "a `{{` has no `}}`"),
-            ("{{}}", "a value is missing in `{{}}`"),
-            ("{{if .Name}}", "`{{if}}` has no `{{end}}`"),
-            ("{{.Name}}{{end}}", "`{{end}}` belongs to no"),
+            ("{{.Nam}}", "unknown field `.Nam`; available fields: Name, State,"),
+            ("{{sprintf .Name}}", "unknown function `sprintf`; available functions: and, eq,"),
+            ("{{.Name", "unclosed `{{`: expected `}}`"),
+            ("{{}}", "missing value in `{{}}`"),
+            ("{{if .Name}}", "`{{if}}` has no matching `{{end}}`"),
+            ("{{.Name}}{{end}}", "`{{end}}` has no matching"),
             ("{{.Name .State}}", "only a function takes arguments"),
-            ("{{upper .Name .State}}", "`upper` does not take"),
-            ("{{range .Name}}{{end}}", "`range` takes a list"),
-            ("{{(.Name}}", "a `(` has no `)`"),
-            ("{{.Name)}}", "a `)` too many"),
-            ("{{$name}}", "no variable `$name`"),
-            ("{{eq .ExitCode \"0\"}}", "`eq` does not take `0 \"0\"`"),
-            ("{{lt .Name}}", "`lt` does not take"),
+            ("{{upper .Name .State}}", "invalid arguments for `upper`"),
+            ("{{range .Name}}{{end}}", "`range` needs a list"),
+            ("{{(.Name}}", "unclosed `(`: expected `)`"),
+            ("{{.Name)}}", "unexpected `)`"),
+            ("{{$name}}", "undefined variable `$name`"),
+            ("{{eq .ExitCode \"0\"}}", "invalid arguments for `eq`: `0 \"0\"`"),
+            ("{{lt .Name}}", "invalid arguments for `lt`"),
         ] {
             let error = printed(source).unwrap_err();
             assert!(error.contains(expected), "{source}: {error}");

@@ -101,7 +101,7 @@ impl Function {
         FUNCTIONS.into_iter().find(|function| function.0 == name).ok_or_else(|| {
             let names = FUNCTIONS.map(|function| function.0).join(", ");
             format!(
-                "there is no function `{name}`; there are {names}, and `if`, `range` and `with`"
+                "unknown function `{name}`; available functions: {names}, plus `if`, `range` and `with`"
             )
         })
     }
@@ -119,7 +119,7 @@ impl Function {
     pub(crate) fn call(&self, values: &[Value]) -> Result<Value, String> {
         self.1(values).ok_or_else(|| {
             let arguments = values.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
-            format!("`{}` does not take `{arguments}`", self.0)
+            format!("invalid arguments for `{}`: `{arguments}`", self.0)
         })
     }
 

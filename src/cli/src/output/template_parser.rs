@@ -83,7 +83,7 @@ enum BlockEnd {
 /// Parses the template that begins at byte `start` of a text. An error has its position, in characters of the text.
 pub(crate) fn parse(text: &str, start: usize) -> Result<Vec<Node>, String> {
     if TEMPLATE_BYTES_MAX < text.len() {
-        return Err(format!("a template has {TEMPLATE_BYTES_MAX} bytes at most"));
+        return Err(format!("the template exceeds {TEMPLATE_BYTES_MAX} bytes"));
     }
     let mut parser = Parser {
         text,
@@ -100,7 +100,7 @@ pub(crate) fn parse(text: &str, start: usize) -> Result<Vec<Node>, String> {
         BlockEnd::End => "end",
         BlockEnd::Else => "else",
     };
-    let message = format!("`{{{{{keyword}}}}}` belongs to no `if`, `range` or `with`");
+    let message = format!("`{{{{{keyword}}}}}` has no matching `if`, `range` or `with`");
     Err(parser.error_at(parser.action_start, &message))
 }
 
@@ -138,7 +138,7 @@ impl<'a> Parser<'a> {
         parse: impl FnOnce(&mut Self) -> Result<T, String>,
     ) -> Result<T, String> {
         if self.depth == DEPTH_MAX {
-            let message = format!("at most {DEPTH_MAX} parts can stand in each other");
+            let message = format!("nesting is limited to {DEPTH_MAX} levels");
             return Err(self.error_at(self.position(), &message));
         }
         self.depth += 1;
@@ -173,15 +173,14 @@ impl<'a> Parser<'a> {
                     if self.ranges == 0 {
                         return Err(self.error_at(
                             self.action_start,
-                            &format!("`{keyword}` is in no `range`"),
+                            &format!("`{keyword}` is outside a `range`"),
                         ));
                     }
                     self.close()?;
                     nodes.push(if keyword == "break" { Node::Break } else { Node::Continue });
                 }
                 keyword @ ("block" | "define" | "template") => {
-                    let message =
-                        format!("`{keyword}` is not there; write the text where it belongs");
+                    let message = format!("`{keyword}` is not supported; write the text inline");
                     return Err(self.error_at(self.action_start, &message));
                 }
                 _ => {
@@ -224,7 +223,7 @@ impl<'a> Parser<'a> {
             return Ok(false);
         };
         let Some((_, after)) = comment.split_once("*/") else {
-            return Err(self.error_at(self.action_start, "this `/*` has no `*/`"));
+            return Err(self.error_at(self.action_start, "unclosed `/*`: expected `*/`"));
         };
         self.rest = after;
         self.close()?;
@@ -246,9 +245,9 @@ impl<'a> Parser<'a> {
         }
         self.rest = self.rest.trim_start_matches(SPACE);
         Err(match self.rest.chars().next() {
-            None => self.error_at(self.action_start, "a `{{` has no `}}`"),
-            Some(')') => self.error_at(self.position(), "there is a `)` too many"),
-            Some(_) => self.error_at(self.position(), "here a `}}` is missing"),
+            None => self.error_at(self.action_start, "unclosed `{{`: expected `}}`"),
+            Some(')') => self.error_at(self.position(), "unexpected `)`"),
+            Some(_) => self.error_at(self.position(), "expected `}}`"),
         })
     }
 
@@ -267,7 +266,7 @@ impl<'a> Parser<'a> {
             BlockEnd::EndOfTemplate => None,
         };
         let Some(else_body) = else_body else {
-            let message = format!("`{{{{{keyword}}}}}` has no `{{{{end}}}}`");
+            let message = format!("`{{{{{keyword}}}}}` has no matching `{{{{end}}}}`");
             return Err(self.error_at(action_start, &message));
         };
         self.variables.truncate(variable_count);
@@ -335,7 +334,7 @@ impl<'a> Parser<'a> {
             return Ok(());
         }
         let message =
-            format!("there is no variable `${name}`; set it first: `{{{{${name} := .Name}}}}`");
+            format!("undefined variable `${name}`; set it first: `{{{{${name} := .Name}}}}`");
         Err(self.error_at(position, &message))
     }
 
@@ -361,7 +360,7 @@ impl<'a> Parser<'a> {
             }
             if command.is_empty() {
                 let pipeline = self.text.get(start..self.position()).unwrap_or_default().trim();
-                let message = format!("a value is missing in `{{{{{pipeline}}}}}`");
+                let message = format!("missing value in `{{{{{pipeline}}}}}`");
                 return Err(self.error_at(self.position(), &message));
             }
             commands.push(std::mem::take(&mut command));
@@ -395,7 +394,8 @@ impl<'a> Parser<'a> {
             self.rest = after;
             let commands = self.nested(Self::commands)?;
             let after = self.rest.trim_start_matches(SPACE).strip_prefix(')');
-            self.rest = after.ok_or_else(|| self.error_at(position, "a `(` has no `)`"))?;
+            self.rest =
+                after.ok_or_else(|| self.error_at(position, "unclosed `(`: expected `)`"))?;
             return Ok(Operand::Group(commands, self.fields()));
         }
         if let Some(after) = rest.strip_prefix('"') {
@@ -403,7 +403,7 @@ impl<'a> Parser<'a> {
             return self.quoted(position).map(|text| Operand::Literal(text.into()));
         }
         if let Some(after) = rest.strip_prefix('`') {
-            let no_end = || self.error_at(position, "a text in quotes has no end");
+            let no_end = || self.error_at(position, "unterminated string");
             let (text, after) = after.split_once('`').ok_or_else(no_end)?;
             self.rest = after;
             return Ok(Operand::Literal(unescaped(text).into()));
@@ -416,9 +416,9 @@ impl<'a> Parser<'a> {
             "false" => Ok(Operand::Literal(false.into())),
             "nil" => Ok(Operand::Literal(Value::Null)),
             "" if rest.starts_with('\'') => {
-                Err(self.error_at(position, "a text stands in double quotes"))
+                Err(self.error_at(position, "strings need double quotes"))
             }
-            "" => Err(self.error_at(position, "here a value, a `|` or a `}}` is missing")),
+            "" => Err(self.error_at(position, "expected a value, `|` or `}}`")),
             name => match Function::find(name) {
                 Ok(function) => Ok(Operand::Function(function)),
                 Err(message) => Err(self.error_at(position, &message)),
@@ -444,14 +444,12 @@ impl<'a> Parser<'a> {
         let (mut text, mut characters) = (String::new(), self.rest.chars());
         loop {
             match characters.next() {
-                None => return Err(self.error_at(position, "a text in quotes has no end")),
+                None => return Err(self.error_at(position, "unterminated string")),
                 Some('"') => break,
                 Some('\\') => match escaped(&mut characters) {
                     Some(character) => text.push(character),
                     None => {
-                        return Err(
-                            self.error_at(position, "a `\\` in this text is written `\\\\`")
-                        );
+                        return Err(self.error_at(position, "invalid escape; write `\\` as `\\\\`"));
                     }
                 },
                 Some(character) => text.push(character),
@@ -470,7 +468,7 @@ impl<'a> Parser<'a> {
         let integer = digits.parse::<i64>().ok().map(Number::from);
         let number = integer.or_else(|| Number::from_f64(digits.parse().ok()?));
         let number =
-            number.ok_or_else(|| self.error_at(position, &format!("`{digits}` is no number")))?;
+            number.ok_or_else(|| self.error_at(position, &format!("invalid number `{digits}`")))?;
         Ok(Operand::Literal(number.into()))
     }
 

@@ -26,12 +26,12 @@ use crate::{
 /// `fizz start`.
 #[derive(Args, Debug)]
 pub(crate) struct StartArgs {
-    /// Services; all by default
+    /// Services to start [default: all]
     pub(crate) services: Vec<String>,
-    /// Wait for services to be running|healthy
+    /// Wait for services to be running or healthy
     #[arg(long)]
     pub(crate) wait: bool,
-    /// Maximum duration in seconds to wait for the project to be running|healthy
+    /// Maximum time in seconds to wait for the project to be running or healthy
     #[arg(long, value_name = "SECONDS")]
     pub(crate) wait_timeout: Option<u64>,
 }
@@ -39,7 +39,7 @@ pub(crate) struct StartArgs {
 /// `fizz stop`.
 #[derive(Args, Debug)]
 pub(crate) struct StopArgs {
-    /// Services; all by default
+    /// Services to stop [default: all]
     pub(crate) services: Vec<String>,
     /// Specify a shutdown timeout in seconds
     #[arg(short, long, value_name = "SECONDS")]
@@ -49,7 +49,7 @@ pub(crate) struct StopArgs {
 /// `fizz restart`.
 #[derive(Args, Debug)]
 pub(crate) struct RestartArgs {
-    /// Services; all by default
+    /// Services to restart [default: all]
     pub(crate) services: Vec<String>,
     /// Specify a shutdown timeout in seconds
     #[arg(short, long, value_name = "SECONDS")]
@@ -62,7 +62,7 @@ pub(crate) struct RestartArgs {
 /// `fizz kill`.
 #[derive(Args, Debug)]
 pub(crate) struct KillArgs {
-    /// Services; all by default
+    /// Services to kill [default: all]
     pub(crate) services: Vec<String>,
     /// Signal to send to the containers
     #[arg(short, long, default_value = "SIGKILL")]
@@ -72,7 +72,7 @@ pub(crate) struct KillArgs {
 /// `fizz rm`.
 #[derive(Args, Debug)]
 pub(crate) struct RmArgs {
-    /// Services; all by default
+    /// Services to remove [default: all]
     pub(crate) services: Vec<String>,
     /// Don't ask to confirm removal
     #[arg(short, long)]
@@ -88,10 +88,10 @@ pub(crate) struct RmArgs {
 /// `fizz scale`.
 #[derive(Args, Debug)]
 pub(crate) struct ScaleArgs {
-    /// How many of which: SERVICE=REPLICAS
+    /// Services and their number of replicas
     #[arg(required = true, value_name = "SERVICE=REPLICAS")]
     pub(crate) scale: Vec<String>,
-    /// Don't start linked services (they are left alone in any case)
+    /// Don't start linked services (always the case; accepted for compatibility)
     #[arg(long)]
     pub(crate) no_deps: bool,
 }

@@ -23,12 +23,12 @@ use crate::{
 /// `fizz config`.
 #[derive(Debug, Args)]
 pub(crate) struct ConfigArgs {
-    /// Print only these services and what they depend on
+    /// Print only these services and their dependencies
     services_named: Vec<String>,
-    /// The format to print in
+    /// Output format
     #[arg(long, value_enum)]
     format: Option<Format>,
-    /// Only check the files, without the daemon, and print nothing; `up --dry-run` also checks the cluster
+    /// Only validate the files, without the daemon, and print nothing; `up --dry-run` also checks the cluster
     #[arg(short, long)]
     quiet: bool,
     /// Print the names of the services, one per line
@@ -49,28 +49,28 @@ pub(crate) struct ConfigArgs {
     /// Print the names of the profiles, one per line
     #[arg(long, group = "what")]
     profiles: bool,
-    /// Print the variables that files may refer to
+    /// Print the environment used for interpolation
     #[arg(long, group = "what")]
     environment: bool,
-    /// Print the variables that files refer to, and their defaults
+    /// Print the variables used in the files, and their defaults
     #[arg(long, group = "what")]
     variables: bool,
     /// Print a hash of each service's configuration, `*` for all services
     #[arg(long, value_name = "SERVICE", group = "what")]
     hash: Option<String>,
-    /// Leave variables as they stand
+    /// Don't interpolate variables
     #[arg(long)]
     no_interpolate: bool,
-    /// Do not write out what is implied
+    /// Don't normalize the model by filling in implied values
     #[arg(long)]
     no_normalize: bool,
-    /// Do not check that the project makes sense as a whole
+    /// Don't check the project for consistency
     #[arg(long)]
     no_consistency: bool,
-    /// Leave relative paths as they stand
+    /// Don't resolve relative paths
     #[arg(long)]
     no_path_resolution: bool,
-    /// Do not read the services' env_files
+    /// Don't read the services' env files
     #[arg(long)]
     no_env_resolution: bool,
     /// Pin images to digests
@@ -82,7 +82,7 @@ pub(crate) struct ConfigArgs {
     /// Keep resources that no service uses
     #[arg(long)]
     all_resources: bool,
-    /// Write to a file instead of standard output; --format has the format
+    /// Write to a file instead of standard output; use --format to set the format
     #[arg(short, long, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
     output: Option<String>,
 }
@@ -96,8 +96,8 @@ enum Format {
 /// `fizz config`.
 pub(crate) fn config(invocation: &Invocation, args: &ConfigArgs) -> Result<(), CliError> {
     if args.resolve_image_digests || args.lock_image_digests {
-        let message = "fizz config does not ask registries for digests; write image@sha256:... in \
-                       the file, or leave --resolve-image-digests and --lock-image-digests out";
+        let message = "fizz config does not query registries for digests; write image@sha256:... in the file, or omit \
+             --resolve-image-digests and --lock-image-digests";
         return Err(CliError::Failed(message.into()));
     }
     let project = load_project(args, invocation)?;
@@ -111,8 +111,8 @@ pub(crate) fn config(invocation: &Invocation, args: &ConfigArgs) -> Result<(), C
             // Commands that print lists use `-o` for the format.
             if args.format.is_none() && Format::from_str(path, false).is_ok() {
                 invocation.output.warn(&format!(
-                    "-o names a file here, as in `docker compose`, and ./{path} was written; for the \
-                     format use `fizz config --format {path}`"
+                    "-o sets the output file, as in `docker compose`, so ./{path} was written; to set the format, use \
+                     `fizz config --format {path}`"
                 ));
             }
             Ok(())
@@ -129,7 +129,7 @@ fn load_project(args: &ConfigArgs, invocation: &Invocation) -> Result<LoadedProj
         args.services || args.volumes || args.networks || args.models || args.hash.is_some();
     if args.no_interpolate || args.variables {
         if !args.services_named.is_empty() {
-            invocation.output.warn("variables stand as they are, so all services are shown");
+            invocation.output.warn("variables are not interpolated, so all services are shown");
         }
     } else if !is_whole_project {
         request.services.clone_from(&args.services_named);

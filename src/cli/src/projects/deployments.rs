@@ -25,13 +25,13 @@ const FIELDS: [Field<Deployment>; 3] = [
 /// `fizz ls`.
 #[derive(Args, Debug)]
 pub(crate) struct LsArgs {
-    /// Show all stopped projects
+    /// Include stopped projects
     #[arg(short, long)]
     pub(crate) all: bool,
     /// Only display project names
     #[arg(short, long)]
     pub(crate) quiet: bool,
-    /// Filter: name=TEXT
+    /// Filter projects: name=TEXT
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) filter: Vec<String>,
     #[command(flatten)]
@@ -46,8 +46,8 @@ pub(crate) async fn get(client: &Client, project: &str) -> Result<Deployment, Cl
     }
     let suggestion = did_you_mean(client, project).await;
     Err(CliError::Failed(format!(
-        "project \"{project}\" is not deployed{suggestion}\n  hint: `fizz ls -a` lists the deployed projects; \
-         name one with -p, or deploy this one with `fizz up -d`"
+        "project \"{project}\" is not deployed{suggestion}\n  hint: list deployed projects with `fizz ls -a` and \
+         select one with -p, or deploy this one with `fizz up -d`"
     )))
 }
 
@@ -109,7 +109,7 @@ pub(crate) async fn ls(invocation: &Invocation, args: LsArgs) -> Result<(), CliE
         invocation.client.get(&Route::new(&["deployments"])).await?;
     for filter in &args.filter {
         let Some(("name", text)) = filter.split_once('=') else {
-            return Err(CliError::Usage(format!("`{filter}` is no filter: use name=TEXT")));
+            return Err(CliError::Usage(format!("invalid filter `{filter}`; use name=TEXT")));
         };
         deployments.retain(|deployment| deployment.name.contains(text));
     }

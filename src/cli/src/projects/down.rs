@@ -25,21 +25,21 @@ use crate::{
 /// Which images `down` removes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum RemoveImages {
-    /// Those that were built and have no name of their own.
+    /// Only built images without a custom tag.
     Local,
-    /// All that services use.
+    /// All images used by services.
     All,
 }
 
 /// `fizz down`.
 #[derive(Args, Debug, Default)]
 pub(crate) struct DownArgs {
-    /// Services; all by default
+    /// Services to remove [default: all]
     pub(crate) services: Vec<String>,
     /// Remove named volumes declared in the Compose file and anonymous volumes of containers
     #[arg(short, long)]
     pub(crate) volumes: bool,
-    /// Remove images used by services; `local` only those without a custom tag
+    /// Remove images used by services; `local` removes only those without a custom tag
     #[arg(long, value_name = "WHICH")]
     pub(crate) rmi: Option<RemoveImages>,
     /// Remove containers for services not defined in the Compose file
@@ -48,7 +48,7 @@ pub(crate) struct DownArgs {
     /// Specify a shutdown timeout in seconds
     #[arg(short, long, value_name = "SECONDS")]
     pub(crate) timeout: Option<u64>,
-    /// Do not ask for confirmation of changes to data
+    /// Don't ask to confirm changes to data
     #[arg(short, long)]
     pub(crate) yes: bool,
 }
@@ -119,7 +119,7 @@ async fn data_changes(
             true => data_plan::change(
                 data,
                 DataEffect::Deleted,
-                format!("of {users} is deleted from {node}"),
+                format!("of {users} will be deleted from {node}"),
             ),
             false => {
                 let message =
@@ -140,7 +140,7 @@ async fn data_changes(
     changes.extend(named.map(|volume| DataChange {
         effect: DataEffect::Deleted,
         subject: format!("volume {}", volume.name),
-        message: format!("is deleted from {}", volume.node_name),
+        message: format!("will be deleted from {}", volume.node_name),
         last_backup_ms: volume.data.as_ref().and_then(|data| data.last_backup_ms),
     }));
     let unlisted = recorded.iter().filter(|data| {
@@ -150,7 +150,7 @@ async fn data_changes(
     });
     changes.extend(unlisted.map(|data| {
         let message = format!(
-            "is given up; if {} still has it, remove it with `fizz volume rm`",
+            "will be abandoned; if {} still has it, remove it with `fizz volume rm`",
             data.node_name
         );
         data_plan::change(data, DataEffect::Deleted, message)

@@ -59,7 +59,7 @@ fn warning(service: &ServicePlan) -> Option<String> {
         (false, _) => format!("contents of {}", edited.join(", ")),
     };
     Some(format!(
-        "service {0} still has the old {difference}: its containers get copies, which only a deployment updates\n  \
+        "service {0} still has the old {difference}: its containers use copies, which are only updated on deploy\n  \
          hint: run `fizz up -d {0}`",
         service.service
     ))

@@ -24,21 +24,21 @@ const PAST_EVENT_TIMEOUT: Duration = Duration::from_millis(300);
 /// `fizz events`.
 #[derive(Args, Debug)]
 pub(crate) struct EventsArgs {
-    /// Services; all by default
+    /// Services to show events for [default: all]
     pub(crate) services: Vec<String>,
-    /// Output events as a stream of json objects
+    /// Output events as a stream of JSON objects
     #[arg(long)]
     pub(crate) json: bool,
-    /// Show events since a time
+    /// Show events since this time
     #[arg(long, value_name = "TIME")]
     pub(crate) since: Option<String>,
-    /// Stream events until a time
+    /// Stream events until this time
     #[arg(long, value_name = "TIME")]
     pub(crate) until: Option<String>,
-    /// Of all projects
+    /// Show events from all projects
     #[arg(short, long)]
     pub(crate) all: bool,
-    /// Show health checks that passed, too
+    /// Also show health checks that passed
     #[arg(long)]
     pub(crate) health_checks: bool,
 }
@@ -117,8 +117,8 @@ fn gap_text(event: &Event) -> String {
         at_ms => format!(" until {}", rfc3339_ms(at_ms)),
     };
     format!(
-        "events{until} are missing: a node keeps only its latest, and none from before it started; `fizz ps -a` shows \
-         how things are now"
+        "events{until} are missing: a node keeps only recent events, and none from before it started; run `fizz ps -a` \
+         to see the current state"
     )
 }
 

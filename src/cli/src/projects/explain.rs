@@ -20,7 +20,7 @@ use crate::{
 /// `fizz explain`.
 #[derive(Args, Debug)]
 pub(crate) struct ExplainArgs {
-    /// The service
+    /// Service name
     pub(crate) service: String,
     #[command(flatten)]
     pub(crate) listing: Listing,
@@ -78,13 +78,13 @@ fn explanation_text(explanation: &Explanation, now: WallTime) -> String {
         explanation
             .waits_for_data
             .as_ref()
-            .map(|reason| format!("It waits for its data: {reason}.")),
+            .map(|reason| format!("The service is waiting for its data: {reason}.")),
     );
     let is_other = |name: &&String| init::service_of(name) != Some(explanation.service.as_str());
     let colocated: Vec<&str> =
         explanation.with.iter().filter(is_other).map(String::as_str).collect();
     if !colocated.is_empty() {
-        sections.push(format!("It is always on one node with {}.", colocated.join(", ")));
+        sections.push(format!("It always runs on the same node as {}.", colocated.join(", ")));
     }
     sections.join("\n\n")
 }
@@ -104,13 +104,13 @@ fn schedule_table(cron: &Cron, now: WallTime) -> String {
 /// Why a replica is assigned to its node, and where it runs until it has moved there.
 fn replica_reason(replica: &ReplicaPlace) -> String {
     // The table of nodes has the objections to each node.
-    let reason = if replica.node.is_some() { &replica.why } else { "no node may have it" };
+    let reason = if replica.node.is_some() { &replica.why } else { "no eligible node" };
     let other_nodes =
         replica.runs_on.iter().filter(|name| Some(*name) != replica.node_name.as_ref());
     let other_nodes: Vec<&str> = other_nodes.map(String::as_str).collect();
     match other_nodes.is_empty() {
         true => reason.to_owned(),
-        false => format!("{reason}; now it runs on {}", other_nodes.join(", ")),
+        false => format!("{reason}; currently running on {}", other_nodes.join(", ")),
     }
 }
 
@@ -122,7 +122,7 @@ pub(crate) fn unmovable_reason(explanation: &Explanation, node: &str, slot: u32)
     let placement =
         explanation.replicas.iter().filter(|placement| placement.slot == slot).find(stays)?;
     if placement.node.is_none() {
-        return Some(format!("no other node may have it ({})", placement.why));
+        return Some(format!("no other node is eligible ({})", placement.why));
     }
     let is_excluded =
         |verdict: &&NodeVerdict| verdict.node != node && !verdict.objections.is_empty();
@@ -182,14 +182,14 @@ SCHEDULE    LAST RUN      NEXT RUN
         let expected = "\
 REPLICA   NODE   WHY
 web-1     one    it is there already
-web-2     two    it was moved there; now it runs on one
-web-3     -      no node may have it
+web-2     two    it was moved there; currently running on one
+web-3     -      no eligible node
 
 NODE   ONE MORE   WHY NOT
 one    no         cordoned; it has no label disk
 two    yes
 
-It is always on one node with app, db.";
+It always runs on the same node as app, db.";
         assert_eq!(explanation_text(&explanation, WallTime(0)), expected);
     }
 
@@ -212,7 +212,7 @@ It is always on one node with app, db.";
         let explanation = self::explanation(without_node, json!([]), json!([]));
         assert_eq!(
             unmovable_reason(&explanation, "a", 1).unwrap(),
-            "no other node may have it (a: x)"
+            "no other node is eligible (a: x)"
         );
     }
 }

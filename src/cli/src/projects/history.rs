@@ -23,7 +23,7 @@ use crate::{
 /// `fizz history`.
 #[derive(Args, Debug)]
 pub(crate) struct HistoryArgs {
-    /// A project, or a service of the project of this folder or of -p; the project by default
+    /// A project, or a service of the current project [default: the current project]
     #[arg(value_name = "PROJECT|SERVICE")]
     pub(crate) target: Option<String>,
     #[command(flatten)]
@@ -44,8 +44,8 @@ pub(crate) async fn history(invocation: &Invocation, args: HistoryArgs) -> Resul
             output.line(&history_table(&revisions, now()))?;
             if let Some(conflict) = revisions.iter().find(|revision| revision.conflict) {
                 output.note(&format!(
-                    "\nVersions of one number were applied in parts of the cluster that did not reach \
-                     each other.\nOne of them runs; `fizz rollback {} {}` goes to this one.",
+                    "\nVersions with the same number were applied during a network partition.\nOnly one of them is \
+                     running; to switch to this one, run `fizz rollback {} {}`.",
                     target.service.as_ref().unwrap_or(&target.project),
                     conflict.name
                 ));

@@ -286,8 +286,8 @@ pub(crate) fn working_dir() -> std::io::Result<PathBuf> {
 fn read(request: &LoadRequest, globals: &Globals) -> Result<LoadedProject, CliError> {
     if !may_name_files(globals) && !has_file_in_parents(&request.working_dir, globals) {
         return Err(CliError::NoComposeFile(format!(
-            "no configuration file provided: neither {} nor a folder above it has a {}\n  \
-             hint: name one with -f, or a deployed project with -p",
+            "no configuration file provided: neither {} nor any parent directory has a {}\n  hint: specify a file with \
+             -f, or a deployed project with -p",
             request.working_dir.display(),
             FILE_NAMES[0],
         )));

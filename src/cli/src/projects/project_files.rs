@@ -71,7 +71,7 @@ impl ProjectFiles {
             let result = collect_files(path, Path::new(""), 0, &mut files);
             let bytes: u64 = files.iter().map(|file: &ProjectFile| file.bytes).sum();
             let result = result.and_then(|()| {
-                bytes_left.checked_sub(bytes).ok_or("the project's files come to more than 4 MiB")
+                bytes_left.checked_sub(bytes).ok_or("the project's files exceed 4 MiB in total")
             });
             match result {
                 // The path does not exist. Containers get an empty folder on every node.
@@ -212,14 +212,14 @@ fn collect_files(
     } else {
         mount_path.join(relative_path)
     };
-    let unreadable = |_: io::Error| "it cannot be read here";
+    let unreadable = |_: io::Error| "it can't be read on this machine";
     let metadata = match fs::metadata(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         metadata => metadata.map_err(unreadable)?,
     };
     if metadata.is_dir() {
         if depth == DEPTH_MAX {
-            return Err("its folders are more than 8 deep");
+            return Err("it is more than 8 directories deep");
         }
         let entries = fs::read_dir(&path).map_err(unreadable)?;
         let names = entries
@@ -232,11 +232,11 @@ fn collect_files(
         });
     }
     if !metadata.is_file() {
-        return Err("not all in it are plain files");
+        return Err("it contains something other than regular files");
     }
     // Configs are not encrypted, so files that other users of this machine cannot read do not become configs.
     if metadata.mode() & 0o004 == 0 {
-        return Err("other users of this machine may not read all of it");
+        return Err("not all of it is world-readable");
     }
     if metadata.len() > CONTENT_BYTES_MAX as u64 {
         return Err("a file is larger than 1 MiB");

@@ -12,7 +12,7 @@ pub(crate) fn parse_scale(texts: &[String]) -> Result<BTreeMap<String, u32>, Cli
     };
     let parsed = texts.iter().map(|text| {
         parse_one(text).ok_or_else(|| {
-            CliError::Usage(format!("`{text}` is no scale: use SERVICE=REPLICAS, as in web=3"))
+            CliError::Usage(format!("invalid scale `{text}`: use SERVICE=REPLICAS, such as web=3"))
         })
     });
     parsed.collect()

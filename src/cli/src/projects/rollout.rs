@@ -27,15 +27,15 @@ use crate::{
 /// `fizz rollout`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum RolloutCommand {
-    /// Show how far changes of services are
+    /// Show the progress of rollouts
     Status(StatusArgs),
-    /// Change no more replicas for now
+    /// Pause a rollout
     Pause(ServicesArgs),
-    /// Go on with what is paused
+    /// Resume a paused rollout
     Resume(ServicesArgs),
-    /// Change all replicas, as the canaries were
+    /// Promote the canaries and update the remaining replicas
     Promote(ServicesArgs),
-    /// Go back to what the services were before
+    /// Abort a rollout and roll back to the previous version
     Abort(ServicesArgs),
 }
 
@@ -58,16 +58,16 @@ pub(crate) struct ServicesArgs {
 /// `fizz rollback`.
 #[derive(Args, Debug)]
 pub(crate) struct RollbackArgs {
-    /// A project, or a service of the project of this folder or of -p; the project by default
+    /// A project, or a service of the current project (see -p); by default the current project
     #[arg(value_name = "PROJECT|SERVICE")]
     pub(crate) target: Option<String>,
-    /// A version, as `fizz history` shows it [default: the last that was different]
+    /// A version from `fizz history` [default: the latest one that differs from the current one]
     #[arg(value_parser = parse_version)]
     pub(crate) version: Option<Version>,
     /// Show the plan and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Don't wait until it is done
+    /// Don't wait for the rollout to finish
     #[arg(short, long)]
     pub(crate) detach: bool,
     /// Do not ask for confirmation of changes to data
@@ -78,7 +78,7 @@ pub(crate) struct RollbackArgs {
 /// `fizz watch`.
 #[derive(Args, Debug)]
 pub(crate) struct WatchArgs {
-    /// The project; that of this folder by default
+    /// The project; by default the one in the current directory
     pub(crate) project: Option<String>,
 }
 
@@ -98,8 +98,7 @@ fn parse_version(text: &str) -> Result<Version, String> {
     };
     let is_hash =
         |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let invalid =
-        || format!("`{text}` is no version: use 3, or 3.1a2b, as `fizz history` shows it");
+    let invalid = || format!("invalid version `{text}`: use 3 or 3.1a2b, as in `fizz history`");
     let number = number.parse().map_err(|_| invalid())?;
     if content.is_some_and(|content| !is_hash(content)) {
         return Err(invalid());
@@ -167,7 +166,7 @@ fn stage(service: &Service) -> &str {
         return service.intent.as_str();
     }
     let was_rolled_back = service.stage == RolloutStage::Done && service.failed.is_some();
-    if was_rolled_back { "went back" } else { service.stage.as_str() }
+    if was_rolled_back { "rolled back" } else { service.stage.as_str() }
 }
 
 /// Pauses, resumes, promotes or aborts rollouts.
@@ -186,7 +185,7 @@ async fn control(
         invocation.output.note(&format!("Service {}: {status}", service.name));
     }
     if action != RolloutVerb::Pause {
-        invocation.output.note(&format!("It goes on; `fizz watch {project}` shows it."));
+        invocation.output.note(&format!("Follow the progress with `fizz watch {project}`."));
     }
     Ok(())
 }
@@ -246,7 +245,7 @@ pub(crate) async fn plan_and_apply<R: Serialize>(
     let result = invocation.client.post(route, &request(false, Some(plan.version))).await;
     let deployed: Deployed = deploy::explain_conflict(invocation, project, &plan, result).await?;
     if options.detach {
-        output.note(&format!("It goes on; `fizz watch {project}` shows it."));
+        output.note(&format!("Follow the progress with `fizz watch {project}`."));
         return Ok(());
     }
     wait_for_plan(watch, RolloutWait::from(&before), &deployed.plan, deployed.event).await
@@ -289,7 +288,7 @@ pub(crate) async fn watch(invocation: &Invocation, args: WatchArgs) -> Result<()
     for hint in progress::canary_hints(&snapshot, &filter) {
         invocation.output.note(&hint);
     }
-    invocation.output.note(&format!("Nothing goes on in {project}: all is as it should be."));
+    invocation.output.note(&format!("Project {project} has no changes in progress."));
     Ok(())
 }
 
@@ -329,10 +328,10 @@ mod tests {
         ];
         let containers = [container("db", 1, "running", json!({"doing": "stopping"}))];
         let expected = "\
-SERVICE   STAGE       REPLICAS                 NODES          WHY
-app       went back   1/1 updated                             shop-app-1: no
-db        stop        0/1 up                                  shop-db-1 (stopping)
-web       paused      1/3 updated, 1 failing   one (2), two   its update is paused";
+SERVICE   STAGE         REPLICAS                 NODES          WHY
+app       rolled back   1/1 updated                             shop-app-1: no
+db        stop          0/1 up                                  shop-db-1 (stopping)
+web       paused        1/3 updated, 1 failing   one (2), two   its update is paused";
         assert_eq!(status_table(&services, &containers), expected);
     }
 }

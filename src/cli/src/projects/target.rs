@@ -63,8 +63,8 @@ fn select(
             Ok(target(current_project, Some(name)))
         }
         (Some(current_project), Some(_)) => Err(CliError::Usage(format!(
-            "`{name}` is a project, and a service of project {0}\n  hint: `-p {0}` with `{name}` is \
-             the service; `-p {name}` with nothing else is the project",
+            "`{name}` is both a project and a service of project {0}\n  hint: use `-p {0}` with `{name}` for the \
+             service, or `-p {name}` alone for the project",
             current_project.name
         ))),
         (None, Some(_)) if has_project_option && current != Some(name) => {
@@ -76,8 +76,8 @@ fn select(
             Err(no_such_service(name, services().chain(other_projects)))
         }
         (None, None) => Err(CliError::Failed(format!(
-            "there is no project \"{name}\", and no project of this folder{}\n  hint: `fizz ls -a` lists \
-             the deployed projects; name one with -p",
+            "there is no project \"{name}\", and none in this directory{}\n  hint: `fizz ls -a` lists the deployed \
+             projects; select one with -p",
             suggest::did_you_mean(name, projects())
         ))),
     }
@@ -131,7 +131,7 @@ mod tests {
         for current in ["shop", "web"] {
             let error = select(&deployments, Some(current), false, "web").unwrap_err().to_string();
             assert!(
-                error.contains(&format!("`-p {current}` with `web` is the service")),
+                error.contains(&format!("`-p {current}` with `web` for the service")),
                 "{error}"
             );
         }

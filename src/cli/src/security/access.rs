@@ -21,34 +21,34 @@ use crate::{
 /// `fizz access`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AccessCommand {
-    /// Make an access token, and print it
+    /// Create an access token and print it
     Create(CreateArgs),
-    /// List access tokens and what they may do
+    /// List access tokens and their permissions
     #[command(visible_alias = "list")]
     Ls(LsArgs),
-    /// Make access tokens useless
+    /// Revoke access tokens
     #[command(visible_alias = "rm")]
     Revoke(RevokeArgs),
-    /// Print the certificate that clients such as curl are to trust
+    /// Print the CA certificate for clients such as curl to trust
     Authority,
 }
 
 /// `fizz access create`.
 #[derive(Args, Debug)]
 pub(crate) struct CreateArgs {
-    /// What to call the token
+    /// Name of the token
     #[arg(value_name = "NAME")]
     pub(crate) name: String,
-    /// What it may do
+    /// Role that sets the token's permissions
     #[arg(long, value_name = "ROLE")]
     pub(crate) role: Role,
-    /// Only with this project, or with all whose names begin so, like `shop-*`; can be repeated
+    /// Limit the token to this project, or to a prefix like `shop-*` (repeatable)
     #[arg(long = "project", value_name = "PROJECT", value_parser = check_project_pattern)]
     pub(crate) projects: Vec<String>,
-    /// Also for what reaches beyond a project: privileged containers, files and devices of the nodes
+    /// Allow access beyond the project: privileged containers, host files and devices
     #[arg(long)]
     pub(crate) trusted: bool,
-    /// How long it is valid: 12h, 90d
+    /// How long the token is valid, like 12h or 90d
     #[arg(long, value_name = "SPAN", default_value = "90d", value_parser = parse_lifetime)]
     pub(crate) ttl: Millis,
 }
@@ -56,11 +56,11 @@ pub(crate) struct CreateArgs {
 /// What an access token may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Role {
-    /// See what there is and how it is, with logs and metrics
+    /// View resources, their status, logs and metrics
     Read,
-    /// And change projects, and run commands in their containers
+    /// Also change projects and run commands in their containers
     Deploy,
-    /// And change the cluster
+    /// Also change the cluster
     Admin,
 }
 
@@ -87,7 +87,7 @@ pub(crate) struct LsArgs {
 /// `fizz access revoke`.
 #[derive(Args, Debug)]
 pub(crate) struct RevokeArgs {
-    /// Names of access tokens, as `fizz access ls` shows them
+    /// Access token names, as shown by `fizz access ls`
     #[arg(required = true, value_name = "NAME")]
     pub(crate) names: Vec<String>,
 }

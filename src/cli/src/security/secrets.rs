@@ -30,33 +30,33 @@ use crate::{
 /// `fizz secret`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum SecretCommand {
-    /// Keep a secret in the cluster, for Compose files that have it as `external`
+    /// Store a secret in the cluster, for Compose files that declare it `external`
     Create(CreateArgs),
     /// List secrets
     #[command(visible_alias = "list")]
     Ls(LsArgs),
-    /// Show who uses secrets; their values are never shown
+    /// Show which services use secrets; values are never shown
     Inspect(NamesArgs),
-    /// Give a secret another value, and replace the containers that use it one by one
+    /// Change a secret's value and replace the containers that use it, one at a time
     Rotate(RotateArgs),
-    /// Remove secrets that nothing uses
+    /// Remove unused secrets
     #[command(visible_alias = "remove")]
     Rm(NamesArgs),
-    /// Keep what opens the secrets off all disks, and print the shares that open them after an outage
+    /// Stop storing the secrets' key on disk, and print the shares that unlock them after an outage
     Lock(LockArgs),
-    /// Give this node a share, after an outage of all nodes
+    /// Enter a share on this node to unlock the secrets after an outage of all nodes
     Unlock(UnlockArgs),
-    /// Print new shares; those before are of no use any more
+    /// Print new shares and invalidate the old ones
     Shares(SharesArgs),
 }
 
 /// Which services may use a secret.
 #[derive(Args, Debug, Default)]
 pub(crate) struct Scope {
-    /// Of a project only
+    /// Scope the secret to a project
     #[arg(long, value_name = "PROJECT")]
     project: Option<String>,
-    /// Of one service only
+    /// Scope the secret to a service
     #[arg(long, value_name = "PROJECT/SERVICE", conflicts_with = "project")]
     service: Option<String>,
 }
@@ -65,7 +65,7 @@ impl Scope {
     fn text(&self) -> Result<Option<String>, CliError> {
         match &self.service {
             Some(service) if !service.contains('/') => Err(CliError::Usage(format!(
-                "`{service}` is no service of a project: write --service PROJECT/{service}"
+                "`{service}` does not include a project: use --service PROJECT/{service}"
             ))),
             Some(service) => Ok(Some(service.clone())),
             None => Ok(self.project.clone()),
@@ -78,7 +78,7 @@ impl Scope {
 pub(crate) struct CreateArgs {
     /// The secret's name
     name: String,
-    /// The file with its value; `-`, or none, is standard input
+    /// File with the value; omit it or use `-` to read standard input
     #[arg(value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
     file: Option<PathBuf>,
     #[command(flatten)]
@@ -90,7 +90,7 @@ pub(crate) struct CreateArgs {
 pub(crate) struct RotateArgs {
     /// The secret's name
     name: String,
-    /// The file with its new value; `-`, or none, is standard input
+    /// File with the new value; omit it or use `-` to read standard input
     #[arg(value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
     file: Option<PathBuf>,
     #[command(flatten)]
@@ -98,7 +98,7 @@ pub(crate) struct RotateArgs {
     /// Show the plan and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Don't wait until it is done
+    /// Don't wait for the rollout to finish
     #[arg(short, long)]
     detach: bool,
 }
@@ -154,7 +154,7 @@ async fn read_value(invocation: &Invocation, file: Option<&Path>) -> Result<Secr
     if file.is_none() && io::stdin().is_terminal() {
         let typed = terminal::ask_secret(&invocation.output, "Value: ").await?;
         if terminal::discard_pending_input()? {
-            let message = "the prompt takes one line, and got more: nothing was changed; name a file that has the value";
+            let message = "the prompt accepts only one line, so nothing was changed; pass a multi-line value in a file";
             return Err(CliError::Usage(message.to_owned()));
         }
         return check_size(Zeroizing::new(typed.as_bytes().to_vec()));
@@ -179,7 +179,7 @@ fn check_size(value: Zeroizing<Vec<u8>>) -> Result<SecretValue, CliError> {
         0 => Err(CliError::Usage("the secret is empty: nothing was changed".to_owned())),
         1..=CONTENT_BYTES_MAX => Ok(SecretValue(value)),
         _ => Err(CliError::Usage(format!(
-            "a secret may have {CONTENT_BYTES_MAX} bytes, and this one has more: use a volume instead"
+            "the secret exceeds the limit of {CONTENT_BYTES_MAX} bytes: use a volume instead"
         ))),
     }
 }
@@ -250,7 +250,7 @@ async fn rotate(invocation: &Invocation, args: RotateArgs) -> Result<(), CliErro
     };
     if args.dry_run {
         return output.line(&if preview.plans.is_empty() {
-            "No service mounts it: no container is replaced".to_owned()
+            "No service mounts this secret, so no containers are replaced".to_owned()
         } else {
             lines(output.colour)
         });
@@ -268,7 +268,7 @@ async fn rotate(invocation: &Invocation, args: RotateArgs) -> Result<(), CliErro
     let rotated: SecretRotated = client.post(&route, &request).await?;
     if args.detach {
         for plan in &rotated.plans {
-            output.note(&format!("It goes on; `fizz watch {}` shows it.", plan.project));
+            output.note(&format!("Follow the progress with `fizz watch {}`.", plan.project));
         }
         return Ok(());
     }

@@ -19,7 +19,7 @@ use crate::{client::Route, error::CliError, invocation::Invocation, output::term
 /// `fizz secret lock`.
 #[derive(Args, Debug)]
 pub(crate) struct LockArgs {
-    /// Take the lock off: nodes open secrets by themselves again
+    /// Remove the lock, so that nodes decrypt secrets without shares again
     #[arg(long, conflicts_with = "recipients")]
     off: bool,
     #[command(flatten)]
@@ -29,7 +29,7 @@ pub(crate) struct LockArgs {
 /// `fizz secret shares`.
 #[derive(Args, Debug)]
 pub(crate) struct SharesArgs {
-    /// An age key (`age1...`) that a share is sealed to; once for each of the five
+    /// An age key (`age1...`) to encrypt a share to; repeat it for each of the five shares
     #[arg(short, long = "recipient", value_name = "KEY")]
     recipients: Vec<String>,
 }
@@ -37,7 +37,7 @@ pub(crate) struct SharesArgs {
 /// `fizz secret unlock`.
 #[derive(Args, Debug)]
 pub(crate) struct UnlockArgs {
-    /// The file with a share; `-`, or none, is standard input
+    /// File with a share; omit it or use `-` to read standard input
     #[arg(value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
     file: Option<PathBuf>,
 }
@@ -46,12 +46,12 @@ pub(crate) struct UnlockArgs {
 pub(crate) async fn lock(invocation: &Invocation, args: LockArgs) -> Result<(), CliError> {
     if args.off {
         invocation.client.delete::<Value>(&lock_route()).await?;
-        invocation.output.note("The secrets are not locked any more.");
+        invocation.output.note("The secrets are no longer locked.");
         return Ok(());
     }
     if status(invocation).await?.locked {
         return Err(CliError::Usage(
-            "the secrets are locked already: `fizz secret shares` prints new shares".to_owned(),
+            "the secrets are already locked: `fizz secret shares` prints new shares".to_owned(),
         ));
     }
     print_new_shares(invocation, args.shares).await
@@ -76,8 +76,8 @@ async fn print_new_shares(invocation: &Invocation, args: SharesArgs) -> Result<(
         invocation.output.line(share.trim_end())?;
     }
     invocation.output.note(&format!(
-        "The secrets are locked. Give these {count} shares to {count} people: they are not shown again. After an outage \
-         of all nodes, {needed} of them run `fizz secret unlock`."
+        "The secrets are locked. Give these {count} shares to {count} people: they will not be shown again. After an \
+         outage of all nodes, {needed} of them must run `fizz secret unlock`."
     ));
     Ok(())
 }
@@ -86,7 +86,7 @@ async fn print_new_shares(invocation: &Invocation, args: SharesArgs) -> Result<(
 pub(crate) async fn unlock(invocation: &Invocation, args: &UnlockArgs) -> Result<(), CliError> {
     let lock = status(invocation).await?;
     if lock.open {
-        invocation.output.note(&format!("The secrets are open on {}.", lock.node));
+        invocation.output.note(&format!("The secrets are unlocked on {}.", lock.node));
         return Ok(());
     }
     let text = read_shares(invocation, args).await?;
@@ -101,10 +101,10 @@ pub(crate) async fn unlock(invocation: &Invocation, args: &UnlockArgs) -> Result
     }
     let SecretsLock { node, shares_given, shares_needed, .. } = &lock;
     invocation.output.note(&if lock.open {
-        format!("The secrets are open on {node}, which opens them on the other nodes.")
+        format!("The secrets are unlocked on {node}, which will unlock them on the other nodes.")
     } else {
         format!(
-            "{node} has {shares_given} of {shares_needed} shares. The others have to be given to the same node."
+            "{node} has {shares_given} of {shares_needed} shares. Enter the remaining shares on the same node."
         )
     });
     Ok(())

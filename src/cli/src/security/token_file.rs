@@ -34,7 +34,7 @@ pub(crate) fn read_credential(
     result.map_err(CliError::io(format!("can't read {name}")))?;
     let text = text.trim();
     if text.is_empty() {
-        return Err(CliError::Usage(format!("{name} is empty: {kind} should be in it")));
+        return Err(CliError::Usage(format!("{name} is empty: expected {kind}")));
     }
     Ok(text.to_owned())
 }
@@ -47,7 +47,7 @@ mod tests {
     fn a_token_is_read_without_white_space_around_it() {
         assert_eq!(read_token(" T\n".as_bytes(), "it").unwrap(), "T");
         let empty = read_token("\n".as_bytes(), "token.txt").unwrap_err().to_string();
-        assert_eq!(empty, "token.txt is empty: a token should be in it");
+        assert_eq!(empty, "token.txt is empty: expected a token");
         let missing = read_token_file(Path::new("/no/such/file")).unwrap_err().to_string();
         assert!(missing.starts_with("can't read /no/such/file: "), "{missing}");
     }

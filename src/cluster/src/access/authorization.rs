@@ -16,7 +16,7 @@ use crate::state::{ClusterState, GrantRecord};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidToken {
     /// Another cluster issued it.
-    #[error("the access token is another cluster's")]
+    #[error("the access token belongs to another cluster")]
     OtherCluster,
     /// This cluster issued it and no longer has its grant.
     #[error("the access token was revoked")]
@@ -66,7 +66,7 @@ pub enum Target<'a> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denied {
     /// A more powerful role.
-    #[error("this needs the role `{needed}`, and the access token has the role `{granted}`")]
+    #[error("this requires the role `{needed}`, but the access token has the role `{granted}`")]
     Role {
         /// The role that the request needs.
         needed: AccessRole,
@@ -74,7 +74,7 @@ pub enum Denied {
         granted: AccessRole,
     },
     /// Another project.
-    #[error("this is about the project `{project}`, and the access token is for `{granted}`")]
+    #[error("this is for the project `{project}`, but the access token is for `{granted}`")]
     Project {
         /// The project that the request accesses.
         project: ProjectName,
@@ -82,7 +82,7 @@ pub enum Denied {
         granted: ProjectSelector,
     },
     /// All projects.
-    #[error("this is about the whole cluster, and the access token is for `{0}` only")]
+    #[error("this is for the whole cluster, but the access token is for `{0}` only")]
     Cluster(ProjectSelector),
 }
 
@@ -174,7 +174,7 @@ mod tests {
         }
         let message = authorize(Target::Project(&blog)).unwrap_err().to_string();
         assert!(
-            message.contains("about the project `blog`") && message.contains("`shop,test-*`"),
+            message.contains("for the project `blog`") && message.contains("`shop,test-*`"),
             "{message}"
         );
         assert!(matches!(authorize(Target::Cluster), Err(Denied::Cluster(_))));

@@ -27,10 +27,10 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PacketError {
     /// The bytes are not a valid packet.
-    #[error("a packet that makes no sense: {0}")]
+    #[error("invalid packet: {0}")]
     Damaged(String),
     /// The packet is longer than [`PACKET_BYTES_MAX`].
-    #[error("a packet of {0} bytes, over the {PACKET_BYTES_MAX} that may be")]
+    #[error("a packet of {0} bytes exceeds the limit of {PACKET_BYTES_MAX}")]
     TooLong(usize),
 }
 
@@ -52,7 +52,7 @@ impl Packet {
         let form: (PacketForm, &[u8]) = postcard::take_from_bytes(bytes).map_err(invalid_packet)?;
         match form {
             (form, []) => Ok(Self::from(form)),
-            (_, rest) => Err(PacketError::Damaged(format!("{} bytes too many", rest.len()))),
+            (_, rest) => Err(PacketError::Damaged(format!("{} trailing bytes", rest.len()))),
         }
     }
 }

@@ -53,19 +53,19 @@ const SENDERS_MAX: usize = 65_536;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum RejectReason {
     /// It has another format.
-    #[error("not a datagram of this version of fizz")]
+    #[error("a datagram in a format that this version of fizz does not support")]
     UnsupportedFormat,
     /// This member does not know the sender.
-    #[error("a datagram of an unknown sender")]
+    #[error("a datagram from an unknown sender")]
     UnknownSender,
     /// This member does not have the key.
-    #[error("a datagram under an unknown key: is this node cut off from a key rotation?")]
+    #[error("a datagram encrypted with an unknown key: this node may have missed a key rotation")]
     UnknownKey,
     /// It was made by another sender or for another receiver, or was changed.
-    #[error("a datagram that does not open")]
+    #[error("a datagram that failed authentication")]
     Forged,
     /// It was received before, or is older than the replay window.
-    #[error("a datagram that came before, or is much too late")]
+    #[error("a datagram that is a duplicate or too old")]
     Replayed,
 }
 

@@ -267,10 +267,7 @@ mod tests {
             .parse::<Token>()
             .unwrap_err()
             .to_string();
-        assert!(
-            error.contains("for the role 9, which this fizz does not know: upgrade"),
-            "{error}"
-        );
+        assert!(error.contains("for the unknown role 9: upgrade"), "{error}");
     }
 
     #[test]

@@ -31,7 +31,7 @@ pub enum ShareError {
     Text(#[from] CredentialTextError),
     /// The number or the threshold is not one that [`Share::split`] uses.
     #[error(
-        "this share was not made by `fizz secret lock`: it is number {number} of a lock that takes {threshold}"
+        "this share was not created by `fizz secret lock`: it has the number {number} and the threshold {threshold}"
     )]
     InvalidFields {
         /// The share's number.

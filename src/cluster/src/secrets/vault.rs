@@ -35,30 +35,30 @@ const AUTHORITY_INFO: &[u8] = b"fizz certificate authority v1";
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VaultError {
     /// The identity is damaged.
-    #[error("the secrets' key is damaged ({0}): restore it from a backup of the data directory")]
+    #[error("the key for secrets is damaged ({0}): restore it from a backup of the data directory")]
     Identity(&'static str),
     /// The value is too long.
     #[error(
-        "a secret may have {VALUE_BYTES_MAX} bytes, and this one has {0}: use a volume instead"
+        "a secret is limited to {VALUE_BYTES_MAX} bytes, but this one has {0}: use a volume instead"
     )]
     TooLong(usize),
     /// The encryption failed.
-    #[error("the secret could not be sealed: {0}")]
+    #[error("could not encrypt the secret: {0}")]
     Seal(String),
     /// The value was sealed to another identity, or was changed.
-    #[error("the secret does not open with this node's key ({0}): deploy it again")]
+    #[error("the secret can't be decrypted with this node's key ({0}): deploy it again")]
     Open(String),
     /// The value has a second layer of encryption, with a generation (epoch) of the cluster's key that this node lacks.
-    #[error("the secret is under key {0} of the cluster, which this node has not got yet")]
+    #[error("the secret is encrypted with cluster key {0}, which this node has not received yet")]
     UnknownKey(Epoch),
     /// This node lacks the key of `fizz secret lock`, which is on no disk.
     #[error(
-        "the cluster's secrets are locked: this node opens them once it reaches a member that has them open, or after \
-         three people have run `fizz secret unlock`"
+        "the cluster's secrets are locked: this node unlocks them when it reaches an unlocked member, or after three \
+         people have run `fizz secret unlock`"
     )]
     Locked,
     /// The value was sealed for another cluster or path.
-    #[error("the secret was sealed for another cluster or place: deploy it again")]
+    #[error("the secret was encrypted for another cluster or path: deploy it again")]
     WrongPath,
 }
 
@@ -292,7 +292,7 @@ impl StoredVault {
         };
         let key = BASE64.decode(digits).map(Zeroizing::new).ok();
         let key = key.and_then(|key| <[u8; 32]>::try_from(key.as_slice()).ok());
-        let damaged = VaultError::Identity("its authority's key has a wrong length");
+        let damaged = VaultError::Identity("its CA key has the wrong length");
         key.map(Zeroizing::new).map(Self::Locked).ok_or(damaged)
     }
 }

@@ -137,7 +137,7 @@ pub fn unwrap_secret<'a>(
 ) -> Result<Cow<'a, SealedSecret>, VaultError> {
     let Some(wrapping) = wrapping_of(sealed) else { return Ok(Cow::Borrowed(sealed)) };
     let key = keys.key(wrapping)?;
-    let damaged = || VaultError::Open("it was changed".to_owned());
+    let damaged = || VaultError::Open("it was modified".to_owned());
     let rest = sealed.ciphertext.get(wrapping.header().len()..).unwrap_or_default();
     let (nonce, content) = rest.split_at_checked(NONCE_BYTES).ok_or_else(damaged)?;
     let opened = XChaCha20Poly1305::new((&*key).into()).decrypt(XNonce::from_slice(nonce), content);

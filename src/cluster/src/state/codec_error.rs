@@ -10,13 +10,13 @@ pub(super) const VERSION: u8 = 1;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     /// A newer release has written it.
-    #[error("it has version {0}, which this fizz can't read: upgrade fizz")]
+    #[error("it has version {0}, which this version of fizz can't read: upgrade fizz")]
     Version(u8),
     /// Its bytes are invalid.
     #[error("it is damaged: {0}")]
     Damaged(String),
     /// It is too long.
-    #[error("it has {bytes} bytes, and {bytes_max} are the most: make it smaller")]
+    #[error("it has {bytes} bytes, but the limit is {bytes_max}: make it smaller")]
     TooLong {
         /// Its length in bytes.
         bytes: usize,

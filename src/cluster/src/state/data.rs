@@ -12,7 +12,7 @@ use super::{
 
 /// No node records data while a member could not read the records.
 pub const DATA_RECORDS: Feature =
-    Feature { name: "records of data", encoding_version: EncodingVersion(7), first_release: "0.3" };
+    Feature { name: "data records", encoding_version: EncodingVersion(7), first_release: "0.3" };
 
 impl ClusterState {
     /// The record of a volume or path on a node.

@@ -260,7 +260,7 @@ pub(super) fn decode_dot(writer: u64, sequence: u64) -> Result<Dot, CodecError> 
     if (1..=SEQUENCE_MAX).contains(&sequence) {
         return Ok(Dot { writer: WriterId(writer), sequence });
     }
-    Err(CodecError::Damaged(format!("a write has the number {sequence}")))
+    Err(CodecError::Damaged(format!("a write has the invalid sequence number {sequence}")))
 }
 
 /// The encoding of a version vector: writer ids and sequence numbers, sorted by writer.

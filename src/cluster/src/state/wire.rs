@@ -306,7 +306,7 @@ fn decode_value<F: for<'a> Deserialize<'a>, V>(
     let stamp = Stamp { wall: WallTime(body.wall), count: body.count, writer: dot.writer };
     let past = keys::decode_vector(body.past)?;
     if past.last_sequence(dot.writer) != 0 {
-        return Err(CodecError::Damaged("a write's past has its writer".to_owned()));
+        return Err(CodecError::Damaged("a write's past includes its own writer".to_owned()));
     }
     let value = body.value.map(into_record).transpose()?.map(Arc::new);
     Ok(Write { dot, stamp, past, change: into_change(value) })
@@ -354,7 +354,7 @@ pub(super) fn strip_version(bytes: &[u8]) -> Result<&[u8], CodecError> {
 pub(super) fn decode_all<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Result<T, CodecError> {
     match decode_first(bytes)? {
         (value, []) => Ok(value),
-        (_, rest) => Err(CodecError::Damaged(format!("{} bytes too many", rest.len()))),
+        (_, rest) => Err(CodecError::Damaged(format!("{} trailing bytes", rest.len()))),
     }
 }
 

@@ -57,8 +57,8 @@ pub enum AddressPlanError {
     BlockTooSmall(u8),
     /// There are too few blocks, or too many.
     #[error(
-        "network.node_prefix: {overlay} has {blocks} blocks of /{node_prefix}; choose both so that there \
-         are from {BLOCKS_MIN} to {BLOCKS_MAX}"
+        "network.node_prefix: {overlay} has {blocks} blocks of /{node_prefix}; choose a range and a prefix that give \
+         {BLOCKS_MIN} to {BLOCKS_MAX} blocks"
     )]
     Blocks {
         /// The overlay.
@@ -70,8 +70,8 @@ pub enum AddressPlanError {
     },
     /// A route of this machine overlaps with one of the cluster's ranges.
     #[error(
-        "network.overlay: {overlay} overlaps with the route {route} of this machine; choose another range, \
-         the same on all nodes"
+        "network.overlay: {overlay} overlaps with the route {route} on this machine; choose another range, and use it \
+         on all nodes"
     )]
     RouteConflict {
         /// The cluster's range.

@@ -27,8 +27,8 @@ pub fn check_images(project: &ProjectSpec, images: &BTreeMap<ServiceName, ImageI
                 Position::default(),
                 Path::default().key("images").key(service.as_str()),
                 format!(
-                    "leaves the project: `{image}` may be another project's image; push the service's own to a registry, \
-                     from where it has a digest, or ask for a grant with `--trusted`"
+                    "leaves the project: `{image}` may be another project's image; push the service's image to \
+                     a registry so that it has a digest, or ask for a grant with `--trusted`"
                 ),
             );
         }

@@ -22,8 +22,8 @@ pub use images::check_images;
 pub use shared::{ResourceOwners, check_shared};
 
 /// The message for a text where the canonical form has a mapping. The table has no rules for short syntax.
-const SHORT_FORM: &str = "is a short form, and no part of a canonical model; send what `fizz config --format json` \
-                          prints";
+const SHORT_FORM: &str = "uses short syntax, which a canonical model can't contain; send the output of `fizz config \
+     --format json`";
 
 /// Reports each setting of a model that gives access to something outside its project. If there is none, a user who is
 /// limited to that project may deploy the model.
@@ -100,7 +100,7 @@ impl Checker<'_> {
             let named_key = keys.names.get(name.as_str()).filter(|keys| keys.key.is_some());
             let Some(keys) = named_key.or(keys.any_name.as_deref()) else {
                 if !is_ignored(name) {
-                    let message = "is no key that Fizz knows, and could reach anything; remove it";
+                    let message = "is an unknown key and may give access to anything; remove it";
                     self.problems.error(entry.key_position, &path, message);
                 }
                 continue;

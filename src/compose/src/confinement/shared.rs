@@ -137,8 +137,8 @@ pub fn check_shared(project: &ProjectSpec, owners: &ResourceOwners) -> Problems 
             Position::default(),
             path,
             format!(
-                "leaves the project: {kind} `{name}` belongs to project `{owner}`; use another name, or ask for a grant \
-                 with `--trusted`"
+                "leaves the project: {kind} `{name}` belongs to project `{owner}`; use another name, or ask \
+                 for a grant with `--trusted`"
             ),
         );
     }
@@ -157,7 +157,7 @@ fn check_hosts(project: &ProjectSpec, owners: &ResourceOwners, problems: &mut Pr
             Path::default().key("services").key(service.name.as_str()).key("x-fizz").key("http");
         for (index, route) in service.x_fizz.http.iter().enumerate() {
             let reason = match route.host.as_ref().map(owner_of) {
-                None => "a route without a host takes requests for all hosts; name one".to_owned(),
+                None => "a route without a host matches all hosts; specify one".to_owned(),
                 Some(Some((host, owner))) => {
                     format!("project `{owner}` has routes for `{host}`; use another host")
                 }

@@ -74,6 +74,6 @@ fn report_cycle(names: &[&str], dependency: &str, entry: &Entry, problems: &mut 
     cycle.push(dependency);
     let last = names.last().copied().unwrap_or_default();
     let path = Path::default().key("services").key(last).key("depends_on").key(dependency);
-    let message = format!("dependency cycle: {}; take one of these out", cycle.join(" -> "));
+    let message = format!("dependency cycle: {}; remove a dependency", cycle.join(" -> "));
     problems.error(entry.key_position, &path, message);
 }

@@ -92,7 +92,7 @@ fn check_container_names(project: &ProjectNames<'_>, problems: &mut Problems) {
         if let Some(other) = owners.insert(text, name) {
             let path = Path::default().key("services").key(*name).key("container_name");
             let message =
-                format!("{text:?} is already the container_name of {other:?}; give each its own");
+                format!("{text:?} is already the container_name of {other:?}; use a unique name");
             problems.error(container_name.position, &path, message);
         }
     }

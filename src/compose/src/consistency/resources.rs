@@ -31,8 +31,7 @@ fn check_external(map: &Map, path: &PathRef<'_>, problems: &mut Problems) {
     }
     for (key, entry) in map {
         if !matches!(key.as_str(), "name" | "external") && !key.starts_with("x-") {
-            let message =
-                format!("`{key}` cannot stand beside external: true; take one of them out");
+            let message = format!("`{key}` conflicts with external: true; remove one of them");
             problems.error(entry.key_position, &path.key(key), message);
         }
     }
@@ -50,7 +49,7 @@ fn check_source(node: &Node, keys: &[&str], path: &PathRef<'_>, problems: &mut P
     let sources: Vec<&str> = keys.iter().copied().filter(|key| is_written(map, key)).collect();
     if sources.len() > 1 {
         let position = map.get(sources[1]).map_or(node.position, |entry| entry.key_position);
-        let message = format!("{} exclude each other; keep one", sources.join(" and "));
+        let message = format!("{} are mutually exclusive; keep one", sources.join(" and "));
         problems.error(position, path, message);
     }
     // A config may come from its driver. A secret may not, as in `docker compose`.
@@ -58,7 +57,7 @@ fn check_source(node: &Node, keys: &[&str], path: &PathRef<'_>, problems: &mut P
     let has_driver = map.contains_key("driver") && !is_secret;
     if sources.is_empty() && !has_driver && !tree_query::is_external(map) {
         let kind = if is_secret { "secret" } else { "config" };
-        let message = format!("this {kind} has no source; give it one of {}", keys.join(", "));
+        let message = format!("this {kind} has no source; set one of {}", keys.join(", "));
         problems.error(node.position, path, message);
     }
 }

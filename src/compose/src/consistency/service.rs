@@ -52,8 +52,7 @@ impl<'a> Service<'a> {
                 continue;
             }
             if matches!(port.get("target").map(Node::as_text), None | Some(Some("0"))) {
-                let message =
-                    "this port has no `target`, the port in the container, which is not 0";
+                let message = "this port needs a non-zero `target`, the port in the container";
                 self.problems.error(port.position, &path, message);
             }
             let ip = port.get("host_ip").filter(|node| {
@@ -72,7 +71,7 @@ impl<'a> Service<'a> {
         for key in ["volumes", "devices"] {
             for (index, mount) in self.list(key).iter().enumerate() {
                 if mount.as_map().is_some() && mount.get("target").is_none() {
-                    let message = "this has no `target`, the path in the container";
+                    let message = "missing `target`, the path in the container";
                     self.problems.error(mount.position, &self.path.key(key).index(index), message);
                 }
             }
@@ -92,7 +91,7 @@ impl<'a> Service<'a> {
             let list = list.and_then(Node::as_list).unwrap_or_default();
             for (index, device) in list.iter().enumerate() {
                 if device.get("count").is_some() && device.get("device_ids").is_some() {
-                    let message = "`count` and `device_ids` exclude each other; keep one";
+                    let message = "`count` and `device_ids` are mutually exclusive; keep one";
                     self.problems.error(device.position, &path.index(index), message);
                 }
             }
@@ -136,7 +135,7 @@ impl<'a> Service<'a> {
         let non_empty =
             |key| build.get(key).filter(|node| node.as_text().is_some_and(|text| !text.is_empty()));
         if let (Some(_), Some(inline)) = (non_empty("dockerfile"), non_empty("dockerfile_inline")) {
-            let message = "`dockerfile` and `dockerfile_inline` exclude each other; keep one";
+            let message = "`dockerfile` and `dockerfile_inline` are mutually exclusive; keep one";
             self.problems.error(inline.position, &path, message);
         }
         let contexts = build.get("additional_contexts").and_then(Node::as_map);
@@ -147,7 +146,9 @@ impl<'a> Service<'a> {
             };
             let message = match project.services.get(other) {
                 Some(service) if service.get("build").is_some() => continue,
-                Some(_) => format!("the service {other:?} is not built, so it is no build context"),
+                Some(_) => {
+                    format!("the service {other:?} has no `build` to use as a context")
+                }
                 None => format!("there is no service {other:?}{}", project.did_you_mean(other)),
             };
             let contexts = path.key("additional_contexts");
@@ -158,7 +159,7 @@ impl<'a> Service<'a> {
         let Some(platform) = platform.filter(|_| !platforms.is_empty()) else { return };
         if !platforms.iter().any(|item| item.as_text() == Some(platform)) {
             let message =
-                format!("`build.platforms` must have the service's platform {platform:?}");
+                format!("`build.platforms` must include the service's platform {platform:?}");
             self.problems.error(build.position, &path.key("platforms"), message);
         }
     }
@@ -169,7 +170,7 @@ impl<'a> Service<'a> {
         if has_networks && self.text("network_mode").is_some_and(|text| !text.is_empty()) {
             self.error(
                 "network_mode",
-                "`network_mode` and `networks` exclude each other; keep one",
+                "`network_mode` and `networks` are mutually exclusive; keep one",
             );
         }
     }
@@ -178,7 +179,7 @@ impl<'a> Service<'a> {
         let test = self.get("healthcheck").and_then(|node| node.get("test"));
         let Some(first) = test.and_then(|node| node.as_list()?.first()) else { return };
         if !matches!(first.as_text(), Some("CMD" | "CMD-SHELL" | "NONE")) {
-            let message = "a test in list form begins with CMD, CMD-SHELL or NONE";
+            let message = "a test in list form must begin with CMD, CMD-SHELL or NONE";
             self.problems.error(first.position, &self.path.key("healthcheck").key("test"), message);
         }
     }
@@ -193,7 +194,7 @@ impl<'a> Service<'a> {
             let message = match project.services.get(name.as_str()) {
                 Some(_) if !required => continue,
                 Some(inactive) => {
-                    format!("depends on {name:?}, which is off; {}", profile_hint(inactive))
+                    format!("depends on {name:?}, which is disabled; {}", profile_hint(inactive))
                 }
                 None => {
                     let suggestion = project.did_you_mean(name);
@@ -238,7 +239,7 @@ impl<'a> Service<'a> {
             let kind = section.trim_end_matches('s');
             let known = project.resources.get(section).into_iter().flatten().copied();
             let message = format!(
-                "uses the {kind} {name:?}, but `{section}` at the top has none of that name{}",
+                "uses the {kind} {name:?}, which is not declared in the top-level `{section}`{}",
                 suggest::did_you_mean(&name, known)
             );
             self.problems.error(position, &self.path.key(section), message);
@@ -259,7 +260,7 @@ impl<'a> Service<'a> {
                 && value_at(deploy, &keys[..2]).is_some()
                 && number(value_at(deploy, &keys)) != value
             {
-                self.error(key, format!("`{key}` and `{name}` say different things; keep one"));
+                self.error(key, format!("`{key}` and `{name}` have different values; keep one"));
             }
         }
     }
@@ -271,7 +272,7 @@ impl<'a> Service<'a> {
             count(self.get("deploy").and_then(|node| node.get("replicas"))),
         );
         if scale.is_some() && replicas.is_some() && scale != replicas {
-            self.error("scale", "`scale` and `deploy.replicas` say different things; keep one");
+            self.error("scale", "`scale` and `deploy.replicas` have different values; keep one");
         }
         let key = if scale.is_some() { "scale" } else { "deploy" };
         let Some(count) = scale.or(replicas) else { return };
@@ -280,8 +281,7 @@ impl<'a> Service<'a> {
             self.error(key, format!("`{name}` is {count}, but must be at least 0"));
         }
         if count > 1 && self.text("container_name").is_some_and(|text| !text.is_empty()) {
-            let message =
-                format!("{count} containers cannot share one container_name; leave it out");
+            let message = format!("{count} containers cannot share one container_name; remove it");
             self.error("container_name", message);
         }
     }
@@ -324,5 +324,5 @@ impl<'a> Service<'a> {
 fn profile_hint(service: &Node) -> String {
     let list = service.get("profiles").and_then(Node::as_list).unwrap_or_default();
     let names: Vec<&str> = list.iter().filter_map(Node::as_text).collect();
-    format!("turn on one of its profiles: {}", names.join(", "))
+    format!("enable one of its profiles: {}", names.join(", "))
 }

@@ -19,9 +19,9 @@ fn check_messages(text: &str) -> Vec<String> {
 fn an_inconsistent_service_is_refused() {
     for (lines, expected) in [
         ("image: ''", "neither an `image` nor a `build`"),
-        ("build: {dockerfile: a, dockerfile_inline: b}", "exclude each other"),
+        ("build: {dockerfile: a, dockerfile_inline: b}", "are mutually exclusive"),
         ("build: {additional_contexts: [a=service:gone]}", "no service \"gone\""),
-        ("build: {additional_contexts: [a=service:db]}", "is not built"),
+        ("build: {additional_contexts: [a=service:db]}", "has no `build`"),
         ("platform: a\nbuild: {platforms: [b]}", "platform \"a\""),
         ("network_mode: host\nnetworks: [n]", "`network_mode` and `networks`"),
         ("network_mode: service:gone", "gone"),
@@ -32,9 +32,9 @@ fn an_inconsistent_service_is_refused() {
         ("build: {secrets: [gone]}", "secret \"gone\""),
         ("models: [gone]", "model \"gone\""),
         ("depends_on: [gone]", "no such service"),
-        ("depends_on: [off]", "turn on one of its profiles: debug"),
+        ("depends_on: [off]", "enable one of its profiles: debug"),
         ("healthcheck: {test: [curl, x]}", "CMD-SHELL"),
-        ("scale: 1\ndeploy: {replicas: 2}", "different things"),
+        ("scale: 1\ndeploy: {replicas: 2}", "different values"),
         ("scale: -1", "at least 0"),
         ("deploy: {replicas: -1}", "deploy.replicas"),
         ("scale: 2\ncontainer_name: one", "container_name"),
@@ -55,9 +55,9 @@ fn an_inconsistent_service_is_refused() {
             "deploy: {resources: {reservations: {devices: [{capabilities: [gpu], count: 1, device_ids: [a]}]}}}",
             "reservations.devices[0]",
         ),
-        ("ports: [{published: 80}]", "no `target`"),
+        ("ports: [{published: 80}]", "needs a non-zero `target`"),
         ("ports: [{target: 80, host_ip: here}]", "not an IP address"),
-        ("volumes: [{type: tmpfs}]", "no `target`"),
+        ("volumes: [{type: tmpfs}]", "missing `target`"),
     ] {
         let text = format!(
             "{}  db: {{image: i, container_name: dbname}}\n  off: {{image: i, profiles: [debug]}}\nnetworks: {{n: }}\n",
@@ -101,7 +101,7 @@ fn inconsistent_resources_are_refused() {
         ("volumes: {v: {external: true, labels: [a]}}", ["volumes.v", "labels"]),
         ("secrets: {s: {labels: [a]}}", ["secrets.s", "file, environment"]),
         ("secrets: {s: {driver: a}}", ["secrets.s", "file, environment"]),
-        ("secrets: {s: {file: a, environment: b}}", ["secrets.s", "exclude each other"]),
+        ("secrets: {s: {file: a, environment: b}}", ["secrets.s", "are mutually exclusive"]),
         ("configs: {c: {labels: [a]}}", ["configs.c", "content"]),
         ("configs: {c: {file: a, content: b}}", ["configs.c", "file and content"]),
     ] {

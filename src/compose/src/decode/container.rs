@@ -106,7 +106,7 @@ fn namespace(
         return Some(NamespaceMode::Other(mode));
     }
     cursor.error(format!(
-        "`{mode}` is not known here; use `host`, `service:NAME`, `container:NAME`, `{}`",
+        "`{mode}` is not a valid value; use `host`, `service:NAME`, `container:NAME`, `{}`",
         modes.join("`, `")
     ));
     None

@@ -57,7 +57,7 @@ pub fn inline_seccomp_profiles(root: &mut Node, files: &dyn Files, problems: &mu
         match seccomp_profile(files, FilePath::new(file)) {
             Ok(profile) => scalar.text = format!("seccomp={profile}"),
             Err(message) => {
-                let message = format!("{message}; name a seccomp profile in JSON, or `unconfined`");
+                let message = format!("{message}; specify a JSON seccomp profile, or `unconfined`");
                 problems.error(option.position, path, message);
             }
         }
@@ -114,14 +114,14 @@ fn read_content(
                 .get(&variables::scoped_name(&path.key(key), text))
                 .or_else(|| environment.get(text));
             value.map(|value| value.clone().into_bytes()).ok_or_else(|| {
-                format!("the environment has no variable `{text}`; set it where `fizz up` runs")
+                format!("environment variable `{text}` is not set; set it where `fizz up` runs")
             })
         }
     };
     let bytes = bytes.and_then(|bytes| match bytes.len() {
         0..=CONTENT_BYTES_MAX => Ok(bytes),
         length => Err(format!(
-            "holds {length} bytes and may hold {CONTENT_BYTES_MAX}; bind-mount larger files"
+            "is {length} bytes, but the limit is {CONTENT_BYTES_MAX}; bind-mount larger files"
         )),
     });
     let bytes = bytes.map_err(|message| problems.error(position, path.key(key), message));
@@ -131,7 +131,7 @@ fn read_content(
 fn read_file(files: &dyn Files, path: &FilePath) -> Result<Vec<u8>, String> {
     if files.is_dir(path) {
         return Err(format!(
-            "`{}` is a directory; name one file, or bind-mount the directory under `volumes`",
+            "`{}` is a directory; specify a file, or bind-mount the directory under `volumes`",
             path.display()
         ));
     }
@@ -231,9 +231,9 @@ mod tests {
         let (files, environment) = test_files();
         for (secret, message) in [
             (json!({"file": "/etc/none"}), "secrets.s.file: cannot read `/etc/none`: entity not"),
-            (json!({"file": "/etc"}), "secrets.s.file: `/etc` is a directory; name one file"),
-            (json!({"file": "/etc/large"}), "secrets.s.file: holds 1048577 bytes and may hold"),
-            (json!({"environment": "NONE"}), "secrets.s.environment: the environment has no var"),
+            (json!({"file": "/etc"}), "secrets.s.file: `/etc` is a directory; specify a file"),
+            (json!({"file": "/etc/large"}), "secrets.s.file: is 1048577 bytes, but the limit is"),
+            (json!({"environment": "NONE"}), "secrets.s.environment: environment variable `"),
         ] {
             let mut root = json::to_tree(&json!({"secrets": {"s": secret}}));
             let mut problems = Problems::default();

@@ -134,7 +134,7 @@ impl<'a> Cursor<'a> {
         if value.is_none() {
             let names: Vec<&str> = keywords.iter().map(|(keyword, _)| *keyword).collect();
             self.error(format!(
-                "`{text}` is not known here; {}",
+                "`{text}` is not a valid value; {}",
                 suggest::correction(text, &names)
             ));
         }
@@ -183,7 +183,7 @@ impl<'a> Cursor<'a> {
     pub(crate) fn allow_only(&self, keys: &[&str]) {
         let entries = self.node.and_then(Node::as_map).into_iter().flatten();
         for (key, entry) in entries.filter(|(key, _)| !keys.contains(&key.as_str())) {
-            let message = format!("there is no such key; {}", suggest::correction(key, keys));
+            let message = format!("unknown key; {}", suggest::correction(key, keys));
             self.problems.borrow_mut().error(entry.key_position, &self.path.key(key), message);
         }
     }

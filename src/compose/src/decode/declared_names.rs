@@ -66,7 +66,7 @@ impl<'a> DeclaredNames<'a> {
             return;
         }
         if let Err(message) = image::check(text) {
-            cursor.error(format!("`{text}`{context} is not the name of an image: {message}"));
+            cursor.error(format!("`{text}`{context} is not a valid image name: {message}"));
         }
     }
 

@@ -27,7 +27,7 @@ fn mode(service: &Cursor<'_>, cursor: &Cursor<'_>) -> DeployMode {
     let count = |cursor: &Cursor<'_>| cursor.integer::<u32>(0, REPLICAS_MAX.into());
     let (scale, replicas) = (count(&service.key("scale")), count(&cursor.key("replicas")));
     if scale.is_some() && replicas.is_some() && scale != replicas {
-        service.key("scale").error("differs from `deploy.replicas`; set one, or both alike");
+        service.key("scale").error("differs from `deploy.replicas`; keep only one");
     }
     let count = scale.or(replicas);
     let modes = [
@@ -59,7 +59,7 @@ fn constraint(cursor: &Cursor<'_>) -> Option<Constraint> {
         parsed.map_err(|error: InvalidPlacement| cursor.error(error.to_string())).ok()?;
     if let NodeAttribute::Unknown(text) = &constraint.attribute {
         let message = InvalidPlacement::Attribute(text.clone());
-        cursor.warn(format!("the service can run nowhere: {message}"));
+        cursor.warn(format!("the service can't run on any node: {message}"));
     }
     Some(constraint)
 }
@@ -68,9 +68,7 @@ fn constraint(cursor: &Cursor<'_>) -> Option<Constraint> {
 fn spread(preference: &Cursor<'_>) -> Option<SpreadLabel> {
     let cursor = preference.key("spread");
     let parsed = cursor.text().filter(|text| !text.is_empty())?.parse();
-    parsed
-        .map_err(|error: InvalidPlacement| cursor.warn(format!("{error}; it does not count")))
-        .ok()
+    parsed.map_err(|error: InvalidPlacement| cursor.warn(format!("{error}; it is ignored"))).ok()
 }
 
 const CONDITIONS: [(&str, RestartCondition); 7] = [

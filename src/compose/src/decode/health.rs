@@ -19,12 +19,12 @@ pub(super) fn decode(service: &Cursor<'_>) -> Option<HealthSpec> {
     let network_test = x_fizz::network_test(&x_fizz_health);
     if network_test.is_some() && cursor.key("test").is_set() {
         x_fizz_health.error(
-            "a service has one health check: remove `healthcheck.test`, or `http` and `tcp` here",
+            "a service can have only one health check; remove `healthcheck.test`, or `http` and `tcp` here",
         );
     }
     let is_disabled = cursor.key("disable").flag().unwrap_or(false);
     if network_test.is_some() && is_disabled {
-        x_fizz_health.error("`healthcheck.disable` contradicts `http` and `tcp` here; remove one");
+        x_fizz_health.error("`healthcheck.disable` conflicts with `http` and `tcp`; remove one");
     }
     let test = if is_disabled { Some(HealthTest::Disabled) } else { test(&cursor.key("test")) };
     Some(HealthSpec {
@@ -50,8 +50,7 @@ fn test(cursor: &Cursor<'_>) -> Option<HealthTest> {
     let test = HealthTest::from_list(&words);
     if test.is_none() {
         cursor.error(
-            "must be [\"NONE\"], [\"CMD\", program, argument...], [\"CMD-SHELL\", line, \
-             argument...] or a line",
+            "must be [\"NONE\"], [\"CMD\", program, argument...], [\"CMD-SHELL\", command, argument...] or a string",
         );
     }
     test
@@ -71,7 +70,7 @@ fn timing_key<'a>(
 ) -> Cursor<'a> {
     let (cursor, x_fizz_health) = (cursor.key(key), x_fizz_health.key(key));
     if cursor.is_set() && x_fizz_health.is_set() {
-        x_fizz_health.error(format!("`healthcheck.{key}` says this too; remove one of the two"));
+        x_fizz_health.error(format!("is also set in `healthcheck.{key}`; remove one of the two"));
     }
     if cursor.is_set() { cursor } else { x_fizz_health }
 }

@@ -16,7 +16,7 @@ pub(super) fn check(text: &str) -> Result<(), &'static str> {
         None => (text, None),
     };
     if digest.is_some_and(|digest| !is_digest(digest)) {
-        return Err("what follows `@` is no digest; write `sha256:` and 64 hexadecimal digits");
+        return Err("invalid digest after `@`; write `sha256:` and 64 hexadecimal digits");
     }
     let last_component = name.rfind('/').map_or(0, |slash| slash + 1);
     let (name, tag) = match name[last_component..].find(':') {
@@ -24,19 +24,19 @@ pub(super) fn check(text: &str) -> Result<(), &'static str> {
         None => (name, None),
     };
     if tag.is_some_and(|tag| !is_tag(tag)) {
-        return Err("what follows `:` is no tag; use 1 to 128 letters, digits, `_`, `.` and `-`");
+        return Err("invalid tag after `:`; use 1 to 128 letters, digits, `_`, `.` and `-`");
     }
     let path = match name.split_once('/') {
         Some((first, path)) if is_registry(first) => path,
         Some(_) | None => name,
     };
     if path.contains(|c: char| c.is_ascii_uppercase()) {
-        return Err("repositories have no capital letters; write it in lower case");
+        return Err("the repository name must be lowercase");
     }
     if path.len() > PATH_BYTES_MAX || !path.split('/').all(is_component) {
         return Err(
-            "write `registry/repository:tag`, the repository in small letters and digits, \
-                    with `.`, `_`, `-` and `/` between them",
+            "write `registry/repository:tag`, where the repository is lowercase letters and digits separated by `.`, \
+             `_`, `-` or `/`",
         );
     }
     Ok(())
@@ -119,14 +119,14 @@ mod tests {
     #[test]
     fn invalid_image_names_are_refused_with_a_correction() {
         for (text, expected) in [
-            ("Shop/Web:1", "no capital letters"),
-            ("Web", "no capital letters"),
-            ("registry.example.com/Team/app", "no capital letters"),
-            ("web:", "no tag"),
-            ("web:1:2", "no tag"),
-            ("web:a b", "no tag"),
-            ("web@sha256:12", "no digest"),
-            ("web@latest", "no digest"),
+            ("Shop/Web:1", "must be lowercase"),
+            ("Web", "must be lowercase"),
+            ("registry.example.com/Team/app", "must be lowercase"),
+            ("web:", "invalid tag"),
+            ("web:1:2", "invalid tag"),
+            ("web:a b", "invalid tag"),
+            ("web@sha256:12", "invalid digest"),
+            ("web@latest", "invalid digest"),
             ("a//b", "registry/repository:tag"),
             ("web-", "registry/repository:tag"),
             ("a..b", "registry/repository:tag"),

@@ -55,9 +55,8 @@ fn matching_setting<T: PartialEq>(
 ) -> Option<T> {
     let (first, second) = (decode(service_cursor), decode(deploy_cursor));
     if first.is_some() && second.is_some() && first != second {
-        service_cursor.error(
-            "differs from the same setting under `deploy.resources`; set one, or both alike",
-        );
+        service_cursor
+            .error("differs from the same setting under `deploy.resources`; keep only one");
     }
     second.or(first)
 }
@@ -108,7 +107,7 @@ fn ulimit(name: &str, cursor: &Cursor<'_>) -> Option<(String, Ulimit)> {
     };
     let comparable = |number: i64| if number == -1 { i64::MAX } else { number };
     if comparable(soft) > comparable(hard) {
-        cursor.error("the soft limit is above the hard one");
+        cursor.error("the soft limit is above the hard limit");
     }
     Some((name.to_owned(), Ulimit { soft, hard }))
 }
@@ -148,7 +147,7 @@ fn weight(cursor: &Cursor<'_>) -> Option<u16> {
 fn rate(cursor: &Cursor<'_>) -> Option<u64> {
     let rate = cursor.key("rate").integer(0, i64::MAX);
     if !cursor.key("rate").is_set() {
-        cursor.error("names no `rate`");
+        cursor.error("has no `rate`");
     }
     rate
 }
@@ -156,14 +155,14 @@ fn rate(cursor: &Cursor<'_>) -> Option<u64> {
 fn path(cursor: &Cursor<'_>) -> Option<String> {
     let path = cursor.key("path").string();
     if path.is_none() {
-        cursor.error("names no device; add its `path`");
+        cursor.error("has no device; add its `path`");
     }
     path
 }
 
 fn device(cursor: &Cursor<'_>) -> Option<DeviceSpec> {
     let Some(source) = cursor.key("source").string() else {
-        cursor.error("names no device; add its `source`");
+        cursor.error("has no device; add its `source`");
         return None;
     };
     let target = cursor.key("target").string().unwrap_or_else(|| source.clone());
@@ -171,8 +170,9 @@ fn device(cursor: &Cursor<'_>) -> Option<DeviceSpec> {
     let is_cdi_name = !source.starts_with('/') && source.contains('/') && source.contains('=');
     let parse_permissions =
         |text: &str| text.bytes().all(|byte| b"rwm".contains(&byte)).then(|| text.to_owned());
-    let permissions =
-        cursor.key("permissions").parse("a set of the letters r, w and m", parse_permissions);
+    let permissions = cursor
+        .key("permissions")
+        .parse("a combination of the letters r, w and m", parse_permissions);
     Some(DeviceSpec {
         target: if is_cdi_name && target == source { String::new() } else { target },
         source,
@@ -211,7 +211,7 @@ fn device_requests(gpus: &Cursor<'_>, reserved: &Cursor<'_>) -> Vec<DeviceReques
     let decode_reservation = |cursor: &Cursor<'_>| {
         let request = device_request(cursor);
         if request.capabilities.is_empty() {
-            cursor.error("names no `capabilities`; say what the device must do, such as [gpu]");
+            cursor.error("has no `capabilities`; list the required ones, such as [gpu]");
         }
         request
     };
@@ -226,7 +226,7 @@ fn device_request(cursor: &Cursor<'_>) -> DeviceRequest {
     let device_ids = cursor.key("device_ids").strings();
     let count = cursor.key("count");
     if count.is_set() && !device_ids.is_empty() {
-        count.error("excludes `device_ids`; remove one of the two");
+        count.error("conflicts with `device_ids`; remove one of the two");
     }
     let number = count.parse("a number of devices or `all`", |text| match text {
         "all" => Some(-1),

@@ -111,9 +111,9 @@ fn check_pre_deploy(root: &Cursor<'_>, services: &BTreeMap<ServiceName, Arc<Serv
             continue;
         };
         let message = if !job.deploy.mode.is_job() || job.x_fizz.cron.is_some() {
-            format!("`{job_name}` is no job that completes; give it `x-fizz.job`")
+            format!("`{job_name}` is not a one-time job; set `x-fizz.job` on it")
         } else if let Some(cycle) = dependency_path(services, job_name, name) {
-            format!("`{job_name}` waits for this service itself ({cycle}); take one of these out")
+            format!("`{job_name}` itself waits for this service ({cycle}); remove a dependency")
         } else {
             continue;
         };
@@ -129,7 +129,7 @@ fn check_init_containers(root: &Cursor<'_>, services: &BTreeMap<ServiceName, Arc
         for other in others.filter(|other| other.init_container_of() != Some(service.name.as_str()))
         {
             root.key("services").key(other.name.as_str()).error(format!(
-                "an init container of `{}` is called so; choose another name",
+                "an init container of `{}` already has this name; choose another name",
                 service.name
             ));
         }

@@ -23,7 +23,7 @@ fn mount(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> Option<Mount> {
         },
         Some("image") => {
             let source = cursor.key("source");
-            let image = required(&source, "an image's reference")?;
+            let image = required(&source, "an image reference")?;
             names.check_image(&image, "", &source);
             MountKind::Image { image, subpath: cursor.key("image").key("subpath").string() }
         }
@@ -61,7 +61,7 @@ fn volume(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> MountKind {
 }
 
 fn bind(cursor: &Cursor<'_>) -> Option<BindMount> {
-    let source = required(&cursor.key("source"), "a path of the node")?;
+    let source = required(&cursor.key("source"), "a path on the node")?;
     let options = cursor.key("bind");
     let propagation = [
         ("private", Propagation::Private),
@@ -164,7 +164,7 @@ fn file(
     directory: &str,
     check_declared: &dyn Fn(&str, &Cursor<'_>),
 ) -> Option<FileMount> {
-    let source = required(&cursor.key("source"), "a name that the top level declares")?;
+    let source = required(&cursor.key("source"), "a name declared at the top level")?;
     check_declared(&source, &cursor.key("source"));
     let target = cursor.key("target").string().unwrap_or_else(|| source.clone());
     let target = if target.starts_with('/') { target } else { format!("{directory}{target}") };

@@ -16,7 +16,7 @@ pub(super) fn mode(service: &Cursor<'_>, names: &DeclaredNames<'_>) -> NetworkMo
         return NetworkMode::Networks(attachments(&service.key("networks"), names));
     };
     if !service.key("networks").entries().is_empty() {
-        cursor.error("excludes `networks`; remove one of the two");
+        cursor.error("conflicts with `networks`; remove one of the two");
     }
     if let Some(name) = text.strip_prefix("service:") {
         return names.service(name, &cursor).map_or(NetworkMode::None, NetworkMode::Service);
@@ -82,11 +82,11 @@ pub(super) fn ports(cursor: &Cursor<'_>) -> Vec<PortSpec> {
 fn port(cursor: &Cursor<'_>) -> Option<PortSpec> {
     let target = cursor.key("target");
     if !target.is_set() {
-        cursor.error("names no container port; add `target`");
+        cursor.error("has no container port; add `target`");
     }
     let protocols = Protocol::ALL.map(|protocol| (protocol.name(), protocol));
     let published = cursor.key("published").parse(
-        "a port or a range; use 1 to 65535, `8080-8090`, or 0 for a free one",
+        "a port or a range; use 1 to 65535, `8080-8090`, or 0 for any free port",
         |text| match text::ports(text)? {
             (0, 0) => Some(PublishedPorts::Any),
             (0, _) => None,

@@ -91,8 +91,7 @@ pub(super) fn config(cursor: &Cursor<'_>, project: &ProjectName, key: &str) -> C
     let content = bytes.or(text);
     if content.is_none() && !is_external(cursor) {
         cursor.error(
-            "has no content; `file` and `environment` are read where `fizz up` runs, and travel as \
-             `content`",
+            "has no content; `file` and `environment` are read where `fizz up` runs, and sent as `content`",
         );
     }
     ConfigSpec { name: name(cursor, project, key), content, labels: cursor.key("labels").pairs() }

@@ -41,8 +41,8 @@ pub(super) fn decode(
     }
     if is_job && deploy.restart.condition == RestartCondition::Always {
         cursor.error(
-            "is a job, which runs to completion, yet its restart policy would always start it \
-             again; use `restart: on-failure` or `restart: \"no\"`",
+            "is a job, which runs to completion, but its restart policy would always restart it; use `restart: \
+             on-failure` or `restart: \"no\"`",
         );
     }
     let container_name = cursor.key("container_name").name();
@@ -50,10 +50,10 @@ pub(super) fn decode(
         let x_fizz_cursor = cursor.key("x-fizz");
         let cron = x_fizz_cursor.key("cron");
         if !matches!(deploy.mode, DeployMode::ReplicatedJob(0 | 1)) {
-            cron.error("runs once at each tick; remove the service's `deploy.mode` and replicas");
+            cron.error("runs one container per scheduled time; remove the service's `deploy.mode` and replicas");
         }
         if container_name.is_some() {
-            cron.error("keeps its last runs, which cannot share a name; remove `container_name`");
+            cron.error("keeps recent runs, which cannot share a name; remove `container_name`");
         }
     }
     if let (Some(_), DeployMode::Replicated(2..) | DeployMode::ReplicatedJob(2..)) =
@@ -123,11 +123,11 @@ fn image(
             let labels = cursor.key("labels");
             let service = labels.key(INIT_SERVICE_LABEL).text().unwrap_or(service.as_str());
             let default_name = format!("{}-{service}", names.project);
-            names.check_image(&default_name, ", as which this is built without `image`,", cursor);
+            names.check_image(&default_name, ", the default for a build without `image`,", cursor);
             return default_name;
         }
         (true, false) if names.is_partial() => {}
-        (true, false) => cursor.error("has neither `image` nor `build`; say what it runs"),
+        (true, false) => cursor.error("has neither `image` nor `build`; add one of them"),
     }
     name
 }
@@ -155,7 +155,7 @@ fn job_restart(
     if never_restarts || service_policy.attempts_max.is_some_and(|max| max != retries) {
         cursor
             .key("retries")
-            .error("contradicts the service's restart policy; remove one of the two");
+            .error("conflicts with the service's restart policy; remove one of the two");
     }
     let condition = match service_policy.condition {
         RestartCondition::Unset => RestartCondition::OnFailure,
@@ -214,7 +214,7 @@ fn pull_policy(service: &Cursor<'_>) -> PullPolicy {
         _ => text.strip_prefix("every_").and_then(text::duration).map(older_than),
     });
     if refresh.is_some() && cursor.text() != Some("refresh") {
-        refresh_after.error("has a meaning only together with `pull_policy: refresh`");
+        refresh_after.error("only applies with `pull_policy: refresh`");
     }
     policy.unwrap_or_default()
 }

@@ -71,8 +71,7 @@ impl Interpolator<'_> {
         });
         for name in lookup.unset_variables {
             let message = format!(
-                "the \"{name}\" variable is not set, a blank string is used; set it or write \
-                 ${{{name}:-default}}"
+                "the \"{name}\" variable is not set, defaulting to a blank string; set it or write ${{{name}:-default}}"
             );
             self.problems.warn(position, path, message);
         }

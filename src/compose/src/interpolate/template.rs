@@ -16,8 +16,7 @@ pub const RESULT_BYTES_MAX: usize = 4 << 20;
 pub enum TemplateError {
     /// The syntax of a variable reference is invalid.
     #[error(
-        "invalid interpolation format: \"{}\"; write $VAR, ${{VAR}} or ${{VAR:-default}}, and $$ \
-         for a $ that stays", excerpt(.0)
+        "invalid interpolation format: \"{}\"; write $VAR, ${{VAR}} or ${{VAR:-default}}, or $$ for a literal $", excerpt(.0)
     )]
     Invalid(String),
     /// A variable with `:?` or `?` has no value.
@@ -29,10 +28,10 @@ pub enum TemplateError {
         reason: String,
     },
     /// Operands are nested deeper than [`NESTING_MAX`].
-    #[error("operands nest deeper than {NESTING_MAX} levels; simplify the expression")]
+    #[error("variables are nested more than {NESTING_MAX} levels deep; simplify the expression")]
     TooDeep,
     /// The result is longer than [`RESULT_BYTES_MAX`].
-    #[error("the text would become longer than {RESULT_BYTES_MAX} bytes; shorten it")]
+    #[error("the result would be longer than {RESULT_BYTES_MAX} bytes; shorten it")]
     TooLong,
 }
 

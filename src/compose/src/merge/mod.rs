@@ -150,7 +150,7 @@ impl Merger<'_> {
     fn report_conflict(&mut self, overriding: Node) -> Node {
         let path = self.keys.iter().fold(Path::default(), |path, key| path.key(key));
         let message = format!(
-            "this is {}, which does not go together with what was said before; use !override to replace it",
+            "cannot merge {} with the earlier value; use !override to replace it",
             overriding.kind()
         );
         self.problems.error(overriding.position, &path, message);

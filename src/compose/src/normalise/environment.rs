@@ -125,7 +125,7 @@ impl<'a> FileReference<'a> {
         let message = match result {
             Ok(true) => return,
             Ok(false) if !self.required => return,
-            Ok(false) => format!("there is no file {}; make it, or say required: false", self.name),
+            Ok(false) => format!("file {} not found; create it, or set required: false", self.name),
             Err(message) => format!("{}: {message}", self.name),
         };
         problems.error(self.position, &self.path, message);

@@ -132,7 +132,7 @@ impl<'a> Warnings<'a> {
     /// Warns that a label gives no route.
     pub(super) fn refuse(&mut self, Unsupported { label, reason }: Unsupported<'a>) {
         let message = format!(
-            "gives no route: {reason}; change that, or write the service's routes in `x-fizz.http`"
+            "creates no route: {reason}; change that, or define the service's routes in `x-fizz.http`"
         );
         self.0.insert(label, message);
     }
@@ -140,7 +140,7 @@ impl<'a> Warnings<'a> {
     /// Warns that the port of a route is a guess. The proxies can read the ports of an image; loading cannot.
     pub(super) fn guess_port(&mut self, label: Label<'a>, port: u16, setting: &str) {
         let message = format!(
-            "names no port, and the service does not have exactly one under `expose` and `ports`, so requests go to \
+            "specifies no port, and the service does not have exactly one under `expose` and `ports`, so requests go to \
              port {port}; set `{setting}` to the container's port"
         );
         self.add(label, message);

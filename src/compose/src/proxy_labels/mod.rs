@@ -98,7 +98,7 @@ fn read_project(
     let mut routes = resolve::resolve(claims, &written, &mut warnings);
     if has_overflowed || ROUTES_MAX < written.len() + routes.values().map(Vec::len).sum::<usize>() {
         let message = format!(
-            "labels give no HTTP routes, as a project may have only {ROUTES_MAX}; use wildcards, or split the project"
+            "labels create no HTTP routes: a project is limited to {ROUTES_MAX}; use wildcards, or split the project"
         );
         problems.warn(model.position, Path::default().key("services"), message);
         routes.clear();
@@ -139,7 +139,7 @@ fn is_project_proxy(service: Service<'_>) -> bool {
 fn drop_unroutable(services: &[Service<'_>], findings: &mut Findings<'_>) {
     let reason = |service: &Service<'_>| match service.takes_derived_routes() {
         true => values::unroutable_reason(service.node),
-        false => Some("it leads to a service that has `x-fizz.http`, or no active profile"),
+        false => Some("it routes to a service that has `x-fizz.http` or no active profile"),
     };
     let reasons: BTreeMap<&str, &str> =
         services.iter().filter_map(|service| Some((service.name, reason(service)?))).collect();

@@ -22,11 +22,11 @@ const CERTIFICATE_HOSTS: [&str; 2] = ["ACME_HOST", "LETSENCRYPT_HOST"];
 /// Variables that have no effect in Fizz, with the reason.
 const IGNORED: [(&str, &str); 6] = [
     ("CERT_NAME", "`fizz cert add` stores your own certificates"),
-    ("LETSENCRYPT_EMAIL", "`fizz cert account` sets the address for all hosts"),
-    ("LETSENCRYPT_KEYSIZE", "Fizz chooses the keys of certificates"),
-    ("LETSENCRYPT_TEST", "`fizz cert account` sets the authority for all hosts"),
-    ("SERVER_TOKENS", "it is a setting of nginx"),
-    ("SSL_POLICY", "all hosts have the same versions of TLS"),
+    ("LETSENCRYPT_EMAIL", "`fizz cert account` sets the email address for all hosts"),
+    ("LETSENCRYPT_KEYSIZE", "Fizz chooses the certificate keys"),
+    ("LETSENCRYPT_TEST", "`fizz cert account` sets the certificate authority for all hosts"),
+    ("SERVER_TOKENS", "it is an nginx setting"),
+    ("SSL_POLICY", "all hosts use the same TLS versions"),
 ];
 
 /// The variables of a service that have a value, by name.
@@ -106,7 +106,7 @@ fn read_service<'a>(
             .for_each(|variable| findings.warnings.ignore(*variable, reason));
     }
     for label in service.labels().filter(|label| label.name.starts_with(LABEL_PREFIX)) {
-        findings.warnings.ignore(label, "it is a setting of nginx");
+        findings.warnings.ignore(label, "it is an nginx setting");
     }
 }
 
@@ -162,14 +162,16 @@ fn route<'a>(
             "https" => BackendProtocol::Https,
             "grpc" => BackendProtocol::H2c,
             other => {
-                return Err(protocol.unsupported(format!("Fizz's proxy does not speak `{other}`")));
+                return Err(
+                    protocol.unsupported(format!("Fizz's proxy does not support `{other}`"))
+                );
             }
         };
     }
     if let Some(hsts) = variables.get("HSTS").filter(|hsts| hsts.value != "off") {
         let name = "strict-transport-security";
         values::check_header(name, Some(hsts.value))
-            .map_err(|_| hsts.unsupported("it is not a header's value"))?;
+            .map_err(|_| hsts.unsupported("it is not a valid header value"))?;
         route.response_headers.insert(name.to_owned(), Some(hsts.value.to_owned()));
     }
     let declared: Vec<u16> = values::container_ports(service.node).into_iter().collect();

@@ -140,15 +140,13 @@ fn report<'a>(
     let (requests, other, service) = (describe(claim), earlier.label.name, earlier.label.service);
     let reason = match obstacle {
         Obstacle::Redundant => return,
-        Obstacle::Shadowed => format!("`{other}` of `{service}` takes the same requests"),
+        Obstacle::Shadowed => format!("`{other}` of `{service}` matches the same requests"),
         Obstacle::Bypasses => {
-            format!(
-                "it would let requests through to which `{other}` of `{service}` may restrict access"
-            )
+            format!("it would allow requests that `{other}` of `{service}` may restrict")
         }
     };
-    let advice = "change that, or write the service's routes in `x-fizz.http`";
-    warnings.add(claim.label, format!("gives no route for {requests}: {reason}; {advice}"));
+    let advice = "change that, or define the service's routes in `x-fizz.http`";
+    warnings.add(claim.label, format!("creates no route for {requests}: {reason}; {advice}"));
 }
 
 /// The requests of a claim as a URL in backticks.

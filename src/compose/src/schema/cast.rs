@@ -85,7 +85,7 @@ pub(super) fn bytes(scalar: &Scalar, min: i64) -> Cast {
         Some(size) if size < min => Err(format!("{size} is too small; it must be at least {min}")),
         Some(size) => Ok(string_scalar(size.to_string())),
         None => Err(format!(
-            "{:?} is not a size; write bytes as an integer, or such as 512m",
+            "{:?} is not a size; write a number of bytes, or a size such as 512m",
             scalar.text
         )),
     }

@@ -102,10 +102,10 @@ impl Checker<'_> {
             return format!("unknown key `{name}`; did you mean `{suggestion}`?");
         }
         if extensible {
-            return format!("unknown key `{name}`; your own keys must begin with x-");
+            return format!("unknown key `{name}`; custom keys must begin with x-");
         }
         let known: Vec<&str> = keys.iter().map(|key| key.name).collect();
-        format!("unknown key `{name}`; known here are {}", known.join(", "))
+        format!("unknown key `{name}`; valid keys are {}", known.join(", "))
     }
 
     fn check_named_values(
@@ -138,7 +138,7 @@ impl Checker<'_> {
         for (index, item) in list.iter().enumerate() {
             let Some(text) = item.as_text() else { continue };
             if !texts.insert(text) {
-                let message = format!("{text:?} is already in this list; take one of them out");
+                let message = format!("{text:?} is already in this list; remove the duplicate");
                 self.problems.error(item.position, &path.index(index), message);
             }
         }
@@ -151,7 +151,7 @@ impl Checker<'_> {
                 Err(format!("{:?} is not {description}", scalar.text))
             }
             Schema::Enum(words) if !words.contains(&scalar.text.as_str()) => {
-                Err(format!("{:?} is none of {}", scalar.text, words.join(", ")))
+                Err(format!("{:?} is not one of {}", scalar.text, words.join(", ")))
             }
             Schema::BoolOrString => cast::flag(scalar).map(|(flag, warning)| {
                 if let Some(warning) = warning {
@@ -329,7 +329,7 @@ fn name_message(name: &str, name_rule: NameRule) -> Option<String> {
     match name_rule {
         _ if name.is_empty() => Some("a name must not be empty".to_owned()),
         NameRule::Restricted if !name.chars().all(is_allowed) => {
-            Some(format!("{name:?} is not a name; use letters, digits, `.`, `_` and `-`"))
+            Some(format!("{name:?} is not a valid name; use letters, digits, `.`, `_` and `-`"))
         }
         NameRule::Restricted | NameRule::Any => None,
     }

@@ -105,7 +105,7 @@ fn invalid_top_level_settings_are_errors() {
         ("services: foo", "a mapping"),
         ("services: {foo: bar}", "services.foo"),
         ("services: {foo: }", "services.foo"),
-        ("services: {'a b': {image: i}}", "not a name"),
+        ("services: {'a b': {image: i}}", "not a valid name"),
         ("networks: {default: foo}", "a mapping or null"),
         ("volumes: {data: foo}", "volumes.data"),
         ("secrets: {s: }", "secrets.s"),

@@ -195,11 +195,11 @@ impl fmt::Display for AllowedValues {
             Self::Options([option]) => write!(f, "the option `{option}`"),
             Self::Options(allowed) => write!(f, "the options {}", join_words(allowed, "and")),
             Self::OptionsExcept(excluded) => {
-                write!(f, "limits besides {}", join_words(excluded, "and"))
+                write!(f, "limits other than {}", join_words(excluded, "and"))
             }
             Self::TmpfsOptions(allowed) => write!(f, "the options {}", join_words(allowed, "and")),
             Self::Capabilities => {
-                f.write_str("what Docker gives every container, such as `NET_BIND_SERVICE`")
+                f.write_str("Docker's default capabilities, such as `NET_BIND_SERVICE`")
             }
             Self::Labels => {
                 write!(f, "labels that do not begin with {}", join_words(&RESERVED_LABELS, "or"))
@@ -207,16 +207,16 @@ impl fmt::Display for AllowedValues {
             Self::Sysctls => {
                 write!(f, "parameters that begin with {}", join_words(&SYSCTLS, "or"))
             }
-            Self::Project => f.write_str("the name of a project that the grant is for"),
-            Self::ContainerName => f.write_str("a name that begins with the project's and `-`"),
-            Self::ResourceName => f.write_str("a name that begins with the project's and `_`"),
+            Self::Project => f.write_str("the name of a project that the grant covers"),
+            Self::ContainerName => f.write_str("a name that begins with the project name and `-`"),
+            Self::ResourceName => f.write_str("a name that begins with the project name and `_`"),
             Self::ImageName | Self::MountSource => {
-                f.write_str("a name that cannot be an id, such as `cafe:latest`")
+                f.write_str("a name that can't be mistaken for an ID, such as `cafe:latest`")
             }
             Self::Services => f.write_str("services of the project"),
-            Self::Port => write!(f, "a port from {PORT_MIN}, or none to have a free one"),
+            Self::Port => write!(f, "port {PORT_MIN} or higher, or none to get a free port"),
             Self::PublicAddresses => f.write_str("public addresses"),
-            Self::NotNegative => f.write_str("a number from 0"),
+            Self::NotNegative => f.write_str("a non-negative number"),
         }
     }
 }

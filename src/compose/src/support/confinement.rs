@@ -43,8 +43,8 @@ impl Confinement {
                 .then(|| format!("leaves the project: {reason}; use {allowed}, {TRUSTED}")),
             Self::Escapes(reason) => Some(format!("leaves the project: {reason}; remove it, {TRUSTED}")),
             Self::ResolvedByClient => Some(
-                "is resolved by `fizz up`, and is no part of a canonical model; send what `fizz config --format json` \
-                 prints"
+                "is resolved by `fizz up`, so a canonical model can't contain it; send the output of `fizz config \
+                 --format json`"
                     .to_owned(),
             ),
         }
@@ -70,69 +70,67 @@ pub(super) const CONFINED: Confinement = Confinement::Confined;
 pub(super) const CLIENT_SIDE: Confinement = Confinement::ResolvedByClient;
 
 pub(super) const ANNOTATIONS: Confinement = Confinement::Escapes(
-    "container runtimes take orders from annotations, such as to set up devices or to run programs of the node",
+    "annotations can make the container runtime set up devices or run programs on the node",
 );
 pub(super) const BACKUP: Confinement = Confinement::Escapes(
-    "the node writes as root to the directory or server that `to` names, and removes snapshots there",
+    "the node writes as root to the directory or server in `to`, and removes snapshots there",
 );
 pub(super) const BUILD: Confinement = Confinement::Escapes(
-    "a build can read and replace all images of the node, so push one that was built elsewhere and name it in `image`",
+    "a build can read and replace any image on the node, so build and push the image elsewhere and set `image`",
 );
 pub(super) const CAPABILITIES: Confinement =
-    Confinement::ConfinedIf(AllowedValues::Capabilities, "the container has rights over the node");
+    Confinement::ConfinedIf(AllowedValues::Capabilities, "it grants privileges on the node");
 pub(super) const CGROUP: Confinement = Confinement::ConfinedIf(
     AllowedValues::OneOf(&["private"]),
-    "the container sees all control groups of the node",
+    "the container can see all cgroups on the node",
 );
 pub(super) const CGROUP_PARENT: Confinement =
-    Confinement::Escapes("it puts the container among the node's other control groups");
+    Confinement::Escapes("it places the container among the node's other cgroups");
 pub(super) const CONTAINER_NAME: Confinement = Confinement::ConfinedIf(
     AllowedValues::ContainerName,
-    "the container may take the name of another project's",
+    "the name may belong to another project's container",
 );
 pub(super) const CREDENTIAL_SPEC: Confinement =
-    Confinement::Escapes("it is an account of the node's");
+    Confinement::Escapes("it uses an account on the node");
 pub(super) const DEVICES: Confinement =
-    Confinement::Escapes("it gives the container devices of the node");
+    Confinement::Escapes("it gives the container access to the node's devices");
 pub(super) const DEVICE_LIMITS: Confinement =
-    Confinement::Escapes("it names devices by their paths on the node");
+    Confinement::Escapes("it refers to devices by their paths on the node");
 pub(super) const DNS: Confinement = Confinement::ConfinedIf(
     AllowedValues::PublicAddresses,
-    "the node asks, for the container, servers that the container cannot reach",
+    "the node would query servers that the container itself cannot reach",
 );
 pub(super) const ENDPOINT_OPTIONS: Confinement =
-    Confinement::Escapes("drivers of networks work on the node, and do there what options say");
+    Confinement::Escapes("network drivers run on the node and apply these options there");
 pub(super) const EXTERNAL: Confinement =
-    Confinement::ConfinedIf(OFF, "it is not the project's own");
+    Confinement::ConfinedIf(OFF, "it does not belong to the project");
 pub(super) const EXTERNAL_DRIVER: Confinement =
     Confinement::Escapes("drivers get values from outside the project");
 pub(super) const EXTERNAL_LINKS: Confinement =
-    Confinement::Escapes("it leads to containers of other projects");
-pub(super) const IMAGE: Confinement = Confinement::ConfinedIf(
-    AllowedValues::ImageName,
-    "the node may find another project's image by it",
-);
+    Confinement::Escapes("it links to containers of other projects");
+pub(super) const IMAGE: Confinement =
+    Confinement::ConfinedIf(AllowedValues::ImageName, "it may resolve to another project's image");
 pub(super) const IPC: Confinement = Confinement::ConfinedIf(
     AllowedValues::OneOfOrService(&["none", "private", "shareable"]),
-    "the container shares memory with processes of others",
+    "the container shares memory with processes outside the project",
 );
 pub(super) const IPAM_DRIVER: Confinement = Confinement::ConfinedIf(
     AllowedValues::OneOf(&["default"]),
-    "the network takes addresses of the node's own networks",
+    "the network uses addresses from the node's own networks",
 );
 pub(super) const IPAM_OPTIONS: Confinement =
-    Confinement::Escapes("they are for drivers that take addresses from the node's own networks");
+    Confinement::Escapes("they configure drivers that use addresses from the node's own networks");
 pub(super) const ISOLATION: Confinement = Confinement::ConfinedIf(
     AllowedValues::OneOf(&["default"]),
-    "the container is isolated in another way than the node does it",
+    "it overrides how the node isolates the container",
 );
 pub(super) const LABELS: Confinement = Confinement::ConfinedIf(
     AllowedValues::Labels,
-    "Fizz or the container runtime may take it for another project's",
+    "Fizz or the container runtime may mistake it for part of another project",
 );
 pub(super) const LOG_DRIVER: Confinement = Confinement::ConfinedIf(
     AllowedValues::OneOf(&["json-file", "k8s-file", "local", "none"]),
-    "the node sends the output elsewhere, in its own name",
+    "the node sends the logs elsewhere under its own identity",
 );
 pub(super) const LOG_OPTIONS: Confinement = Confinement::ConfinedIf(
     AllowedValues::Options(&[
@@ -146,15 +144,15 @@ pub(super) const LOG_OPTIONS: Confinement = Confinement::ConfinedIf(
         "max-size",
         "mode",
     ]),
-    "the node writes the output to its own files, or sends it elsewhere",
+    "the node writes the logs to its own files, or sends them elsewhere",
 );
 pub(super) const MOUNT_SOURCE: Confinement = Confinement::ConfinedIf(
     AllowedValues::MountSource,
-    "the node may find another project's image by it",
+    "it may resolve to another project's image",
 );
 pub(super) const MOUNT_TYPE: Confinement = Confinement::ConfinedIf(
     AllowedValues::OneOf(&["image", "tmpfs", "volume"]),
-    "the container gets files, devices or sockets of the node",
+    "the container can access the node's files, devices or sockets",
 );
 pub(super) const NETWORK_DRIVER: Confinement = Confinement::ConfinedIf(
     AllowedValues::OneOf(&["bridge", "default", "overlay"]),
@@ -162,7 +160,7 @@ pub(super) const NETWORK_DRIVER: Confinement = Confinement::ConfinedIf(
 );
 pub(super) const NETWORK_MODE: Confinement = Confinement::ConfinedIf(
     AllowedValues::OneOfOrService(&["none"]),
-    "the container joins a network that is not the project's own",
+    "the container joins a network that does not belong to the project",
 );
 pub(super) const NETWORK_OPTIONS: Confinement = Confinement::ConfinedIf(
     AllowedValues::Options(&[
@@ -170,56 +168,56 @@ pub(super) const NETWORK_OPTIONS: Confinement = Confinement::ConfinedIf(
         "com.docker.network.driver.mtu",
         "mtu",
     ]),
-    "the network uses interfaces and addresses of the node",
+    "the network uses the node's interfaces and addresses",
 );
 pub(super) const OCI_RUNTIME: Confinement =
-    Confinement::Escapes("it names a program of the node that starts the container");
+    Confinement::Escapes("it selects a program on the node to start the container");
 pub(super) const OOM: Confinement =
-    Confinement::ConfinedIf(OFF, "processes of others end instead where memory is short");
+    Confinement::ConfinedIf(OFF, "other processes are killed instead when memory runs out");
 pub(super) const OOM_SCORE: Confinement = Confinement::ConfinedIf(
     AllowedValues::NotNegative,
-    "processes of others end first where memory is short",
+    "other processes are killed first when memory runs out",
 );
 pub(super) const PID: Confinement = Confinement::ConfinedIf(
     AllowedValues::OneOfOrService(&["private"]),
-    "the container sees processes of others, and what they have in memory",
+    "the container can see processes outside the project, and their memory",
 );
 pub(super) const PORT: Confinement = Confinement::ConfinedIf(
     AllowedValues::Port,
-    "the container takes connections that are meant for the node's own services",
+    "the container receives connections meant for the node's own services",
 );
 pub(super) const PORT_ADDRESS: Confinement = Confinement::ConfinedIf(
     AllowedValues::OneOf(&["0.0.0.0", "127.0.0.1", "::", "::1"]),
-    "the container takes connections to an address that may be another's",
+    "the container receives connections to an address that others may use",
 );
 pub(super) const PRIVILEGED: Confinement =
-    Confinement::ConfinedIf(OFF, "a privileged process can do on the node whatever root can");
+    Confinement::ConfinedIf(OFF, "a privileged process has root access to the node");
 pub(super) const PROJECT: Confinement =
-    Confinement::ConfinedIf(AllowedValues::Project, "the model is another project's");
-pub(super) const PROVIDER: Confinement = Confinement::Escapes("it is a program outside containers");
+    Confinement::ConfinedIf(AllowedValues::Project, "the model belongs to another project");
+pub(super) const PROVIDER: Confinement = Confinement::Escapes("it runs outside a container");
 pub(super) const REALTIME: Confinement =
-    Confinement::Escapes("real-time processes go before all others of the node");
+    Confinement::Escapes("real-time processes take priority over all others on the node");
 pub(super) const RESOURCE_NAME: Confinement =
-    Confinement::ConfinedIf(AllowedValues::ResourceName, "it may be another project's");
+    Confinement::ConfinedIf(AllowedValues::ResourceName, "it may belong to another project");
 pub(super) const SECURITY_OPTIONS: Confinement = Confinement::ConfinedIf(
     AllowedValues::Items(&[
         "no-new-privileges",
         "no-new-privileges:true",
         "no-new-privileges=true",
     ]),
-    "the node is less protected from the container",
+    "it weakens the node's protection from the container",
 );
 pub(super) const SOCKET: Confinement =
-    Confinement::ConfinedIf(OFF, "whoever has the container runtime's socket is root on the node");
+    Confinement::ConfinedIf(OFF, "the container runtime's socket gives root access to the node");
 pub(super) const STORAGE_OPTIONS: Confinement = Confinement::ConfinedIf(
     AllowedValues::Options(&["size"]),
-    "the node mounts whatever it can reach",
+    "it can make the node mount anything it can reach",
 );
 pub(super) const SUBNETS: Confinement = Confinement::Escapes(
-    "the node routes a network's addresses to it, also those that it needs for something else",
+    "the node routes the subnet to this network, even if it needs those addresses elsewhere",
 );
 pub(super) const SYSCTLS: Confinement =
-    Confinement::ConfinedIf(AllowedValues::Sysctls, "the parameter holds for the whole node");
+    Confinement::ConfinedIf(AllowedValues::Sysctls, "the parameter applies to the whole node");
 pub(super) const TMPFS: Confinement = Confinement::ConfinedIf(
     AllowedValues::TmpfsOptions(&[
         "exec",
@@ -234,23 +232,23 @@ pub(super) const TMPFS: Confinement = Confinement::ConfinedIf(
         "size",
         "uid",
     ]),
-    "the container mounts more than memory",
+    "the container can mount more than just memory",
 );
 pub(super) const ULIMITS: Confinement = Confinement::ConfinedIf(
     AllowedValues::OptionsExcept(&["nice", "rtprio"]),
-    "processes of the container can go before all others of the node",
+    "the container's processes can take priority over all others on the node",
 );
 pub(super) const USER_NAMESPACE: Confinement =
-    Confinement::Escapes("its users would be those of the node");
+    Confinement::Escapes("the container's users would map to the node's users");
 pub(super) const UTS: Confinement = Confinement::ConfinedIf(
     AllowedValues::OneOf(&["private"]),
-    "the container can rename the node",
+    "the container can change the node's hostname",
 );
 pub(super) const VOLUMES_FROM: Confinement = Confinement::ConfinedIf(
     AllowedValues::Services,
-    "the container gets what another project's has",
+    "the container gets the mounts of another project's container",
 );
 pub(super) const VOLUME_DRIVER: Confinement = Confinement::ConfinedIf(
     AllowedValues::OneOf(&["local"]),
-    "the node mounts whatever it can reach",
+    "it can make the node mount anything it can reach",
 );

@@ -174,7 +174,7 @@ fn check_value(node: &Node, keys: &KeyTree, path: &PathRef<'_>, problems: &mut P
                 problems.warn(entry.key_position, &path, format!("is ignored: {reason}"));
             }
             Support::Refused(reason) if key.value_filter.matches(&entry.node) => {
-                problems.error(entry.key_position, &path, format!("cannot be honoured: {reason}"));
+                problems.error(entry.key_position, &path, format!("is not supported: {reason}"));
             }
             Support::Honoured | Support::Differs(_) | Support::Warned(_) | Support::Refused(_) => {
                 check_value(&entry.node, subtree, &path, problems);

@@ -12,15 +12,15 @@ pub(super) const IGNORED_KEYS: &[(&str, ValueFilter, &str)] = &[
     (
         "networks.*.ipam.config",
         ValueFilter::Set,
-        "containers have addresses of the mesh, and a fixed `ipv4_address` or `ipv6_address` still leads to its \
-         container; for another range set `network.overlay` on all nodes",
+        "containers get mesh addresses, and a fixed `ipv4_address` or `ipv6_address` still routes to its container; to \
+         use another range, set `network.overlay` on all nodes",
     ),
     ("networks.*.ipam.driver", ValueFilter::NoneOf(&["default"]), NO_DRIVERS),
     ("networks.*.ipam.options", ValueFilter::Set, NO_DRIVERS),
     (
         "services.*.external_links",
         ValueFilter::Set,
-        "other projects' containers are found only where a network is shared, by their own names; share one",
+        "containers of other projects are reachable only on a shared network, by their own names; share a network",
     ),
     ("services.*.mac_address", ValueFilter::Set, NO_LINK_LAYER),
     ("services.*.networks.*.driver_opts", ValueFilter::Set, NO_DRIVERS),
@@ -35,10 +35,10 @@ pub(super) const IGNORED_KEYS: &[(&str, ValueFilter, &str)] = &[
 pub(super) const OVERLAY_ONLY_KEYS: &[&str] =
     &["services.*.x-fizz.ingress", "services.*.x-fizz.update.canary_weight"];
 
-const NO_DRIVERS: &str = "networks that span the nodes are carried by the mesh, which has no drivers; remove it, or keep it for \
-                    a node on its own";
-const ALWAYS_IPV4: &str = "networks that span the nodes always carry IPv4; remove it";
-const ONE_INTERFACE: &str = "a container has one interface, `eth0`, for all its networks once they span the nodes; remove it, or \
-                   keep it for a node on its own";
-const NO_LINK_LAYER: &str = "the mesh carries IP packets only, and chooses what is below itself; remove it, or keep it for a node \
-                    on its own";
+const NO_DRIVERS: &str = "multi-node networks use the mesh, which has no drivers; remove it, or keep it for standalone \
+     nodes";
+const ALWAYS_IPV4: &str = "multi-node networks always have IPv4; remove it";
+const ONE_INTERFACE: &str = "a container has one interface, `eth0`, for all its multi-node networks; remove it, or keep \
+     it for standalone nodes";
+const NO_LINK_LAYER: &str = "the mesh carries only IP packets and manages the link layer itself; remove it, or keep it \
+     for standalone nodes";

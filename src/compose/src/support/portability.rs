@@ -67,15 +67,15 @@ pub fn check_project_files(
     if !outside_paths.is_empty() {
         let named: Vec<String> = outside_paths.into_iter().take(NAMED_PATHS_MAX).collect();
         reasons.push(format!(
-            "paths outside the project's folder are not copied ({})",
+            "paths outside the project directory are not copied ({})",
             named.join(", ")
         ));
     }
     let reasons = reasons.join("; ");
     warn_once(mounts, problems, |others| {
         format!(
-            "is a path of the node that runs the service, and does not travel with the deployment{others}: {reasons}. Have it on \
-             all nodes, or say which one in `deploy.placement.constraints`"
+            "is a path on the node that runs the service, and is not sent with the deployment{others}: {reasons}. \
+             Create it on all nodes, or select a node in `deploy.placement.constraints`"
         )
     });
 }
@@ -151,9 +151,9 @@ pub fn check_engine_socket(root: &Node, problems: &mut Problems) {
     });
     warn_once(mounts, problems, |others| {
         format!(
-            "is the container engine's socket, which shows the containers of one node only{others}. Run a service that \
-             watches each node, such as a log collector, with `deploy.mode: global`. A proxy needs fixed upstreams by name, \
-             such as `http://web:80`; or remove it, as Fizz reads the labels for Traefik, Caddy and nginx-proxy itself"
+            "is the container engine's socket, which shows only one node's containers{others}. Run per-node services, \
+             such as a log collector, with `deploy.mode: global`. Give a proxy fixed upstream names, such as \
+             `http://web:80`, or remove it: Fizz reads Traefik, Caddy and nginx-proxy labels itself"
         )
     });
 }
@@ -182,7 +182,7 @@ pub fn check_swarm_templates(root: &Node, problems: &mut Problems) {
             let Some(node) = node else { return };
             let text: String = node.as_text().unwrap_or_default().split(' ').collect();
             if TEMPLATES.iter().any(|template| text.contains(template)) {
-                let message = "has a template of Swarm's, which Fizz does not fill in";
+                let message = "contains a Swarm template, which Fizz does not expand";
                 problems.warn(node.position, path, message);
             }
         };
@@ -283,7 +283,7 @@ mod tests {
         let mut problems = Problems::default();
         check_project_files(&to_tree(&root), Path::new("/srv/shop"), &|_| None, &mut problems);
         assert_eq!(paths(&problems), ["services.web.volumes[3].source"]);
-        let expected = "(and 1 more like it): paths outside the project's folder are not copied (/mnt/books, /srv/media).";
+        let expected = "(and 1 more like it): paths outside the project directory are not copied (/mnt/books, /srv/media).";
         assert!(problems.to_string().contains(expected), "{problems}");
     }
 

@@ -40,37 +40,37 @@ const DIFFERS: &[(&str, Confinement, &str)] = &[
     (
         "configs.*.environment",
         CONFINED,
-        "read at `up` where `up` runs; containers keep what it was then",
+        "read by `fizz up` where it runs; containers don't see later changes",
     ),
     (
         "configs.*.file",
         CONFINED,
-        "read at `up` where `up` runs, up to 1 MiB; containers keep what it was then",
+        "read by `fizz up` where it runs, up to 1 MiB; containers don't see later changes",
     ),
-    ("configs.*.labels", CONFINED, "kept in the model; the engine has no object to put them on"),
+    ("configs.*.labels", CONFINED, "kept in the model; the engine has no object to label"),
     ("networks.*.enable_ipv4", CONFINED, ENGINE_28),
-    ("secrets.*.environment", CONFINED, "read at `up` where `up` runs, and mounted from memory"),
+    ("secrets.*.environment", CONFINED, "read by `fizz up` where it runs; mounted from memory"),
     (
         "secrets.*.external",
         CONFINED,
-        "one that `fizz secret create` keeps in the cluster, for the services of its scope",
+        "refers to a cluster secret from `fizz secret create`, available to the services in its scope",
     ),
     (
         "secrets.*.file",
         CONFINED,
-        "read at `up` where `up` runs, up to 1 MiB, and mounted from memory",
+        "read by `fizz up` where it runs, up to 1 MiB; mounted from memory",
     ),
-    ("secrets.*.labels", CONFINED, "kept in the model; the engine has no object to put them on"),
+    ("secrets.*.labels", CONFINED, "kept in the model; the engine has no object to label"),
     ("services.*.annotations", ANNOTATIONS, ENGINE_24),
     (
         "services.*.build",
         BUILD,
-        "built by Docker's classic builder, and by BuildKit where the Dockerfile needs that",
+        "uses Docker's classic builder, or BuildKit if the Dockerfile requires it",
     ),
     (
         "services.*.build.cache_from",
         BUILD,
-        "takes images; BuildKit's other kinds of cache only in a build by `docker buildx`",
+        "accepts images; other BuildKit cache types work only with `docker buildx`",
     ),
     (
         "services.*.build.additional_contexts",
@@ -80,10 +80,10 @@ const DIFFERS: &[(&str, Confinement, &str)] = &[
     (
         "services.*.build.cache_to",
         BUILD,
-        "needs `docker buildx` where `fizz` runs; without it the build warns",
+        "needs `docker buildx` where `fizz` runs; otherwise the build prints a warning",
     ),
     ("services.*.build.entitlements", BUILD, BUILDX),
-    ("services.*.build.platforms", BUILD, "more than one need `docker buildx` where `fizz` runs"),
+    ("services.*.build.platforms", BUILD, "two or more need `docker buildx` where `fizz` runs"),
     ("services.*.build.privileged", BUILD, BUILDX),
     ("services.*.build.secrets", BUILD, BUILDX),
     ("services.*.build.secrets[].gid", BUILD, BUILD_SECRET_OWNER),
@@ -93,13 +93,13 @@ const DIFFERS: &[(&str, Confinement, &str)] = &[
     (
         "services.*.deploy.endpoint_mode",
         CONFINED,
-        "names resolve to the containers themselves, as `dnsrr` asks; one node has no virtual address",
+        "names resolve directly to containers, as with `dnsrr`; a single node has no virtual address",
     ),
     (
         "services.*.deploy.mode",
         CONFINED,
-        "a job that completed runs again only when its definition changes or a person restarts it; \
-         what must share a node runs once in all, whatever `global` says",
+        "a completed job runs again only if its definition changes or you restart it; services that must share a node \
+         run only once, even with `global`",
     ),
     ("services.*.deploy.rollback_config.order", CONFINED, MAY_STOP_FIRST),
     ("services.*.deploy.update_config.order", CONFINED, MAY_STOP_FIRST),
@@ -107,12 +107,12 @@ const DIFFERS: &[(&str, Confinement, &str)] = &[
     (
         "services.*.deploy.restart_policy",
         CONFINED,
-        "done by Fizz; the engine's own restart policy is off",
+        "handled by Fizz; the engine's own restart policy is off",
     ),
     (
         "services.*.healthcheck",
         CONFINED,
-        "run by Fizz, not by the engine, so that `docker ps` shows no health",
+        "run by Fizz, not by the engine, so `docker ps` shows no health status",
     ),
     (
         "services.*.logging.driver",
@@ -125,16 +125,16 @@ const DIFFERS: &[(&str, Confinement, &str)] = &[
     (
         "services.*.ports[].mode",
         CONFINED,
-        "without a mesh `host` and `ingress` publish alike, on the container's node",
+        "without a mesh, `host` and `ingress` both publish on the container's node",
     ),
     (
         "services.*.pre_start",
         CONFINED,
-        "each step is a job, `web-pre_start-0`, that runs once for the service, and on each node if that is `global`",
+        "each step is a job (`web-pre_start-0`) that runs once per service, or once per node for a `global` service",
     ),
-    ("services.*.restart", CONFINED, "done by Fizz; the engine's own restart policy is off"),
+    ("services.*.restart", CONFINED, "handled by Fizz; the engine's own restart policy is off"),
     ("services.*.volumes[].bind.recursive", CONFINED, ENGINE_25),
-    ("services.*.volumes[].consistency", CONFINED, "means nothing on Linux"),
+    ("services.*.volumes[].consistency", CONFINED, "has no effect on Linux"),
     ("services.*.volumes[].image", CONFINED, ENGINE_28),
     ("services.*.volumes[].image.subpath", CONFINED, ENGINE_28),
     ("services.*.volumes[].volume.subpath", CONFINED, ENGINE_26),
@@ -143,21 +143,20 @@ const DIFFERS: &[(&str, Confinement, &str)] = &[
     ("x-fizz.partition", CONFINED, DURING_PARTITION),
 ];
 
-const MAY_STOP_FIRST: &str = "the old container stops first where two cannot or must not be at once: a fixed host port (in \
-                           the mesh only in `mode: host`), a `container_name`, a local volume that it writes to, \
-                           `partition: singleton`, another service's namespaces or volumes";
-const SAME_NODE: &str = "in a cluster without a mesh, services of a project that share a network go to one \
-                        node together, by the rules of each";
-const DURING_PARTITION: &str = "`singleton` never runs twice where more than half of the nodes hear one another, and \
-                      nowhere else; it has its price: see partitions.md. `mode: global` has one on each node";
-const ENGINE_24: &str = "needs Docker Engine 24 or newer; with an older one `up` says so and stops";
-const ENGINE_25: &str = "needs Docker Engine 25 or newer; with an older one `up` says so and stops";
-const ENGINE_26: &str = "needs Docker Engine 26 or newer; with an older one `up` says so and stops";
-const ENGINE_28: &str = "needs Docker Engine 28 or newer; with an older one `up` says so and stops";
-const ENGINE_28_1: &str =
-    "needs Docker Engine 28.1 or newer; with an older one `up` says so and stops";
+const MAY_STOP_FIRST: &str = "the old container stops first if two can't safely run at once: with a fixed host port (in \
+     the mesh, only with `mode: host`), a `container_name`, a writable local volume, `partition: singleton`, or another \
+     service's namespaces or volumes";
+const SAME_NODE: &str = "in a cluster without a mesh, a project's services that share a network are placed on one node, \
+     subject to the rules of each";
+const DURING_PARTITION: &str = "a `singleton` runs only where a majority of the nodes can reach each other, and never \
+     twice; see partitions.md for the trade-offs. With `mode: global`, each node runs one";
+const ENGINE_24: &str = "needs Docker Engine 24 or newer; `up` fails on older versions";
+const ENGINE_25: &str = "needs Docker Engine 25 or newer; `up` fails on older versions";
+const ENGINE_26: &str = "needs Docker Engine 26 or newer; `up` fails on older versions";
+const ENGINE_28: &str = "needs Docker Engine 28 or newer; `up` fails on older versions";
+const ENGINE_28_1: &str = "needs Docker Engine 28.1 or newer; `up` fails on older versions";
 
-const NO_INGRESS: &str = "one node has no ingress to steer; ports are published by the engine";
+const NO_INGRESS: &str = "a single node has no ingress; the engine publishes the ports";
 
 /// Ignored keys, or keys with ignored values: the key, the rule for its confinement, the ignored values, and the reason
 /// with an alternative.
@@ -173,15 +172,13 @@ const WARNED: &[(&str, Confinement, ValueFilter, &str)] = &[
         "services.*.build.provenance",
         BUILD,
         ValueFilter::Set,
-        "Fizz makes no attestations; the image is the \
-         same without them; remove it",
+        "Fizz does not create attestations, which does not affect the image; remove it",
     ),
     (
         "services.*.build.sbom",
         BUILD,
         ValueFilter::Set,
-        "Fizz makes no attestations; the image is the \
-         same without them; remove it",
+        "Fizz does not create attestations, which does not affect the image; remove it",
     ),
     (
         "services.*.cpu_count",
@@ -199,14 +196,13 @@ const WARNED: &[(&str, Confinement, ValueFilter, &str)] = &[
         "services.*.deploy.resources.reservations.generic_resources",
         CONFINED,
         ValueFilter::Set,
-        "a kind counts only if a node lists it in its setting `devices.generic_resources`, and is ignored otherwise",
+        "a kind is ignored unless a node lists it in its `devices.generic_resources` setting",
     ),
     (
         "services.*.deploy.restart_policy.window",
         CONFINED,
         ValueFilter::Set,
-        "earlier attempts are forgotten once a container has run for ten seconds, as with \
-         the engine's own policy; remove it",
+        "the attempt count resets once a container has run for ten seconds, as with the engine's own policy; remove it",
     ),
     (
         "services.*.develop",
@@ -226,20 +222,19 @@ const REFUSED: &[(&str, Confinement, ValueFilter, &str)] = &[
         "configs.*.external",
         EXTERNAL,
         ValueFilter::OneOf(&["true"]),
-        "there are no configs outside projects; use `file`, `content` or `environment`",
+        "configs exist only inside projects; use `file`, `content` or `environment`",
     ),
     (
         "configs.*.template_driver",
         CONFINED,
         ValueFilter::Set,
-        "containers would get the template instead of its result; write the content out",
+        "containers would get the unrendered template; provide the final content",
     ),
     (
         "models",
         CONFINED,
         ValueFilter::Set,
-        "Fizz runs no models itself; run the model's server as a service and pass its \
-         address in `environment`",
+        "Fizz does not run models; run the model server as a service and pass its address in `environment`",
     ),
     (
         "secrets.*.driver",
@@ -259,59 +254,56 @@ const REFUSED: &[(&str, Confinement, ValueFilter, &str)] = &[
         "secrets.*.template_driver",
         CONFINED,
         ValueFilter::Set,
-        "containers would get the template instead of its result; write the value out",
+        "containers would get the unrendered template; provide the final value",
     ),
     (
         "services.*.build.isolation",
         BUILD,
         ValueFilter::NoneOf(&["default"]),
-        "Linux has one kind of isolation, `default`; remove it",
+        "Linux supports only `default` isolation; remove it",
     ),
     (
         "services.*.credential_spec",
         CREDENTIAL_SPEC,
         ValueFilter::Set,
-        "it gives a Windows container its account, and Fizz runs Linux containers; remove \
-         it",
+        "it sets the account of a Windows container, and Fizz runs Linux containers; remove it",
     ),
     (
         "services.*.isolation",
         ISOLATION,
         ValueFilter::NoneOf(&["default"]),
-        "Linux has one kind of isolation, `default`; remove it",
+        "Linux supports only `default` isolation; remove it",
     ),
     (
         "services.*.models",
         CONFINED,
         ValueFilter::Set,
-        "Fizz runs no models itself; run the model's server as a service and pass its \
-         address in `environment`",
+        "Fizz does not run models; run the model server as a service and pass its address in `environment`",
     ),
     (
         "services.*.pre_start[].per_replica",
         CONFINED,
         ValueFilter::Set,
-        "a step runs once for all replicas; let the command of the container itself do what \
-         each needs, or run one replica on each node with `deploy.mode: global`",
+        "a step runs once for all replicas; do per-replica setup in the container's command, or run one replica per \
+         node with `deploy.mode: global`",
     ),
     (
         "services.*.provider",
         PROVIDER,
         ValueFilter::Set,
-        "Fizz runs containers, no provider's programs; run what it provides as a service, \
-         or beside Fizz",
+        "Fizz runs containers, not provider programs; run what it provides as a service, or outside Fizz",
     ),
     (
         "services.*.use_api_socket",
         SOCKET,
         ValueFilter::Set,
-        "it would hand the container the engine's socket and your registry credentials; \
-         mount what it needs under `volumes`",
+        "it would give the container the engine's socket and your registry credentials; mount what it needs under \
+         `volumes`",
     ),
     (
         "services.*.volumes[].type",
         MOUNT_TYPE,
         ValueFilter::OneOf(&["npipe", "cluster"]),
-        "it is not for Linux containers on one node; use `volume`, `bind` or `tmpfs`",
+        "it does not apply to Linux containers on one node; use `volume`, `bind` or `tmpfs`",
     ),
 ];

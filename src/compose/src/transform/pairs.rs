@@ -33,7 +33,7 @@ pub(super) fn expand_variables(
         let text = item.as_text().unwrap_or_default();
         let name = text.split_once('=').map_or(text, |(name, _)| name);
         if name.ends_with(char::is_whitespace) {
-            let message = format!("the variable {name:?} ends in a space; take it out");
+            let message = format!("the variable {name:?} ends in a space; remove the space");
             transformer.problems.error(item.position, &path.index(index), message);
         }
     }

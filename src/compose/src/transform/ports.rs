@@ -29,7 +29,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<Port>, String> {
         other => return Err(format!("{other:?} is not a protocol; use tcp, udp or sctp")),
     };
     if container.is_empty() {
-        return Err(format!("{text:?} names no container port"));
+        return Err(format!("{text:?} has no container port"));
     }
     let (first, last) = parse_range(container)?;
     let host_range = if host.is_empty() { None } else { Some(parse_range(host)?) };
@@ -49,7 +49,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<Port>, String> {
             .zip(low..=high)
             .map(|(target, published)| new_port(target, published.to_string()))
             .collect()),
-        Some(_) => Err(format!("the ranges {host} and {container} are not equally long")),
+        Some(_) => Err(format!("the ranges {host} and {container} differ in length")),
     }
 }
 

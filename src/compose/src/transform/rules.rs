@@ -205,18 +205,17 @@ pub(super) fn split_command(
 ) {
     let Some(line) = node.as_text() else { return };
     let Some(command) = words::split(line) else {
-        let message =
-            "a quote or a parenthesis is not closed; write the command as a list of words";
+        let message = "unclosed quote or parenthesis; write the command as a list of arguments";
         return transformer.error(node, path, message);
     };
     if let Some(ignored) = command.ignored {
         let message = format!(
-            "{ignored:?} is left out, because no shell runs this; write [\"sh\", \"-c\", \"...\"]"
+            "{ignored:?} is ignored, because the command does not run in a shell; write [\"sh\", \"-c\", \"...\"]"
         );
         transformer.problems.warn(node.position, path, message);
     }
     let Some(words_left) = transformer.words_left.checked_sub(command.words.len()) else {
-        let message = format!("more than {WORDS_MAX} words of command lines; shorten them");
+        let message = format!("more than {WORDS_MAX} words in commands; shorten them");
         return transformer.problems.error(node.position, path, message);
     };
     transformer.words_left = words_left;
@@ -280,7 +279,7 @@ fn expand_ports(node: &mut Node, path: &PathRef<'_>, transformer: &mut Transform
         };
         match ports::parse(text) {
             Ok(ports) if ports.len() > transformer.ports_left => {
-                let message = format!("more than {} ports in all; publish fewer", super::PORTS_MAX);
+                let message = format!("more than {} ports; publish fewer", super::PORTS_MAX);
                 transformer.problems.error(item.position, &path.index(index), message);
             }
             Ok(ports) => {
@@ -323,7 +322,7 @@ fn expand_mount(node: &mut Node, path: &PathRef<'_>, transformer: &mut Transform
         Err(message) => return transformer.error(node, path, message),
     };
     for option in &mount.unknown {
-        let message = format!("{option:?} is no option of a mount and has no effect");
+        let message = format!("{option:?} is not a mount option and is ignored");
         transformer.problems.warn(node.position, path, message);
     }
     let text = |text: &str| Node::string(text, node.position);
@@ -370,11 +369,11 @@ fn expand_external(node: &mut Node, path: &PathRef<'_>, transformer: &mut Transf
     let old_name = mapping.remove("name");
     entry.node.value = Node::bool(true, position).value;
     let Some(old_name) = old_name else { return };
-    let message = "external.name is deprecated; write name beside external: true";
+    let message = "external.name is deprecated; use name together with external: true";
     transformer.problems.warn(old_name.key_position, &path.key("external").key("name"), message);
     match map.get("name") {
         Some(name) if name.node.as_text() != old_name.node.as_text() => {
-            let message = "name and external.name say different things; keep only name";
+            let message = "name and external.name have different values; keep only name";
             transformer.problems.error(old_name.key_position, path, message);
         }
         Some(_) => {}

@@ -154,11 +154,11 @@ fn invalid_short_syntax_is_refused() {
         ("ports: ['80:http']", "services.web.ports[0]: \"http\" is not a port"),
         ("ports: ['::1:80:80']", "in brackets"),
         ("ports: ['300.0.0.1:80:80']", "not an IP address"),
-        ("ports: ['1-2:1-3']", "equally long"),
+        ("ports: ['1-2:1-3']", "differ in length"),
         ("volumes: ['aa::b']", "between two colons"),
         ("volumes: ['/a:/b:ro:x']", "too many colons"),
         ("devices: ['a:b:c:d']", "too many colons"),
-        ("command: echo 'a", "not closed"),
+        ("command: echo 'a", "unclosed quote"),
         ("environment: ['A B =1', 'C =1']", "ends in a space"),
         ("extra_hosts: [alone]", "no address"),
         ("extra_hosts: {'a:b': '1.1.1.1'}", "no address|not a host name"),
@@ -178,9 +178,10 @@ fn invalid_short_syntax_is_refused() {
 
 #[test]
 fn values_without_effect_are_reported() {
-    for (text, expected) in
-        [("command: a; b", "no shell runs this"), ("volumes: ['/a:/b:cached']", "has no effect")]
-    {
+    for (text, expected) in [
+        ("command: a; b", "does not run in a shell"),
+        ("volumes: ['/a:/b:cached']", "is not a mount option"),
+    ] {
         let mut problems = Problems::default();
         canonical_of(&file_with_service(text), &mut problems);
         assert!(!problems.has_errors());

@@ -25,7 +25,7 @@ pub(super) fn decode(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> Option<B
     cursor.node()?.as_map()?;
     let (to, schedule) = (cursor.key("to"), cursor.key("schedule"));
     if !to.is_set() {
-        to.error("is missing; name a restic repository, such as `/srv/backups`");
+        to.error("is missing; specify a restic repository, such as `/srv/backups`");
     }
     let repository = to.text().and_then(|text| text.parse().map_err(|why| to.error(why)).ok());
     let repository = repository.and_then(|found| with_s3_options(found, &cursor.key("s3")));
@@ -79,7 +79,7 @@ pub(super) fn of_bind_mounts(
             backups.extend(mount.key("source").string().map(|path| (path, backup)));
         } else {
             fizz_settings
-                .error("is for bind mounts; a volume has it under the top-level `volumes`");
+                .error("is for bind mounts; for a volume, set it in the top-level `volumes`");
         }
     }
     backups
@@ -101,7 +101,7 @@ pub(crate) fn secret_keys(root: &Node) -> impl Iterator<Item = &str> {
 fn secrets(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> BTreeMap<BackupCredential, String> {
     let cursor = mapping_with_keys(cursor, &BackupCredential::ALL.map(|(key, _)| key));
     if cursor.key("password").string().is_none() {
-        cursor.error("has no `password`; name the secret that has the repository's password");
+        cursor.error("has no `password`; specify the secret that contains the repository password");
     }
     let secret = |(key, credential)| {
         let cursor = cursor.key(key);
@@ -135,10 +135,10 @@ fn hook(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> Option<BackupHook> {
         None => command.strings(),
     };
     if words.is_empty() {
-        command.error("is missing; write the command that makes the dump");
+        command.error("is missing; specify the command that creates the dump");
     }
     if !service.is_set() {
-        service.error("is missing; name the service in whose container the command runs");
+        service.error("is missing; specify the service whose container runs the command");
     }
     let service = names.service(service.text()?, &service)?;
     Some(BackupHook { service, command: words, user: cursor.key("user").string() })
@@ -170,7 +170,7 @@ mod tests {
         assert_eq!(problems_of(&valid), "");
         for (changes, expected) in [
             (json!({"to": null}), "to: is missing"),
-            (json!({"to": "backups"}), "to: is no repository"),
+            (json!({"to": "backups"}), "to: is not a repository"),
             (json!({"to": "s3:host/bucket"}), "secrets: needs `s3_access_key`"),
             (json!({"s3": {"region": "eu"}}), "s3: these options need a repository that begins"),
             (json!({"to": "s3:h/b", "s3": {"region": "e u"}}), "s3: \"e u\" is not the name of a"),
@@ -178,7 +178,7 @@ mod tests {
             (json!({"secrets": null}), "secrets: has no `password`"),
             (json!({"secrets": {"password": "w"}}), "secrets.password: `w` is not declared"),
             (json!({"keep": 0}), "keep: `0` is not an integer from 1"),
-            (json!({"keep": {"dayly": 1}}), "keep.dayly: there is no such key"),
+            (json!({"keep": {"dayly": 1}}), "keep.dayly: unknown key"),
             (json!({"schedule": "0 25 * * *"}), "schedule: `25`"),
             (json!({"before": {"service": "db"}}), "before.command: is missing"),
             (json!({"before": {"service": "x", "command": "a"}}), "before.service: there is no"),

@@ -109,9 +109,9 @@ fn affinities(
                 continue;
             };
             if is_near && service == *service_name {
-                item.error("a service is always near itself; `anti_affinity` spreads its replicas");
+                item.error("a service can't have affinity to itself; use `anti_affinity`");
             } else if affinities.contains_key(&service) {
-                item.error(format!("`{service}` is named twice; keep one of the two"));
+                item.error(format!("`{service}` is listed twice; keep one of the two"));
             }
             affinities.insert(service.clone(), Affinity { service, is_near });
         }
@@ -147,7 +147,7 @@ fn ingress(cursor: &Cursor<'_>) -> Option<IngressSpec> {
 fn canary_weight(update: &Cursor<'_>) -> Option<u32> {
     let weight = update.key("canary_weight");
     if weight.is_set() && !update.key("canary").is_set() {
-        weight.error("there are no canaries; set `canary` to how many replicas change first");
+        weight.error("there are no canaries; set `canary` to how many replicas update first");
     }
     weight.integer(0, 100)
 }
@@ -202,11 +202,11 @@ fn pre_deploy(
     let cursor = mapping_with_keys(cursor, &["service"]);
     let service = cursor.key("service");
     if cursor.is_set() && !service.is_set() {
-        cursor.error("names no `service`, a job that is to complete first");
+        cursor.error("has no `service`; specify the job that must complete first");
     }
     let name = service.text().and_then(|text| names.service(text, &service))?;
     if name == *service_name {
-        service.error("a service cannot come before itself; name a job");
+        service.error("a service cannot run before itself; specify a job");
         return None;
     }
     Some(name)
@@ -217,7 +217,7 @@ pub(super) fn network_test(health: &Cursor<'_>) -> Option<HealthTest> {
     let http = mapping_with_keys(&health.key("http"), &["host", "path", "port", "status"]);
     let tcp = mapping_with_keys(&health.key("tcp"), &["port"]);
     if http.is_set() && tcp.is_set() {
-        tcp.error("a service has one health check; keep `http` or `tcp`");
+        tcp.error("a service can have only one health check; keep `http` or `tcp`");
     }
     if tcp.is_set() && !http.is_set() {
         return port(&tcp).map(|port| HealthTest::Tcp(TcpCheck { port }));
@@ -230,7 +230,7 @@ pub(super) fn network_test(health: &Cursor<'_>) -> Option<HealthTest> {
         port: port(&http)?,
         path: http
             .key("path")
-            .parse("a path; it begins with `/` and has no spaces", parse_path)
+            .parse("a path; it must begin with `/` and contain no spaces", parse_path)
             .unwrap_or_else(|| "/".to_owned()),
         status: http.key("status").integer(100, 599),
         host: http.key("host").parse("a host name without spaces", parse_visible),
@@ -241,7 +241,7 @@ pub(super) fn network_test(health: &Cursor<'_>) -> Option<HealthTest> {
 fn port(cursor: &Cursor<'_>) -> Option<u16> {
     let port = cursor.key("port");
     if !port.is_set() {
-        cursor.error("names no port; add `port`, the one that the container listens on");
+        cursor.error("has no port; set `port` to the port that the container listens on");
     }
     port.integer(1, u16::MAX.into())
 }

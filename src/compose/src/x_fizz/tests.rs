@@ -135,36 +135,30 @@ fn the_canary_weight_is_a_percentage_and_needs_canaries() {
 #[test]
 fn invalid_settings_are_errors() {
     for (settings, message) in [
-        (
-            json!({"placment": {}}),
-            "x-fizz.placment: there is no such key; did you mean `placement`",
-        ),
+        (json!({"placment": {}}), "x-fizz.placment: unknown key; did you mean `placement`"),
         (json!([]), "x-fizz: is a list; it must be a mapping"),
         (json!({"placement": "n1"}), "x-fizz.placement: is a string; it must be a mapping"),
-        (json!({"placement": {"node": ["a"]}}), "placement.node: there is no such key; did you"),
+        (json!({"placement": {"node": ["a"]}}), "placement.node: unknown key; did you"),
         (json!({"placement": {"nodes": ["a b"]}}), "nodes[0]: `a b` can't be a node name"),
         (json!({"placement": {"affinity": ["dbs"]}}), "affinity[0]: there is no service `dbs`"),
-        (json!({"placement": {"affinity": ["web"]}}), "a service is always near itself"),
+        (json!({"placement": {"affinity": ["web"]}}), "a service can't have affinity to itself"),
         (
             json!({"placement": {"affinity": ["db"], "anti_affinity": ["db"]}}),
-            "anti_affinity[0]: `db` is named twice",
+            "anti_affinity[0]: `db` is listed twice",
         ),
-        (json!({"partition": "both"}), "x-fizz.partition: `both` is not known here; use `avail"),
+        (json!({"partition": "both"}), "x-fizz.partition: `both` is not a valid value; use `avail"),
         (json!({"partition": "singelton"}), "did you mean `singleton`?"),
         (json!({"ingress": {"drain": "long"}}), "ingress.drain: `long` is not a duration"),
         (
             json!({"ingress": {"affinity": "cookie"}}),
-            "affinity: `cookie` is not known here; use `none`",
+            "affinity: `cookie` is not a valid value; use `none`",
         ),
         (json!({"ingress": {"allow": ["home"]}}), "allow[0]: `home` is not a range such as"),
         (json!({"ingress": {"local_first": "yes"}}), "local_first: `yes` is not `true` or `false`"),
         (json!({"update": {"canary": 0}}), "update.canary: `0` is not an integer from 1"),
         (json!({"update": {"canary": [1]}}), "update.canary: is a list; it must be a single value"),
-        (
-            json!({"health": {"https": {}}}),
-            "health.https: there is no such key; did you mean `http`",
-        ),
-        (json!({"health": {"http": {}}}), "health.http: names no port; add `port`"),
+        (json!({"health": {"https": {}}}), "health.https: unknown key; did you mean `http`"),
+        (json!({"health": {"http": {}}}), "health.http: has no port; set `port`"),
         (json!({"health": {"tcp": {"port": 0}}}), "`0` is not an integer from 1 to 65535"),
         (json!({"health": {"http": {"port": 80, "path": "x"}}}), "http.path: `x` is not a path"),
         (json!({"health": {"http": {"port": 80, "path": "/a\r\nb"}}}), "is not a path"),
@@ -172,27 +166,27 @@ fn invalid_settings_are_errors() {
         (json!({"health": {"http": {"port": 80, "status": 99}}}), "`99` is not an integer"),
         (
             json!({"health": {"http": {"port": 80}, "tcp": {"port": 80}}}),
-            "health.tcp: a service has one health check; keep `http` or `tcp`",
+            "health.tcp: a service can have only one health check; keep `http` or `tcp`",
         ),
-        (
-            json!({"job": {"retires": 1}}),
-            "job.retires: there is no such key; did you mean `retries`?",
-        ),
+        (json!({"job": {"retires": 1}}), "job.retires: unknown key; did you mean `retries`?"),
         (json!({"job": {"retries": -1}}), "job.retries: `-1` is not an integer from 0"),
         (json!({"cron": {}}), "cron.schedule: is missing"),
-        (json!({"pre_deploy": {}}), "pre_deploy: names no `service`"),
-        (json!({"pre_deploy": {"service": "web"}}), "a service cannot come before itself"),
+        (json!({"pre_deploy": {}}), "pre_deploy: has no `service`"),
+        (json!({"pre_deploy": {"service": "web"}}), "a service cannot run before itself"),
         (json!({"pre_deploy": {"service": "dbs"}}), "there is no service `dbs`"),
-        (json!({"cron": {"schedule": "61 * * * *"}}), "cron.schedule: `61` is not a minute"),
+        (json!({"cron": {"schedule": "61 * * * *"}}), "cron.schedule: `61` is not a valid minute"),
         (
             json!({"cron": {"schedule": "@daily", "time_zone": "Europe/Bern"}}),
             "time_zone: `Europe/Bern` is not an IANA time zone",
         ),
         (
             json!({"cron": {"schedule": "@daily", "concurrency": "forbit"}}),
-            "concurrency: `forbit` is not known here; did you mean `forbid`?",
+            "concurrency: `forbit` is not a valid value; did you mean `forbid`?",
         ),
-        (json!({"cron": {"schedule": "@daily", "missed": "all"}}), "`all` is not known here; use"),
+        (
+            json!({"cron": {"schedule": "@daily", "missed": "all"}}),
+            "`all` is not a valid value; use",
+        ),
     ] {
         let error = decode_web(json!({"x-fizz": settings})).unwrap_err();
         assert!(error.contains(message), "{settings}: {error}");
@@ -204,13 +198,13 @@ fn two_health_checks_contradict_each_other() {
     let http = json!({"health": {"http": {"port": 80}}});
     let test = json!({"test": ["CMD", "true"]});
     let error = decode_web(json!({"healthcheck": test, "x-fizz": http})).unwrap_err();
-    assert!(error.contains("a service has one health check"), "{error}");
+    assert!(error.contains("a service can have only one health check"), "{error}");
     let error = decode_web(json!({"healthcheck": {"disable": true}, "x-fizz": http})).unwrap_err();
-    assert!(error.contains("`healthcheck.disable` contradicts"), "{error}");
+    assert!(error.contains("`healthcheck.disable` conflicts with"), "{error}");
     let timing = json!({"health": {"tcp": {"port": 80}, "interval": "1s"}});
     let error =
         decode_web(json!({"healthcheck": {"interval": "2s"}, "x-fizz": timing})).unwrap_err();
-    assert!(error.contains("`healthcheck.interval` says this too"), "{error}");
+    assert!(error.contains("is also set in `healthcheck.interval`"), "{error}");
 }
 
 #[test]
@@ -223,7 +217,7 @@ fn a_jobs_retries_are_restarts_after_failures() {
     assert_eq!(spec.attempts_max, Some(3));
     for policy in ["no", "on-failure:5"] {
         let error = restart(json!({"restart": policy, "x-fizz": job})).unwrap_err();
-        assert!(error.contains("job.retries: contradicts the service's restart"), "{error}");
+        assert!(error.contains("job.retries: conflicts with the service's restart"), "{error}");
     }
 }
 
@@ -245,7 +239,10 @@ fn a_pre_deploy_job_must_complete_and_not_depend_on_its_service() {
         project.filter(|_| !problems.has_errors()).ok_or_else(|| problems.to_string())
     };
     let error = decode_with_pre_deploy(json!({"image": "first"})).unwrap_err();
-    assert!(error.contains("services.web.x-fizz.pre_deploy: `first` is no job"), "{error}");
+    assert!(
+        error.contains("services.web.x-fizz.pre_deploy: `first` is not a one-time job"),
+        "{error}"
+    );
     let mut job = json!({"image": "first", "x-fizz": {"job": {}}});
     let web = &decode_with_pre_deploy(job.clone()).unwrap().services[&"web".parse().unwrap()];
     let dependency = web.depends_on[&"first".parse().unwrap()];
@@ -254,7 +251,7 @@ fn a_pre_deploy_job_must_complete_and_not_depend_on_its_service() {
     {
         job["depends_on"] = json!({dependency_name: {"condition": "service_started"}});
         let error = decode_with_pre_deploy(job.clone()).unwrap_err();
-        let expected = format!("pre_deploy: `first` waits for this service itself {cycle}");
+        let expected = format!("pre_deploy: `first` itself waits for this service {cycle}");
         assert!(error.contains(&expected), "{error}");
     }
 }

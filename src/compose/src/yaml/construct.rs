@@ -87,13 +87,12 @@ impl<'a> Constructor<'a> {
                 && self.aliased_count * 100 > self.node_count * 99;
         let is_too_deep = self.path.len() + self.alias_depth > DEPTH_MAX;
         if has_too_many_nodes {
-            let message = "excessive aliasing: its aliases blow the file up beyond measure; \
-                           refer to fewer or smaller anchors";
+            let message = "excessive aliasing: the aliases expand to too much data; use fewer or smaller anchors";
             self.error(position, message);
         } else if is_too_deep {
             self.error(
                 position,
-                format!("values nest deeper than {DEPTH_MAX} levels; flatten them"),
+                format!("values are nested more than {DEPTH_MAX} levels deep; flatten them"),
             );
         }
         (!has_too_many_nodes && !is_too_deep).then_some(())
@@ -139,7 +138,7 @@ impl<'a> Constructor<'a> {
             _ if tag.suffix_in_namespace("tag:yaml.org,2002:").as_deref() == Some("binary") => {
                 self.error(
                     raw.position,
-                    "!!binary has no meaning in a Compose file; write the text",
+                    "!!binary is not supported in a Compose file; use plain text",
                 );
                 return Value::Null;
             }
@@ -159,7 +158,7 @@ impl<'a> Constructor<'a> {
         if !matches_tag {
             self.error(
                 raw.position,
-                format!("`{text}` is not what its tag !!{expected} says; fix either"),
+                format!("`{text}` does not match its tag !!{expected}; fix the value or the tag"),
             );
         }
         resolved
@@ -212,10 +211,8 @@ impl<'a> Constructor<'a> {
         if self.alias_depth > 0 {
             return;
         }
-        let message = format!(
-            "key \"{key}\" is here again, it was already defined at line {}; keep one",
-            earlier.line
-        );
+        let message =
+            format!("duplicate key \"{key}\", already defined at line {}; keep one", earlier.line);
         let segments =
             self.path.iter().copied().chain((key != "<<").then_some(PathSegment::Key(key)));
         self.problems.error(position, segments.collect::<Path>(), message);
@@ -244,10 +241,7 @@ impl<'a> Constructor<'a> {
             RawValue::Map(_) => "a mapping".into(),
             RawValue::Alias(_) | RawValue::InvalidAlias => return None,
         };
-        self.error(
-            raw.position,
-            format!("non-string key: {description}; keys are text, write it in quotes"),
-        );
+        self.error(raw.position, format!("non-string key: {description}; put it in quotes"));
         None
     }
 
@@ -264,8 +258,8 @@ impl<'a> Constructor<'a> {
         };
         for source in sources {
             let Value::Map(source) = source.value else {
-                let message = "the merge key << takes a mapping or a list of mappings, by alias \
-                               or in place";
+                let message =
+                    "the merge key << takes a mapping or a list of mappings, inline or as an alias";
                 self.error(key_position, message);
                 continue;
             };

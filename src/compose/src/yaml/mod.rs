@@ -104,7 +104,7 @@ fn report_syntax_error(text: &str, error: &ScanError, source: SourceId, problems
             | ErrorKind::TabAtBlockScalarStart
             | ErrorKind::TabInPlainScalar
     );
-    let hint = if is_tab { "; write spaces for each tab that indents a line" } else { "" };
+    let hint = if is_tab { "; indent lines with spaces, not tabs" } else { "" };
     let message = format!("this is not valid YAML: {}{hint}", error.info());
     problems.error(position, Path::default(), message);
 }
@@ -262,8 +262,8 @@ impl<'a> Composer<'a> {
             Some(target) if self.open.iter().any(|open| open.index == *target) => {
                 let anchor = self.nodes[*target as usize].position;
                 let message = format!(
-                    "cycle: this alias is inside the value that it stands for, which begins at \
-                     line {}; move the anchor to a part that does not contain it",
+                    "cycle: this alias is inside the value it refers to, which begins at line {}; move the anchor to a \
+                     value that does not contain the alias",
                     anchor.line
                 );
                 problems.error(position, Path::default(), message);

@@ -4,7 +4,7 @@
 use super::super::text::TextPosition;
 
 const FENCE: &str =
-    "this is a Markdown fence, not YAML; remove it, and the one at the other end of the text";
+    "this is a Markdown code fence, not YAML; remove both the opening and the closing fence";
 
 /// Whether a character looks like a space, or is invisible, but is part of the text in YAML.
 pub(crate) fn is_space_lookalike(c: char) -> bool {
@@ -40,10 +40,10 @@ pub(super) fn find_in_structure(text: &str) -> Option<(usize, char)> {
 
 /// The message for a space lookalike in the structure.
 pub(super) fn structure_message(c: char) -> String {
-    let name = lookalike_name(c).unwrap_or("no space");
+    let name = lookalike_name(c).unwrap_or("an unusual space");
     format!(
-        "here is {name}, as web pages have them, and YAML takes it for text; write a space here and \
-         wherever else there is one"
+        "found {name} (often pasted from web pages), which YAML treats as text; replace every occurrence with a regular \
+         space"
     )
 }
 
@@ -52,8 +52,8 @@ pub(crate) fn find_before_comment(text: &str) -> Option<(usize, String)> {
     text.match_indices('#').find_map(|(offset, _)| {
         let c = text[..offset].chars().next_back()?;
         let message = format!(
-            "here is {}, as web pages have them, so the comment after it is part of the value; write a \
-             space, or put the value in quotes",
+            "found {} (often pasted from web pages), so the comment after it is part of the value; use a regular space, \
+             or quote the value",
             lookalike_name(c)?
         );
         Some((offset - c.len_utf8(), message))
@@ -62,10 +62,9 @@ pub(crate) fn find_before_comment(text: &str) -> Option<(usize, String)> {
 
 /// The message for a space lookalike at an end of a value.
 pub(super) fn trimmed_message(c: char) -> String {
-    let name = lookalike_name(c).unwrap_or("no space");
+    let name = lookalike_name(c).unwrap_or("an unusual space");
     format!(
-        "here is {name}, as web pages have them, and it is ignored; remove it, or put the value in quotes \
-         if it belongs there"
+        "ignoring {name} (often pasted from web pages); remove it, or quote the value to keep it"
     )
 }
 

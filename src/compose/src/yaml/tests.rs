@@ -99,7 +99,7 @@ fn a_duplicate_key_is_reported_with_both_lines() {
     let text = parse_error("services:\n  a:\n    image: x\n    tty: true\n    image: y\n");
     assert_eq!(
         text,
-        "compose.yaml:5:5: services.a.image: key \"image\" is here again, it was already defined \
+        "compose.yaml:5:5: services.a.image: duplicate key \"image\", already defined \
          at line 3; keep one\n"
     );
 }
@@ -136,7 +136,7 @@ fn a_space_lookalike_in_the_structure_is_reported_with_its_position() {
         ("image: 'bb:1'\u{a0}\n", "1:14"),
         ("{image:\u{a0}bb}", "1:8"),
     ] {
-        let expected = format!("compose.yaml:{expected_position}: here is a no-break space, ");
+        let expected = format!("compose.yaml:{expected_position}: found a no-break space (");
         let error = parse_error(text);
         assert!(error.starts_with(&expected), "{text}{error}");
         assert_eq!(error.lines().count(), 1, "{error}");
@@ -156,7 +156,7 @@ fn a_space_lookalike_at_the_end_of_a_value_is_ignored_with_a_warning() {
         let source = problems.add_source("compose.yaml");
         let documents = parse(text.as_bytes(), source, &mut problems).unwrap();
         assert_eq!(text_at(&documents[0], &["image"]), Some("bb:1"));
-        let expected = format!("compose.yaml:{expected_position}: here is a no-break space, ");
+        let expected = format!("compose.yaml:{expected_position}: ignoring a no-break space (");
         assert!(problems.to_string().starts_with(&expected), "{problems}");
         assert!(!problems.has_errors());
     }
@@ -168,13 +168,13 @@ fn a_space_lookalike_before_a_comment_gets_a_warning() {
     let source = problems.add_source("compose.yaml");
     parse("A: b\u{a0}# c\nD: 'e\u{a0}# f'\n".as_bytes(), source, &mut problems).unwrap();
     let text = problems.to_string();
-    assert!(text.starts_with("compose.yaml:1:5: here is a no-break space, "), "{text}");
+    assert!(text.starts_with("compose.yaml:1:5: found a no-break space ("), "{text}");
     assert_eq!((text.lines().count(), problems.has_errors()), (1, false), "{text}");
 }
 
 #[test]
 fn a_markdown_fence_is_reported() {
-    let fence = "this is a Markdown fence, not YAML";
+    let fence = "this is a Markdown code fence, not YAML";
     let text = parse_error("```yaml\nservices:\n  web: {image: x}\n```\n");
     assert!(text.starts_with(&format!("compose.yaml:1:1: {fence}")), "{text}");
     let text = parse_error("services:\n  web: {image: x}\n```\n");

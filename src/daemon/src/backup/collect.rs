@@ -42,7 +42,7 @@ pub(crate) fn collect(
     for (path, sealed) in state.secrets().iter() {
         let open_secret = |description: String| {
             let opened = unwrap_secret(keys, sealed).and_then(|sealed| vault.open(path, &sealed));
-            opened.map_err(|error| format!("{description} can't be saved: {error}"))
+            opened.map_err(|error| format!("can't back up {description}: {error}"))
         };
         match path {
             SecretPath::Project(..) | SecretPath::External(..) | SecretPath::PastVersion(..) => {
@@ -57,7 +57,7 @@ pub(crate) fn collect(
                 }
             }
             SecretPath::Registry(host) => {
-                let description = format!("the login to `{host}`");
+                let description = format!("the login for `{host}`");
                 let login = parse_login(&open_secret(description.clone())?);
                 registries.push(login.map_err(|error| format!("{description}: {error}"))?);
             }

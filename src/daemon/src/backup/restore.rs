@@ -134,7 +134,7 @@ fn node_settings(saved: &SavedNode) -> Result<NodeSettings, String> {
 }
 
 fn unknown_value(key: &str, value: &str) -> String {
-    format!("{key}: `{value}` is not known")
+    format!("{key}: unknown value `{value}`")
 }
 
 fn certificate_changes(saved: &SavedCertificate, vault: &Vault) -> Result<[Change; 2], String> {
@@ -159,7 +159,7 @@ fn grant_change(name: &str, saved: &SavedGrant) -> Result<Change, String> {
     let patterns = saved.projects.iter().map(|text| parse::<ProjectPattern>("grants", text));
     let record = GrantRecord {
         token: parse("grants", &saved.token)?,
-        verifier: verifier.ok_or_else(|| format!("grants: `{name}` has no whole `verifier`"))?,
+        verifier: verifier.ok_or_else(|| format!("grants: `{name}` has an invalid `verifier`"))?,
         role: parse("grants", saved.role.as_str())?,
         projects: patterns.collect::<Result<_, String>>()?,
         trusted: saved.trusted,

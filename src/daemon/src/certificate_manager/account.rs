@@ -28,7 +28,7 @@ impl api::Acme for CertificateContext {
                 current.as_ref().is_none_or(|current| current.directory != registration.directory);
             let account = Account::register(registration, current).await;
             let account = account
-                .map_err(|why| Refusal::Conflict(format!("the account was not set: {why}")))?;
+                .map_err(|why| Refusal::Conflict(format!("can't set the account: {why}")))?;
             let json = account.to_json().map_err(Refusal::Conflict)?;
             let sealed =
                 vault.seal(&SecretPath::AcmeAccount, &json).map_err(|error| conflict(&error))?;

@@ -55,7 +55,7 @@ impl DnsRecord {
     /// Removes the record.
     pub(super) async fn clean_up(&self, context: &CertificateContext) {
         if let Err(error) = self.run(context, "cleanup").await {
-            warn!(%error, record = self.name, "the DNS record of a challenge was not removed");
+            warn!(%error, record = self.name, "can't remove a challenge's DNS record");
         }
     }
 
@@ -66,14 +66,14 @@ impl DnsRecord {
             self.request(&context.view(), verb).ok_or_else(|| failed(&"it is not deployed"))?;
         let container = match context.daemon.ask_local_node(Request::Run(Box::new(request))).await {
             Ok(Response::Recorded(container)) => container,
-            Ok(_) => return Err(failed(&"the node did not tell the container's id")),
+            Ok(_) => return Err(failed(&"the node returned no container id")),
             Err(Refusal::Elsewhere(node)) => return Err(HookError::Elsewhere(node)),
             Err(error) => return Err(failed(&error)),
         };
         let result = wait_for_success(context, container).await;
         let removal = Request::Remove { container, force: true, volumes: true };
         if let Err(error) = context.daemon.ask_local_node(removal).await {
-            warn!(%error, %container, "the container of a job for DNS records was not removed");
+            warn!(%error, %container, "can't remove the DNS job's container");
         }
         result.map_err(|why| failed(&why))
     }
@@ -96,15 +96,16 @@ async fn wait_for_success(context: &CertificateContext, id: ContainerId) -> Resu
         view.state.container(id).is_none_or(|container| container.state.has_ended())
     };
     if timeout(RUN_TIMEOUT, context.views.clone().wait_for(has_ended)).await.is_err() {
-        return Err(format!("it did not end within {} s", RUN_TIMEOUT.as_secs()));
+        return Err(format!("it did not finish within {} s", RUN_TIMEOUT.as_secs()));
     }
     let container =
         context.view().state.container(id).cloned().ok_or("its container was removed")?;
     match container.exit_code {
         Some(0) => Ok(()),
-        Some(status) => {
-            Err(format!("it ended with status {status}: {}", last_lines(context, &container).await))
-        }
+        Some(status) => Err(format!(
+            "it exited with status {status}: {}",
+            last_lines(context, &container).await
+        )),
         None => Err(container.reason.as_deref().unwrap_or("it did not start").to_owned()),
     }
 }

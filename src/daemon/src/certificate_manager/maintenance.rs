@@ -29,7 +29,7 @@ pub(super) async fn run(
     if let Some(request) = request
         && let Err(error) = context.request(request).await
     {
-        debug!(%error, host = %key.name, "a certificate is left as it is until its next check");
+        debug!(%error, host = %key.name, "can't update a certificate; retrying at the next check");
     }
 }
 

@@ -53,7 +53,7 @@ pub(super) async fn run(context: Arc<CertificateContext>, host: HostName, issuer
     let mut job = OrderJob { context, key: CertificateId::managed(&host), dns_record: None };
     let was_handed_over = job.own_attempt().is_some();
     if let Err(error) = job.context.request(CertificateRequest::Claim(host.clone())).await {
-        debug!(%error, %host, "the order of a certificate is not claimed");
+        debug!(%error, %host, "can't claim a certificate order");
         return sleep(REFUSAL_PAUSE).await;
     }
     if !job.confirm().await {
@@ -61,7 +61,7 @@ pub(super) async fn run(context: Arc<CertificateContext>, host: HostName, issuer
     }
     let directory = job.directory();
     let timed_out =
-        |_| OrderError::other(format!("it took longer than {} s", ORDER_TIMEOUT.as_secs())).into();
+        |_| OrderError::other(format!("timed out after {} s", ORDER_TIMEOUT.as_secs())).into();
     let result = timeout(ORDER_TIMEOUT, job.obtain(&issuer)).await.map_err(timed_out).flatten();
     let request = match result
         .and_then(|bundle| Ok(job.issued(bundle, job.directory() != directory)?))
@@ -106,8 +106,7 @@ impl OrderJob {
             Issuer::Acme { dns_hook } => dns_hook,
             Issuer::Authority(key) => {
                 let authority = self.context.stored_bundle(key).map_err(OrderError::other)?;
-                let authority =
-                    authority.ok_or_else(|| OrderError::other("the authority was removed"))?;
+                let authority = authority.ok_or_else(|| OrderError::other("the CA was removed"))?;
                 let issued = certificates::issue(&authority, &host, self.context.clock.now().wall);
                 return Ok(issued.map_err(OrderError::other)?);
             }
@@ -115,11 +114,9 @@ impl OrderJob {
         let account = self.context.stored_account().map_err(OrderError::other)?;
         let account = account.ok_or_else(|| OrderError::other("the account was removed"))?;
         if account.has_public_authority() && !host.is_public() {
-            return Err(OrderError::new(
-                OrderProblem::NameRefused,
-                "it is no name of the public DNS",
-            )
-            .into());
+            return Err(
+                OrderError::new(OrderProblem::NameRefused, "it is not a public DNS name").into()
+            );
         }
         match dns_hook {
             Some(hook) => self.prove_by_dns(&account, hook).await,
@@ -202,7 +199,7 @@ impl OrderJob {
             if self.own_attempt().is_none() {
                 return;
             }
-            warn!(%error, host = %self.key.name, "the result of an order is not stored yet");
+            warn!(%error, host = %self.key.name, "can't store the result of an order; retrying");
             sleep(REFUSAL_PAUSE).await;
         }
     }

@@ -26,7 +26,7 @@ impl DeviceSettings {
         let cdi_dirs = file.cdi_dirs.map(parse_dirs).unwrap_or_default();
         if let Some(dir) = cdi_dirs.0.iter().find(|dir| dir.is_relative()) {
             return Err(ConfigError::Invalid(format!(
-                "`devices.cdi_dirs`: `{}` must be a path that begins with `/`",
+                "`devices.cdi_dirs`: `{}` must be an absolute path",
                 dir.display()
             )));
         }

@@ -6,7 +6,7 @@ use std::{io, path::PathBuf};
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The file cannot be read.
-    #[error("can't read {}: {error}; name another with --config", path.display())]
+    #[error("can't read {}: {error}; choose another file with --config", path.display())]
     Read {
         /// The file.
         path: PathBuf,
@@ -14,7 +14,7 @@ pub enum ConfigError {
         error: io::Error,
     },
     /// The file has an invalid key or value.
-    #[error("{position}: {message}; every key is explained in examples/config.yaml")]
+    #[error("{position}: {message}; see examples/config.yaml for all keys")]
     InvalidFile {
         /// The position, as `file:line:column`.
         position: String,

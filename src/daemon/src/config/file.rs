@@ -168,7 +168,7 @@ pub(super) fn read_file(path: &Path) -> Result<ConfigFile, ConfigError> {
     let read_error = |error| ConfigError::Read { path: path.to_owned(), error };
     let bytes = std::fs::metadata(path).map_err(read_error)?.len();
     if bytes > FILE_BYTES_MAX {
-        let message = format!("it has {bytes} bytes, and {FILE_BYTES_MAX} are allowed");
+        let message = format!("the file is {bytes} bytes, and the limit is {FILE_BYTES_MAX}");
         return Err(ConfigError::InvalidFile { position: path.display().to_string(), message });
     }
     parse_file(std::fs::read(path).map_err(read_error)?, &path.display().to_string())
@@ -201,6 +201,6 @@ fn file_mode<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u32>, 
 fn absolute_path<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<PathBuf>, D::Error> {
     yaml::parse_optional(deserializer, |text| match Path::new(text).is_absolute() {
         true => Ok(text.into()),
-        false => Err(format!("`{text}` must be a path that begins with `/`")),
+        false => Err(format!("`{text}` must be an absolute path")),
     })
 }

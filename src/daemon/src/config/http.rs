@@ -35,7 +35,7 @@ impl HttpSettings {
         };
         let (port, tls_port) = (settings.listen.port(), settings.listen_tls.port());
         if [port, tls_port, settings.redirect_port].contains(&0) || port == tls_port {
-            let message = "`http.listen` and `http.listen_tls` need two different ports, and no port of `http` may be 0";
+            let message = "`http.listen` and `http.listen_tls` must use different ports, and no `http` port may be 0";
             return Err(ConfigError::Invalid(message.to_owned()));
         }
         Ok(settings)
@@ -48,7 +48,7 @@ fn parse_ranges(list: &str) -> Result<Vec<IpNet>, ConfigError> {
         let range = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
         range.map_err(|_| {
             ConfigError::Invalid(format!(
-                "`http.trusted_proxies`: `{text}` is no address or range; write them like `10.0.0.0/8, 192.0.2.7`"
+                "`http.trusted_proxies`: `{text}` is not an address or range; use a list like `10.0.0.0/8, 192.0.2.7`"
             ))
         })
     };

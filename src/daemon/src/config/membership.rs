@@ -88,9 +88,9 @@ pub(crate) fn parse_duration<'de, D: Deserializer<'de>>(
 ) -> Result<Option<Millis>, D::Error> {
     yaml::parse_optional(deserializer, |text| {
         let nanoseconds = units::parse_duration(text).and_then(|number| u64::try_from(number).ok());
-        nanoseconds
-            .map(|nanoseconds| Millis(nanoseconds / 1_000_000))
-            .ok_or_else(|| format!("`{text}` is not a span of time: write 1s, 250ms or 1m30s"))
+        nanoseconds.map(|nanoseconds| Millis(nanoseconds / 1_000_000)).ok_or_else(|| {
+            format!("`{text}` is not a duration; use a value like 1s, 250ms or 1m30s")
+        })
     })
 }
 

@@ -268,7 +268,9 @@ impl NodeSettings {
         extra_labels: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Self, ConfigError> {
         let name = name.or(file.name).or_else(host_info::host_name).ok_or_else(|| {
-            ConfigError::Invalid("the host name makes no node name: set `node.name`".to_owned())
+            ConfigError::Invalid(
+                "can't derive a node name from the host name; set `node.name`".to_owned(),
+            )
         })?;
         let mut labels = file.labels.unwrap_or_default();
         labels.extend(extra_labels);
@@ -317,7 +319,8 @@ fn parse_trusted_keys(keys: &BTreeMap<String, String>) -> Result<Vec<PublicKey>,
     let parse_key = |(name, text): (&String, &String)| {
         PublicKey::from_base64(text).map_err(|_| {
             ConfigError::Invalid(format!(
-                "`upgrades.trusted_keys.{name}`: `{text}` is no key of minisign; write the second line of its `.pub` file"
+                "`upgrades.trusted_keys.{name}`: `{text}` is not a minisign public key; use the second line of the \
+                 `.pub` file"
             ))
         })
     };
@@ -328,13 +331,12 @@ impl NetworkSettings {
     /// Returns these settings if they are valid.
     fn validate(self) -> Result<Self, ConfigError> {
         if self.port == 0 {
-            let message =
-                "`network.port` is what other members send to: it must be from 1 to 65535";
+            let message = "`network.port` must be from 1 to 65535, because other nodes send to it";
             return Err(ConfigError::Invalid(message.to_owned()));
         }
         if self.mtu.is_some_and(|mtu| !MTU_BYTES_RANGE.contains(&mtu)) {
             return Err(ConfigError::Invalid(format!(
-                "`network.mtu` must be from {} bytes, which IPv6 needs, to {}",
+                "`network.mtu` must be from {} bytes (the minimum for IPv6) to {}",
                 MTU_BYTES_RANGE.start(),
                 MTU_BYTES_RANGE.end()
             )));
@@ -355,16 +357,14 @@ fn check_served_address(
     let Some(port) = address.map(|address| address.port()) else { return Ok(None) };
     let invalid = |message| Err(ConfigError::Invalid(message));
     if port == 0 {
-        return invalid(format!(
-            "`{setting}` is what clients are told: its port must be from 1 to 65535"
-        ));
+        return invalid(format!("`{setting}` needs a fixed port for clients, from 1 to 65535"));
     }
     let conflict =
         used_addresses.iter().find(|(_, used)| used.is_some_and(|used| used.port() == port));
     match conflict {
-        Some((other, _)) => invalid(format!(
-            "`{setting}` must have another port than `{other}`, and both have {port}"
-        )),
+        Some((other, _)) => {
+            invalid(format!("`{setting}` and `{other}` both use port {port}; change one"))
+        }
         None => Ok(address),
     }
 }
@@ -378,7 +378,7 @@ fn tls_files(
         (Some(certificate), Some(key)) => Ok(Some(TlsFiles { certificate, key })),
         (None, None) => Ok(None),
         (Some(_), None) | (None, Some(_)) => Err(ConfigError::Invalid(
-            "`api.certificate` and `api.key` belong together: set both, or neither".to_owned(),
+            "set both `api.certificate` and `api.key`, or neither".to_owned(),
         )),
     }
 }
@@ -393,7 +393,8 @@ impl ClusterSettings {
         match self.advertise {
             Some(address) if address.ip().is_unspecified() || address.port() == 0 => {
                 Err(ConfigError::Invalid(format!(
-                    "`cluster.advertise` is what other members dial, and nobody can dial {address}: write this node's own address, like 10.0.0.5:7780"
+                    "other nodes connect to `cluster.advertise`, and can't connect to {address}; use this node's own \
+                     address, like 10.0.0.5:7780"
                 )))
             }
             Some(_) | None => Ok(self),

@@ -127,21 +127,21 @@ fn an_error_has_its_position_and_a_hint() {
     let name = load_error("node:\n  name: a b\n");
     assert!(name.starts_with("config.yaml:2:9: ") && name.contains("letters"), "{name}");
     let path = load_error("data_dir: here\n");
-    assert!(path.starts_with("config.yaml:1:11: ") && path.contains("begins with"), "{path}");
+    assert!(path.starts_with("config.yaml:1:11: ") && path.contains("absolute path"), "{path}");
     let twice = load_error("node:\n  name: a\n  name: b\n");
-    let expected = "config.yaml:3:3: node.name: key \"name\" is here again, it was already defined \
+    let expected = "config.yaml:3:3: node.name: duplicate key \"name\", already defined \
                         at line 2; keep one; ";
     assert!(twice.starts_with(expected), "{twice}");
     let broken = load_error("node: [\n");
     assert!(broken.starts_with("config.yaml:"), "{broken}");
-    assert!(load_error("node:\n  labels: {'a b': c}\n").contains("`a b` can't be a label's key"));
+    assert!(load_error("node:\n  labels: {'a b': c}\n").contains("`a b` can't be a label key"));
     let listen = load_error("cluster:\n  listen: here\n");
     assert!(listen.starts_with("config.yaml:2:11: `here` is not an address with"), "{listen}");
     let metrics = load_error("metrics:\n  listen: 9464\n");
     assert!(metrics.starts_with("config.yaml:2:11: `9464` is not an address with"), "{metrics}");
     for (address, expected) in [
-        ("127.0.0.1:0", "`metrics.listen` is what clients are told"),
-        ("127.0.0.1:7780", "`metrics.listen` must have another port than `cluster.listen`"),
+        ("127.0.0.1:0", "`metrics.listen` needs a fixed port for clients"),
+        ("127.0.0.1:7780", "`metrics.listen` and `cluster.listen` both use port"),
     ] {
         let error = load_error(&format!("metrics:\n  listen: {address}\n"));
         assert!(error.starts_with(expected), "{error}");
@@ -155,9 +155,12 @@ fn an_error_has_its_position_and_a_hint() {
         assert!(error.starts_with("`network.mtu` must be from 1280 bytes"), "{error}");
     }
     let key = load_error("upgrades:\n  trusted_keys: {me: mine}\n");
-    assert!(key.starts_with("`upgrades.trusted_keys.me`: `mine` is no key of minisign"), "{key}");
+    assert!(
+        key.starts_with("`upgrades.trusted_keys.me`: `mine` is not a minisign public key"),
+        "{key}"
+    );
     let advertise = load_error("cluster:\n  advertise: 0.0.0.0:7780\n");
-    assert!(advertise.starts_with("`cluster.advertise` is what other members dial"), "{advertise}");
+    assert!(advertise.starts_with("other nodes connect to `cluster.advertise`"), "{advertise}");
 }
 
 #[test]
@@ -168,10 +171,10 @@ fn a_wrong_type_has_a_readable_error() {
             "2:11: this must be a mapping; write it as `{key: value}`",
         ),
         ("node: cellar\n", "1:7: this must be a mapping"),
-        ("node:\n  labels: {disk: }\n", "2:16: this has no value; write one"),
+        ("node:\n  labels: {disk: }\n", "2:16: this has no value; add one"),
         ("node:\n  name: [a]\n", "2:9: this must be a single value"),
         ("network:\n  port: many\n", "2:9: this must be a whole number from 0 to 65535"),
-        ("node:\n  name:\u{a0}cellar\n", "2:8: here is a no-break space"),
+        ("node:\n  name:\u{a0}cellar\n", "2:8: found a no-break space"),
     ] {
         let error = load_error(text);
         assert!(error.starts_with(&format!("config.yaml:{expected}")), "{error}");
@@ -198,9 +201,9 @@ fn common_text_encodings_are_accepted() {
 fn the_api_needs_its_own_port_and_a_certificate_with_its_key() {
     let same_port = "api: {listen: '0.0.0.0:9464'}\nmetrics: {listen: '10.0.0.5:9464'}\n";
     let error = load_error(same_port);
-    assert!(error.starts_with("`metrics.listen` must have another port than `api.l"), "{error}");
+    assert!(error.starts_with("`metrics.listen` and `api.listen` both use port"), "{error}");
     let error = load_error("api:\n  certificate: /etc/fizz/api.crt\n");
-    assert!(error.starts_with("`api.certificate` and `api.key` belong together"), "{error}");
+    assert!(error.starts_with("set both `api.certificate` and `api.key`"), "{error}");
 }
 
 #[test]

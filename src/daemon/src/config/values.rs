@@ -11,14 +11,14 @@ use serde::Deserialize;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum NetworkDriver {
-    /// On a single node `bridge`; in a cluster the kernel's WireGuard, else `userspace`.
+    /// `bridge` on a single node; in a cluster, kernel WireGuard if available, otherwise `userspace`.
     #[default]
     Auto,
-    /// The runtime's own bridges, which connect containers of one node only.
+    /// The runtime's own bridges, which only connect containers on the same node.
     Bridge,
-    /// A mesh of all nodes, by the kernel's WireGuard.
+    /// A mesh across all nodes, using kernel WireGuard.
     Wireguard,
-    /// A mesh of all nodes, by a WireGuard process: slower, for kernels without WireGuard.
+    /// A mesh across all nodes, using userspace WireGuard. Slower; for kernels without WireGuard.
     Userspace,
 }
 
@@ -26,10 +26,10 @@ pub enum NetworkDriver {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum IngressDriver {
-    /// eBPF programs if the kernel accepts them, else the firewall.
+    /// eBPF if the kernel supports it, otherwise the firewall.
     #[default]
     Auto,
-    /// The firewall: slower, and replicas on other nodes do not see the client's address.
+    /// Always the firewall. Slower, and replicas on other nodes do not see the client's address.
     Firewall,
 }
 
@@ -37,7 +37,7 @@ pub enum IngressDriver {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DnsOrder {
-    /// Each address comes first in turn.
+    /// Round-robin order.
     #[default]
     Rotated,
     /// Addresses on the client's node come first.
@@ -57,7 +57,7 @@ impl From<DnsOrder> for AddressOrder {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum RuntimeKind {
-    /// The first of Docker and Podman that answers; containerd if neither is on the node.
+    /// Docker or Podman, whichever responds first in that order; containerd if neither is installed.
     #[default]
     Auto,
     /// Docker.
@@ -66,7 +66,7 @@ pub enum RuntimeKind {
     Podman,
     /// containerd.
     Containerd,
-    /// None: the node runs no containers.
+    /// No runtime: the node runs no containers.
     None,
 }
 
@@ -76,14 +76,14 @@ pub enum RuntimeKind {
 pub enum LogLevel {
     /// Errors only.
     Error,
-    /// Also warnings.
+    /// Errors and warnings.
     Warn,
-    /// Also events that users notice.
+    /// Errors, warnings and notable events.
     #[default]
     Info,
-    /// Also details for the diagnosis of problems.
+    /// Like `info`, plus details for troubleshooting.
     Debug,
-    /// Everything, including messages of libraries.
+    /// Everything, including messages from libraries.
     Trace,
 }
 
@@ -91,10 +91,10 @@ pub enum LogLevel {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// Text for people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// One JSON document on each line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -102,7 +102,7 @@ pub enum LogFormat {
 pub(crate) fn parse_socket_address(text: &str) -> Result<SocketAddr, String> {
     text.parse().map_err(|_| {
         format!(
-            "`{text}` is not an address with a port: write one like 10.0.0.5:7780 or [fd00::5]:7780"
+            "`{text}` is not an address with a port; use a value like 10.0.0.5:7780 or [fd00::5]:7780"
         )
     })
 }
@@ -110,7 +110,7 @@ pub(crate) fn parse_socket_address(text: &str) -> Result<SocketAddr, String> {
 /// Parses a range of addresses.
 pub(crate) fn parse_address_range(text: &str) -> Result<Ipv4Net, String> {
     text.parse().map_err(|_| {
-        format!("`{text}` is not a range of IPv4 addresses: write one like 10.100.0.0/16")
+        format!("`{text}` is not a range of IPv4 addresses; use a value like 10.100.0.0/16")
     })
 }
 
@@ -119,14 +119,14 @@ pub(crate) fn parse_file_mode(text: &str) -> Result<u32, String> {
     u32::from_str_radix(text, 8)
         .ok()
         .filter(|mode| mode & !0o777 == 0)
-        .ok_or_else(|| format!("`{text}` is not a file mode: write three octal digits, like 0660"))
+        .ok_or_else(|| format!("`{text}` is not a file mode; use three octal digits, like 0660"))
 }
 
 /// Parses a label, as `KEY=VALUE`.
 pub(crate) fn parse_label(text: &str) -> Result<(String, String), String> {
     let (key, value) = text
         .split_once('=')
-        .ok_or_else(|| format!("`{text}` is not a label: write `key=value`, like `zone=cellar`"))?;
+        .ok_or_else(|| format!("`{text}` is not a label; use `key=value`, like `zone=cellar`"))?;
     check_label(key, None)?;
     Ok((key.to_owned(), value.to_owned()))
 }

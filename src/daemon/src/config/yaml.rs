@@ -19,9 +19,9 @@ use serde::{
 };
 
 const NOT_A_MAPPING: &str =
-    "this must be a mapping; write it as `{key: value}`, or each `key: value` on a line of its own";
+    "this must be a mapping; write it as `{key: value}`, or put each `key: value` on its own line";
 const NOT_A_SCALAR: &str = "this must be a single value, not a list or a mapping";
-const NO_VALUE: &str = "this has no value; write one, or remove the key";
+const NO_VALUE: &str = "this has no value; add one, or remove the key";
 
 /// An error in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,7 +60,8 @@ pub(crate) fn read<T: DeserializeOwned + Default>(
             })
         }
         [_, second, ..] => {
-            let why = "a second document begins here; write all settings in one".to_owned();
+            let why =
+                "a second YAML document starts here; put all settings in one document".to_owned();
             Err(YamlError { position: format_position(second.position), why })
         }
     }
@@ -127,7 +128,7 @@ impl<'de> Setting<'de> {
         let text = self.text()?;
         if 1 < text.len() && text.starts_with('0') && text.bytes().all(|byte| byte.is_ascii_digit())
         {
-            return Err(Error::custom("write this number without a zero before it"));
+            return Err(Error::custom("write this number without a leading zero"));
         }
         let number = match &self.0.value {
             Value::Scalar(Scalar { kind: ScalarKind::Int(number), .. }) => {

@@ -181,13 +181,13 @@ impl ContainerInspector {
                         }
                     }
                     Err(error) => {
-                        tracing::debug!(%image, %error, "the runtime did not say whether it has the image");
+                        tracing::debug!(%image, %error, "can't check whether the runtime has the image");
                     }
                 }
             }
         });
         if timeout(IMAGES_TIMEOUT, queries).await.is_err() {
-            tracing::debug!("the runtime has not told of all images in time");
+            tracing::debug!("timed out checking the runtime's images");
         }
         missing.into_inner().unwrap_or_else(PoisonError::into_inner)
     }
@@ -249,7 +249,7 @@ impl ContainerInspector {
             Ok(found) => found.and_then(|image| image.health),
             Err(error) if error.is_unavailable() => return Err(error),
             Err(error) => {
-                tracing::debug!(%image, %error, "the image's health check is not known");
+                tracing::debug!(%image, %error, "can't read the image's health check");
                 return Ok(None);
             }
         };

@@ -51,7 +51,7 @@ impl DeviceDiscovery {
     fn log_new_problems(&self, problems: &[String]) {
         let mut logged = self.logged_problems.lock().unwrap_or_else(PoisonError::into_inner);
         for problem in problems.iter().filter(|problem| !logged.contains(problem)) {
-            warn!(problem, "the devices of a CDI spec are left out");
+            warn!(problem, "ignoring the devices of a CDI spec");
         }
         *logged = problems.to_vec();
     }

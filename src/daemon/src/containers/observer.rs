@@ -77,7 +77,8 @@ impl Observer {
                     if last_reason.as_ref() != Some(&why) {
                         warn!(
                             why,
-                            "the container runtime does not answer; containers keep running, and this node waits"
+                            "the container runtime is not responding; containers keep running while this node waits for \
+                             it"
                         );
                         if self.send(Event::RuntimeLost(why.as_str().into())).await.is_err() {
                             return;
@@ -108,7 +109,7 @@ impl Observer {
         let listed = self.list_containers(&mut stream, &mut pending).await?;
         self.report_runtime(&runtime, inventory).await?;
         self.send(listed).await?;
-        info!(%runtime, "the container runtime answers");
+        info!(%runtime, "connected to the container runtime");
         *has_connected = true;
         let mut second_list_at = Some(Instant::now() + SECOND_LIST_DELAY);
         let mut next_check = Instant::now() + CHECK_INTERVAL;
@@ -187,7 +188,7 @@ impl Observer {
                 }
             };
             if !changed {
-                debug!(containers = listed.len(), "the containers were listed");
+                debug!(containers = listed.len(), "listed the containers");
                 return Ok(Event::ContainersListed(listed, image_health_checks));
             }
         }
@@ -205,7 +206,7 @@ fn record_event(
     pending: &mut BTreeMap<ContainerId, RuntimeId>,
     event: Option<Result<RuntimeEvent, RuntimeError>>,
 ) -> Result<(), Disconnected> {
-    let ended = || Disconnected::Runtime("the container runtime ended the connection".to_owned());
+    let ended = || Disconnected::Runtime("the container runtime closed the connection".to_owned());
     let event = event.ok_or_else(ended)??;
     pending.insert(event.container, event.runtime_id);
     Ok(())
@@ -213,7 +214,7 @@ fn record_event(
 
 fn timeout_error() -> Disconnected {
     Disconnected::Runtime(format!(
-        "the container runtime gave no answer for {} s",
+        "the container runtime did not respond within {} s",
         ANSWER_TIMEOUT.as_secs()
     ))
 }

@@ -94,12 +94,12 @@ impl Prober {
         {
             Ok(Ok(check_result)) => check_result,
             Ok(Err(error)) if error.is_unavailable() => {
-                debug!(%error, "health check without a result");
+                debug!(%error, "can't run a health check");
                 return None;
             }
             Ok(Err(error)) => CheckResult::Failed(error.to_string()),
             Err(_) if self.runtime_answers().await => {
-                CheckResult::Failed(format!("it took longer than {time_limit}"))
+                CheckResult::Failed(format!("timed out after {time_limit}"))
             }
             Err(_) => return None,
         };
@@ -169,10 +169,10 @@ impl Prober {
         Ok(ended?.map(|ended| match ended.status {
             Some(0) => CheckResult::Passed(ended.output),
             Some(status) if ended.output.trim().is_empty() => {
-                CheckResult::Failed(format!("it ended with status {status}"))
+                CheckResult::Failed(format!("exited with status {status}"))
             }
             Some(_) => CheckResult::Failed(ended.output),
-            None => CheckResult::Failed("its status is not known".to_owned()),
+            None => CheckResult::Failed("its exit status is unknown".to_owned()),
         }))
     }
 
@@ -189,8 +189,8 @@ impl Prober {
         match address {
             Some(address) => Ok(check(SocketAddr::new(address, port)).await),
             None => Ok(CheckResult::Failed(
-                "the container has no address that its node can reach: give it a network, or check \
-                 it by a command"
+                "the container has no address that its node can reach; attach it to a network, or use a command as its \
+                 health check"
                     .to_owned(),
             )),
         }
@@ -201,8 +201,8 @@ impl Prober {
 async fn kill_command(kill: Reply<'static, ()>) {
     match timeout(EXEC_TIMEOUT, kill).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => debug!(%error, "a health check that took too long runs on"),
-        Err(_) => debug!("a health check that took too long does not end"),
+        Ok(Err(error)) => debug!(%error, "can't kill a health check that timed out"),
+        Err(_) => debug!("timed out killing a health check"),
     }
 }
 
@@ -219,7 +219,7 @@ async fn check_http(to: SocketAddr, check: &HttpCheck) -> CheckResult {
         Ok(status) => {
             let is_healthy =
                 check.status.map_or((200..400).contains(&status), |number| number == status);
-            let message = format!("{to}{} answered with status {status}", check.path);
+            let message = format!("{to}{} responded with status {status}", check.path);
             if is_healthy { CheckResult::Passed(message) } else { CheckResult::Failed(message) }
         }
         Err(error) => CheckResult::Failed(format!("{to}: {error}")),

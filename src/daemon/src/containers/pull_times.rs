@@ -48,7 +48,7 @@ impl PullTimes {
         let result =
             tasks::blocking(move || operation(&store).map_err(|error| error.to_string())).await;
         let result = result.map_err(|error| error.to_string()).flatten();
-        result.inspect_err(|error| warn!(error, "the times of pulls are not to be had")).ok()
+        result.inspect_err(|error| warn!(error, "can't access the image pull times")).ok()
     }
 }
 

@@ -33,9 +33,9 @@ pub(crate) async fn reset_connections(runtime: &dyn Runtime, container: Containe
     .await;
     match reset {
         Ok(0) => {}
-        Ok(count) => debug!(%container, count, "connections of a container that ended are reset"),
+        Ok(count) => debug!(%container, count, "reset the connections of an exited container"),
         Err(why) => {
-            debug!(%container, %why, "clients of a container that has ended may wait for its answers")
+            debug!(%container, %why, "can't reset the connections of an exited container; its clients may hang")
         }
     }
 }

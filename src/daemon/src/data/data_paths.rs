@@ -63,7 +63,7 @@ pub(crate) async fn inspect(
 ) -> Option<PathStatus> {
     let located = locate(paths, known_network_paths).await;
     let (network_paths, local_paths) =
-        located.inspect_err(|why| warn!(%why, "what is mounted here is not known")).ok()?;
+        located.inspect_err(|why| warn!(%why, "can't list this node's mounts")).ok()?;
     Some(PathStatus { missing: find_missing(local_paths).await, network_paths })
 }
 
@@ -94,7 +94,7 @@ async fn find_missing(paths: Vec<String>) -> Option<BTreeSet<String>> {
     let missing = timeout(ANSWER_TIMEOUT, check).await.ok().flatten();
     HAS_TIMED_OUT.store(missing.is_none(), Ordering::SeqCst);
     if missing.is_none() {
-        warn!("a disk with containers' data does not answer");
+        warn!("a disk with container data is not responding");
     }
     missing
 }

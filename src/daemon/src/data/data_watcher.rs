@@ -88,7 +88,7 @@ impl DataWatcher {
             }
             last_report = Some((Instant::now(), situation));
             if let Err(why) = self.report(&view, own_records(&view, |_, _| true), true).await {
-                debug!(why, "cannot look at this node's data");
+                debug!(why, "can't check this node's data");
             }
         }
     }
@@ -157,7 +157,7 @@ impl DataWatcher {
             }
         };
         let survey = timeout(ANSWER_TIMEOUT, listed).await;
-        let survey = survey.map_err(|_| "the container runtime does not list its volumes")?;
+        let survey = survey.map_err(|_| "timed out listing the runtime's volumes")?;
         let survey = survey.map_err(|error| error.to_string())?;
         let findings = memory.look_at(&records).await;
         let reported = records.into_iter().filter_map(|(name, record)| {
@@ -246,7 +246,7 @@ impl Memory {
         name: &str,
         probe: impl FnOnce() -> io::Result<Option<DataFinding>> + Send + 'static,
     ) -> io::Result<Option<DataFinding>> {
-        let hangs = || io::Error::new(io::ErrorKind::TimedOut, "its disk does not answer");
+        let hangs = || io::Error::new(io::ErrorKind::TimedOut, "its disk is not responding");
         let permits =
             self.permits.entry(name.to_owned()).or_insert_with(|| Arc::new(Semaphore::new(1)));
         let permit = Arc::clone(permits).try_acquire_owned().map_err(|_| hangs())?;

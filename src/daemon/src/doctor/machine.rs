@@ -122,7 +122,7 @@ pub(super) async fn runtime_facts(
         }
         Ok(Err(error)) => (classify_error(&error), None),
         Err(_) => {
-            let reason = format!("no answer in {} s", RUNTIME_TIMEOUT.as_secs());
+            let reason = format!("no response within {} s", RUNTIME_TIMEOUT.as_secs());
             (RuntimeProbe::Unresponsive(reason), None)
         }
     };

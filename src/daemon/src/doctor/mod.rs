@@ -145,7 +145,7 @@ impl Doctor {
                 .daemon
                 .as_ref()
                 .map(|daemon| data::facts(&daemon.admin.view()))
-                .ok_or_else(|| "no daemon was asked about data".to_owned()),
+                .ok_or_else(|| "checking data requires the daemon".to_owned()),
             backups: self.backup_facts(),
         }
     }
@@ -168,24 +168,24 @@ impl Doctor {
     }
 
     async fn http_facts(&self) -> FactResult<doctor::HttpFacts> {
-        let daemon = self.daemon.as_ref().ok_or("no daemon was asked about routes")?;
+        let daemon = self.daemon.as_ref().ok_or("checking routes requires the daemon")?;
         Ok(http::facts(&daemon.http, &daemon.admin.view(), daemon.clock.now().wall).await)
     }
 
     async fn file_server_facts(&self) -> FactResult<Vec<doctor::FileServerFacts>> {
-        let daemon = self.daemon.as_ref().ok_or("no daemon was asked about volumes")?;
+        let daemon = self.daemon.as_ref().ok_or("checking volumes requires the daemon")?;
         Ok(volumes::facts(&*self.runtime, &daemon.admin.view()).await)
     }
 
     fn backup_facts(&self) -> FactResult<doctor::BackupFacts> {
-        let daemon = self.daemon.as_ref().ok_or("no daemon was asked about backups")?;
+        let daemon = self.daemon.as_ref().ok_or("checking backups requires the daemon")?;
         backups::facts(&daemon.admin.view(), daemon.clock.now().wall)
     }
 
     async fn peer_facts(&self) -> FactResult<Vec<doctor::Peer>> {
         match &self.daemon {
             Some(daemon) => daemon.peer_facts().await,
-            None => Err("no daemon was asked about other members".to_owned()),
+            None => Err("checking other nodes requires the daemon".to_owned()),
         }
     }
 }
@@ -197,7 +197,7 @@ impl api::Doctor for Doctor {
 
     fn check_peer(&self, peer: NodeId) -> BoxFuture<'_, Result<wire::PeerCheck, String>> {
         Box::pin(async move {
-            let daemon = self.daemon.as_ref().ok_or("no daemon knows of other members")?;
+            let daemon = self.daemon.as_ref().ok_or("checking other nodes requires the daemon")?;
             daemon.check_peer(&self.config, peer).await
         })
     }

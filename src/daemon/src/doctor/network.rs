@@ -42,7 +42,7 @@ pub(super) async fn wireguard_facts(config: &Config, mode: MeshMode) -> Wireguar
     let not_checked =
         |reason: String| WireguardFacts { mode, kernel: Err(reason), userspace: Ok(()) };
     if mode == MeshMode::Disabled {
-        return not_checked("it is not wanted".to_owned());
+        return not_checked("the mesh is disabled".to_owned());
     }
     let host = match Namespace::current() {
         Ok(host) if is_root() => host,

@@ -57,7 +57,7 @@ impl DaemonContext {
     pub(super) async fn peer_facts(&self) -> FactResult<Vec<Peer>> {
         let view = self.admin.view();
         if view.cluster.is_none() {
-            return Err("this node is in no cluster".to_owned());
+            return Err("this node is not in a cluster".to_owned());
         }
         let state = &view.state;
         let member_ids = state.nodes().iter().map(|(id, _)| *id);
@@ -142,7 +142,7 @@ impl DaemonContext {
         address: Option<SocketAddr>,
     ) -> FactResult<(String, PeerReport)> {
         let result = timeout(REPORT_TIMEOUT, self.request_peer_check(id, address)).await;
-        let timeout_error = || Err(format!("no answer within {} s", REPORT_TIMEOUT.as_secs()));
+        let timeout_error = || Err(format!("no response within {} s", REPORT_TIMEOUT.as_secs()));
         let (peer_check, sent, received) = result.unwrap_or_else(|_| timeout_error())?;
         // The clock's offset and the round-trip time as in NTP (RFC 5905, section 8).
         let (request_offset, response_offset) =
@@ -155,7 +155,7 @@ impl DaemonContext {
                 .heard_ms
                 .is_some_and(|age_ms| Millis(age_ms) <= DATAGRAM_AGE_MAX),
             machine_id_hash: peer_check.machine,
-            overlay: peer_check.overlay.parse().map_err(|_| "its answer is not understood")?,
+            overlay: peer_check.overlay.parse().map_err(|_| "its response is invalid")?,
             node_prefix: peer_check.node_prefix,
             ahead_ms: i64::midpoint(request_offset, response_offset),
             round_trip: Millis(round_trip_ms),
@@ -185,7 +185,7 @@ impl DaemonContext {
         let (peer_address, device_mtu) = mesh_controller.address_and_mtu(id);
         let measured_mtu = echo::path_mtu(own_address, peer_address, device_mtu).await;
         if let Err(error) = &measured_mtu {
-            tracing::debug!(node = %id, %error, "no echo was sent through the mesh");
+            tracing::debug!(node = %id, %error, "can't send a ping through the mesh");
         }
         Some(MeshPath {
             port: peer_mesh.endpoints.first().map_or(0, SocketAddr::port),
@@ -231,7 +231,7 @@ impl DaemonContext {
         self.probe_by_datagram(peer).await;
         self.next_view().await;
         let view = self.admin.view();
-        let cluster = view.cluster.as_ref().ok_or("this node is in no cluster")?;
+        let cluster = view.cluster.as_ref().ok_or("this node is not in a cluster")?;
         let now = self.clock.now();
         let last_heard = contact_of(Some(cluster), peer).last_datagram;
         Ok(wire::PeerCheck {

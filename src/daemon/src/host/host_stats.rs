@@ -56,7 +56,7 @@ impl HostStats {
     async fn peers(&self) -> Vec<MeshPeer> {
         let Some(mesh) = &self.mesh else { return vec![] };
         let peers = mesh.peers().await.unwrap_or_else(|error| {
-            debug!(%error, "the mesh's device does not tell of its peers");
+            debug!(%error, "can't list the mesh device's peers");
             vec![]
         });
         let view = self.view.borrow().clone();

@@ -112,10 +112,7 @@ fn write_all(queue: &Receiver<QueueItem>, dropped_lines: &AtomicU64) {
         };
         let dropped_lines = dropped_lines.swap(0, Ordering::Relaxed);
         if 0 < dropped_lines {
-            let _ = writeln!(
-                out,
-                "{dropped_lines} lines of the log are lost: where it goes is too slow"
-            );
+            let _ = writeln!(out, "dropped {dropped_lines} log lines: the log output is too slow");
         }
     }
 }

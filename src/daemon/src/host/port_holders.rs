@@ -98,9 +98,9 @@ impl Listeners {
             // The kernel's WireGuard device listens without a process.
             None if protocol == "UDP" && if_nametoindex(MESH).is_ok() => Ok(Holder::Fizz),
             None if is_root() => {
-                Ok(Holder::Other("the kernel, or a process of another namespace".into()))
+                Ok(Holder::Other("the kernel or a process in another namespace".into()))
             }
-            None => Err(format!("it is taken, and {ONLY_ROOT}")),
+            None => Err(format!("it is in use, and {ONLY_ROOT}")),
         }
     }
 

@@ -79,7 +79,7 @@ pub(crate) fn load_stored_sockets() {
     *STORED_SOCKETS.lock().unwrap_or_else(PoisonError::into_inner) = take_inherited_sockets();
     let named = match listen_fds_with_names() {
         Ok(named) => named.filter(|socket| socket.1 == FD_NAME),
-        Err(error) => return warn!(%error, "what the service manager has kept is not taken over"),
+        Err(error) => return warn!(%error, "can't take over the sockets that systemd kept"),
     };
     let mut stored = STORED_SOCKETS.lock().unwrap_or_else(PoisonError::into_inner);
     for (number, _) in named {
@@ -104,13 +104,13 @@ pub(crate) fn store_sockets(sockets: Vec<OwnedFd>) {
     if !descriptors.is_empty()
         && let Err(error) = notify_with_fds(&state, &descriptors)
     {
-        warn!(%error, "names that are asked for while no daemon runs are not answered");
+        warn!(%error, "can't store the DNS sockets in systemd; queries will go unanswered while the daemon is down");
     }
     *STORED_SOCKETS.lock().unwrap_or_else(PoisonError::into_inner) = sockets;
 }
 
 fn notify(state: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(state) {
-        warn!(%error, "the service manager was not told");
+        warn!(%error, "can't notify systemd");
     }
 }

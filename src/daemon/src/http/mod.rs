@@ -199,7 +199,7 @@ impl HttpLoop {
     fn report(&self, state: ProxyState) {
         let before = self.inner.state();
         if let Some(error) = state.error.as_ref().filter(|_| state.error != before.error) {
-            error!(%error, "the HTTP proxy could not be configured; trying again");
+            error!(%error, "can't configure the HTTP proxy; retrying");
         }
         for listener in
             state.listeners.iter().filter(|listener| !before.listeners.contains(listener))

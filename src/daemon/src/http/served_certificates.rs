@@ -53,7 +53,7 @@ impl Inputs {
 impl ServedCertificates {
     pub(super) fn new(vault: Arc<SharedVault>) -> Self {
         let fallback = certificates::fallback_certificate().inspect_err(
-            |error| warn!(%error, "hosts without a certificate get no TLS connection"),
+            |error| warn!(%error, "TLS connections to hosts without a certificate will fail"),
         );
         let fallback = fallback.ok().map(|pem| Certificate { names: vec![], pem });
         let current = Certificates { fallback, ..Certificates::default() };
@@ -109,7 +109,7 @@ impl Opener {
         for (host, digest) in &inputs.challenges {
             match certificates::challenge_certificate(host, digest) {
                 Ok(pem) => all.challenges.push(Certificate { names: vec![host.to_string()], pem }),
-                Err(error) => warn!(%error, %host, "a challenge of the authority is not answered"),
+                Err(error) => warn!(%error, %host, "can't answer the CA's challenge"),
             }
         }
         Ok((opened, all))
@@ -135,7 +135,7 @@ impl Opener {
             Ok(value) => value.map(|value| parse(&value)).transpose(),
         };
         Ok(parsed.unwrap_or_else(|error| {
-            warn!(%error, ?path, "the HTTP proxy goes without a secret");
+            warn!(%error, ?path, "can't load a secret for the HTTP proxy");
             None
         }))
     }

@@ -43,7 +43,7 @@ impl api::Http for HttpController {
                         (status.connections, status.unrouted) = (stats.connections, stats.unrouted);
                         status.routes = stats.routes.into_iter().map(traffic).collect();
                     }
-                    Err(error) => status.error = Some(format!("it does not answer: {error}")),
+                    Err(error) => status.error = Some(format!("it is not responding: {error}")),
                 }
             }
             status

@@ -36,10 +36,10 @@ pub(crate) async fn keep_copies(
         for image in &assigned - &complete {
             match registry.fetch_image(&image.into()).await {
                 Ok(()) => {
-                    debug!(image = image.short(), "this node keeps a copy of an image");
+                    debug!(image = image.short(), "stored a copy of an image");
                     complete.insert(image);
                 }
-                Err(error) => debug!(image = image.short(), %error, "an image was not copied"),
+                Err(error) => debug!(image = image.short(), %error, "can't copy an image"),
             }
         }
         if complete != assigned {

@@ -56,14 +56,14 @@ impl ImageCollector {
             match self.images.collect_garbage(&retained_images(&view.state), GRACE).await {
                 Ok(collected) if collected.bytes == 0 => {}
                 Ok(collected) => {
-                    info!(bytes = collected.bytes, "removed unused images of the cluster")
+                    info!(bytes = collected.bytes, "removed unused cluster images")
                 }
-                Err(error) => warn!(%error, "unused images of the cluster were not removed"),
+                Err(error) => warn!(%error, "can't remove unused cluster images"),
             }
             if let Some(keep) = self.keep
                 && let Err(error) = self.collect_pulled(&view, keep, &mut unused_since).await
             {
-                debug!(%error, "unused images were not removed from the engine");
+                debug!(%error, "can't remove unused images from the engine");
             }
         }
     }

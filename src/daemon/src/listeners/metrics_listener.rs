@@ -10,6 +10,6 @@ use super::tcp_listener;
 /// Serves the metrics until the future is dropped.
 pub(crate) async fn run(address: SocketAddr, backend: DaemonHandle) {
     let listener = tcp_listener::listen(address, "metrics.listen").await;
-    info!(%address, "metrics are served");
+    info!(%address, "serving metrics");
     api::serve_metrics(listener, backend).await;
 }

@@ -21,13 +21,13 @@ use crate::{config::ApiSettings, persistence::disk};
 #[derive(Debug, thiserror::Error)]
 pub enum SocketError {
     /// Another process listens on the socket.
-    #[error("{} is in use by another process: stop it, or set another `api.socket`", .0.display())]
+    #[error("{} is in use by another process; stop it, or change `api.socket`", .0.display())]
     InUse(PathBuf),
     /// The path exists, and is not a socket.
-    #[error("{} is there and is no socket: move it away, or set another `api.socket`", .0.display())]
+    #[error("{} exists and is not a socket; move it, or change `api.socket`", .0.display())]
     NoSocket(PathBuf),
     /// A system call failed.
-    #[error("can't listen on {}: {why}; see `api.socket`", path.display())]
+    #[error("can't listen on {}: {why}; check `api.socket`", path.display())]
     Io {
         /// The file's path.
         path: PathBuf,
@@ -90,13 +90,13 @@ fn group(name: &str) -> Option<Gid> {
         Ok(None) => {
             warn!(
                 group = name,
-                "there is no such group, so only root can use the API; make it with \
-                 `groupadd --system {name}` and restart fizz"
+                "the group does not exist, so only root can use the API; create it with `groupadd --system {name}` and \
+                 restart fizz"
             );
             None
         }
         Err(error) => {
-            warn!(group = name, %error, "the group could not be looked up, so only root can use the API");
+            warn!(group = name, %error, "can't look up the group, so only root can use the API");
             None
         }
     }
@@ -109,7 +109,7 @@ impl ApiSocket {
         let is_own_file =
             std::fs::metadata(&self.path).is_ok_and(|metadata| metadata.ino() == inode);
         if is_own_file && let Err(error) = std::fs::remove_file(&self.path) {
-            warn!(%error, path = %self.path.display(), "the socket's file stays");
+            warn!(%error, path = %self.path.display(), "can't remove the socket file");
         }
     }
 }

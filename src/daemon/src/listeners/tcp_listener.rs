@@ -27,7 +27,7 @@ pub(crate) async fn listen(address: SocketAddr, setting: &'static str) -> TcpLis
             warn!(
                 %address,
                 why = reason(address, &error),
-                "can't listen at `{setting}`; trying again. It must be a free port and an address of this machine"
+                "can't listen on `{setting}`; retrying. It must be a free port on an address of this machine"
             );
             last_error = Some(error.kind());
         }
@@ -40,7 +40,7 @@ fn reason(address: SocketAddr, error: &io::Error) -> String {
     if error.kind() == io::ErrorKind::AddrInUse
         && let Ok(Holder::Other(program)) = port_holders::holder("TCP", address)
     {
-        return format!("the port is taken by {program}");
+        return format!("the port is in use by {program}");
     }
     error.to_string()
 }

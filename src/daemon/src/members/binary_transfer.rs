@@ -51,10 +51,10 @@ impl MemberContext {
     /// Fetches a binary of this size from the other members. Then it deletes the binaries of earlier upgrades.
     pub(crate) async fn fetch_binary(&self, binary: BlobDigest, bytes: u64) -> Result<(), String> {
         if BINARY_BYTES_MAX < bytes {
-            return Err(format!("a program has at most {BINARY_BYTES_MAX} bytes"));
+            return Err(format!("the binary is larger than {BINARY_BYTES_MAX} bytes"));
         }
         let binaries = BinaryStore::at(&self.admin.config().data_dir);
-        let mut last_error = "no other member is alive".to_owned();
+        let mut last_error = "no other node is alive".to_owned();
         for _ in 0..ROUNDS {
             for node in self.living_members() {
                 match self.fetch_remaining(&binaries, node, binary, bytes).await {
@@ -69,13 +69,13 @@ impl MemberContext {
                             .map_err(|error| error.to_string());
                     }
                     Err(why) => {
-                        debug!(%node, %binary, why, "a member did not send the whole program");
+                        debug!(%node, %binary, why, "a node did not send the whole binary");
                         last_error = why;
                     }
                 }
             }
         }
-        Err(format!("no member has sent the program: {last_error}"))
+        Err(format!("can't download the binary from any node: {last_error}"))
     }
 
     /// Fetches the missing bytes of a binary from a member, and appends them to the partial file.
@@ -93,17 +93,17 @@ impl MemberContext {
         let mut stream = self.admin.open_stream(node, Purpose::Binary).await?;
         send(&mut stream, &BinaryRequest { binary: binary.0, offset }).await?;
         let BinaryResponse(remaining) = receive(&mut stream).await?;
-        let mut remaining = remaining.ok_or("it does not have the program")?;
+        let mut remaining = remaining.ok_or("it does not have the binary")?;
         if offset.checked_add(remaining) != Some(bytes) {
-            return Err("its program has another length".to_owned());
+            return Err("its binary has a different size".to_owned());
         }
         let mut chunk = vec![0; CHUNK_BYTES];
         while 0 < remaining {
             let read = timeout(IDLE_TIMEOUT, stream.read(&mut chunk)).await;
-            let read = read.map_err(|_| "it sends nothing any more")?.map_err(io_error)?;
+            let read = read.map_err(|_| "it stopped sending")?.map_err(io_error)?;
             let received =
                 u64::try_from(read).ok().filter(|received| (1..=remaining).contains(received));
-            remaining -= received.ok_or("it has sent another length than it said")?;
+            remaining -= received.ok_or("it sent a different size than it announced")?;
             partial_file
                 .write_all(chunk.get(..read).unwrap_or_default())
                 .await
@@ -138,10 +138,7 @@ pub(super) async fn serve(context: &MemberContext, mut stream: SecureStream) -> 
                 None => stream.shutdown().await,
             }
         };
-        timeout(IDLE_TIMEOUT, sent)
-            .await
-            .map_err(|_| "it takes nothing any more")?
-            .map_err(io_error)?;
+        timeout(IDLE_TIMEOUT, sent).await.map_err(|_| "it stopped receiving")?.map_err(io_error)?;
         if read == 0 {
             return Ok(());
         }

@@ -34,9 +34,9 @@ impl MemberContext {
     ) -> usize {
         let remote = join_all(self.living_members().into_iter().map(|node| async move {
             let result = timeout(CONFIRMATION_TIMEOUT, self.ask(node, purpose, request)).await;
-            let result = result.unwrap_or_else(|_| Err("it took too long".to_owned()));
+            let result = result.unwrap_or_else(|_| Err("timed out".to_owned()));
             result
-                .inspect_err(|why| debug!(%node, %purpose, %why, "a member did not confirm"))
+                .inspect_err(|why| debug!(%node, %purpose, %why, "a node did not confirm"))
                 .is_ok()
         }));
         let (local, remote) = tokio::join!(is_in_time(applied), remote);

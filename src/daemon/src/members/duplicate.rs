@@ -80,10 +80,10 @@ fn describe(config: &Config, cause: String) -> HeldCopy {
 /// Stores that this machine's node, which has this name, runs at another address.
 fn mark(config: &Config, name: &str, running_at: IpAddr) -> HeldCopy {
     let cause = format!(
-        "this machine has a copy of the data directory of node `{name}`, which already runs at {running_at}"
+        "this machine has a copy of the data directory of node `{name}`, which is already running at {running_at}"
     );
     if let Err(error) = disk::write_durably(&marker_path(config), cause.as_bytes(), 0o600) {
-        error!(%error, "could not store that this machine is a copy; it is checked again instead");
+        error!(%error, "can't record that this machine is a copy; it will be checked again");
     }
     describe(config, cause)
 }
@@ -99,7 +99,7 @@ impl Hold {
     ) {
         let Self { copy, check } = self;
         let (detail, hint) =
-            (format!("{}, so Fizz does nothing here", copy.cause), copy.ways_out().join("; "));
+            (format!("{}, so Fizz is inactive here", copy.cause), copy.ways_out().join("; "));
         error!("{detail}: {hint}");
         // A WireGuard device with the node's key would take traffic away from the node.
         mesh::remove_stale_mesh(config).await;
@@ -125,7 +125,7 @@ impl Hold {
                 ticks.tick().await;
                 systemd::alive();
                 if held_copy(config).is_none() {
-                    return info!("{} was removed; the node starts", copy.marker);
+                    return info!("{} was removed; starting the node", copy.marker);
                 }
             }
         };

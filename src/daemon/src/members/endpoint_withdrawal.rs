@@ -35,7 +35,7 @@ impl MemberContext {
             None => usize::from(!is_in_time(withdrawn).await),
         };
         if missing != 0 {
-            warn!(%container, missing, "the container is stopped although some nodes may still route clients to it");
+            warn!(%container, missing, "stopping the container although some nodes may still route clients to it");
         }
     }
 

@@ -53,7 +53,7 @@ pub(super) async fn introduce(
         Err(why) => return sync::send(&mut stream, &JoinResponse::Refused(why)).await,
     }
     let admin = &context.admin;
-    let credentials = admin.credentials().ok_or("this node is in no cluster")?;
+    let credentials = admin.credentials().ok_or("this node is not in a cluster")?;
     let (id, name) = (credentials.id.0, credentials.name.clone());
     let secrets_key_file = admin.stored_vault().map_err(|error| error.to_string())?;
     let welcome = Welcome::new(id, name, &admin.keys(), &secrets_key_file);
@@ -84,19 +84,19 @@ async fn admit(
                     String::new()
                 };
                 return Err(format!(
-                    "the token has expired: get a new one from `fizz token create`{skew}"
+                    "the token has expired; get a new one with `fizz token create`{skew}"
                 ));
             }
             admin.check_token(&fields)?;
             Some((fields.id, fields.uses))
         }
         Credential::Secret { .. } => None,
-        Credential::Member { .. } => return Err("a member need not join".to_owned()),
+        Credential::Member { .. } => return Err("the node is already a member".to_owned()),
     };
     let clock_difference = now.0.abs_diff(join_request.clock);
     if CLOCK_DIFFERENCE_MS_MAX < clock_difference {
         return Err(format!(
-            "the clocks do not agree{}",
+            "the clocks are out of sync{}",
             describe_clock_difference(clock_difference)
         ));
     }
@@ -120,8 +120,7 @@ async fn admit(
 fn describe_clock_difference(clock_difference: u64) -> String {
     let seconds = clock_difference / 1000;
     format!(
-        "; this node's clock and that of the cluster are {seconds} s apart: set them (`timedatectl`, \
-         chrony)"
+        "; this node's clock and the cluster's are {seconds} s apart; synchronize them (`timedatectl`, chrony)"
     )
 }
 
@@ -156,12 +155,12 @@ pub(super) async fn join(
         JoinResponse::Refused(why) => return Err(why),
         JoinResponse::Welcome(welcome) => welcome,
     };
-    let keys = welcome.keys().ok_or("the cluster told no keys")?;
+    let keys = welcome.keys().ok_or("the cluster sent no keys")?;
     let name = welcome.name.clone();
     if admin.config().cluster.name.as_deref().is_some_and(|configured| configured != name) {
         return Err(format!(
-            "the cluster is named `{name}`, and `cluster.name` here says otherwise: leave that out of \
-             this node's configuration"
+            "the cluster is named `{name}`, which does not match `cluster.name`; remove that key from this node's \
+             configuration"
         ));
     }
     let updates = receive_state(&mut stream, writer, admin.clock().now().wall).await?;
@@ -190,7 +189,7 @@ async fn receive_state(
         let writes = match sync::receive_step(stream).await? {
             SyncStep::Writes(writes, newer) if newer.is_empty() => writes,
             SyncStep::Writes(..) => {
-                let why = "the cluster has records that this fizz can't read: upgrade fizz";
+                let why = "the cluster has records that this version can't read; upgrade fizz";
                 return Err(why.to_owned());
             }
             SyncStep::Ended(fetched) => break fetched,
@@ -210,7 +209,7 @@ async fn receive_state(
             Ok(updates)
         }
         Fetched::Full(_) | Fetched::Delta(_) | Fetched::Partial(..) => {
-            Err("the state did not come whole: try again".to_owned())
+            Err("the cluster state arrived incomplete; try again".to_owned())
         }
     }
 }

@@ -80,8 +80,8 @@ async fn ask_members<Response: Future<Output = Result<Key, String>>>(
                 pending.remove(&node);
                 match response {
                     Ok(Ok(key)) => return Some(key),
-                    Ok(Err(why)) => debug!(%node, why, "a member does not give the lock's key"),
-                    Err(_) => debug!(%node, "a member does not answer for the lock's key"),
+                    Ok(Err(why)) => debug!(%node, why, "can't get the lock key from a node"),
+                    Err(_) => debug!(%node, "a request for the lock key timed out"),
                 }
             }
         }
@@ -98,7 +98,7 @@ impl ClusterHandle {
         let mut stream = self.open_stream(node, Purpose::LockKey).await?;
         send(&mut stream, &LockKeyRequest(lock.0)).await?;
         let LockKeyResponse(key) = receive(&mut stream).await?;
-        key.map(Zeroizing::new).ok_or_else(|| "it does not have it".to_owned())
+        key.map(Zeroizing::new).ok_or_else(|| "it does not have the key".to_owned())
     }
 }
 

@@ -70,8 +70,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 pub enum MembersError {
     /// The port is in use, or this machine does not have the address.
     #[error(
-        "can't listen for other members at {address} ({protocol}): {why}; set `cluster.listen` to a free \
-         port and an address of this machine"
+        "can't listen for other nodes on {address} ({protocol}): {why}; set `cluster.listen` to a free port on an \
+         address of this machine"
     )]
     Listen {
         /// The address.
@@ -152,7 +152,7 @@ async fn receive_datagrams(socket: Arc<UdpSocket>, datagrams: mpsc::Sender<(Sock
             }
             Ok(_) => {}
             // An ICMP error for an earlier datagram.
-            Err(error) => debug!(%error, "no datagram"),
+            Err(error) => debug!(%error, "can't receive a datagram"),
         }
     }
 }
@@ -161,7 +161,7 @@ impl MemberClient {
     /// Sends a datagram. Drops it if the socket's buffer is full.
     pub(super) fn send(&self, to: SocketAddr, datagram: &[u8]) {
         if let Err(error) = self.socket.try_send_to(datagram, to) {
-            debug!(%to, %error, "a datagram was not sent");
+            debug!(%to, %error, "can't send a datagram");
         }
     }
 
@@ -173,7 +173,7 @@ impl MemberClient {
             let fetched = match sync::fetch(&context, fetch).await {
                 Ok(fetched) => Some(fetched),
                 Err(error) => {
-                    debug!(node = %from, %error, "the state was not fetched");
+                    debug!(node = %from, %error, "can't fetch the state");
                     None
                 }
             };
@@ -187,7 +187,7 @@ impl MemberClient {
         self.requests.spawn("unwrap", async move {
             let key = context.admin.unwrap_key(epoch, &sealed).await;
             if let Err(error) = &key {
-                warn!(%epoch, %error, "one of the cluster's keys is not for this node");
+                warn!(%epoch, %error, "can't decrypt a cluster key");
             }
             context.send_event(Event::KeyUnwrapped(epoch, key.ok())).await;
         });
@@ -206,7 +206,7 @@ impl MemberClient {
         let context = self.context.clone();
         self.requests.spawn("vault", async move {
             if let Err(error) = context.admin.open_vault(opened).await {
-                error!(error, "the vault of the cluster's secrets was not opened");
+                error!(error, "can't open the cluster's secrets vault");
             }
         });
     }
@@ -216,9 +216,9 @@ impl MemberClient {
         let context = self.context.clone();
         self.requests.spawn("rotate", async move {
             match context.admin.rotate().await {
-                Ok(epoch) => info!(%epoch, "rotated the cluster's key, as a removed node had it"),
+                Ok(epoch) => info!(%epoch, "rotated the cluster key because a removed node had it"),
                 Err(error) => {
-                    warn!(%error, "can't rotate the cluster's key, which a removed node has")
+                    warn!(%error, "can't rotate the cluster key, which a removed node still has")
                 }
             }
         });
@@ -229,7 +229,7 @@ impl MemberClient {
         let context = self.context.clone();
         self.requests.spawn("wrap", async move {
             if let Err(error) = context.admin.wrap_key(epoch, node, &age_recipient).await {
-                warn!(%epoch, %node, %error, "a member did not get one of the cluster's keys");
+                warn!(%epoch, %node, %error, "can't share a cluster key with a node");
             }
         });
     }
@@ -263,7 +263,7 @@ async fn accept_next(
     let tcp = match listener.accept().await {
         Ok((tcp, _)) => tcp,
         Err(error) => {
-            debug!(%error, "no connection");
+            debug!(%error, "can't accept a connection");
             return tokio::time::sleep(ACCEPT_PAUSE).await;
         }
     };
@@ -286,7 +286,7 @@ async fn serve(
     drop(handshake_permit);
     let (secure_stream, peer, preamble) = match accepted {
         Ok(accepted) => accepted,
-        Err(error) => return debug!(%error, "a stream was not taken"),
+        Err(error) => return debug!(%error, "can't accept a stream"),
     };
     let result = match preamble.purpose {
         Purpose::Join => join::introduce(&context, secure_stream, &peer, &preamble).await,
@@ -327,7 +327,7 @@ async fn serve(
         | Purpose::Images
         | Purpose::Presence
         | Purpose::LockKey
-        | Purpose::ConfirmOrder => Err("it is no member".to_owned()),
+        | Purpose::ConfirmOrder => Err("it is not a member".to_owned()),
     };
     if let Err(error) = result {
         debug!(node = %peer.id, %error, "a stream ended early");

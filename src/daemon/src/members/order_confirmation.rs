@@ -56,7 +56,7 @@ impl MemberContext {
         let applied = self.http.wait_until_applied(|view| request.is_known_in(view));
         let missing = self.confirm_with_all(Purpose::ConfirmOrder, &request, applied).await;
         if missing != 0 {
-            warn!(%host, missing, "some nodes have not confirmed the claim to a certificate's order");
+            warn!(%host, missing, "some nodes did not confirm the claim on a certificate order");
         }
     }
 }

@@ -46,7 +46,7 @@ pub(super) async fn fetch(context: &MemberContext, fetch: Fetch) -> Result<Fetch
                 context.send_event(Event::WritesFetched(fetch.from, writes)).await;
             }
             SyncStep::Ended(fetched) => {
-                let why = "it has records that this fizz can't read: upgrade fizz";
+                let why = "it has records that this version can't read; upgrade fizz";
                 return fetched.without_writes(skipped_writes).ok_or_else(|| why.to_owned());
             }
             SyncStep::Refused(why) => return Err(why),
@@ -67,7 +67,7 @@ pub(super) async fn serve(
 ) -> Result<(), String> {
     let sync_request: SyncRequest = receive(&mut stream).await?;
     if context.admin.has_uncommitted_view() {
-        let why = "the disk of this node takes no writes: it has nothing durable to tell";
+        let why = "this node's disk is not writable, so it has no durable state to send";
         return send(&mut stream, &SyncResponse::Refused(why.to_owned())).await;
     }
     let seen = sync_request.version_vector().map_err(|error| error.to_string())?;
@@ -124,13 +124,13 @@ pub(super) async fn send(
 ) -> Result<(), String> {
     match timeout(IDLE_TIMEOUT, write_message(stream, message, MESSAGE_BYTES_MAX)).await {
         Ok(sent) => sent.map_err(|error| error.to_string()),
-        Err(_) => Err("the other side takes nothing any more".to_owned()),
+        Err(_) => Err("the peer stopped receiving".to_owned()),
     }
 }
 
 pub(super) async fn receive<M: DeserializeOwned>(stream: &mut SecureStream) -> Result<M, String> {
     match timeout(IDLE_TIMEOUT, read_message(stream, MESSAGE_BYTES_MAX)).await {
         Ok(message) => message.map_err(|error| error.to_string()),
-        Err(_) => Err("the other side says nothing any more".to_owned()),
+        Err(_) => Err("the peer stopped sending".to_owned()),
     }
 }

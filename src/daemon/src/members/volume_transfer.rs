@@ -198,7 +198,7 @@ impl MemberContext {
             self.expects(volume, sender) && pass.is_none_or(|pass| pass.standby_copy_ms == copy)
         };
         let agreed = timeout(RECORD_TIMEOUT, self.until(agrees)).await;
-        agreed.map_err(|_| format!("it has not heard that it gets a copy of `{volume}`"))
+        agreed.map_err(|_| format!("it is not expecting a copy of `{volume}`"))
     }
 
     /// Locks a volume that this node could take from the sender.
@@ -236,7 +236,7 @@ impl MemberContext {
         for name in names {
             let mut keys = view.state.services().iter().map(|(key, _)| key);
             let service = keys.find(|key| key.to_string() == *name).cloned();
-            let service = service.ok_or_else(|| format!("it has not heard of service {name}"))?;
+            let service = service.ok_or_else(|| format!("it does not know service {name}"))?;
             let (reply, result) = oneshot::channel();
             // If the daemon stops, the reply is dropped.
             drop(self.start_checks.send(StartCheck { service, data: data.clone(), reply }).await);
@@ -298,7 +298,7 @@ impl MemberContext {
 
 fn needs_upgrade(node: &str) -> String {
     format!(
-        "{node} runs Fizz 0.2, which cannot verify copies: upgrade it with `fizz cluster upgrade`"
+        "{node} runs Fizz 0.2, which cannot verify copies; upgrade it with `fizz cluster upgrade`"
     )
 }
 

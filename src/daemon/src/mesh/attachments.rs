@@ -100,7 +100,7 @@ impl Attachments {
             configured.ok().and_then(|configured| configured.ok()?.get(&address).copied());
         let Some(has_ipv6) = has_ipv6 else {
             return Err(format!(
-                "this node's network is not ready for {address}: its log says why"
+                "this node's network is not ready for {address}; check the daemon's log"
             ));
         };
         let namespace = Namespace::open(namespace_path).map_err(|error| error.to_string())?;

@@ -71,11 +71,12 @@ impl MeshDevice {
         let mtu = config.network.mtu.unwrap_or(default_mtu);
         host::enable_forwarding().map_err(MeshError::Forwarding)?;
         match (&device, degraded) {
-            (Device::Kernel, _) => info!(mtu, "the mesh is the kernel's WireGuard"),
-            (Device::Userspace(_), false) => info!(mtu, "the mesh is a WireGuard process"),
+            (Device::Kernel, _) => info!(mtu, "the mesh uses kernel WireGuard"),
+            (Device::Userspace(_), false) => info!(mtu, "the mesh uses userspace WireGuard"),
             (Device::Userspace(_), true) => warn!(
                 mtu,
-                "the mesh is a WireGuard process, as this kernel has no WireGuard: it is slower; install a kernel with the module `wireguard`"
+                "the mesh uses userspace WireGuard, which is slower, because the kernel has no WireGuard; install a \
+                 kernel with the `wireguard` module"
             ),
         }
         Ok(Self {
@@ -105,12 +106,12 @@ impl MeshDevice {
             tasks::blocking(move || identity::load_or_create_mesh_key(&data_dir, key_epoch)).await;
         match new_key {
             Ok(Ok(key)) => {
-                info!(epoch = %key_epoch, "the mesh's device has another key");
+                info!(epoch = %key_epoch, "rotated the mesh device's key");
                 *self.key.lock().unwrap_or_else(PoisonError::into_inner) = key;
                 return true;
             }
-            Ok(Err(error)) => warn!(%error, "the mesh's device keeps its key"),
-            Err(error) => warn!(%error, "the mesh's device keeps its key"),
+            Ok(Err(error)) => warn!(%error, "can't rotate the mesh device's key"),
+            Err(error) => warn!(%error, "can't rotate the mesh device's key"),
         }
         false
     }

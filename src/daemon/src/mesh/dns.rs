@@ -116,7 +116,7 @@ impl DnsService {
             server.run(server_stop).await;
             drop(stopped_sender);
         });
-        info!(?addresses, "the DNS server for containers runs");
+        info!(?addresses, "serving DNS for containers");
         self.server = Some(RunningServer { addresses, zone, looping_resolvers, stop, stopped });
         Ok(())
     }

@@ -141,7 +141,7 @@ impl PeerStates {
                 report.peers_without_direct_path.insert(peer.node);
             }
             if has_no_path != had_no_path {
-                info!(node = %peer.node, directly = !has_no_path, "the path to a member's device has changed");
+                info!(node = %peer.node, directly = !has_no_path, "the mesh path to a node has changed");
             }
         }
         Some(report)
@@ -159,15 +159,15 @@ impl PeerStates {
 }
 
 async fn set_endpoint(device: &MeshDevice, mesh: &Mesh, peer: &Peer, endpoint: SocketAddr) {
-    debug!(node = %peer.node, %endpoint, "another endpoint is tried");
+    debug!(node = %peer.node, %endpoint, "trying another endpoint");
     if let Err(error) = device.set_endpoint(mesh, peer.key, endpoint).await {
-        debug!(node = %peer.node, %error, "the endpoint was not tried");
+        debug!(node = %peer.node, %error, "can't set the endpoint");
     }
 }
 
 async fn send_echo_request(from: Ipv6Addr, to: Ipv6Addr, node: NodeId) {
     if let Err(error) = echo::send_echo_request(from, to).await {
-        debug!(%node, %error, "the member was not asked for an echo");
+        debug!(%node, %error, "can't ping the node");
     }
 }
 

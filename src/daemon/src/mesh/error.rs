@@ -19,10 +19,10 @@ pub enum MeshError {
     #[error(transparent)]
     Firewall(#[from] FirewallError),
     /// The published ports could not be updated.
-    #[error("published ports could not be updated: {0}")]
+    #[error("can't update published ports: {0}")]
     Ingress(#[from] IngressProgramsError),
     /// The DNS server does not run.
-    #[error("the DNS server for containers does not run: {0}")]
+    #[error("can't start the DNS server for containers: {0}")]
     Dns(#[from] DnsError),
     /// The device's key could not be read or created.
     #[error(transparent)]
@@ -31,6 +31,6 @@ pub enum MeshError {
     #[error(transparent)]
     Disk(#[from] DiskError),
     /// IP forwarding could not be enabled.
-    #[error("can't have this host forward packets: {0}")]
+    #[error("can't enable IP forwarding: {0}")]
     Forwarding(std::io::Error),
 }

@@ -59,7 +59,7 @@ impl FirewallTables {
         }
         self.generation = generation;
         if matches!(firewall::table_exists(), Ok(false)) {
-            warn!("the firewall's tables were taken away; they are set again");
+            warn!("the firewall tables were removed; restoring them");
             self.rules = None;
             return true;
         }

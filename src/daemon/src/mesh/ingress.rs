@@ -66,13 +66,13 @@ impl IngressPrograms {
     /// Loads the programs. If that fails, the firewall forwards all ports.
     pub(super) async fn open(driver: IngressDriver) -> Self {
         if driver == IngressDriver::Firewall {
-            info!("published ports are carried by the firewall, as `network.ingress` says");
+            info!("published ports use the firewall, as set by `network.ingress`");
             remove_programs();
             return Self::default();
         }
         match tasks::blocking(load_programs).await {
             Ok(Ok((programs, host_netns_cookie, without_socket_programs))) => {
-                info!("published ports are carried by programs in the kernel");
+                info!("published ports use eBPF");
                 Self {
                     programs: Some(programs),
                     host_netns_cookie,
@@ -89,7 +89,7 @@ impl IngressPrograms {
     }
 
     fn without_programs(reason: &str) -> Self {
-        warn!(%reason, "published ports are carried by the firewall, slower and without the clients' addresses");
+        warn!(%reason, "published ports use the firewall, which is slower and hides client addresses");
         Self { degraded: Some(reason.to_owned()), ..Self::default() }
     }
 
@@ -114,7 +114,7 @@ impl IngressPrograms {
         };
         let result = programs.stats().and_then(|stats| Ok((stats, programs.dropped()?)));
         let (stats, dropped) = result.unwrap_or_else(|error| {
-            warn!(%error, "the statistics of published ports cannot be read");
+            warn!(%error, "can't read the statistics of published ports");
             <_>::default()
         });
         IngressSnapshot { pools, uses_programs: true, degraded: None, port_holders, stats, dropped }
@@ -190,7 +190,7 @@ impl IngressPrograms {
         if !removed.is_empty()
             && let Err(error) = udp_flows::end_flows(host, &removed).await
         {
-            warn!(%error, "programs of this host may go on sending datagrams to a replica that takes none");
+            warn!(%error, "local processes may keep sending datagrams to a replica that no longer accepts them");
         }
     }
 
@@ -249,7 +249,7 @@ impl IngressPrograms {
     /// Removes flows that ended a while ago.
     pub(super) fn remove_ended_flows(&mut self) {
         if let Some(Err(error)) = self.programs.as_mut().map(Ingress::remove_ended_flows) {
-            warn!(%error, "ended connections are not removed from the flow table");
+            warn!(%error, "can't remove closed connections from the flow table");
         }
     }
 
@@ -306,7 +306,7 @@ pub(super) fn udp_backends(
 /// Removes the programs of an earlier daemon, which would continue with an old configuration.
 fn remove_programs() {
     if let Err(error) = Ingress::remove() {
-        error!(%error, "the eBPF programs of an earlier daemon could not be removed");
+        error!(%error, "can't remove a previous daemon's eBPF programs");
     }
 }
 
@@ -328,13 +328,13 @@ fn load_programs() -> Result<(Ingress, u64, bool), IngressError> {
     let failure = match cgroup_mount().map(|path| programs.attach_to_cgroup(&path)) {
         Some(Ok(())) => None,
         Some(Err(error)) => Some(error.to_string()),
-        None => Some("no control groups of version 2 are mounted".to_owned()),
+        None => Some("cgroup v2 is not mounted".to_owned()),
     };
     if let Some(reason) = &failure {
-        warn!(%reason, "the firewall carries what this host itself sends to published ports");
+        warn!(%reason, "this host's own connections to published ports use the firewall");
     }
     if let Err(error) = programs.attach_to_listeners() {
-        warn!(%error, "a local replica that stops listening is noticed only once it refuses a connection");
+        warn!(%error, "a local replica that stops listening is only detected when it refuses a connection");
     }
     Ok((programs, host_netns_cookie, failure.is_some()))
 }

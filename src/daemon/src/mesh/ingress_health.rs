@@ -46,7 +46,7 @@ impl MeshController {
                 _ = probes.tick() => self.probe_ejected_backends(&mut probe_offset).await,
             };
             if let Err(error) = result {
-                warn!(%error, "the health of published replicas is not updated");
+                warn!(%error, "can't update the health of published replicas");
             }
         }
     }

@@ -111,7 +111,7 @@ impl MeshController {
             Ok(None) => return false,
             Err(error) => {
                 // The container may have just ended.
-                debug!(%error, %container, "the container's sockets cannot be read");
+                debug!(%error, %container, "can't read the container's sockets");
                 return false;
             }
         };

@@ -233,7 +233,7 @@ impl MeshController {
                     let error = error.to_string();
                     // Logged once, not for each attempt.
                     if applied.last_error.as_ref() != Some(&error) {
-                        error!(%error, "the mesh's network could not be configured; trying again");
+                        error!(%error, "can't configure the mesh; retrying");
                     }
                     applied.last_error = Some(error);
                 }
@@ -383,7 +383,7 @@ impl MeshController {
         if let Err(error) =
             teardown::remove_from_kernel(&self.0.device.implementation, &self.0.host).await
         {
-            warn!(%error, "the mesh was not removed completely");
+            warn!(%error, "can't remove the mesh completely");
         }
     }
 }

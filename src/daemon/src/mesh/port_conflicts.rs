@@ -81,13 +81,15 @@ impl PortConflicts {
             let (number, protocol) = (port.port, port.protocol.name());
             let is_runtime = is_runtime(&port);
             if is_runtime {
-                debug!(port = number, protocol, %program, "a container outside the mesh has a published port until it is replaced");
+                debug!(port = number, protocol, %program, "a container outside the mesh holds a published port until it \
+                     is replaced");
             } else {
                 error!(
                     port = number,
                     protocol,
                     %program,
-                    "a published port of this node is taken: what comes to it here goes to no replica; stop that program, or publish another port"
+                    "a published port is in use on this node, so its traffic here reaches no replica; stop that \
+                     program, or publish another port"
                 );
             }
             self.holders.insert(port, PortHolder { program, is_runtime, stopped_at: None });
@@ -121,7 +123,7 @@ async fn find_holders(
         ports.into_iter().partition(|port| member_ports.contains(&(port.protocol, port.port)));
     let held_by_fizz = used_by_fizz
         .into_iter()
-        .map(|port| (port, "Fizz itself, for what members say to each other".to_owned()));
+        .map(|port| (port, "Fizz itself, for traffic between nodes".to_owned()));
     if others.is_empty() {
         return held_by_fizz.collect();
     }

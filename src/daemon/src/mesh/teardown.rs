@@ -20,9 +20,9 @@ pub(crate) async fn remove_stale_mesh(config: &Config) {
     if !matches!(firewall::table_exists(), Ok(true)) {
         return;
     }
-    info!("removing what is left of a mesh that this node is not in any more");
+    info!("cleaning up a mesh that this node is no longer in");
     if let Err(error) = remove_mesh(config).await {
-        warn!(%error, "the mesh was not removed completely");
+        warn!(%error, "can't remove the mesh completely");
     }
 }
 

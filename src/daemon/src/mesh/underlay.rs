@@ -45,7 +45,7 @@ pub(super) struct UnderlayWatch {
 impl UnderlayWatch {
     pub(super) fn new(host: &Namespace, settings: ClusterSettings, plan: AddressLayout) -> Self {
         let address_changes = AddressChanges::new(host)
-            .inspect_err(|error| warn!(%error, "changes of addresses are noticed later"));
+            .inspect_err(|error| warn!(%error, "address changes will be detected late"));
         Self {
             settings,
             plan,

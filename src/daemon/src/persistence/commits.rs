@@ -171,7 +171,7 @@ impl<T> Commits<T> {
         let rows = Arc::make_mut(&mut outage.rows);
         match self.store.encode_rows(&updates) {
             Ok(new_rows) => rows.extend(new_rows.into_iter().map(|row| (row.key.clone(), row))),
-            Err(error) => warn!(%error, "a change is lost"),
+            Err(error) => warn!(%error, "dropped a change that can't be encoded"),
         }
         outage.is_removal_attempt = std::mem::take(&mut outage.has_pending_removal);
         let (rows, bytes) = (Arc::clone(&outage.rows), outage.failed.bytes);
@@ -260,7 +260,7 @@ impl<T> Commits<T> {
         if outage.is_removal_attempt {
             self.suspended = Some((outage.failed, Instant::now() + RETRY_INTERVAL));
         } else {
-            info!("the disk takes writes again");
+            info!("the disk is writable again");
         }
     }
 

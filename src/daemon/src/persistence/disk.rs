@@ -33,7 +33,7 @@ pub enum DiskError {
     },
     /// Another daemon uses the directory.
     #[error(
-        "another fizz daemon{holder} uses {}: stop it, or give this one its own `data_dir`", path.display()
+        "another fizz daemon{holder} is using {}; stop it, or give this one its own `data_dir`", path.display()
     )]
     InUse {
         /// The directory's path.
@@ -61,7 +61,7 @@ pub(crate) fn make_directory(path: &Path, mode: u32) -> Result<(), DiskError> {
         }
         std::fs::set_permissions(path, Permissions::from_mode(mode))
     };
-    make().map_err(DiskError::io("make the directory", path))
+    make().map_err(DiskError::io("create the directory", path))
 }
 
 /// Reads a file. `None` if it does not exist.
@@ -196,7 +196,7 @@ impl DirectoryLock {
         };
         // The process id is only for the error message of a second daemon, so a full disk is no reason to fail.
         if let Err(error) = write_pid() {
-            warn!(%error, path = %path.display(), "the lock does not say whose it is");
+            warn!(%error, path = %path.display(), "can't write the process id to the lock file");
         }
         Ok(Self { _file: file })
     }

@@ -19,8 +19,8 @@ pub enum StoreError {
     },
     /// The file is damaged.
     #[error(
-        "{} is damaged ({why}). It was left as it is and no container was touched. Restore it from a \
-         backup; or move it away, start again and `fizz up` each project again", path.display()
+        "{} is damaged ({why}). It was left unchanged and no container was touched. Restore it from a backup, or move \
+         it elsewhere, restart fizz and run `fizz up` for each project", path.display()
     )]
     Damaged {
         /// The file.
@@ -30,8 +30,8 @@ pub enum StoreError {
     },
     /// The state belongs to another cluster than the configuration says.
     #[error(
-        "{} belongs to the cluster `{stored}`, and `cluster.name` says `{configured}`: set the name \
-         back, or give the other cluster its own `data_dir`", path.display()
+        "{} belongs to the cluster `{stored}`, but `cluster.name` is `{configured}`; change the name back, or give the \
+         other cluster its own `data_dir`", path.display()
     )]
     OtherCluster {
         /// The file.
@@ -43,8 +43,8 @@ pub enum StoreError {
     },
     /// A row that this version cannot read or write.
     #[error(
-        "{} has a row that can't be used: {why}. It was left as it is and no container was touched. \
-         If upgrading fizz doesn't help, restore it from a backup; or move it away and start again",
+        "{} has a row that can't be used: {why}. It was left unchanged and no container was touched. If upgrading fizz \
+         doesn't help, restore it from a backup, or move it elsewhere and restart fizz",
         path.display()
     )]
     Row {

@@ -134,7 +134,7 @@ impl Store {
     pub fn credentials(&self) -> Result<Option<Credentials>, StoreError> {
         let Some(id) = self.optional_local_value(CLUSTER_ID)? else { return Ok(None) };
         let id: [u8; 16] =
-            id.try_into().map_err(|_| self.damaged_error("the cluster's id has a wrong length"))?;
+            id.try_into().map_err(|_| self.damaged_error("the cluster id has the wrong length"))?;
         let keys = self.keys()?;
         let id = ClusterId(u128::from_be_bytes(id));
         Ok(Some(Credentials { id, name: self.cluster_name()?, keys }))
@@ -184,7 +184,7 @@ impl Store {
         let last = last.map_or(0, u32::from_be_bytes);
         let incarnation = u32::try_from(now.0 / 1000).unwrap_or(0).max(last.saturating_add(1));
         if let Err(error) = self.write_local(|local| put_incarnation(local, incarnation)) {
-            warn!(%error, "the start of this daemon was not noted");
+            warn!(%error, "can't record the daemon's start");
             // Waits for the next second, so that the next start gets a higher number.
             std::thread::sleep(Duration::from_millis(1_000 - now.0 % 1_000));
             *self.unsaved_incarnation.lock().unwrap_or_else(PoisonError::into_inner) =
@@ -311,7 +311,7 @@ impl Store {
     fn load(&self) -> Result<ClusterState, StoreError> {
         let writer = self.local_value(WRITER_ID)?.try_into().map(u64::from_be_bytes);
         let writer =
-            writer.map_err(|_| self.damaged_error("the replica's id has a wrong length"))?;
+            writer.map_err(|_| self.damaged_error("the replica id has the wrong length"))?;
         let mut state = ClusterState::new(WriterId(writer));
         let open = |database: &Database| -> Result<_, redb::Error> {
             Ok(database.begin_read()?.open_table(STATE)?)

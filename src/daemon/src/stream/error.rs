@@ -14,7 +14,7 @@ pub(super) const ACCEPTED: u8 = 0xf1;
 
 /// The error of opening a stream to an address.
 #[derive(Debug, thiserror::Error)]
-#[error("can't open a stream to {address}: {why}")]
+#[error("can't connect to {address}: {why}")]
 pub struct DialError {
     /// The address.
     pub address: String,
@@ -26,79 +26,73 @@ pub struct DialError {
 #[derive(Debug, thiserror::Error)]
 pub enum DialProblem {
     /// The text is not an address.
-    #[error("{0}: write it as HOST:PORT or [IPv6]:PORT")]
+    #[error("{0}; write it as HOST:PORT or [IPv6]:PORT")]
     InvalidAddress(String),
     /// The host name does not resolve.
-    #[error("its name does not resolve ({0}): check its spelling, or use an IP address")]
+    #[error("its name does not resolve ({0}); check the spelling, or use an IP address")]
     UnresolvedName(String),
     /// The connection was refused: nothing listens on the port.
-    #[error("nothing listens there: check address and port, and that `fizz daemon` runs there")]
+    #[error("connection refused; check the address and port, and that `fizz daemon` runs there")]
     Refused,
     /// The connection timed out.
     #[error(
-        "no answer: check the address, that the machine runs, and that no firewall is in between"
+        "connection timed out; check the address, that the machine is up, and that no firewall blocks it"
     )]
     ConnectTimeout,
     /// There is no route to the address.
-    #[error("there is no route to it ({0}): check the address and this machine's network")]
+    #[error("no route to host ({0}); check the address and this machine's network")]
     NoRoute(io::Error),
     /// Another error of the operating system.
-    #[error("the system would not connect: {0}")]
+    #[error("the connection failed: {0}")]
     System(io::Error),
     /// Another program listens there.
-    #[error("what answers there is not a fizz: check the port")]
+    #[error("the server is not a Fizz node; check the port")]
     NotFizz,
     /// The node speaks another version of the protocol.
     #[error(
-        "the fizz there speaks another version of this protocol than {WIRE_VERSION}, which is spoken \
-         here: bring both to one version of fizz"
+        "that node does not use protocol version {WIRE_VERSION}, as this one does; run the same version of fizz on both"
     )]
     OtherVersion,
     /// The node belongs to another cluster.
     #[error(
-        "the node there is of another cluster: check the address, or get a token of that cluster"
+        "that node belongs to another cluster; check the address, or get a token for that cluster"
     )]
     OtherCluster,
     /// The node does not have the cluster's key of this epoch (generation).
     #[error(
-        "the node there does not know key {0} of the cluster, as keys were changed: to join, get a new token \
-         from `fizz token create`"
+        "that node does not have cluster key {0}, because the keys were rotated; to join, get a new token with `fizz \
+         token create`"
     )]
     UnknownEpoch(Epoch),
     /// The node has too many handshakes under way.
-    #[error("too many nodes connect there at once: try again in a few seconds")]
+    #[error("too many nodes are connecting to it; try again in a few seconds")]
     Busy,
     /// The node refused with a code that this version does not know.
-    #[error(
-        "the node there refused for a reason that only a newer fizz knows ({0}): upgrade fizz here"
-    )]
+    #[error("that node refused with a code from a newer version ({0}); upgrade fizz on this node")]
     Unknown(u8),
     /// The node closed the connection at the first message, as it does if the secret is wrong.
     #[error(
-        "it hung up on the first message: the token or secret is not that cluster's, or what listens there \
-         is not a fizz; check the address, and get a new token from `fizz token create`"
+        "the connection was closed after the first message: the token or secret is not valid for that cluster, or the \
+         server is not a Fizz node; check the address, and get a new token with `fizz token create`"
     )]
     WrongSecret,
     /// The responder did not prove its identity: it does not know the secret, or its messages were changed on the way.
     #[error(
-        "what answers there does not know the cluster's secret, or the connection is tampered with: check \
-         the address and what is in between"
+        "the server does not know the cluster's secret, or the connection was tampered with; check the address and the \
+         network path"
     )]
     InvalidProof,
     /// The handshake took too long.
-    #[error(
-        "the handshake was not over in time: see whether that node is overloaded, and try again"
-    )]
+    #[error("the handshake timed out; check whether that node is overloaded, and try again")]
     HandshakeTimeout,
     /// The connection broke.
     #[error(
-        "the connection broke during the handshake ({0}): try again, and see the log of that node"
+        "the connection was lost during the handshake ({0}); try again, and check that node's log"
     )]
     ConnectionLost(io::Error),
     /// Another node than the expected one answers at the address.
     #[error(
-        "the node there is {found} and not {expected}: its address has changed; see `fizz node ls` for \
-         where it is"
+        "found node {found} instead of {expected}, whose address has changed; see `fizz node ls` for the new one"
     )]
     OtherNode {
         /// The node that should be there.
@@ -107,7 +101,7 @@ pub enum DialProblem {
         found: NodeId,
     },
     /// The handshake's cryptography failed.
-    #[error("the handshake could not be computed ({0}): report this as a bug")]
+    #[error("the handshake failed with a cryptographic error ({0}); report this as a bug")]
     Noise(snow::Error),
 }
 
@@ -118,22 +112,22 @@ pub enum AcceptError {
     #[error(transparent)]
     Preamble(#[from] PreambleError),
     /// The initiator was refused, and was told the reason.
-    #[error("a stream was refused: {0}")]
+    #[error("refused a stream: {0}")]
     Refused(Refusal),
     /// The initiator does not know the secret.
-    #[error("a stream whose first message does not open: its secret is wrong, or it is forged")]
+    #[error("can't decrypt the first message: the secret is wrong, or the message is forged")]
     Forged,
     /// The initiator knows the secret, but did not prove its identity.
-    #[error("a stream of a node that does not prove who it is")]
+    #[error("the peer did not prove its identity")]
     InvalidProof,
     /// The handshake took too long.
-    #[error("a stream whose handshake was not over in time")]
+    #[error("the handshake timed out")]
     HandshakeTimeout,
     /// The connection broke.
-    #[error("a stream whose connection broke during the handshake: {0}")]
+    #[error("the connection was lost during the handshake: {0}")]
     ConnectionLost(#[from] io::Error),
     /// The handshake's cryptography failed.
-    #[error("the handshake could not be computed ({0}): report this as a bug")]
+    #[error("the handshake failed with a cryptographic error ({0}); report this as a bug")]
     Noise(snow::Error),
 }
 

@@ -74,13 +74,13 @@ pub(super) async fn initiate(
         write_handshake_message(&mut noise).map_err(DialProblem::Noise)?;
     // A responder that refuses may close the connection before it has read everything. Its answer is still read.
     if let Err(error) = tcp.write_all(&[&prologue[..], &first_message].concat()).await {
-        debug!(%error, "a stream's first message was not taken whole");
+        debug!(%error, "can't send a stream's first message");
     }
     match tcp.read_u8().await {
         Ok(ACCEPTED) => {}
         Ok(code) => return Err(DialProblem::from_refusal(code, preamble.credential.epoch())),
         Err(error) => {
-            debug!(%error, "a stream was closed at its first message");
+            debug!(%error, "the peer closed the stream after its first message");
             return Err(DialProblem::WrongSecret);
         }
     }
@@ -180,7 +180,7 @@ async fn read_frame(tcp: &mut TcpStream) -> io::Result<Vec<u8>> {
     tcp.read_exact(&mut length).await?;
     let length = usize::from(u16::from_be_bytes(length));
     if PROOF_BYTES_MAX + TAG_BYTES < length {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "a proof that is too long"));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "the proof is too long"));
     }
     let mut sealed = vec![0; length];
     tcp.read_exact(&mut sealed).await?;

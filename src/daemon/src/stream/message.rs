@@ -18,13 +18,13 @@ const READ_BYTES: usize = 64 << 10;
 #[derive(Debug, thiserror::Error)]
 pub enum MessageError {
     /// The stream has ended properly, and no message has begun.
-    #[error("the other side has ended the stream")]
+    #[error("the peer closed the stream")]
     Ended,
     /// The stream failed.
     #[error(transparent)]
     Stream(#[from] io::Error),
     /// The message is too long.
-    #[error("a message of {bytes} bytes, over the {bytes_max} that may be")]
+    #[error("a message of {bytes} bytes exceeds the limit of {bytes_max}")]
     TooLong {
         /// Its length, or the length that the sender announced.
         bytes: usize,
@@ -32,7 +32,7 @@ pub enum MessageError {
         bytes_max: usize,
     },
     /// Not a message of this kind.
-    #[error("a message that makes no sense ({0}): is the other node's fizz of another version?")]
+    #[error("invalid message ({0}); check whether the other node runs a different version of fizz")]
     Damaged(String),
 }
 
@@ -74,7 +74,7 @@ pub async fn read_message<Message: DeserializeOwned>(
     }
     match postcard::take_from_bytes(&payload).map_err(damaged)? {
         (message, []) => Ok(message),
-        (_, rest) => Err(MessageError::Damaged(format!("{} bytes too many", rest.len()))),
+        (_, rest) => Err(MessageError::Damaged(format!("{} trailing bytes", rest.len()))),
     }
 }
 
@@ -114,7 +114,7 @@ mod tests {
     async fn too_long_truncated_and_invalid_messages_are_refused() {
         let mut long = encode_message(&(1_u32, "x".repeat(30))).await;
         let error = read(&long).await.unwrap_err().to_string();
-        assert_eq!(error, "a message of 32 bytes, over the 20 that may be");
+        assert_eq!(error, "a message of 32 bytes exceeds the limit of 20");
         long.truncate(4);
         long[0] = 0xff;
         assert!(matches!(read(&long).await, Err(MessageError::TooLong { bytes: 0xff00_0020, .. })));

@@ -106,8 +106,8 @@ async fn accept_within(
 /// Connects to the first address of a name that answers. The error is that of the last one.
 async fn dial(address: &str) -> Result<TcpStream, DialProblem> {
     let addresses = tokio::time::timeout(CONNECT_TIMEOUT, tokio::net::lookup_host(address)).await;
-    let addresses =
-        addresses.map_err(|_| DialProblem::UnresolvedName("no answer from the DNS".to_owned()))?;
+    let addresses = addresses
+        .map_err(|_| DialProblem::UnresolvedName("the DNS lookup timed out".to_owned()))?;
     let mut problem = DialProblem::UnresolvedName("it has no address".to_owned());
     for address in
         addresses.map_err(|error| DialProblem::from_lookup_error(&error))?.take(ADDRESSES_MAX)

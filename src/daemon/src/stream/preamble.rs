@@ -86,16 +86,16 @@ pub struct Preamble {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The peer has another version of the protocol.
-    #[error("it speaks another version of the protocol")]
+    #[error("it uses a different protocol version")]
     OtherVersion,
     /// This node is of another cluster.
-    #[error("it is of another cluster")]
+    #[error("it belongs to another cluster")]
     OtherCluster,
     /// This node does not have the root key of that epoch.
-    #[error("its key is not known here")]
+    #[error("its key is unknown")]
     UnknownEpoch,
     /// This node has too many handshakes under way.
-    #[error("too many handshakes are under way")]
+    #[error("too many handshakes are in progress")]
     Busy,
 }
 
@@ -103,24 +103,22 @@ pub enum Refusal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PreambleError {
     /// The bytes are no preamble: the peer speaks another protocol.
-    #[error("what came is not a stream of a fizz")]
+    #[error("the peer is not a Fizz node")]
     NotFizz,
     /// It has the wrong length.
-    #[error("a stream whose preamble has the wrong length")]
+    #[error("the stream preamble has the wrong length")]
     Length,
     /// It has another version of the protocol.
-    #[error("a stream of another version of the protocol ({0})")]
+    #[error("unsupported protocol version ({0})")]
     Version(u8),
     /// Its purpose is unknown.
-    #[error("a stream for a purpose that is not known here ({0}): is the other fizz newer?")]
+    #[error("unknown stream purpose ({0}); the other node may run a newer version")]
     Purpose(u8),
     /// The kind of its credential is unknown.
-    #[error("a stream with a credential that is not known here ({0}): is the other fizz newer?")]
+    #[error("unknown credential type ({0}); the other node may run a newer version")]
     Credential(u8),
     /// Its token is for an unknown role.
-    #[error(
-        "a stream with a token for a role that is not known here ({0}): is the other fizz newer?"
-    )]
+    #[error("unknown token role ({0}); the other node may run a newer version")]
     Role(u8),
 }
 

@@ -70,9 +70,9 @@ enum WriteState {
 /// Why a stream can no longer be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 enum StreamFailure {
-    #[error("the stream was changed on its way")]
+    #[error("the stream was modified in transit")]
     Changed,
-    #[error("the stream was cut off before its end")]
+    #[error("the stream was cut off")]
     CutOff,
 }
 

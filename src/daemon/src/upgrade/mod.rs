@@ -96,7 +96,7 @@ impl Upgrader {
                     if let Err(error) =
                         self.context.ask_local_node(Request::Upgrade(Box::new(report))).await
                     {
-                        warn!(%error, "the others do not learn how far this node's upgrade is");
+                        warn!(%error, "can't report this node's upgrade progress");
                     }
                     sleep(REPORT_INTERVAL).await;
                 }
@@ -108,7 +108,7 @@ impl Upgrader {
                         }
                         Ok(()) => {}
                         Err(why) => {
-                            warn!(%why, version = upgrade.version, "this node is not upgraded");
+                            warn!(%why, version = upgrade.version, "can't upgrade this node");
                             self.binaries.discard_partial_file(upgrade.binary);
                             self.binaries.record_failure(upgrade.started, &why);
                             last_failure = Some(Failure { started: upgrade.started.0, why });
@@ -126,7 +126,7 @@ impl Upgrader {
         match running_binary.map_err(std::io::Error::other).flatten() {
             Ok(digest) => Some(digest),
             Err(error) => {
-                warn!(%error, "this node takes no part in upgrades: its own program can't be read");
+                warn!(%error, "this node can't be upgraded: can't read its own binary");
                 None
             }
         }
@@ -135,7 +135,7 @@ impl Upgrader {
     /// Fetches the new binary, unless it is on the disk already, and checks it.
     async fn prepare(&self, upgrade: &UpgradeRecord) -> Result<(), String> {
         let UpgradeRecord { binary, version, bytes, signature, .. } = upgrade;
-        info!(version, %binary, "this node is upgraded");
+        info!(version, %binary, "upgrading this node");
         if self.binaries.length(*binary) != Some(*bytes) {
             self.context.fetch_binary(*binary, *bytes).await?;
         }

@@ -81,10 +81,10 @@ pub(crate) async fn run_trial(binary: &Path, config: &Config) -> io::Result<Tria
         (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let mut last_reason = String::new();
     for number in 1..=TRIALS_MAX {
-        info!(binary = %binary.display(), number, "the new program is tried");
+        info!(binary = %binary.display(), number, "testing the new binary");
         let mut child = match start(binary) {
             Ok(child) => child,
-            Err(error) => return Ok(TrialResult::Failed(format!("it does not start: {error}"))),
+            Err(error) => return Ok(TrialResult::Failed(format!("it failed to start: {error}"))),
         };
         let ready = tokio::select! {
             ready = wait_until_ready(&mut child, config) => Some(ready),
@@ -96,7 +96,7 @@ pub(crate) async fn run_trial(binary: &Path, config: &Config) -> io::Result<Tria
             None => return Ok(TrialResult::Stopped),
             Some(Ok(())) => return Ok(TrialResult::Ready),
             Some(Err(reason)) => {
-                warn!(why = reason, number, "the new program is not ready");
+                warn!(why = reason, number, "the new binary is not ready");
                 last_reason = reason;
             }
         }
@@ -129,7 +129,7 @@ async fn wait_until_ready(child: &mut Child, config: &Config) -> Result<(), Stri
         systemd::alive();
         if let Ok(ended) = timeout(POLL_INTERVAL, child.wait()).await {
             let status = ended.map_err(|error| error.to_string())?;
-            return Err(format!("it ended with {}, and its log says why", describe(status)));
+            return Err(format!("it exited with {}; check its log", describe(status)));
         }
         match timeout(ANSWER_TIMEOUT, check_ready(&config.api.socket)).await {
             Ok(Ok(())) => return Ok(()),
@@ -168,7 +168,7 @@ async fn stop(child: &mut Child) {
         }
     }
     if let Err(error) = child.kill().await {
-        warn!(%error, "the program on trial does not end");
+        warn!(%error, "can't stop the binary under test");
         sleep(POLL_INTERVAL).await;
     }
 }

@@ -61,15 +61,15 @@ pub enum InvalidPlacement {
     Operator(String),
     /// The attribute is not a valid name.
     #[error(
-        "`{0}` is not something that a node has; use `node.id`, `node.hostname`, `node.role`, \
-         `node.platform.os`, `node.platform.arch` or `node.labels.NAME`"
+        "`{0}` is not a node attribute; use `node.id`, `node.hostname`, `node.role`, `node.platform.os`, \
+         `node.platform.arch` or `node.labels.NAME`"
     )]
     Attribute(String),
     /// The value is empty or has an invalid character.
-    #[error("`{0}` is not a value; use letters, digits, spaces and any of `:-_.*()?+[]\\^$|/`")]
+    #[error("`{0}` is not a valid value; use letters, digits, spaces and `:-_.*()?+[]\\^$|/`")]
     Value(String),
     /// The text is no node label.
-    #[error("`{0}` is not a label of nodes; write it as `node.labels.zone`")]
+    #[error("`{0}` is not a node label; write it as `node.labels.zone`")]
     Label(String),
 }
 
@@ -208,10 +208,10 @@ mod tests {
         for (text, message) in [
             ("node.role = manager", "it has neither `==` nor `!=`"),
             ("", "it has neither"),
-            ("== a", "`` is not something that a node has"),
-            ("no de == a", "`no de` is not something that a node has"),
-            ("node.id ==", "`` is not a value"),
-            ("node.id == a,b", "`a,b` is not a value"),
+            ("== a", "`` is not a node attribute"),
+            ("no de == a", "`no de` is not a node attribute"),
+            ("node.id ==", "`` is not a valid value"),
+            ("node.id == a,b", "`a,b` is not a valid value"),
         ] {
             let error = text.parse::<Constraint>().unwrap_err().to_string();
             assert!(error.contains(message), "{text}: {error}");

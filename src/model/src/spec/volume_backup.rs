@@ -158,15 +158,14 @@ impl FromStr for BackupRepository {
 
     /// The error does not repeat the text, which may contain a password.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const FORMS: &str = "is no repository; write an absolute path, `sftp:USER@HOST:/PATH`, \
-                             `s3:https://HOST/BUCKET` or `rest:https://HOST/PATH`";
+        const FORMS: &str = "is not a repository; write an absolute path, `sftp:USER@HOST:/PATH`, \
+             `s3:https://HOST/BUCKET` or `rest:https://HOST/PATH`";
         let kind = match text.split_once(':') {
             _ if text.chars().any(char::is_control) => return Err(FORMS),
             _ if text.starts_with('/') => BackupRepositoryKind::Directory,
             Some((_, rest)) if has_password(rest) => {
                 return Err(
-                    "contains a password, which everybody who sees the project could read; \
-                            put it into a secret",
+                    "contains a password, which anyone who can view the project could read; move it to a secret",
                 );
             }
             Some(("sftp", rest)) => parse_sftp(rest).ok_or(FORMS)?,
@@ -229,7 +228,7 @@ mod tests {
         }
         for text in ["", "backups", "rclone:a:b", "sftp:-v:/a", "sftp:a b:/c", "sftp:nas", "s3:"] {
             let error = text.parse::<BackupRepository>().unwrap_err();
-            assert!(error.starts_with("is no repository"), "{text}");
+            assert!(error.starts_with("is not a repository"), "{text}");
         }
         let error = "rest:https://me:word@nas/".parse::<BackupRepository>().unwrap_err();
         assert!(error.starts_with("contains a password"));

@@ -7,12 +7,10 @@ use std::{io, net::SocketAddr};
 pub enum DnsError {
     /// No address is given. The server needs the node's address in the WireGuard mesh, and those of its containers'
     /// gateways.
-    #[error("can't serve DNS without an address; give the mesh's and the gateways'")]
+    #[error("can't serve DNS without an address; specify the mesh and gateway addresses")]
     NoAddress,
     /// The unspecified address is given, by which hosts outside the cluster could send queries.
-    #[error(
-        "can't serve DNS on {0}: that is every address of this machine; give the mesh's and the gateways'"
-    )]
+    #[error("can't serve DNS on the wildcard address {0}; specify the mesh and gateway addresses")]
     Unspecified(SocketAddr),
     /// The address can't be bound.
     #[error("can't serve DNS on {address} ({protocol}): {error}")]

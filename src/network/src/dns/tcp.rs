@@ -33,7 +33,7 @@ pub(super) async fn serve(handler: &QueryHandler, listener: &TcpListener) {
             accepted = listener.accept() => match accepted {
                 Ok((stream, client)) => (stream, client.ip().to_canonical()),
                 Err(error) => {
-                    warn!(%error, "can't take DNS connections; trying again");
+                    warn!(%error, "can't accept DNS connections; retrying");
                     sleep(Duration::from_millis(PAUSE_MILLIS)).await;
                     continue;
                 }
@@ -57,7 +57,7 @@ pub(super) async fn serve(handler: &QueryHandler, listener: &TcpListener) {
         connections_by_client.insert(client, client_connections + 1);
         connections.push(async move {
             if let Err(error) = serve_connection(handler, stream, client).await {
-                debug!(%client, %error, "a DNS connection broke");
+                debug!(%client, %error, "a DNS connection failed");
             }
             client
         });

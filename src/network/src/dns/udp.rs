@@ -64,11 +64,11 @@ pub(super) async fn serve(handler: &QueryHandler, socket: &UdpSocket) {
 /// Sends an answer. It is lost if the kernel's buffer is full; then the client repeats its query.
 fn send_reply(socket: &UdpSocket, reply: Vec<u8>, client: std::net::SocketAddr) {
     if let Err(error) = socket.try_send_to(&reply, client) {
-        tracing::debug!(%client, %error, "an answer was not sent");
+        tracing::debug!(%client, %error, "can't send a DNS response");
     }
 }
 
 async fn pause(error: &io::Error) {
-    warn!(%error, "can't read DNS questions; trying again");
+    warn!(%error, "can't read DNS queries; retrying");
     sleep(Duration::from_millis(PAUSE_MILLIS)).await;
 }

@@ -175,7 +175,7 @@ impl Upstreams {
             if has_answer {
                 break;
             }
-            debug!(upstream = %upstream.address, "this resolver has no answer");
+            debug!(upstream = %upstream.address, "no answer from this resolver");
         }
         result
     }
@@ -255,7 +255,7 @@ impl Upstreams {
             return false;
         }
         for upstream in looping.difference(&list.looping) {
-            warn!(%upstream, "this resolver passes questions to us in turn; it is asked for nothing until it stops");
+            warn!(%upstream, "this resolver forwards queries back to Fizz; skipping it until the loop ends");
         }
         list.looping = looping;
         self.apply(&list);
@@ -293,9 +293,9 @@ impl Upstreams {
         let upstreams: Vec<IpAddr> =
             usable.into_iter().filter(|address| !list.looping.contains(address)).collect();
         if upstreams.is_empty() {
-            warn!(file = %self.resolv_conf.display(), "no resolver to pass questions to");
+            warn!(file = %self.resolv_conf.display(), "no resolver to forward queries to");
         } else {
-            info!(?upstreams, "questions about other names go to the host's resolvers");
+            info!(?upstreams, "forwarding external queries to the host's resolvers");
         }
         *lock(&self.upstreams) = upstreams.into_iter().filter_map(Upstream::new).collect();
     }
@@ -341,7 +341,7 @@ impl Upstream {
                 Some(Arc::new(Self { address, client, unresponsive_since: Mutex::default() }))
             }
             Err(error) => {
-                warn!(%address, %error, "can't ask this resolver");
+                warn!(%address, %error, "can't query this resolver");
                 None
             }
         }

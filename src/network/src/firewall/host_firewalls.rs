@@ -15,12 +15,12 @@ pub async fn accept_in_host_firewalls(link_prefix: &str, mesh: &str) {
         match accept_in_iptables(program, link_prefix, mesh).await {
             Ok(()) | Err(FirewallError::Program { .. }) => {}
             Err(error) => {
-                warn!(%error, "other firewalls were not asked to let the mesh's packets pass")
+                warn!(%error, "can't allow mesh traffic in iptables")
             }
         }
     }
     if let Err(error) = trust_in_firewalld(link_prefix, mesh).await {
-        warn!(%error, "firewalld was not asked to let the mesh's packets pass");
+        warn!(%error, "can't allow mesh traffic in firewalld");
     }
 }
 

@@ -22,7 +22,7 @@ const PROGRAM_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug, thiserror::Error)]
 pub enum FirewallError {
     /// The program is not installed, or cannot be run.
-    #[error("can't run `{program}`: {error}; install the package nftables")]
+    #[error("can't run `{program}`: {error}; install the nftables package")]
     Program {
         /// The program's name.
         program: &'static str,
@@ -30,7 +30,7 @@ pub enum FirewallError {
         error: std::io::Error,
     },
     /// The program failed.
-    #[error("`{program}` refused: {message}")]
+    #[error("`{program}` failed: {message}")]
     Refused {
         /// The program's name.
         program: &'static str,
@@ -90,7 +90,7 @@ async fn run(
     }
     let output = timeout(PROGRAM_TIMEOUT, child.wait_with_output()).await;
     let Ok(output) = output else {
-        let message = format!("no answer in {} s", PROGRAM_TIMEOUT.as_secs());
+        let message = format!("no response within {} s", PROGRAM_TIMEOUT.as_secs());
         return Err(FirewallError::Refused { program, message });
     };
     let output = output.map_err(program_error)?;

@@ -8,9 +8,7 @@ use aya::maps::MapError;
 #[derive(Debug, thiserror::Error)]
 pub enum IngressError {
     /// The directory for pinned objects, which outlive the daemon, can't be used.
-    #[error(
-        "can't use {path}, where the programs are kept: {error}; `mount -t bpf bpf /sys/fs/bpf`"
-    )]
+    #[error("can't pin eBPF programs in {path}: {error}; run `mount -t bpf bpf /sys/fs/bpf`")]
     Pins {
         /// The file's path.
         path: PathBuf,
@@ -18,10 +16,10 @@ pub enum IngressError {
         error: io::Error,
     },
     /// The kernel refuses the compiled programs.
-    #[error("the kernel does not take the programs of ingress: {0}")]
+    #[error("the kernel rejected the ingress eBPF programs: {0}")]
     Load(#[from] aya::EbpfError),
     /// The kernel refuses a program.
-    #[error("the kernel does not take the program `{program}`: {error}")]
+    #[error("the kernel rejected the eBPF program `{program}`: {error}")]
     Program {
         /// The program's name.
         program: &'static str,
@@ -29,10 +27,10 @@ pub enum IngressError {
         error: aya::programs::ProgramError,
     },
     /// The kernel has no BTF, which the program that traces listening sockets needs.
-    #[error("the kernel does not describe itself in /sys/kernel/btf/vmlinux: {0}")]
+    #[error("can't read the kernel's BTF from /sys/kernel/btf/vmlinux: {0}")]
     NoBtf(aya::BtfError),
     /// The kernel refuses to attach a program.
-    #[error("the kernel does not put the program `{program}` at {attach_point}: {error}")]
+    #[error("can't attach the eBPF program `{program}` to {attach_point}: {error}")]
     Attach {
         /// The program's name.
         program: &'static str,
@@ -42,7 +40,7 @@ pub enum IngressError {
         error: String,
     },
     /// The kernel refuses to read or write a map.
-    #[error("the kernel refuses to read or change the map `{map}`: {error}")]
+    #[error("can't read or update the eBPF map `{map}`: {error}")]
     Map {
         /// The map's name.
         map: &'static str,
@@ -50,7 +48,7 @@ pub enum IngressError {
         error: MapError,
     },
     /// A map is full.
-    #[error("{items}: there is room for {max}, and {needed} are wanted")]
+    #[error("too many {items}: the limit is {max}, and {needed} are needed")]
     Full {
         /// The kind of item that there are too many of, in the plural.
         items: &'static str,
@@ -63,7 +61,7 @@ pub enum IngressError {
     #[error("can't redirect the host's own connections: {0}")]
     HostConnections(io::Error),
     /// Network namespaces have no cookies, by which the programs distinguish the host from its containers.
-    #[error("this kernel gives network namespaces no cookies, which Linux has since 5.14")]
+    #[error("this kernel has no network namespace cookies, which require Linux 5.14 or later")]
     NoCookies,
 }
 

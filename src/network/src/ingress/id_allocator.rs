@@ -73,7 +73,7 @@ mod tests {
         assert_eq!([allocator.allocate('e').unwrap(), allocator.allocate('f').unwrap()], [1, 2]);
         assert_eq!(allocator.allocate('g').unwrap(), 3);
         let error = allocator.allocate('h').unwrap_err().to_string();
-        assert_eq!(error, "letters: there is room for 4, and 5 are wanted");
+        assert_eq!(error, "too many letters: the limit is 4, and 5 are needed");
         assert_eq!(allocator.get(&'a'), Some(0));
     }
 }

@@ -47,7 +47,7 @@ impl MapContents {
         let known_ids = KnownIds {
             pools: IdAllocator::new("published ports", POOLS_MAX, pools),
             backends: IdAllocator::new(
-                "replicas behind ports",
+                "replicas behind published ports",
                 BACKENDS_MAX,
                 maps.backend_by_address.clone(),
             ),

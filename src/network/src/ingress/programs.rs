@@ -390,7 +390,7 @@ where
     let not_in_build = || IngressError::Attach {
         program,
         attach_point: "this build".to_owned(),
-        error: "it is not in it".to_owned(),
+        error: "the program is missing".to_owned(),
     };
     let loaded_program = loaded.program_mut(program).ok_or_else(not_in_build)?;
     loaded_program.try_into().map_err(|error| IngressError::Program { program, error })

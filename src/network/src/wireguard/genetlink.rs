@@ -40,7 +40,9 @@ async fn family_id(host: &Namespace, name: &str) -> io::Result<u16> {
         let GenlCtrlAttrs::FamilyId(id) = attribute else { return None };
         Some(*id)
     });
-    id.ok_or_else(|| io::Error::other(format!("the kernel does not say what {name} is")))
+    id.ok_or_else(|| {
+        io::Error::other(format!("the kernel returned no netlink family id for {name}"))
+    })
 }
 
 async fn exchange<F>(

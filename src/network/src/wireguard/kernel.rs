@@ -28,7 +28,7 @@ const PROBE_DEVICE: &str = "fizz-wg-probe";
 
 /// Checks whether the kernel supports WireGuard devices.
 pub(super) async fn probe(host: &Namespace) -> Result<(), NetworkError> {
-    let operation = "make a WireGuard device";
+    let operation = "create a WireGuard device";
     let created =
         host.with_netlink(operation, async |handle| ensure(handle, PROBE_DEVICE).await).await;
     let removed = remove(host, PROBE_DEVICE).await;
@@ -37,7 +37,7 @@ pub(super) async fn probe(host: &Namespace) -> Result<(), NetworkError> {
 
 /// Creates a device if it does not exist. Returns whether it was created.
 pub(super) async fn create_device(host: &Namespace, name: &str) -> Result<bool, NetworkError> {
-    let operation = format!("make the WireGuard device {name}");
+    let operation = format!("create the WireGuard device {name}");
     let created = host.with_netlink(&operation, async |handle| ensure(handle, name).await).await;
     check_supported(&operation, created)
 }

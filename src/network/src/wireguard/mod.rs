@@ -137,7 +137,7 @@ impl Device {
         endpoint: SocketAddr,
     ) -> Result<(), NetworkError> {
         let change = diff::switch_endpoint(key, endpoint, desired.keepalive_seconds);
-        let operation = format!("point a peer of {} to {endpoint}", desired.name);
+        let operation = format!("set the endpoint of a peer of {} to {endpoint}", desired.name);
         self.apply(host, desired.name, &[change], &operation).await
     }
 
@@ -155,7 +155,7 @@ impl Device {
             Self::Userspace(userspace) => userspace.read_status(name).await,
         };
         status.map_err(|error| NetworkError::Refused {
-            operation: format!("look at the mesh device {name}"),
+            operation: format!("read the mesh device {name}"),
             error,
         })
     }
@@ -193,7 +193,7 @@ fn addresses(mesh: &Mesh) -> BTreeSet<IpNet> {
 #[cfg(not(feature = "userspace-wireguard"))]
 #[must_use]
 pub fn serve(_name: &str, _control: &std::path::Path) -> std::process::ExitCode {
-    let message = "fizz: this build is without the feature `userspace-wireguard`\n";
+    let message = "fizz: this binary was built without the `userspace-wireguard` feature\n";
     // Standard error may be closed, and then the error cannot be reported.
     let _ = io::Write::write_all(&mut io::stderr(), message.as_bytes());
     std::process::ExitCode::FAILURE
@@ -239,7 +239,7 @@ pub async fn select_device(
             Ok(()) => return Ok(SelectedDevice { device: Device::Kernel, degraded: false }),
             Err(error) => error.to_string(),
         },
-        Driver::Userspace => "it is not asked for".to_owned(),
+        Driver::Userspace => "disabled by `network.driver`".to_owned(),
     };
     let process = match driver {
         Driver::Auto | Driver::Userspace => match userspace.probe(host) {
@@ -249,7 +249,7 @@ pub async fn select_device(
             }
             Err(error) => error.to_string(),
         },
-        Driver::Wireguard => "it is not asked for".to_owned(),
+        Driver::Wireguard => "disabled by `network.driver`".to_owned(),
     };
     Err(NetworkError::NoWireguard { kernel, process })
 }

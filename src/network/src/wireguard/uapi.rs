@@ -47,7 +47,7 @@ impl Request {
             Some(("get", "1")) => Ok(Self::Get),
             Some(("set", "1")) => Ok(Self::Set(parse_change(lines)?)),
             first => Err(ProtocolError(format!(
-                "{} begins no request",
+                "a request can't start with {}",
                 first.map_or("nothing", |pair| pair.0)
             ))),
         }
@@ -129,7 +129,7 @@ pub(super) fn parse_response(text: &str) -> io::Result<DeviceStatus> {
     if is_complete {
         Ok(status)
     } else {
-        Err(ProtocolError("the answer is not whole".to_owned()).into())
+        Err(ProtocolError("the response is incomplete".to_owned()).into())
     }
 }
 
@@ -211,7 +211,7 @@ fn parse_change(lines: Pairs<'_>) -> Result<Change, ProtocolError> {
             }
             ("remove", Some((_, peer))) if value == "true" => *peer = PeerChange::Remove,
             (_, Some((_, PeerChange::Set(update)))) => parse_peer_setting(update, key, value)?,
-            _ => return Err(ProtocolError(format!("{key} is not understood here"))),
+            _ => return Err(ProtocolError(format!("unexpected key {key}"))),
         }
     }
     Ok(change)
@@ -229,7 +229,7 @@ fn parse_peer_setting(
         "persistent_keepalive_interval" => update.keepalive = Some(parse_value(key, value)?),
         "allowed_ip" => drop(update.allowed_ips.insert(parse_value(key, value)?)),
         "protocol_version" if value == "1" => {}
-        _ => return Err(ProtocolError(format!("{key} is not understood here"))),
+        _ => return Err(ProtocolError(format!("unexpected key {key}"))),
     }
     Ok(())
 }
@@ -258,7 +258,7 @@ fn write_line(text: &mut String, key: &str, value: impl std::fmt::Display) {
 }
 
 fn parse_value<T: FromStr>(key: &str, value: &str) -> Result<T, ProtocolError> {
-    value.parse().map_err(|_| ProtocolError(format!("{key} has a wrong value")))
+    value.parse().map_err(|_| ProtocolError(format!("{key} has an invalid value")))
 }
 
 fn parse_key(key: &str, value: &str) -> Result<PublicKey, ProtocolError> {
@@ -274,7 +274,7 @@ fn hex(bytes: &[u8; 32]) -> Zeroizing<String> {
 }
 
 fn parse_hex(key: &str, value: &str) -> Result<Zeroizing<[u8; 32]>, ProtocolError> {
-    let invalid_value = || ProtocolError(format!("{key} has a wrong value"));
+    let invalid_value = || ProtocolError(format!("{key} has an invalid value"));
     if value.len() != 64 || !value.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Err(invalid_value());
     }

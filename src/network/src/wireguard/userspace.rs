@@ -65,9 +65,9 @@ impl Userspace {
 
     /// Checks whether a process can provide a device.
     pub(super) fn probe(&self, host: &Namespace) -> Result<(), NetworkError> {
-        let operation = "make a WireGuard device in a process".to_owned();
+        let operation = "create a userspace WireGuard device".to_owned();
         if !cfg!(feature = "userspace-wireguard") {
-            let feature = "such devices: this build is without the feature `userspace-wireguard`";
+            let feature = "such devices in a build without the `userspace-wireguard` feature";
             return Err(NetworkError::Unsupported { operation, feature });
         }
         let open = || OpenOptions::new().read(true).write(true).open("/dev/net/tun").map(drop);
@@ -83,7 +83,7 @@ impl Userspace {
         host: &Namespace,
         name: &str,
     ) -> Result<bool, NetworkError> {
-        let operation = format!("start the process of the mesh device {name}");
+        let operation = format!("start the WireGuard process for {name}");
         let refused = |error| NetworkError::Refused { operation: operation.clone(), error };
         let link = host
             .with_netlink(&operation, async |handle| {
@@ -96,7 +96,7 @@ impl Userspace {
         // The process does not respond, or its link was removed.
         self.stop(name).await.map_err(refused)?;
         if !wait_until_removed(host, name, &operation).await? {
-            let (name, expected) = (name.to_owned(), "TUN device of ours");
+            let (name, expected) = (name.to_owned(), "Fizz TUN device");
             return Err(NetworkError::NameTaken { operation, name, expected });
         }
         let child = self.start(host, name).map_err(refused)?;
@@ -127,8 +127,8 @@ impl Userspace {
                 }
                 if let Some(status) = child.try_wait()? {
                     let log = fs::read_to_string(self.file(name, "log")).unwrap_or_default();
-                    let last_line = log.lines().next_back().unwrap_or("it said nothing");
-                    return Err(io::Error::other(format!("it ended, {status}: {last_line}")));
+                    let last_line = log.lines().next_back().unwrap_or("no output");
+                    return Err(io::Error::other(format!("it exited ({status}): {last_line}")));
                 }
                 sleep(POLL_INTERVAL).await;
             }
@@ -171,7 +171,7 @@ impl Userspace {
 
     /// Stops the process of a device, and waits until its link is removed with it.
     pub(super) async fn remove(&self, host: &Namespace, name: &str) -> Result<(), NetworkError> {
-        let operation = format!("end the process of the mesh device {name}");
+        let operation = format!("stop the WireGuard process for {name}");
         let refused = |error| NetworkError::Refused { operation: operation.clone(), error };
         let was_running = self.stop(name).await.map_err(refused)?;
         // Without a process, a link of this name belongs to another program.
@@ -223,7 +223,7 @@ impl Userspace {
             Err((_, nix::Error::EWOULDBLOCK)) => {
                 let pid = fs::read_to_string(self.file(name, "pid"))?;
                 let pid = pid.trim().parse().map(Pid::from_raw);
-                pid.map(Some).map_err(|_| io::Error::other("its number is not on record yet"))
+                pid.map(Some).map_err(|_| io::Error::other("its process id is not recorded yet"))
             }
             Err((_, error)) => Err(error.into()),
         }

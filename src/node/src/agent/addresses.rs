@@ -28,7 +28,7 @@ use crate::{
 const ASSIGNABLE_PORTS: Range<u16> = 20_000..32_768;
 
 /// What a container without an address waits for.
-const NO_ADDRESS: &str = "an address of the overlay";
+const NO_ADDRESS: &str = "a mesh address";
 
 impl ContainerAgent {
     /// Makes sure that this node has an address block, and that its containers have addresses from its blocks.
@@ -260,7 +260,7 @@ pub(crate) fn ingress_health_changed(
     let (state, reason) = match health {
         IngressHealth::Healthy => ("open", None),
         IngressHealth::Refused => ("refused", Some("it refused a connection")),
-        IngressHealth::TimedOut => ("silent", Some("it left a connection unanswered")),
+        IngressHealth::TimedOut => ("silent", Some("a connection to it timed out")),
     };
     if let Some(subject) = store.event_subject(id) {
         store.pending_output.notify(

@@ -38,7 +38,7 @@ impl ContainerAgent {
             && matches!(local_container.operation, Some(Operation::Launch | Operation::Start));
         if (local_container.alive || is_starting) && !force {
             let name = &record.name;
-            let reason = format!("`{name}` runs: stop it first, or remove it with force");
+            let reason = format!("`{name}` is running: stop it first, or force the removal");
             return Err(Refusal::Conflict(reason));
         }
         local_container.removal_request = Some(RemovalRequest { volumes });

@@ -384,12 +384,12 @@ impl ContainerAgent {
         let attempts = if was_stable { 0 } else { record.consecutive_restarts };
         let (event, reason) = match (exceeded_timeout, exit.code) {
             (Some(limit), _) => (ContainerEvent::Failed, format!("timed out after {limit}")),
-            _ if exit.oom_killed => (ContainerEvent::Failed, "killed for want of memory".into()),
+            _ if exit.oom_killed => (ContainerEvent::Failed, "killed: out of memory".into()),
             (None, 0) => (ContainerEvent::Stopped, "completed".into()),
             (None, code) if is_expected => {
                 (ContainerEvent::Stopped, format!("stopped with status {code}"))
             }
-            (None, code) => (ContainerEvent::Failed, format!("ended with status {code}")),
+            (None, code) => (ContainerEvent::Failed, format!("exited with status {code}")),
         };
         if !is_expected && restarts_by_policy(restart_condition, event) {
             container.back_off(first_delay, attempts, now.monotonic);
@@ -501,7 +501,7 @@ fn fail_unattached_one_offs(store: &mut Store, now: Now) {
     let waiting: Vec<ContainerId> =
         store.state.containers().filter(is_waiting).map(|container| container.id).collect();
     for id in waiting {
-        let reason = "nobody had attached to it when the daemon was restarted".into();
+        let reason = "the daemon restarted before a client attached to it".into();
         store.transition(id, ContainerEvent::Failed, Some(reason), now);
     }
 }

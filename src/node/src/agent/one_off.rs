@@ -56,7 +56,7 @@ impl ContainerAgent {
             }
         };
         if store.state.containers().any(|container| container.name == name) {
-            let reason = format!("a container `{name}` is there already: choose another `--name`");
+            let reason = format!("container `{name}` already exists: choose another `--name`");
             return Err(Refusal::Conflict(reason));
         }
         if !request.no_deps {

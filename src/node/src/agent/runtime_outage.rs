@@ -17,7 +17,7 @@ impl ContainerAgent {
         if store.runtime_failover_at().is_none_or(|deadline| deadline > now.monotonic) {
             return;
         }
-        let reason: Arc<str> = format!("the container runtime is away: {reason}").into();
+        let reason: Arc<str> = format!("the container runtime is down: {reason}").into();
         store.host.runtime.mark_unavailable();
         let failed = store.state.containers().filter(|container| {
             let is_local_replica = container.node == store.me && container.one_off.is_none();

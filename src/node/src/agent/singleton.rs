@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// The condition that a container waits for on a node that is not part of a quorum.
-const WAITS_FOR_QUORUM: &str = "more than half of the nodes to answer, as it must not run twice";
+const WAITS_FOR_QUORUM: &str = "a majority of the nodes to respond, because it must not run twice";
 
 impl ContainerAgent {
     /// Tracks the quorum, sends the pings for it, and stops singletons once it is lost.
@@ -164,7 +164,7 @@ impl ContainerAgent {
                 | NodeState::Left
                 | NodeState::JoinFailed,
             )
-            | None => Some((format!("{name} to answer, or to be dead").into(), None)),
+            | None => Some((format!("{name} to respond, or to be declared dead").into(), None)),
         }
     }
 

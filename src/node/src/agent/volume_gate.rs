@@ -97,7 +97,7 @@ impl ContainerAgent {
             if let Some(writer) = writer {
                 *step = Step::Wait(
                     id,
-                    format!("{} to stop, which writes to its data", writer.name).into(),
+                    format!("{} to stop, because it writes to the same data", writer.name).into(),
                 );
             }
         }

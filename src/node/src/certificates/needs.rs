@@ -117,8 +117,8 @@ impl CertificateSource {
                  certificate with `fizz cert add`",
             ),
             Self::NoDnsHook => Some(
-                "a wildcard's certificate needs a DNS record: name a job for it in `certificate.dns` of the route, or \
-                 add a certificate with `fizz cert add`",
+                "a wildcard certificate needs a DNS record: set the route's `certificate.dns` to a job that creates it, \
+                 or add a certificate with `fizz cert add`",
             ),
         }
     }

@@ -167,7 +167,7 @@ fn update_order(
     let key = CertificateId::managed(host);
     let mut record = certificate(store, &key)?;
     let Some(attempt) = record.attempt.filter(|attempt| attempt.node == store.me) else {
-        return Err(Refusal::Conflict(format!("this node has no claim to the order for {host}")));
+        return Err(Refusal::Conflict(format!("this node has not claimed the order for {host}")));
     };
     record.attempt = change(attempt, &mut record.failure);
     store.write_low_priority(Change::Certificate(key, Some(Arc::new(record))), now);

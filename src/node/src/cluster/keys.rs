@@ -32,7 +32,7 @@ impl Cluster {
             return Ok(());
         }
         Err(Refusal::Conflict(format!(
-            "the cluster's key is number {newest} meanwhile, and {epoch} was to follow: try again"
+            "the cluster's key changed to number {newest} while key {epoch} was being added: try again"
         )))
     }
 

@@ -279,8 +279,8 @@ impl Cluster {
         if let Event::Requested(id, _) = event
             && DEFERRED_EVENTS_MAX <= member.deferred_events.len()
         {
-            let reason = "this node compares its state with the others' before it accepts changes, \
-                          and too many requests are waiting already: try again";
+            let reason = "this node must synchronize its state before it accepts changes, \
+                          and too many requests are already waiting: try again";
             return Some(Effect::Reply(id, Err(Refusal::Conflict(reason.to_owned()))));
         }
         member.deferred_events.push(event);
@@ -314,9 +314,8 @@ impl Cluster {
             let seconds = error_abs as f64 / 1000.0;
             let direction = if error < 0 { "behind" } else { "ahead of" };
             format!(
-                "this node's clock is {seconds:.1} s {direction} the others': what it writes could lose \
-                 against what is older, or win against what is newer. Set its clock (`timedatectl`, \
-                 chrony), or ask another node"
+                "this node's clock is {seconds:.1} s {direction} the other nodes, so older changes could overwrite \
+                 newer ones. Set its clock (`timedatectl`, chrony), or use another node"
             )
         })
     }

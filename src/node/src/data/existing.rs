@@ -94,8 +94,8 @@ pub(crate) fn data_errors(
         let nodes: BTreeSet<String> =
             nodes.into_iter().map(|node| store.state.node_name(node)).collect();
         let message = format!(
-            "several nodes have `{0}`: {1}. Choose the one with the right data with \
-             `fizz -p {2} volume adopt {0} --node NODE`; the others keep theirs",
+            "several nodes have `{0}`: {1}. Choose the one with the right data by running `fizz -p {2} volume adopt {0} \
+             --node NODE`; the others keep their data",
             data.name,
             Vec::from_iter(nodes).join(", "),
             project.name
@@ -109,7 +109,7 @@ pub(crate) fn data_errors(
             .services
             .values()
             .find(|spec| data_of(spec, project).any(|data| data.is_disposable));
-        let message = format!("has `x-fizz.disposable`, and {error}");
+        let message = format!("has `x-fizz.disposable`, but {error}");
         errors
             .extend(marked.map(|spec| FieldError::new(&["services", spec.name.as_str()], message)));
     }

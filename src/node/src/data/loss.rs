@@ -31,19 +31,19 @@ pub fn describe_loss(
         Some(DataIdentity::MountPoint(_) | DataIdentity::Volume(_)) | None => None,
     };
     match (loss, file_system) {
-        (DataLoss::Missing, None) => format!("{data} had data, and no longer exists on {node}"),
+        (DataLoss::Missing, None) => format!("{data} had data, but no longer exists on {node}"),
         (DataLoss::Missing, Some(file_system)) => format!(
-            "{data} had data, and no longer exists on {node}, or {file_system} is not mounted"
+            "{data} had data, but no longer exists on {node}, or {file_system} is not mounted"
         ),
-        (DataLoss::Empty, _) => format!("{data} on {node} had data, and is empty now"),
+        (DataLoss::Empty, _) => format!("{data} on {node} had data, but is now empty"),
         (DataLoss::Replaced, None) => {
-            format!("{data} on {node} was removed and created again, so it is not the same data")
+            format!("{data} on {node} was removed and recreated, so it is not the same data")
         }
         (DataLoss::Replaced, Some(file_system)) => {
-            format!("{data} on {node} had data, and {file_system} is not mounted")
+            format!("{data} on {node} had data, but {file_system} is not mounted")
         }
         (DataLoss::NodeRemoved, _) => {
-            format!("{data} has its data on {node}, which is no longer in the cluster")
+            format!("{data} is stored on {node}, which is no longer in the cluster")
         }
     }
 }

@@ -60,7 +60,8 @@ pub(crate) fn check_adoption(store: &Store, name: &str) -> Result<(), Refusal> {
     user.map_or(Ok(()), |container| {
         let (project, service) = (&container.service.project, &container.service.service);
         Err(Refusal::Conflict(format!(
-            "{} runs on {} with other data of the name `{name}`. Stop it first with `fizz -p {project} stop {service}`",
+            "{} is running on {} with different data named `{name}`. Stop it first with `fizz -p {project} stop \
+             {service}`",
             container.name,
             store.state.node_name(container.node)
         )))
@@ -82,7 +83,7 @@ pub(crate) fn adopt_data(
     let labelled = project.map(|project| (project, DataKind::Volume));
     let Some((project, kind)) = known.or(mounted).or(labelled) else {
         return Err(Refusal::Conflict(format!(
-            "no project uses `{name}`, so there is nothing to adopt it for. `fizz volume ls` lists the volumes"
+            "no project uses `{name}`, so it can't be adopted. List the volumes with `fizz volume ls`"
         )));
     };
     let own = store.state.data(name, store.me).map(|record| DataRecord::clone(record));

@@ -208,7 +208,7 @@ fn scale_services(
     now: Now,
 ) -> Result<Response, Refusal> {
     if names.is_empty() {
-        let reason = "nothing to scale: say SERVICE=REPLICAS".to_owned();
+        let reason = "nothing to scale: specify SERVICE=REPLICAS".to_owned();
         return Err(Refusal::Conflict(reason));
     }
     let keys = service_keys(&store.state, project, names)?;

@@ -54,8 +54,8 @@ pub(super) fn place_adopted_replicas(
                 |unplaced| store.node_cache.describe_rejections(&unplaced.rejections),
             );
             let message = format!(
-                "{service}-{slot} must run on this node, which has its data, and cannot ({why}); change its \
-                 placement rules, or uncordon the node, and move the data after the adoption"
+                "{service}-{slot} must run on this node, which has its data, but cannot ({why}); change its placement \
+                 rules or uncordon the node, and move the data after the adoption"
             );
             errors.push(FieldError::new(&["services", service.as_str()], message));
         }

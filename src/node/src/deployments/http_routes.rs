@@ -53,8 +53,8 @@ pub fn route_conflicts<'a>(
                 let routes = service.x_fizz.http.iter();
                 conflicts.extend(routes.filter(|route| route.conflicts_with(other_route)).map(|route| {
                     let message = format!(
-                        "{}/{} has a route for {} already, and only one of the two can get its requests; remove one, \
-                         or change its host or path",
+                        "{}/{} already has a route for {}, and only one of the two can receive its requests; remove \
+                         one, or change its host or path",
                         other.name,
                         other_service.name,
                         route.name()

@@ -13,7 +13,7 @@ use crate::{Refusal, store::Store};
 /// Refuses changes to a project during its removal, as they would keep parts of the project.
 pub(crate) fn refuse_during_removal(store: &Store, project: &ProjectName) -> Result<(), Refusal> {
     if removal_of(store, project).is_some() {
-        let reason = format!("`{project}` is being removed; wait until it is gone, then try again");
+        let reason = format!("`{project}` is being removed; try again when that has finished");
         return Err(Refusal::Conflict(reason));
     }
     Ok(())

@@ -33,7 +33,7 @@ pub(crate) fn migrate(
     let deployment = deployment_at_version(store, name, request.if_version)?;
     let version = deployment.version;
     if deployment.overlay {
-        let reason = format!("the networks of `{name}` span the nodes already");
+        let reason = format!("the networks of `{name}` already span all nodes");
         return Err(Refusal::Conflict(reason));
     }
     if let Some(reason) = overlay_unavailable_reason(store) {

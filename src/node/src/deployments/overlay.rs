@@ -11,15 +11,15 @@ pub(super) fn can_use_overlay(store: &Store) -> bool {
 /// The reason why networks cannot span the nodes, if there is one.
 pub(super) fn overlay_unavailable_reason(store: &Store) -> Option<String> {
     if !store.cluster.is_joined() {
-        return Some("this node is in no cluster, so that there is no mesh".to_owned());
+        return Some("this node is not in a cluster, so there is no mesh".to_owned());
     }
     if store.host.address_allocator.is_none() {
-        return Some("`network.driver` is `bridge` here, so that there is no mesh".to_owned());
+        return Some("`network.driver` is `bridge` on this node, so there is no mesh".to_owned());
     }
     let (_, node_without_mesh) =
         store.state.members().find(|(id, node)| *id != store.me && node.mesh.is_none())?;
     Some(format!(
-        "node `{}` is not in the mesh yet: its log says why, or `network.driver` is `bridge` there",
+        "node `{}` is not in the mesh yet: check its log, and whether its `network.driver` is `bridge`",
         node_without_mesh.name
     ))
 }

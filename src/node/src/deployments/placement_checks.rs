@@ -69,7 +69,7 @@ pub(super) fn check_placement(
             }
             let (service, slot) = (unplaced.service.as_str(), unplaced.slot);
             let message = format!(
-                "{service}-{slot} has no place: {}",
+                "{service}-{slot} can't be placed: {}",
                 store.node_cache.describe_rejections(&unplaced.rejections)
             );
             let is_placed = placement
@@ -110,8 +110,8 @@ fn replica_name_conflicts(
             store.host.advertised_inventory.is_taken(&TakenPortOrName::Name(name.clone()))
         })?;
         let message = format!(
-            "the name `{name}` is taken by a container that is not Fizz's; remove that, or \
-             choose another project name with `-p`"
+            "the name `{name}` is taken by a container that Fizz does not manage; remove it, or choose another project \
+             name with `-p`"
         );
         Some(FieldError::new(&["services", service.as_str()], message))
     });

@@ -120,7 +120,8 @@ fn port_conflicts(
             if let Some(owner) = owner_of(store, port, &key, &published) {
                 let number = port.range().map_or(0, |(first, _)| first);
                 let message = format!(
-                    "{owner} publishes port {number}/{} already, on all nodes; publish another, or take it from there first",
+                    "{owner} already publishes port {number}/{} on all nodes; publish another port, or remove it from \
+                     that service first",
                     port.protocol.name(),
                 );
                 let path = ["services", service.name.as_str(), "ports"];
@@ -163,7 +164,7 @@ fn name_conflicts(
     let errors = named.into_iter().filter_map(|(service, name)| {
         let ServiceKey { project, service: other } = others.get(name)?;
         let message = format!(
-            "a container of {project}/{other} is named `{name}` already; choose another name, or remove that one first"
+            "a container of {project}/{other} is already named `{name}`; choose another name, or remove that one first"
         );
         let path = ["services", service.name.as_str(), "container_name"];
         Some(FieldError::new(&path, message))

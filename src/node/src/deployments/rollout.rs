@@ -282,7 +282,7 @@ pub fn rollback_target(
             .rev()
             .find(|(_, revision)| differs(revision) && !has_failed(revision));
         return last.ok_or_else(|| {
-            let reason = format!("`{name}` was never anything else: see `fizz history {name}`");
+            let reason = format!("`{name}` has no earlier version: see `fizz history {name}`");
             Refusal::Conflict(reason)
         });
     };
@@ -299,8 +299,7 @@ pub fn rollback_target(
             let names = revisions.iter().map(|(key, _)| format!("{version}.{}", key.short()));
             let names: Vec<String> = names.collect();
             let reason = format!(
-                "version {version} of `{name}` was applied in two parts of the cluster at the \
-                 same time: say which, {}",
+                "version {version} of `{name}` was applied in two parts of the cluster at the same time: specify {}",
                 names.join(" or ")
             );
             Err(Refusal::Conflict(reason))

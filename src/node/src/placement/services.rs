@@ -30,10 +30,10 @@ use crate::{
 };
 
 /// The reason that `explain` gives for the node of a completed job's replica.
-const COMPLETED: &str = "it has completed there";
+const COMPLETED: &str = "it completed there";
 
 /// The reason that `explain` gives for the node of a replica with data in an anonymous volume.
-const HAS_ANONYMOUS_DATA: &str = "it has data there in an anonymous volume, which cannot move";
+const HAS_ANONYMOUS_DATA: &str = "it has data there in an anonymous volume, which cannot be moved";
 
 /// The size above which a colocation group is placed only once in a reconcile pass of its project.
 const GROUP_MAX: usize = 64;

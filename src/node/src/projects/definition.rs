@@ -190,26 +190,25 @@ pub(crate) fn check_scale(spec: &ServiceSpec, replicas: u32) -> Result<(), Refus
     let service = &spec.name;
     let reason = match spec.deploy.mode {
         DeployMode::Replicated(_) | DeployMode::ReplicatedJob(_) if REPLICAS_MAX < replicas => {
-            format!("`{service}` cannot have {replicas} containers: {REPLICAS_MAX} are the most")
+            format!("`{service}` cannot have {replicas} containers: the limit is {REPLICAS_MAX}")
         }
         DeployMode::Global | DeployMode::GlobalJob => format!(
-            "`{service}` runs once on each node, so it cannot be scaled: set its `deploy.mode` to \
-             `replicated`, then `fizz up`"
+            "`{service}` runs once on each node, so it cannot be scaled: set its `deploy.mode` to `replicated`, then \
+             run `fizz up`"
         ),
         DeployMode::Replicated(_) | DeployMode::ReplicatedJob(_)
             if 1 < replicas && spec.x_fizz.cron.is_some() =>
         {
             format!(
-                "`{service}` runs once at each tick: scale it to 0 to suspend it, and to 1 to have \
-                 it run again"
+                "`{service}` runs one container on a schedule: scale it to 0 to suspend it, or to 1 to resume it"
             )
         }
         DeployMode::Replicated(_) | DeployMode::ReplicatedJob(_)
             if 1 < replicas && spec.container_name.is_some() =>
         {
             format!(
-                "`{service}` has a `container_name`, so it cannot have {replicas} containers: \
-                 remove the name from the file, then `fizz up`"
+                "`{service}` has a `container_name`, so it cannot have {replicas} containers: remove the name from the \
+                 file, then run `fizz up`"
             )
         }
         DeployMode::Replicated(_) | DeployMode::ReplicatedJob(_) => return Ok(()),

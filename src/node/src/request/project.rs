@@ -191,7 +191,7 @@ impl RolloutVerb {
             Self::Pause => "is being updated",
             Self::Abort => "is being updated from an earlier version",
             Self::Resume => "has a paused update",
-            Self::Promote => "waits with canaries",
+            Self::Promote => "has canaries waiting for promotion",
         }
     }
 }

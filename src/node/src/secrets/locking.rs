@@ -35,12 +35,12 @@ pub(crate) fn lock_secrets(
     store.state.supports(LOCKED_SECRETS).map_err(|error| conflict(&error))?;
     require_secrets_lock_key(store)?;
     let cluster_keys = store.cluster.keys().ok_or_else(|| {
-        conflict(&"this node is in no cluster: make one with `fizz init`, also for one node")
+        conflict(&"this node is not in a cluster: run `fizz init`, even for one node")
     })?;
     if !is_cluster_key_replicated(&store.state, store.me, cluster_keys.newest()) {
         return Err(conflict(
-            &"no other node has the cluster's new key yet, so the secrets would be lost with this node: \
-              try again once another node is alive, or remove dead ones with `fizz node rm`",
+            &"no other node has the cluster's new key yet, so losing this node would lose the secrets: try again when \
+                 another node is alive, or remove dead nodes with `fizz node rm`",
         ));
     }
     let earlier_locks: Vec<SecretsLockId> =

@@ -97,7 +97,7 @@ pub(crate) fn secret_errors(
             None => FieldError::new(&["secrets", source], no_secret(store, name)),
             Some((scope, _)) if !scope.allows(&service) => mount_error(
                 &service,
-                format!("the secret `{name}` is for {scope} alone; make another"),
+                format!("the secret `{name}` is restricted to {scope}; create another one"),
             ),
             Some(_) => continue,
         };
@@ -147,7 +147,7 @@ fn no_secret(store: &Store, name: &str) -> String {
     let names = external_secrets(&store.state).map(|(_, name)| name.as_str());
     let suggestion = suggest::did_you_mean(name, names);
     format!(
-        "there is no secret `{name}`{suggestion}; make it with `fizz secret create {name} < FILE`"
+        "secret `{name}` not found{suggestion}; create it with `fizz secret create {name} < FILE`"
     )
 }
 
@@ -163,11 +163,11 @@ pub fn secret_of_container<'a>(
         let name = &secret.name;
         let Some((scope, name)) = external_secret(state, &service.project, name) else {
             return Err(format!(
-                "there is no secret `{name}` any more: make it with `fizz secret create`"
+                "secret `{name}` no longer exists: create it with `fizz secret create`"
             ));
         };
         if !scope.allows(service) {
-            return Err(format!("the secret `{name}` is for {scope} alone"));
+            return Err(format!("the secret `{name}` is restricted to {scope}"));
         }
         MountedSecret::External(scope.clone(), name.clone())
     } else {
@@ -180,7 +180,8 @@ pub fn secret_of_container<'a>(
     {
         let past_version = SecretPath::PastVersion(mounted, version);
         let sealed = state.secrets().get(&past_version).ok_or_else(|| {
-            format!("the value that the secret `{key}` had in this version of {service} is gone: deploy it again")
+            format!("the value that the secret `{key}` had in this version of {service} is no longer stored: deploy it \
+                 again")
         })?;
         return Ok((past_version, sealed));
     }
@@ -377,8 +378,8 @@ fn refuse_other_changes(
             own.find(|(section, key)| *section != "secrets" || !keys.contains(*key))
         {
             return Err(Refusal::Conflict(format!(
-                "{service} runs with another `{section}.{key}` than its project's last deployment has, and a rotation \
-                 would change that too: settle it with `fizz up` or `fizz rollback` first"
+                "{service} runs with a different `{section}.{key}` than its project's last deployment, and a rotation \
+                 would change that too: run `fizz up` or `fizz rollback` first"
             )));
         }
     }

@@ -45,7 +45,8 @@ pub(crate) fn put_secret(
         {
             let services: Vec<&str> = services.iter().map(ServiceName::as_str).collect();
             return Err(Refusal::Conflict(format!(
-                "the secret `{name}` is used by {} of `{project}`: take it out of them, and let that rollout end",
+                "the secret `{name}` is used by {} of `{project}`: remove it from those services, and wait for the \
+                 rollout to finish",
                 services.join(", ")
             )));
         }
@@ -53,7 +54,7 @@ pub(crate) fn put_secret(
             && let Some(source) = backup_using(store, scope, name, |_| true)
         {
             return Err(Refusal::Conflict(format!(
-                "the secret `{name}` is used by the backup of `{source}`: take it out of that first"
+                "the secret `{name}` is used by the backup of `{source}`: remove it from the backup settings first"
             )));
         }
     }
@@ -80,7 +81,7 @@ pub(crate) fn rotate_secret(
     now: Now,
 ) -> Result<Response, Refusal> {
     if store.state.secrets().get(&request.secret).is_none() {
-        let reason = "the secret was removed meanwhile: make it with `fizz secret create`";
+        let reason = "the secret no longer exists: create it with `fizz secret create`";
         return Err(Refusal::Conflict(reason.to_owned()));
     }
     if let SecretPath::External(scope, name) = &request.secret
@@ -88,8 +89,8 @@ pub(crate) fn rotate_secret(
             backup_using(store, scope, name, |credential| credential == BackupCredential::Password)
     {
         return Err(Refusal::Conflict(format!(
-            "the secret `{name}` is the password of the backups of `{source}`, which no other value opens: add a password \
-             with `restic key add`, store it as a new secret, and name that one in `x-fizz.backup`"
+            "the secret `{name}` is the password for the backups of `{source}`, and a new value could not decrypt them: \
+             add a password with `restic key add`, store it as a new secret, and use that secret in `x-fizz.backup`"
         )));
     }
     require_secrets_lock_key(store)?;
@@ -139,6 +140,6 @@ fn deploy_project(
     let project = request.parsed_compose.as_ref().map(|parsed| parsed.project.name.clone());
     match (project, deploy(store, request, now)?) {
         (Some(project), Response::Planned(plan)) => Ok((project, *plan)),
-        (_, other) => Err(Refusal::Conflict(format!("this is no plan: {other:?}"))),
+        (_, other) => Err(Refusal::Conflict(format!("expected a plan, got {other:?}"))),
     }
 }

@@ -17,7 +17,7 @@ use crate::{Refusal, is_cluster_key_replicated, store::Store};
 /// The version of the replicated state's encoding that introduced external secrets (`fizz secret create`), earlier
 /// values of secrets, and wrapping.
 pub const EXTERNAL_SECRETS: Feature = Feature {
-    name: "secrets outside projects",
+    name: "external secrets",
     encoding_version: EncodingVersion(3),
     first_release: "0.2",
 };

@@ -65,7 +65,7 @@ impl Store {
             Decoding::Unchanged => {}
             Decoding::Changed => self.host.advertised_inventory.recompute(&self.projects),
             Decoding::Unreadable(refusal) => {
-                let reason: Arc<str> = format!("this fizz cannot read it: {refusal}").into();
+                let reason: Arc<str> = format!("this release cannot read it: {refusal}").into();
                 for (key, _) in self.state.services_of(name) {
                     self.last_published_status.service_unreadable(key, &reason);
                 }

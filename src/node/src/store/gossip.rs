@@ -49,8 +49,8 @@ impl Store {
         let at = at.to_canonical();
         if self.cluster.note_duplicate(node, at, now.monotonic) {
             let reason = format!(
-                "the machine at {at} has a copy of this node's data directory, and is kept out of the \
-                 cluster; run `fizz doctor` on that machine"
+                "the machine at {at} has a copy of this node's data directory and is not admitted to the cluster; run \
+                 `fizz doctor` on that machine"
             );
             let subject = EventSubject::Peer(node, name);
             self.pending_output.notify("node.duplicate", subject, None, Some(reason.into()));
@@ -245,7 +245,7 @@ impl Store {
         let update = self.state_mut().take_new_writer_id(writer);
         self.pending_output.persist(update);
         self.host.startup_record.writer = writer;
-        let reason = "this node's data directory was set back, as from a backup: it fetches the \
+        let reason = "this node's data directory is outdated, as after a restore: fetching the \
                    cluster's state again";
         self.pending_output.notify("node.set_back", EventSubject::Node, None, Some(reason.into()));
     }

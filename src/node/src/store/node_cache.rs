@@ -88,7 +88,7 @@ impl NodeCache {
             node.map_or_else(|| id.to_string(), |node| node.name.clone())
         };
         if rejections.is_empty() {
-            return "there is no node".to_owned();
+            return "there are no nodes".to_owned();
         }
         let reasons =
             rejections.iter().map(|(id, rejection)| format!("{}: {rejection}", name_of(*id)));

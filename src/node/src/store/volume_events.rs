@@ -55,11 +55,11 @@ fn describe_change(
             key.node == previous && matches!(data.condition, DataCondition::Lost(_))
         }) {
             true => "has lost the data",
-            false => "is gone",
+            false => "is down",
         };
         let (previous, owner, time) = (name(previous), name(after.owner), copy.utc());
         let reason = format!(
-            "{previous} {cause}: {owner} continues with its standby copy of {time}; writes after that time are lost"
+            "{previous} {cause}: {owner} continues with its standby copy from {time}; writes after that time are lost"
         );
         return Some(("failed_over", reason));
     }

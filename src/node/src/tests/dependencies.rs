@@ -62,7 +62,7 @@ fn a_dependent_waits_again_for_a_job_that_runs_again() {
     assert_eq!(harness.running(), ["shop-app-1"], "the old version keeps running");
     assert_eq!(
         harness.stuck_reason("app"),
-        "waits for migrate to complete, but it ended with status 1"
+        "waits for migrate to complete, but it exited with status 1"
     );
 }
 

@@ -100,9 +100,9 @@ fn a_dependent_of_a_failed_migration_is_stuck_and_says_why() {
     assert!(harness.running().is_empty());
     assert_eq!(
         harness.stuck_reason("web"),
-        "waits for migrate to complete, but it ended with status 3"
+        "waits for migrate to complete, but it exited with status 3"
     );
-    assert!(harness.stuck_reason("migrate").contains("ended with status 3"));
+    assert!(harness.stuck_reason("migrate").contains("exited with status 3"));
     harness.exit_immediately("migrate", 0);
     harness.up_again();
     assert_eq!(harness.running(), ["shop-web-1"]);

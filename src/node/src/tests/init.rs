@@ -104,7 +104,7 @@ fn the_old_version_runs_on_when_an_init_container_fails_and_the_next_up_retries_
         (vec!["shop-web-1".into()], vec!["web:1".into()])
     );
     let stuck = harness.stuck_reason("web");
-    assert_eq!(stuck, "waits for web-pre_start-0 to complete, but it ended with status 3");
+    assert_eq!(stuck, "waits for web-pre_start-0 to complete, but it exited with status 3");
     harness.exit_container("shop-web-1", 1);
     harness.advance(5_000);
     assert_eq!(
@@ -347,7 +347,7 @@ fn invalid_init_containers_are_refused_in_an_unchecked_model_too() {
     let refused = ParsedCompose::parse(&model).unwrap_err();
     let Refusal::Invalid(problems) = refused else { panic!("{refused:?}") };
     assert_eq!(problems.len(), 1, "{problems:?}");
-    assert!(problems[0].starts_with("services.web.pre_start[0].per_replica: cannot be honoured"));
+    assert!(problems[0].starts_with("services.web.pre_start[0].per_replica: is not supported"));
 }
 
 #[test]

@@ -87,7 +87,7 @@ fn a_jobs_retries_are_counted_however_long_each_run_took() {
     }
     harness.advance(60_000);
     assert!(harness.running().is_empty());
-    assert!(harness.stuck_reason("job").contains("ended with status 1"));
+    assert!(harness.stuck_reason("job").contains("exited with status 1"));
     // Another `up` starts the failed job again.
     harness.exit_immediately("job", 0);
     harness.up_again();

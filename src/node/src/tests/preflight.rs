@@ -52,12 +52,12 @@ fn a_plan_reports_conflicts_with_other_programs() {
         (
             json!({"container_name": "one"}),
             used_name("one"),
-            "services.web.container_name: web-1 has no place: here: the name `one` is taken by a container",
+            "services.web.container_name: web-1 can't be placed: here: the name `one` is taken by a container",
         ),
         (
             published("80"),
             used_port(80),
-            "services.web.ports: web-1 has no place: here: host port 80/tcp is taken by container proxy",
+            "services.web.ports: web-1 can't be placed: here: host port 80/tcp is taken by container proxy",
         ),
     ] {
         let plan = dry_run(&mut harness, web(&options), &[taken]);
@@ -76,7 +76,8 @@ fn containers_of_docker_compose_for_the_project_are_found() {
     let services = web(&json!({"scale": 2}));
     let plan = dry_run(&mut harness, services, &[used_name("shop-web-2")]);
     let errors: Vec<String> = plan.errors.iter().map(ToString::to_string).collect();
-    let expected = "services.web: the name `shop-web-2` is taken by a container that is not Fizz's";
+    let expected =
+        "services.web: the name `shop-web-2` is taken by a container that Fizz does not manage";
     assert!(errors.len() == 1 && errors[0].starts_with(expected), "{errors:?}");
 }
 
@@ -88,7 +89,7 @@ fn a_plan_reports_an_unplaceable_service_but_not_its_dependents() {
     services["db"] = json!({"image": "db"});
     let plan = dry_run(&mut harness, services, &[]);
     let unplaced: Vec<String> = plan.unplaced.iter().map(ToString::to_string).collect();
-    let expected = "services.web: web-1 has no place: here: it has no label disk, constraint wants node.labels.disk == ssd";
+    let expected = "services.web: web-1 can't be placed: here: it has no label disk, but a constraint requires node.labels.disk == ssd";
     assert_eq!(unplaced, [expected]);
     assert!(plan.errors.is_empty());
 }
@@ -131,7 +132,7 @@ fn a_service_cannot_switch_to_a_port_of_a_newer_service() {
     let plan = dry_run(&mut harness, web(&published("81")), &[]);
     let errors: Vec<String> = plan.errors.iter().map(ToString::to_string).collect();
     let expected =
-        "services.web.ports: web-1 has no place: here: host port 81 is taken by other-web-1";
+        "services.web.ports: web-1 can't be placed: here: host port 81 is taken by other-web-1";
     assert_eq!(errors, [expected]);
 }
 
@@ -144,7 +145,7 @@ fn a_service_scaled_up_from_zero_may_find_its_name_taken() {
     let scale = ServiceVerb::Scale(BTreeMap::from([("web".parse().unwrap(), 1)]));
     let refused = harness.request(Request::Services("shop".parse().unwrap(), vec![], scale));
     assert!(
-        matches!(&refused, Err(Refusal::Conflict(reason)) if reason.contains("other/web is named `one`")),
+        matches!(&refused, Err(Refusal::Conflict(reason)) if reason.contains("other/web is already named `one`")),
         "{refused:?}"
     );
     assert_eq!(harness.running(), ["one"]);
@@ -172,7 +173,7 @@ fn a_service_does_not_start_if_another_one_has_taken_its_name_meanwhile() {
     ] {
         let refused = harness.request(request);
         assert!(
-            matches!(&refused, Err(Refusal::Conflict(reason)) if reason.contains("other/web is named `one`")),
+            matches!(&refused, Err(Refusal::Conflict(reason)) if reason.contains("other/web is already named `one`")),
             "{refused:?}"
         );
     }
@@ -192,6 +193,6 @@ fn running_containers_stay_despite_later_conflicts() {
     // The next version of the service has another port, which is taken, too.
     let plan = dry_run(&mut harness, web(&published("81")), &[used_port(81)]);
     let errors: Vec<String> = plan.errors.iter().map(ToString::to_string).collect();
-    let expected = "services.web.ports: web-1 has no place: here: host port 81/tcp is taken by";
+    let expected = "services.web.ports: web-1 can't be placed: here: host port 81/tcp is taken by";
     assert!(errors.len() == 1 && errors[0].starts_with(expected), "{errors:?}");
 }

@@ -174,7 +174,7 @@ fn no_rollback_restores_an_aborted_version() {
     harness.advance(10_000);
     assert_eq!(harness.images("web"), ["web:1", "web:1"]);
     let refusal = harness.roll_back(Some("web"), None).unwrap_err();
-    assert!(refusal.to_string().contains("never anything else"), "{refusal}");
+    assert!(refusal.to_string().contains("has no earlier version"), "{refusal}");
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn an_unplaceable_service_is_stuck_even_if_it_is_only_created() {
     let web = json!({"web": {"image": "web", "deploy": placement}});
     harness.deploy(web, |request| request.no_start = true).unwrap();
     assert!(
-        harness.stuck_reason("web").starts_with("web-1 has no place"),
+        harness.stuck_reason("web").starts_with("web-1 can't be placed"),
         "{}",
         harness.stuck_reason("web")
     );
@@ -208,7 +208,7 @@ fn a_container_name_of_another_project_is_refused_before_containers_are_created(
     let api = json!({"api": {"image": "api", "container_name": "one"}});
     let refusal =
         harness.deploy(api, |request| request.model["name"] = json!("other")).unwrap_err();
-    assert!(refusal.to_string().contains("shop/web is named `one` already"), "{refusal}");
+    assert!(refusal.to_string().contains("shop/web is already named `one`"), "{refusal}");
     harness.up(json!({"web": {"image": "web:2", "container_name": "one"}}));
     assert_eq!(harness.running(), ["one"]);
 }

@@ -51,7 +51,7 @@ fn the_policy_on_failure_has_a_limit_and_does_not_restart_a_completed_container(
         harness.advance(5_000);
     }
     assert_eq!(harness.state("shop-web-1"), S::Failed);
-    assert!(harness.stuck_reason("web").contains("ended with status 7"));
+    assert!(harness.stuck_reason("web").contains("exited with status 7"));
     harness.up_again();
     assert_eq!(harness.state("shop-web-1"), S::Running);
     harness.exit_container("shop-web-1", 0);

@@ -122,17 +122,17 @@ fn an_external_secret_must_exist_and_be_available_to_the_service() {
     let refusal = |harness: &mut Harness| up_with_external_secret(harness).unwrap_err().to_string();
     assert_eq!(
         refusal(&mut harness),
-        "secrets.password: there is no secret `db`; make it with `fizz secret create db < FILE`"
+        "secrets.password: secret `db` not found; create it with `fizz secret create db < FILE`"
     );
     create_secret(&mut harness, "shop/api", "one");
     let error = refusal(&mut harness);
     assert!(
-        error.starts_with("services.web.secrets: the secret `db` is for shop/api alone"),
+        error.starts_with("services.web.secrets: the secret `db` is restricted to shop/api"),
         "{error}"
     );
     harness.request(Request::PutSecret(secret_path("shop/api"), None)).unwrap();
     create_secret(&mut harness, "blog", "one");
-    assert!(refusal(&mut harness).starts_with("secrets.password: there is no secret `db`"));
+    assert!(refusal(&mut harness).starts_with("secrets.password: secret `db` not found"));
     create_secret(&mut harness, "shop", "two");
     up_with_external_secret(&mut harness).unwrap();
     assert_eq!(harness.secrets("shop-web-1"), ["two"]);
@@ -253,7 +253,7 @@ fn a_rotation_does_not_deploy_what_was_rolled_back() {
     harness.set_healthy("web", true);
     harness.advance(60_000);
     let refused = rotate_secret(&mut harness, "two", false).unwrap_err().to_string();
-    assert!(refused.contains("shop/web runs with another `configs.site`"), "{refused}");
+    assert!(refused.contains("shop/web runs with a different `configs.site`"), "{refused}");
 
     up_with_config(&mut harness, "good");
     rotate_secret(&mut harness, "two", false).unwrap();
@@ -269,9 +269,9 @@ fn a_rollback_to_a_version_whose_secret_was_removed_is_refused() {
     harness.advance(60_000);
     harness.request(Request::PutSecret(secret_path("*"), None)).unwrap();
     let refusal = |harness: &mut Harness| harness.roll_back(None, None).unwrap_err().to_string();
-    assert!(refusal(&mut harness).contains("there is no secret `db` any more"));
+    assert!(refusal(&mut harness).contains("secret `db` no longer exists"));
     create_secret(&mut harness, "*", "two");
-    assert!(refusal(&mut harness).contains("had in this version of shop/web is gone"));
+    assert!(refusal(&mut harness).contains("had in this version of shop/web is no longer stored"));
 }
 
 #[test]
@@ -298,7 +298,7 @@ fn the_password_of_backups_is_not_rotated() {
     );
     deploy(&mut harness, services, external, |request| request.model["volumes"] = volumes).unwrap();
     let refused = rotate_secret(&mut harness, "two", true).unwrap_err().to_string();
-    assert!(refused.contains("is the password of the backups of `shop_data`"), "{refused}");
+    assert!(refused.contains("is the password for the backups of `shop_data`"), "{refused}");
 }
 
 #[test]

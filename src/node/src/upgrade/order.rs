@@ -103,7 +103,7 @@ pub(super) fn participants(
         let node = nodes.get(&canary).ok_or_else(|| not_found(canary))?;
         if !is_included(canary, node) {
             return Err(Refusal::Conflict(format!(
-                "`{}` can't be the canary: it has the architecture {}, and the program is for {architecture}",
+                "`{}` can't be the canary: its architecture is {}, but the binary is for {architecture}",
                 node.name, node.architecture
             )));
         }

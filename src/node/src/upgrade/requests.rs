@@ -16,7 +16,7 @@ use crate::{
 
 /// Upgrades need version 2 of the replicated state's encoding on all nodes.
 const UPGRADES: Feature = Feature {
-    name: "upgrades of the whole cluster",
+    name: "cluster upgrades",
     encoding_version: EncodingVersion(2),
     first_release: "0.2",
 };
@@ -58,8 +58,8 @@ fn start_upgrade(
             | UpgradeStep::Blocked(UpgradeBlocker::Paused | UpgradeBlocker::NotReady(_)),
         )) => {
             return Err(Refusal::Conflict(format!(
-                "the upgrade to {} ({}) is not over: see `fizz cluster upgrade status`, and end it with \
-                 `fizz cluster upgrade abort`",
+                "the upgrade to {} ({}) has not finished: see `fizz cluster upgrade status`, or cancel it with `fizz \
+                 cluster upgrade abort`",
                 upgrade.version,
                 upgrade.binary.short()
             )));
@@ -77,7 +77,7 @@ fn control_upgrade(
     view: &NodeView,
     now: Now,
 ) -> Result<Response, Refusal> {
-    let no_upgrade = || Refusal::Conflict("no upgrade of the cluster is under way".to_owned());
+    let no_upgrade = || Refusal::Conflict("no cluster upgrade is in progress".to_owned());
     let current = Arc::clone(store.state.upgrade().ok_or_else(no_upgrade)?);
     let step = view.upgrade_step(&current);
     if matches!(step, UpgradeStep::Finished | UpgradeStep::Blocked(UpgradeBlocker::Aborted)) {

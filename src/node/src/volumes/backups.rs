@@ -16,15 +16,12 @@ use crate::{FieldError, NodeView};
 
 /// Fizz releases that do not read version 6 of the replicated state's encoding ignore `x-fizz.backup`, and would make
 /// no backups.
-const VOLUME_BACKUPS: Feature = Feature {
-    name: "backups of volumes",
-    encoding_version: EncodingVersion(6),
-    first_release: "0.2",
-};
+const VOLUME_BACKUPS: Feature =
+    Feature { name: "volume backups", encoding_version: EncodingVersion(6), first_release: "0.2" };
 
 /// Releases that do not read version 7 refuse a project with the key `s3`.
 const S3_OPTIONS: Feature = Feature {
-    name: "options for S3 in backups",
+    name: "S3 options for backups",
     encoding_version: EncodingVersion(7),
     first_release: "0.3",
 };
@@ -143,7 +140,7 @@ impl FromStr for BackupSource {
         } else if text.starts_with('/') && !text.chars().any(char::is_control) {
             Ok(Self::Path(lexical::clean(text)))
         } else {
-            Err(format!("{text:?} is neither the name of a volume nor an absolute path"))
+            Err(format!("{text:?} is neither a volume name nor an absolute path"))
         }
     }
 }
@@ -244,11 +241,11 @@ pub(crate) fn backup_errors<'a>(
             let (project, place) = (&other.project.name, other.place.join("."));
             format!("`{}` has another backup in {place} of `{project}`; keep one", backup.source)
         } else if is_remote {
-            "its data is not on a node; back it up on its server".to_owned()
+            "its data is not stored on a node; back it up on the server that stores it".to_owned()
         } else {
             let name = &missing_secret?.name;
             format!(
-                "its backup needs the secret `{name}`; make it with `fizz secret create {name}`"
+                "its backup needs the secret `{name}`; create it with `fizz secret create {name}`"
             )
         };
         Some(FieldError::new(&backup.place, message))

@@ -125,7 +125,7 @@ pub(super) fn records_for(
     }
     let record_for = |volume: &String| {
         if let Some(service) = global_user_of(store, volume) {
-            return Err(format!("`{volume}` belongs to {service}, which has its own on each node"));
+            return Err(format!("`{volume}` belongs to {service}, which has one on each node"));
         }
         // Once the data has a record, other nodes set theirs aside.
         let members = store.state.members().map(|(id, _)| id);
@@ -133,8 +133,8 @@ pub(super) fn records_for(
             members.filter(|id| *id != store.me && store.state.volume(volume).is_none());
         if let Some(other) = others.find(|id| advertises(store, *id, volume)) {
             return Err(format!(
-                "both {} and {} have data `{volume}`, and Fizz neither merges nor overwrites data: remove or \
-                 rename the one that is not needed",
+                "both {} and {} have data named `{volume}`, and Fizz does not merge or overwrite data: remove or rename \
+                 the one that is not needed",
                 store.state.node_name(store.me),
                 store.state.node_name(other)
             ));
@@ -161,7 +161,7 @@ fn has_files(store: &Store, volume: &str, group: &VolumeGroup) -> Result<bool, S
     if is_tmpfs || spec.bind_source().is_some() {
         return Ok(false);
     }
-    Err(format!("`{volume}` mounts a device by its `driver_opts`, which can't be copied"))
+    Err(format!("`{volume}` mounts a device through its `driver_opts`, so it can't be copied"))
 }
 
 /// Checks that a group's services could run on the node `to`, if it had the data instead of `from`.
@@ -172,7 +172,8 @@ pub(super) fn check_destination(
     now: Now,
 ) -> Result<(), String> {
     let (mut table, name) = (store.node_cache.nodes().clone(), store.state.node_name(to));
-    let mut destination = table.get(to).cloned().ok_or_else(|| format!("{name} is no member"))?;
+    let mut destination =
+        table.get(to).cloned().ok_or_else(|| format!("{name} is not a member"))?;
     if destination.schedulability == Schedulability::Unreachable {
         // A suspected node counts as schedulable, as the suspicion is soon refuted or confirmed.
         destination.schedulability = Schedulability::Schedulable;
@@ -181,7 +182,7 @@ pub(super) fn check_destination(
         return Err(format!("{name} is {}", destination.schedulability));
     }
     if destination.runtime != RuntimeAvailability::Available {
-        return Err(format!("{name} can't take data: {}", destination.runtime));
+        return Err(format!("{name} can't receive data: {}", destination.runtime));
     }
     destination.local_resources.extend(group.volumes.iter().cloned());
     table.set(to, Some(destination));

@@ -33,11 +33,8 @@ use crate::{
 };
 
 /// Moves need version 6 of the replicated state's encoding on all nodes.
-const MOVES: Feature = Feature {
-    name: "moves of volumes",
-    encoding_version: EncodingVersion(6),
-    first_release: "0.2",
-};
+const MOVES: Feature =
+    Feature { name: "volume moves", encoding_version: EncodingVersion(6), first_release: "0.2" };
 
 impl VolumeController {
     /// Starts to move a volume of this node with its *group*: the other volumes and paths that must stay on the same
@@ -75,7 +72,7 @@ impl VolumeController {
     ) -> Result<(), String> {
         if !store.host.runtime.is_up() {
             return Err(format!(
-                "the container runtime of {} does not answer",
+                "the container runtime of {} is not responding",
                 store.state.node_name(store.me)
             ));
         }
@@ -88,7 +85,7 @@ impl VolumeController {
         if let Some((name, _)) = records.iter().find(|(_, record)| !record.has_stable_owner()) {
             let me = store.state.node_name(store.me);
             return Err(format!(
-                "`{name}` is being moved already: wait for that, or cancel it with `fizz volume mv {name} {me}`"
+                "`{name}` is already being moved: wait, or cancel the move with `fizz volume mv {name} {me}`"
             ));
         }
         check_other_users(store, &group)?;
@@ -116,11 +113,11 @@ impl VolumeController {
             let reason = if !self.tasks.was_move_started(name) {
                 format!("the daemon on {me} has restarted")
             } else if !store.cluster.is_alive(to) {
-                format!("{} does not answer", store.state.node_name(to))
+                format!("{} is not responding", store.state.node_name(to))
             } else if is_any_lost(store, &record.group) {
                 format!("{me} has lost the data")
             } else if !store.host.runtime.is_up() {
-                format!("the container runtime of {me} does not answer")
+                format!("the container runtime of {me} is not responding")
             } else {
                 return None;
             };
@@ -181,7 +178,7 @@ fn check_move(store: &mut Store, volumes: &[String], to: NodeId, now: Now) -> Re
     let Some(first) = volumes.first() else { return Ok(()) };
     let group = volume_group(store, first, store.me);
     if group.volumes != volumes {
-        return Err("the services' volumes have changed meanwhile".to_owned());
+        return Err("the services' volumes changed during the move".to_owned());
     }
     check_destination(store, &group, (store.me, to), now)
 }

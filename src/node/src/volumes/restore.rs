@@ -62,7 +62,7 @@ fn become_owner(store: &mut Store, volume: &str, now: Now) -> Result<(), Refusal
         let is_lost = store.state.data_loss(&data_key(volume, current.owner)).is_some();
         if is_owner_alive(store, current) && !is_lost {
             let owner = store.state.node_name(current.owner);
-            return Err(Refusal::Conflict(format!("{owner} is alive, and owns the data")));
+            return Err(Refusal::Conflict(format!("{owner} is alive and owns the data")));
         }
         // Volumes that move together with this one and have no files of their own have nothing to restore.
         let records = store.state.volumes().filter(|(name, record)| {

@@ -115,7 +115,7 @@ fn choose_holders(
     let non_singleton = group.services().find(|key| !store.projects.is_singleton(key));
     let records = records_for(store, group, now).and_then(|records| match non_singleton {
         Some(key) => Err(format!(
-            "{key} shares the data and is no singleton: give it `x-fizz.partition: singleton`"
+            "{key} shares the data but is not a singleton: set `x-fizz.partition: singleton` on it"
         )),
         None => Ok(records),
     });
@@ -144,7 +144,7 @@ fn choose_holders(
             let last_rejection = last_rejection.as_deref().unwrap_or("there is no other node");
             record.standby_copy_failure = holders
                 .is_empty()
-                .then(|| format!("no node can keep a copy: {last_rejection}").into());
+                .then(|| format!("no node can keep a standby copy: {last_rejection}").into());
         }
     }
     write_volumes(store, records, now);

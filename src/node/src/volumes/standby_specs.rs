@@ -21,10 +21,10 @@ pub(crate) fn standby_copy_errors(store: &Store, project: &ProjectSpec) -> Vec<F
         let message = if let Err(error) = store.state.supports(STANDBY) {
             error.to_string()
         } else if !is_node_local_volume(volume.driver.as_deref(), &volume.driver_options) {
-            "its data is not on a node, so no node can keep a copy".to_owned()
+            "its data is not stored on a node, so no node can keep a standby copy".to_owned()
         } else {
             let service = users.find(|service| !matches!(service.deploy.mode, DeployMode::Replicated(0 | 1) | DeployMode::ReplicatedJob(_)))?;
-            format!("`{}` mounts it and has several replicas, each of which may have its own; give it one", service.name)
+            format!("`{}` mounts it and has several replicas, each of which may have its own volume; use one replica", service.name)
         };
         Some(FieldError::new(&["volumes", key, "x-fizz", "standby"], message))
     });
@@ -36,14 +36,14 @@ pub(crate) fn standby_copy_errors(store: &Store, project: &ProjectSpec) -> Vec<F
 pub fn standby_copy_warning(state: &ClusterState, project: &ProjectSpec) -> Option<FieldError> {
     let (key, _) = project.volumes.iter().find(|(_, volume)| volume.x_fizz.standby.is_some())?;
     let consequence = match state.members().count() {
-        0 | 1 => "no other node can keep a copy",
+        0 | 1 => "no other node can keep a standby copy",
         2 => {
-            "with two nodes no copy takes over, and the volume's services stop when either node is gone"
+            "with two nodes a standby copy never takes over, and the volume's services stop when either node is down"
         }
         _ => return None,
     };
     let message =
-        format!("{consequence}; standby copies need three nodes: add some with `fizz join`");
+        format!("{consequence}; standby copies need three nodes: add nodes with `fizz join`");
     Some(FieldError::new(&["volumes", key, "x-fizz", "standby"], message))
 }
 

@@ -40,14 +40,17 @@ pub(super) fn enter(empty: &Path) -> io::Result<()> {
     if Uid::effective().is_root() {
         DirBuilder::new().recursive(true).mode(0o500).create(empty)?;
         chroot(empty).and_then(|()| chdir("/")).map_err(failed("chroot (CAP_SYS_CHROOT)"))?;
-        become_nobody().map_err(failed("become nobody without CAP_SETUID and CAP_SETGID; install the fizz.service of this release"))?;
+        become_nobody().map_err(failed(
+            "switch to user nobody without CAP_SETUID and CAP_SETGID; install this release's \
+             fizz.service",
+        ))?;
     }
     // The process was started as `/proc/self/exe`, and `top` would show it as `exe`.
-    prctl::set_name(c"fizz-http-proxy").map_err(failed("name the process"))?;
+    prctl::set_name(c"fizz-http-proxy").map_err(failed("set the process name"))?;
     clear_capabilities().map_err(failed("drop capabilities"))?;
     prctl::set_no_new_privs().map_err(failed("set no_new_privs"))?;
     // Other processes of the same user must not read the private keys.
-    prctl::set_dumpable(false).map_err(failed("forbid tracing"))
+    prctl::set_dumpable(false).map_err(failed("disable tracing"))
 }
 
 fn become_nobody() -> nix::Result<()> {

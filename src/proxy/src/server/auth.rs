@@ -54,7 +54,7 @@ pub(super) struct Authenticator {
 impl Authenticator {
     pub(super) fn new() -> io::Result<Self> {
         let cache_key = hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new())
-            .map_err(|_| io::Error::other("the kernel provides no random numbers"))?;
+            .map_err(|_| io::Error::other("can't generate random numbers"))?;
         Ok(Self {
             cache: Mutex::default(),
             cache_key,

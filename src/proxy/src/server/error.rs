@@ -7,11 +7,11 @@ use hyper::StatusCode;
 /// The message is the body of the response. The sources reveal details of backends, so they are only logged.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
-    #[error("the request must name one valid host")]
+    #[error("the request must specify exactly one valid host")]
     InvalidHost,
     #[error("the path is invalid")]
     InvalidPath,
-    #[error("the path can be read in several ways")]
+    #[error("the path is ambiguous")]
     AmbiguousPath,
     #[error("the request's body is invalid or incomplete")]
     InvalidBody,
@@ -21,23 +21,23 @@ pub(super) enum Error {
     Forbidden,
     #[error("no route matches this host and path")]
     NoRoute,
-    #[error("this proxy opens no tunnels")]
+    #[error("this proxy does not support tunnels")]
     ConnectMethod,
     #[error("the request's body did not arrive in time")]
     UploadTimeout,
-    #[error("too many passwords are being checked")]
+    #[error("too many password checks are in progress")]
     TooManyPasswords,
     #[error("the only supported transfer coding is chunked")]
     TransferCoding,
-    #[error("the replica accepts no connection")]
+    #[error("can't connect to the replica")]
     Connect(#[source] io::Error),
     #[error("the replica sent no valid response")]
     Backend(#[source] hyper::Error),
-    #[error("the replica switched protocols without being asked")]
+    #[error("the replica switched protocols unexpectedly")]
     UnexpectedUpgrade,
-    #[error("the service has no replica that is ready")]
+    #[error("the service has no ready replica")]
     NoBackend,
-    #[error("the replica did not answer in time")]
+    #[error("the replica did not respond in time")]
     ResponseTimeout,
 }
 

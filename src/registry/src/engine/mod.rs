@@ -55,7 +55,7 @@ pub(super) async fn serve(
                     connections.spawn(serve_connection(stream, handler.clone()));
                 }
                 Err(why) => {
-                    warn!(%why, "no connection for the engine's images could be accepted");
+                    warn!(%why, "can't accept a registry connection from the engine");
                     sleep(ACCEPT_PAUSE).await;
                 }
             },
@@ -75,6 +75,6 @@ async fn serve_connection(stream: TcpStream, handler: Arc<Handler>) {
         .header_read_timeout(IDLE_TIMEOUT)
         .serve_connection(TokioIo::new(stream), service);
     if let Err(why) = connection.await {
-        debug!(%why, "a connection for the engine's images has failed");
+        debug!(%why, "a registry connection from the engine failed");
     }
 }

@@ -128,7 +128,8 @@ impl Handler {
         while let Some(data) = next_data(&mut body).await? {
             bytes.extend_from_slice(&data);
             if bytes.len() as u64 > MANIFEST_BYTES_MAX {
-                let message = format!("a manifest has {} MiB at most", MANIFEST_BYTES_MAX >> 20);
+                let message =
+                    format!("the manifest is larger than {} MiB", MANIFEST_BYTES_MAX >> 20);
                 return Err(Refusal::new(
                     StatusCode::PAYLOAD_TOO_LARGE,
                     "MANIFEST_INVALID",

@@ -70,7 +70,7 @@ impl From<RegistryError> for Refusal {
             | RegistryError::InvalidArchive(_)
             | RegistryError::UnknownImage(_)
             | RegistryError::Io { .. } => {
-                warn!(why = %error, "a request of the engine for an image has failed");
+                warn!(why = %error, "a registry request from the engine failed");
                 Self::new(StatusCode::INTERNAL_SERVER_ERROR, "UNKNOWN", error)
             }
         }

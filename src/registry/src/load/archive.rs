@@ -49,7 +49,7 @@ impl Archive {
             return Err(invalid("it is empty"));
         }
         if let Some(program) = other_compression(&magic) {
-            return Err(invalid(format!("it is compressed; pass it through `{program} -d` first")));
+            return Err(invalid(format!("it is compressed; pipe it through `{program} -d` first")));
         }
         let input = magic.as_slice().chain(input);
         if magic.starts_with(&GZIP_MAGIC) {
@@ -114,8 +114,8 @@ fn unreadable(entries_read: usize, why: &io::Error) -> RegistryError {
     let why: String = why.to_string().chars().take(100).collect();
     let why = why.escape_debug();
     match entries_read {
-        0 => invalid(format!("it is no tar archive ({why}); create one with `docker save`")),
-        _ => invalid(format!("it is damaged or cut short after {entries_read} files: {why}")),
+        0 => invalid(format!("it is not a tar archive ({why}); create one with `docker save`")),
+        _ => invalid(format!("it is damaged or truncated after {entries_read} files: {why}")),
     }
 }
 
@@ -147,7 +147,7 @@ pub(super) fn read_up_to(input: &mut impl Read, bytes: usize) -> io::Result<Vec<
 /// Resolves `.` and `..` in a path that starts at `folder`.
 fn normalise(folder: &str, path: &[u8]) -> Result<String, RegistryError> {
     if path.len() > PATH_BYTES_MAX {
-        return Err(invalid(format!("it has a path of more than {PATH_BYTES_MAX} bytes")));
+        return Err(invalid(format!("it has a path longer than {PATH_BYTES_MAX} bytes")));
     }
     let path = String::from_utf8_lossy(path);
     let mut parts = Vec::new();
@@ -155,7 +155,7 @@ fn normalise(folder: &str, path: &[u8]) -> Result<String, RegistryError> {
         match part {
             "" | "." => {}
             ".." if parts.pop().is_some() => {}
-            ".." => return Err(invalid(format!("the path {path:?} leads out of it"))),
+            ".." => return Err(invalid(format!("the path {path:?} points outside the archive"))),
             name => parts.push(name),
         }
     }

@@ -134,7 +134,7 @@ impl<'a> Import<'a> {
         };
         for descriptor in descriptors.iter().filter(is_image) {
             let stored = self.oci_manifest(descriptor, 0)?.ok_or_else(|| {
-                invalid(format!("it lacks the image {} or one of its blobs", descriptor.digest))
+                invalid(format!("the image {} or one of its blobs is missing", descriptor.digest))
             })?;
             let image = (oci_name(descriptor)?, stored.digest);
             if !images.contains(&image) {
@@ -163,7 +163,7 @@ impl<'a> Import<'a> {
         let manifest = Manifest::parse(&bytes)?;
         let original: Value = serde_json::from_slice(&bytes).map_err(invalid)?;
         if !original.is_object() {
-            return Err(invalid(format!("{} is no JSON object", descriptor.digest)));
+            return Err(invalid(format!("{} is not a JSON object", descriptor.digest)));
         }
         let document = match manifest.config {
             Some(_) => self.oci_image(&manifest, original.clone())?,
@@ -236,7 +236,7 @@ impl<'a> Import<'a> {
         let path = format!("blobs/sha256/{}", descriptor.digest.hex());
         match self.archive.file(&path) {
             Some(file) if file.digest != descriptor.digest || file.size != descriptor.size => {
-                Err(invalid(format!("{path} does not have the digest and size that name it")))
+                Err(invalid(format!("{path} does not match its digest and size")))
             }
             file => Ok(file),
         }
@@ -259,19 +259,19 @@ impl<'a> Import<'a> {
 
     fn docker_image(&mut self, image: &SavedImage) -> Result<Stored, RegistryError> {
         let archive = self.archive;
-        let file = |path| archive.file(path).ok_or_else(|| invalid(format!("it lacks {path:?}")));
+        let file = |path| archive.file(path).ok_or_else(|| invalid(format!("{path:?} is missing")));
         let config = file(&image.config)?;
         let name = image.config.trim_end_matches(".json").rsplit(['/', ':']).next();
         if name.and_then(Digest::from_hex).is_some_and(|named| named != config.digest) {
             return Err(invalid(format!(
-                "{:?} does not have the digest that names it",
+                "{:?} does not match the digest in its name",
                 image.config
             )));
         }
         let diff_ids = parse::<Config>(config, &image.config)?.rootfs.diff_ids.unwrap_or_default();
         let paths = image.layers.as_deref().unwrap_or_default();
         if paths.len() != diff_ids.len() {
-            return Err(invalid(format!("{:?} names another number of layers", image.config)));
+            return Err(invalid(format!("{:?} lists a different number of layers", image.config)));
         }
         let mut layers = Vec::new();
         for (path, diff_id) in paths.iter().zip(&diff_ids) {
@@ -279,7 +279,7 @@ impl<'a> Import<'a> {
             // The engine that pulls a compressed layer checks its content.
             if file.digest != *diff_id && compression(file)?.is_none() {
                 return Err(invalid(format!(
-                    "the layer {path:?} does not have the digest {diff_id}"
+                    "the layer {path:?} does not match the digest {diff_id}"
                 )));
             }
             layers.push(self.layer(file)?);
@@ -350,7 +350,7 @@ impl<'a> Import<'a> {
     }
 
     fn check_cancelled(&self) -> Result<(), RegistryError> {
-        if self.cancelled.is_cancelled() { Err(invalid("its load was cancelled")) } else { Ok(()) }
+        if self.cancelled.is_cancelled() { Err(invalid("loading was cancelled")) } else { Ok(()) }
     }
 }
 

@@ -185,7 +185,7 @@ impl Downloads {
             let Some(mut source) = search.find(offset).await else { break };
             let (node, size) = (source.node, source.size);
             if !expected.allows(size) {
-                search.exclude(node, format!("it has the blob in a wrong size, {size} bytes"));
+                search.exclude(node, format!("its blob has the wrong size ({size} bytes)"));
                 continue;
             }
             let partial = match arriving {
@@ -241,7 +241,7 @@ impl Downloads {
             self.received_bytes.fetch_add(chunk.len() as u64, Ordering::Relaxed);
             partial.append(chunk.freeze()).await?;
             match read {
-                Ok(0) => return Ok(Err(io::Error::other("the transfer broke off"))),
+                Ok(0) => return Ok(Err(io::Error::other("the transfer was interrupted"))),
                 Ok(_) => {}
                 Err(why) => return Ok(Err(why)),
             }

@@ -304,7 +304,7 @@ async fn corrupt_bytes_never_enter_the_store() {
     cluster.inject(0, MIB, Fault::Corruption);
     let result = cluster.nodes[1].fetch_image(&image).await;
     let Err(RegistryError::Unavailable { failed, .. }) = result else { panic!("{result:?}") };
-    assert!(failed[0].1.contains("does not have the digest"), "{failed:?}");
+    assert!(failed[0].1.contains("does not match the digest"), "{failed:?}");
     assert!(!cluster.stores[1].blob_path(&Digest::of(&layer)).exists());
     cluster.fetch([1], &image).await;
 }

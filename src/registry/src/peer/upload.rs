@@ -77,7 +77,7 @@ impl Uploads {
             unless_stalled(stream.read(&mut [0])).await
         };
         if let Err(why) = served.await {
-            debug!(%why, "a member's request for a blob has failed");
+            debug!(%why, "a node's request for a blob failed");
         }
     }
 

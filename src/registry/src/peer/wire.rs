@@ -91,7 +91,7 @@ impl Request {
             (VERSION, 1) => Method::Get,
             (VERSION, 2) => Method::GetAfterReferral,
             (VERSION, 3) => Method::GetNoReferral,
-            _ => return Err(io::Error::other("the request is of an unknown kind")),
+            _ => return Err(io::Error::other("unknown request type")),
         };
         let from = NodeId(stream.read_u128().await?);
         let mut digest = [0; 32];
@@ -126,7 +126,7 @@ impl Reply {
                 }
                 Ok(Self::Referral(nodes))
             }
-            _ => Err(io::Error::other("the reply is of an unknown kind")),
+            _ => Err(io::Error::other("unknown reply type")),
         }
     }
 }

@@ -84,7 +84,7 @@ impl Blobs {
 
     /// Removes a blob whose file has changed, so that it is fetched again.
     pub(super) fn remove_corrupt(&self, digest: &Digest) -> Result<(), RegistryError> {
-        warn!(%digest, "a blob of an image is corrupt on disk, and is removed");
+        warn!(%digest, "removing an image blob that is corrupt on disk");
         let path = self.path(digest);
         if_found(fs::remove_file(&path)).map(drop).map_err(RegistryError::file("remove", &path))
     }

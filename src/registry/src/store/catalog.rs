@@ -47,7 +47,7 @@ impl Catalog {
         }
         serde_json::from_slice(&bytes).or_else(|why| {
             let aside = path.with_extension("damaged");
-            warn!(%why, file = %aside.display(), "the list of images is damaged, and starts empty");
+            warn!(%why, file = %aside.display(), "the image list is damaged; starting with an empty one");
             fs::rename(path, &aside).map_err(RegistryError::file("rename", path))?;
             Ok(Self::default())
         })
@@ -66,7 +66,8 @@ impl Catalog {
         let names: usize = changed.images.values().map(|entry| entry.names.len()).sum();
         if changed.images.len().max(names) > ENTRIES_MAX {
             return Err(RegistryError::Full(format!(
-                "this node has {ENTRIES_MAX} images or names; remove unused ones with `fizz image prune`"
+                "this node has reached its limit of {ENTRIES_MAX} images or names; remove unused ones with `fizz image \
+                 prune`"
             )));
         }
         let bytes = serde_json::to_vec(&Versioned { version: VERSION, content: &changed });

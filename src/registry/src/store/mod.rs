@@ -214,7 +214,7 @@ impl Store {
         match catalog.replace(changed, &self.blobs, &self.catalog_path) {
             // Containers must start from a complete image while the disk is full or read-only.
             Err(why) if catalog.images.contains_key(digest) => {
-                warn!(%digest, %why, "the time of an image's use is not stored");
+                warn!(%digest, %why, "can't record when an image was last used");
             }
             result => result?,
         }

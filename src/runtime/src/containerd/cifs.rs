@@ -33,7 +33,7 @@ impl Credentials {
 impl Drop for Credentials {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_file(&self.0) {
-            tracing::warn!(path = %self.0.display(), %error, "a volume's password is left in a file; remove it");
+            tracing::warn!(path = %self.0.display(), %error, "can't delete a volume's password file; remove it");
         }
     }
 }

@@ -311,7 +311,7 @@ fn request<T>(content: T, lease: Option<&str>) -> Request<T> {
 }
 
 fn timeout_error(limit: Duration) -> CallError {
-    CallError::Unavailable(format!("no answer in {} s", limit.as_secs()))
+    CallError::Unavailable(format!("no response in {} s", limit.as_secs()))
 }
 
 /// Refuses versions that are too old. They look like `1.6.20~ds1` or `v2.1.0`.

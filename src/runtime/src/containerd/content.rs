@@ -30,7 +30,7 @@ pub(super) async fn read(connection: &Connection, digest: &str) -> Result<Vec<u8
         bytes.extend(chunk?.data);
         if bytes.len() > DOCUMENT_BYTES_MAX {
             let limit = DOCUMENT_BYTES_MAX >> 20;
-            return Err(CallError::Other(format!("{digest} is longer than {limit} MiB")));
+            return Err(CallError::Other(format!("{digest} is larger than {limit} MiB")));
         }
     }
     Ok(bytes)
@@ -43,7 +43,7 @@ pub(super) async fn read_json<T: serde::de::DeserializeOwned>(
 ) -> Result<T, CallError> {
     let bytes = read(connection, digest).await?;
     let decoded = serde_json::from_slice(&bytes);
-    decoded.map_err(|error| CallError::Other(format!("{digest} is not understood: {error}")))
+    decoded.map_err(|error| CallError::Other(format!("can't parse {digest}: {error}")))
 }
 
 /// Whether a blob exists.
@@ -115,7 +115,7 @@ pub(super) async fn write(
             Err(CallError::Other(why))
         }
         (Ok(result), None) => result,
-        (Err(_), None) => Err(CallError::Other(format!("{digest} took too long"))),
+        (Err(_), None) => Err(CallError::Other(format!("{digest} timed out"))),
     }
 }
 

@@ -97,7 +97,7 @@ async fn remove_interrupted_attempts(connection: &Connection) {
         let (snapshotter, key) = (SNAPSHOTTER.to_owned(), id);
         let _ = connection.call_with_long_timeout(RemoveSnapshot { snapshotter, key }).await;
         if let Err(error) = mounts::remove(&directory).await {
-            tracing::debug!(%error, "files of an interrupted attempt to create a container cannot be removed");
+            tracing::debug!(%error, "can't remove the files left by an interrupted container creation");
         }
     }
 }
@@ -170,10 +170,10 @@ fn check_existing(
     }
     Err(RuntimeError::Conflict(match (label(labels::SERVICE), label(labels::PROJECT)) {
         (Some(service), Some(project)) => format!(
-            "container {name} is there already, of service {service} of project {project}; remove it or choose another name"
+            "container {name} already exists in service {service} of project {project}; remove it or choose another name"
         ),
         _ => format!(
-            "container {name} is there already and is not Fizz's; remove it or choose another name"
+            "container {name} already exists and is not managed by Fizz; remove it or choose another name"
         ),
     }))
 }
@@ -420,8 +420,8 @@ async fn service_mounts(
             }
             MountKind::Image { image, .. } => {
                 return Err(unsupported(
-                    format!("mount of image {image} (at {})", mount.target),
-                    "copy what is needed into a volume, or run this on a node with Docker 28 or newer",
+                    format!("support for mounting image {image} (at {})", mount.target),
+                    "copy the files into a volume, or run this on a node with Docker 28 or newer",
                 ));
             }
         };
@@ -461,7 +461,7 @@ async fn volume_mount(
 ) -> Result<ContainerMount, RuntimeError> {
     let name = match request.key {
         Some(key) => attempt.request.volumes.get(key).cloned().ok_or_else(|| {
-            RuntimeError::NotFound { kind: "volume of the project", name: key.to_owned() }
+            RuntimeError::NotFound { kind: "project volume", name: key.to_owned() }
         })?,
         None => {
             let name = random_id();

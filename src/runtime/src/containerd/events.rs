@@ -86,7 +86,7 @@ impl Subscription {
                 }
                 // containerd ends this stream only when it stops.
                 None => {
-                    let why = "it ended its events";
+                    let why = "the event stream ended";
                     self.connection.note_unavailable(&CallError::Unavailable(why.to_owned()));
                     return Err(unreachable(&self.connection.address(), why));
                 }
@@ -101,7 +101,7 @@ impl Subscription {
                 // containerd). If that fails, the next reader of the log tries again.
                 RuntimeEventKind::Ended => {
                     if let Err(error) = reap(&self.connection, &id).await {
-                        tracing::debug!(%error, "an ended process is deleted later");
+                        tracing::debug!(%error, "can't delete an exited process; will retry");
                     }
                 }
                 RuntimeEventKind::Started | RuntimeEventKind::Changed => {}

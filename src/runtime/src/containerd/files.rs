@@ -54,7 +54,7 @@ pub(super) fn copy_files(arguments: &[String]) -> ExitCode {
     let result = change_root(Path::new(root)).and_then(|()| match direction.as_str() {
         "in" => unpack(Path::new(path), io::stdin().lock()),
         "out" => pack(Path::new(path), io::stdout().lock()),
-        other => Err(io::Error::other(format!("`{other}` is no direction"))),
+        other => Err(io::Error::other(format!("invalid direction `{other}`"))),
     });
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -269,7 +269,7 @@ pub(super) async fn copy_in(
     if let Some(mut stdin) = child.stdin.take() {
         while let Some(bytes) = tar.next().await {
             let bytes = bytes.map_err(|error| RuntimeError::Failed {
-                operation: "read what is to be copied".to_owned(),
+                operation: "read the data to copy".to_owned(),
                 why: error.to_string(),
             })?;
             // If the program has stopped reading, its exit code and its output tell why.

@@ -182,7 +182,7 @@ async fn read_image(
             continue;
         }
         let config = document.config.ok_or_else(|| {
-            CallError::Other(format!("{digest} is no image: it has no configuration"))
+            CallError::Other(format!("{digest} is not an image: it has no configuration"))
         })?;
         let image_config: ImageConfig = content::read_json(connection, &config.digest).await?;
         if let Some(requested) =
@@ -212,7 +212,7 @@ async fn select_digest(
     if let Some(requested) = requested {
         let found = oci::select_manifest(manifests, requested).map(|blob| blob.digest.clone());
         return found.ok_or_else(|| {
-            CallError::Other(format!("{} has nothing for {requested}", image.name))
+            CallError::Other(format!("{} has no image for {requested}", image.name))
         });
     }
     for blob in oci::select_manifest(manifests, &Platform::current()).into_iter().chain(manifests) {
@@ -220,7 +220,7 @@ async fn select_digest(
             return Ok(blob.digest.clone());
         }
     }
-    Err(CallError::Other(format!("nothing of {} is there; pull it again", image.name)))
+    Err(CallError::Other(format!("the content of {} is missing; pull it again", image.name)))
 }
 
 pub(super) async fn image(
@@ -311,9 +311,7 @@ pub(super) async fn remove(connection: &Connection, text: &str) -> Result<(), Ru
     if remaining.is_empty()
         && let Some(user) = metadata::user_of_image(connection, &found.id).await?
     {
-        return Err(
-            error_context.conflict(format!("container {user} is made from it; remove that first"))
-        );
+        return Err(error_context.conflict(format!("in use by container {user}; remove it first")));
     }
     for name in removed {
         let call = DeleteImage { name: name.clone(), sync: true };

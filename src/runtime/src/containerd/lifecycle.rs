@@ -147,9 +147,8 @@ async fn join_namespaces(
     for owner in [&joined.network, &joined.ipc, &joined.pid].into_iter().flatten() {
         let pid = metadata::pid(connection, owner).await?;
         let pid = pid.ok_or_else(|| {
-            context.conflict(format!(
-                "container {owner}, whose namespaces it is to be in, does not run"
-            ))
+            context
+                .conflict(format!("container {owner}, whose namespaces it joins, is not running"))
         })?;
         pids.insert(owner.clone(), pid);
     }
@@ -177,7 +176,7 @@ async fn join_namespaces(
         let path = connection.container_directory(owner).join("shm");
         if !path.exists() {
             return Err(context.conflict(format!(
-                "container {owner} does not share its memory; give it `ipc: shareable`"
+                "container {owner} does not share its memory; set `ipc: shareable` on it"
             )));
         }
         if let Some(mounts) = spec["mounts"].as_array_mut() {
@@ -208,7 +207,7 @@ pub(super) fn read_spec(
 ) -> Result<Value, RuntimeError> {
     let spec = container.spec.as_ref().map(|any| any.value.as_slice()).unwrap_or_default();
     serde_json::from_slice(spec)
-        .map_err(|error| context.failed(format!("its spec is not understood: {error}")))
+        .map_err(|error| context.failed(format!("can't parse its spec: {error}")))
 }
 
 /// The number of a signal: `SIGTERM`, `TERM`, `15`, `SIGRTMIN+3`.
@@ -253,14 +252,14 @@ pub(super) async fn kill(
     let context = error_context("kill", "container", id);
     metadata::must_find(connection, id, "kill").await?;
     let number = signal_number(name)
-        .ok_or_else(|| context.failed(format!("`{name}` is no signal; use one like `SIGTERM`")))?;
+        .ok_or_else(|| context.failed(format!("`{name}` is not a signal, such as `SIGTERM`")))?;
     if metadata::pid(connection, id).await?.is_none() {
-        return Err(context.conflict("it does not run"));
+        return Err(context.conflict("it is not running"));
     }
     match send_signal(connection, id, number, false).await {
         Ok(()) => Ok(()),
         // The process has ended meanwhile.
-        Err(CallError::NotFound(_)) => Err(context.conflict("it does not run")),
+        Err(CallError::NotFound(_)) => Err(context.conflict("it is not running")),
         Err(error) => Err(connection.error(error, &context)),
     }
 }
@@ -327,7 +326,7 @@ async fn kill_task(
     if wait_for_exit(connection, id, CHANGE_TIMEOUT, context).await? {
         return Ok(());
     }
-    Err(context.failed(format!("it did not end in {} s after SIGKILL", CHANGE_TIMEOUT.as_secs())))
+    Err(context.failed(format!("it did not exit within {} s of SIGKILL", CHANGE_TIMEOUT.as_secs())))
 }
 
 pub(super) async fn remove(
@@ -394,7 +393,7 @@ pub(super) async fn rename(
     metadata::must_find(connection, id, "rename").await?;
     match metadata::find_by_name(connection, name.as_str()).await? {
         Some(existing) if existing.id == id => return Ok(()),
-        Some(_) => return Err(context.conflict(format!("the name {name} is taken"))),
+        Some(_) => return Err(context.conflict(format!("the name {name} is already in use"))),
         None => {}
     }
     let renamed =
@@ -444,14 +443,14 @@ pub(super) async fn top(
     let listed = connection.call(ListPids { container_id: id.to_owned() }).await;
     let pids = match listed {
         Ok(pids) => pids.processes,
-        Err(CallError::NotFound(_)) => return Err(context.conflict("it does not run")),
+        Err(CallError::NotFound(_)) => return Err(context.conflict("it is not running")),
         Err(error) => return Err(connection.error(error, &context)),
     };
     let arguments = if arguments.trim().is_empty() { "-ef" } else { arguments };
     let mut ps = tokio::process::Command::new("ps");
     ps.args(arguments.split_whitespace()).stdin(Stdio::null()).kill_on_drop(true);
     let output = tokio::time::timeout(CHANGE_TIMEOUT, ps.output()).await;
-    let output = output.map_err(|_| context.failed("ps took too long"))?;
+    let output = output.map_err(|_| context.failed("ps timed out"))?;
     let output =
         output.map_err(|error| context.failed(format!("run ps: {error}; install procps")))?;
     if !output.status.success() {
@@ -464,7 +463,7 @@ pub(super) async fn top(
         lines.next().unwrap_or_default().split_whitespace().map(str::to_owned).collect();
     let pid_column = titles.iter().position(|title| title == "PID");
     let pid_column =
-        pid_column.ok_or_else(|| context.failed("ps must print the column PID; leave it in"))?;
+        pid_column.ok_or_else(|| context.failed("the ps output must include the PID column"))?;
     let columns = titles.len();
     let rows = lines.map(|line| cells(line, columns)).filter(|row| {
         let pid = row.get(pid_column).and_then(|cell| cell.parse::<u32>().ok());

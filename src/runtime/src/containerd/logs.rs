@@ -29,7 +29,7 @@ pub(super) fn logs(
     let opened = async move {
         let (_, metadata) = metadata::must_find(&connection, &id.0, "read logs of").await?;
         if !metadata.log.is_kept {
-            let instead = "choose another `logging.driver` than `none`";
+            let instead = "use a `logging.driver` other than `none`";
             return Err(unsupported(format!("logs of container {id}"), instead));
         }
         let is_running = metadata::pid(&connection, &id.0).await?.is_some();

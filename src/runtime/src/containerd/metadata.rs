@@ -174,7 +174,7 @@ pub(super) async fn must_find(
         find(connection, id).await.map_err(|error| connection.error(error, &error_context))?;
     let container = found.ok_or_else(|| error_context.missing())?;
     let metadata = ContainerMetadata::from_container(&container)
-        .ok_or_else(|| error_context.failed("it is not Fizz's: it has no metadata of Fizz"))?;
+        .ok_or_else(|| error_context.failed("not managed by Fizz: it has no Fizz metadata"))?;
     Ok((container, metadata))
 }
 

@@ -165,8 +165,8 @@ impl Runtime for Containerd {
         let image = image.to_owned();
         Box::pin(async move {
             Err(unsupported(
-                format!("client for pushes, so that {image} cannot be pushed from here"),
-                "push it from a node with Docker or Podman, or by `ctr --namespace fizz images push`",
+                format!("push support, so {image} cannot be pushed from here"),
+                "push it from a node with Docker or Podman, or with `ctr --namespace fizz images push`",
             ))
         })
     }
@@ -181,7 +181,7 @@ impl Runtime for Containerd {
         Box::pin(async move {
             let name = request.tags.first().map_or("", String::as_str);
             Err(unsupported(
-                format!("builder, so that {name} cannot be built here"),
+                format!("builder, so {name} cannot be built here"),
                 "build it on a node with Docker or Podman: `fizz build --on NODE`",
             ))
         })

@@ -26,11 +26,10 @@ pub(super) async fn remove(folder: &Path) -> io::Result<()> {
         let Some(last) = mount_points_below(&folder)?.pop() else {
             return tokio::fs::remove_dir_all(&folder).await;
         };
-        umount2(&last, MntFlags::MNT_DETACH).map_err(|why| {
-            io::Error::other(format!("{} is mounted, and stays so: {why}", last.display()))
-        })?;
+        umount2(&last, MntFlags::MNT_DETACH)
+            .map_err(|why| io::Error::other(format!("can't unmount {}: {why}", last.display())))?;
     }
-    Err(io::Error::other(format!("something goes on being mounted below {}", folder.display())))
+    Err(io::Error::other(format!("new mounts keep appearing under {}", folder.display())))
 }
 
 /// Resolves the symbolic links in a path, except in its last component: accessing that would block if an unreachable

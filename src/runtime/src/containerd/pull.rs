@@ -137,7 +137,7 @@ impl Pull<'_> {
         while indexes.len() < images::INDEX_DEPTH_MAX {
             let mut manifest = self.document(&version, digest.as_deref()).await?;
             let document: ImageDocument = serde_json::from_slice(&manifest.bytes)
-                .map_err(|error| self.failed(format!("its manifest is not understood: {error}")))?;
+                .map_err(|error| self.failed(format!("can't parse its manifest: {error}")))?;
             if let Some(media_type) = &document.media_type {
                 manifest.media_type.clone_from(media_type);
             } else if manifest.media_type.is_empty() {
@@ -156,7 +156,7 @@ impl Pull<'_> {
             };
             let found = oci::select_manifest(manifests, requested);
             let found =
-                found.ok_or_else(|| self.failed(format!("it has nothing for {requested}")))?;
+                found.ok_or_else(|| self.failed(format!("it is not available for {requested}")))?;
             version.clone_from(&found.digest);
             digest = Some(found.digest.clone());
             indexes.push(manifest);

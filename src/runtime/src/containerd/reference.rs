@@ -25,7 +25,7 @@ pub(super) struct Reference {
 impl Reference {
     pub(super) fn parse(text: &str) -> Result<Self, RuntimeError> {
         let invalid = |why: &str| RuntimeError::Failed {
-            operation: format!("read the image's name {text}"),
+            operation: format!("parse image name {text}"),
             why: format!("{why}; write it as `registry/name:tag` or `name@sha256:...`"),
         };
         let (name, digest) = match text.split_once('@') {
@@ -33,7 +33,7 @@ impl Reference {
             None => (text, None),
         };
         if digest.is_some_and(|digest| !is_digest(digest)) {
-            return Err(invalid("what follows `@` is not `sha256:` and 64 hexadecimal digits"));
+            return Err(invalid("the digest must be `sha256:` and 64 hexadecimal digits"));
         }
         let last_component = name.rfind('/').map_or(0, |slash| slash + 1);
         let (name, tag) = match name[last_component..].find(':') {
@@ -46,7 +46,7 @@ impl Reference {
         if tag.is_some_and(|tag| {
             tag.is_empty() || tag.len() > 128 || !tag.chars().all(is_tag_character)
         }) {
-            return Err(invalid("its tag has other characters than letters, digits and `_.-`"));
+            return Err(invalid("the tag may contain only letters, digits and `_.-`"));
         }
         let (registry, repository) = match name.split_once('/') {
             Some((first, rest)) if first.contains(['.', ':']) || first == "localhost" => {
@@ -55,7 +55,7 @@ impl Reference {
             Some(_) | None => (DOCKER_HUB, name),
         };
         if !is_host(registry) {
-            return Err(invalid("its registry is no host"));
+            return Err(invalid("the registry is not a valid host"));
         }
         let registry = if registry == "index.docker.io" { DOCKER_HUB } else { registry };
         let is_official = registry == DOCKER_HUB && !repository.contains('/');
@@ -68,9 +68,7 @@ impl Reference {
             .any(|component| component.is_empty() || component == "." || component == "..")
             || !repository.chars().all(is_name_character)
         {
-            return Err(invalid(
-                "its name has other characters than small letters, digits and `_.-/`",
-            ));
+            return Err(invalid("the name may contain only lowercase letters, digits and `_.-/`"));
         }
         let tag = match (tag, digest) {
             (Some(tag), _) => Some(tag.to_owned()),

@@ -69,7 +69,7 @@ pub(super) fn text(root: &Path, path: &str) -> io::Result<String> {
     };
     let metadata = file.metadata()?;
     if !metadata.is_file() || metadata.len() > TEXT_BYTES_MAX {
-        let why = format!("{path} of the image is no file, or longer than {TEXT_BYTES_MAX} bytes");
+        let why = format!("{path} in the image is not a file, or is over {TEXT_BYTES_MAX} bytes");
         return Err(io::Error::other(why));
     }
     let bytes = fs::read(format!("/proc/self/fd/{}", file.as_raw_fd()))?;
@@ -121,7 +121,7 @@ fn mount_one(point: &MountPoint, target: &Path) -> io::Result<()> {
     });
     match thread.join() {
         Ok(result) => result.map_err(io::Error::from),
-        Err(_) => Err(io::Error::other("the thread that mounts has panicked")),
+        Err(_) => Err(io::Error::other("the mount thread panicked")),
     }
 }
 

@@ -233,7 +233,7 @@ async fn exec_spec(
             return Err(context.conflict("it is paused; resume it first"));
         }
         Some((Status::Stopped | Status::Created | Status::Unknown, _)) | None => {
-            return Err(context.conflict("it does not run"));
+            return Err(context.conflict("it is not running"));
         }
     };
     let mut process = lifecycle::read_spec(&container, context)?["process"].take();
@@ -282,7 +282,7 @@ async fn exec_spec(
 /// Kills a command and its child processes, and deletes its process from containerd.
 async fn kill(process: Process, pid: u32, context: ErrorContext) -> Result<(), RuntimeError> {
     if let Err(error) = kill_group(&process.container_id, pid.into()) {
-        tracing::debug!(%error, "a command's child processes run until their container ends");
+        tracing::debug!(%error, "can't kill a command's child processes; they run until the container stops");
     }
     let call = KillTask {
         container_id: process.container_id.clone(),
@@ -323,7 +323,7 @@ impl Process {
             exec_id: self.exec_id.clone(),
         };
         if let Err(error) = self.connection.call_with_long_timeout(call).await {
-            tracing::debug!(%error, "a command's process is deleted with its container");
+            tracing::debug!(%error, "can't delete an exec process; it is deleted with its container");
         }
     }
 
@@ -336,7 +336,7 @@ impl Process {
             height: rows.into(),
         };
         if let Err(error) = self.connection.call(call).await {
-            tracing::debug!(%error, "a terminal was not resized");
+            tracing::debug!(%error, "can't resize a terminal");
         }
     }
 
@@ -347,7 +347,7 @@ impl Process {
             stdin: true,
         };
         if let Err(error) = self.connection.call(call).await {
-            tracing::debug!(%error, "a process's input was not closed");
+            tracing::debug!(%error, "can't close a process's stdin");
         }
     }
 }
@@ -413,8 +413,8 @@ pub(super) async fn attach(
     let context = error_context("attach to", "container", &*id.0);
     let (container, metadata) = metadata::must_find(&connection, &id.0, "attach to").await?;
     if !metadata.log.is_kept {
-        let instead = "choose another `logging.driver` than `none`";
-        return Err(unsupported(format!("output of container {id} to join"), instead));
+        let instead = "use a `logging.driver` other than `none`";
+        return Err(unsupported(format!("output of container {id} to attach to"), instead));
     }
     let directory = connection.container_directory(&id.0);
     let entries = EntryReader::open_at_end(connection.clone(), &id.0).await;

@@ -40,7 +40,7 @@ async fn read_counters(connection: &Connection, id: &str) -> Result<Option<Readi
     else {
         return Ok(None);
     };
-    let invalid = |error| CallError::Other(format!("its metrics are not understood: {error}"));
+    let invalid = |error| CallError::Other(format!("can't parse its metrics: {error}"));
     let mut reading = if data.type_url.contains("cgroups.v2") {
         reading_v2(&CgroupV2Metrics::decode(&*data.value).map_err(invalid)?)
     } else {

@@ -40,7 +40,7 @@ impl Lease {
     /// Releases the lease. If that fails, it expires later.
     pub(super) async fn release(self, connection: &Connection) {
         if let Err(error) = connection.call(DeleteLease { id: self.id }).await {
-            tracing::debug!(%error, "a lease was not released, and will expire");
+            tracing::debug!(%error, "can't release a lease; it will expire");
         }
     }
 }
@@ -63,7 +63,7 @@ pub(super) async fn unpack(
     let context = error_context("unpack", "image", &*image.id);
     if image.layers.len() != chain_ids.len() {
         let (layers, ids) = (image.layers.len(), chain_ids.len());
-        return Err(context.failed(format!("it has {layers} layers and names {ids}")));
+        return Err(context.failed(format!("it has {layers} layers but {ids} layer IDs")));
     }
     let lease =
         Lease::acquire(connection).await.map_err(|error| connection.error(error, &context))?;
@@ -137,9 +137,7 @@ async fn unpack_layer(
     let expected = &image.config.rootfs.diff_ids[index];
     let actual = applied.applied.unwrap_or_default().digest;
     if actual != *expected {
-        return Err(CallError::Other(format!(
-            "layer {index} is {actual}, and was to be {expected}"
-        )));
+        return Err(CallError::Other(format!("layer {index} is {actual}, expected {expected}")));
     }
     let commit = CommitSnapshot {
         snapshotter,

@@ -33,7 +33,7 @@ pub(super) fn resolve_user(
         entry.as_ref().and_then(|entry| entry.get(index)).and_then(|text| text.parse::<u32>().ok())
     };
     let uid = field(2).or(number).ok_or_else(|| {
-        format!("there is no user `{name}` in the image's /etc/passwd; name one, or a number")
+        format!("user `{name}` is not in the image's /etc/passwd; use another or a UID")
     })?;
     let mut user = User { uid, gid: field(3).unwrap_or(0), groups: BTreeSet::new() };
     match group_name {
@@ -56,7 +56,7 @@ fn group_id(name: &str, group: &str) -> Result<u32, String> {
         (fields.next()? == name).then(|| fields.nth(1)?.parse().ok())?
     });
     id.or_else(|| name.parse().ok()).ok_or_else(|| {
-        format!("there is no group `{name}` in the image's /etc/group; name one, or a number")
+        format!("group `{name}` is not in the image's /etc/group; use another or a GID")
     })
 }
 

@@ -80,7 +80,7 @@ pub(super) fn ensure(
         spec.driver_options.keys().find(|option| !supported.contains(&option.as_str()))
     {
         let instead = "use `type`, `o` and `device`";
-        return Err(unsupported(format!("option `{unsupported_option}` of volumes"), instead));
+        return Err(unsupported(format!("volume option `{unsupported_option}`"), instead));
     }
     if let Some(existing) = existing {
         if existing.options == spec.driver_options {
@@ -88,7 +88,8 @@ pub(super) fn ensure(
         }
         let differing = differing_options(&existing.options, &spec.driver_options);
         return Err(RuntimeError::Conflict(format!(
-            "volume {name} is there with other `driver_opts` ({differing}), and holds data; remove it or give the new one another name"
+            "volume {name} already exists with different `driver_opts` ({differing}) and contains data; remove it or \
+             rename the new volume"
         )));
     }
     let all_labels = spec.labels.clone().into_iter().chain(labels.clone()).collect();
@@ -104,7 +105,7 @@ pub(super) fn create(
 ) -> Result<(), RuntimeError> {
     let context = error_context("make", "volume", name);
     if !is_valid_name(name) {
-        return Err(context.failed("a volume's name has letters, digits and `_.-` only"));
+        return Err(context.failed("a volume name may contain only letters, digits and `_.-`"));
     }
     let metadata = VolumeMetadata { labels, options, created_ms: metadata::current_time().0 };
     let write = || -> io::Result<()> {
@@ -127,7 +128,7 @@ pub(super) async fn remove(connection: &Connection, name: &str) -> Result<(), Ru
     for (container, metadata) in metadata::list_all(connection).await? {
         if metadata.mounts.iter().any(|mount| mount.volume.as_deref() == Some(name)) {
             let user = metadata::name(&container);
-            return Err(context.conflict(format!("container {user} uses it; remove that first")));
+            return Err(context.conflict(format!("in use by container {user}; remove it first")));
         }
     }
     let _lock = connection.lock_volume(name).await;
@@ -208,7 +209,7 @@ pub(super) fn mount_subpath(
     let found = rootfs::open(&data_directory(connection, name), subpath, OFlag::O_PATH);
     let found = found.map_err(|error| {
         if error.kind() == io::ErrorKind::NotFound {
-            return context.failed("it is not there; make it in the volume first");
+            return context.failed("it does not exist; create it in the volume first");
         }
         context.failed(error)
     })?;
@@ -253,7 +254,7 @@ pub(super) async fn populate(
 async fn run(mut command: tokio::process::Command) -> Result<(), String> {
     let command = command.stdin(Stdio::null()).kill_on_drop(true).output();
     let output = tokio::time::timeout(super::connect::CHANGE_TIMEOUT, command).await;
-    let output = output.map_err(|_| "it took too long".to_owned())?;
+    let output = output.map_err(|_| "it timed out".to_owned())?;
     let output = output.map_err(|error| error.to_string())?;
     if output.status.success() {
         return Ok(());

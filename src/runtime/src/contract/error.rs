@@ -10,7 +10,7 @@ pub type Reply<'a, T> = BoxFuture<'a, Result<T, RuntimeError>>;
 pub enum RuntimeError {
     /// The runtime cannot be reached, or did not answer in time. Worth a retry.
     #[error(
-        "{runtime} at {address} does not answer: {why}; {} or set `runtime.socket`",
+        "{runtime} at {address} is not responding: {why}; {} or set `runtime.socket`",
         how_to_start(runtime)
     )]
     Unreachable {
@@ -23,11 +23,12 @@ pub enum RuntimeError {
     },
     /// No runtime answers at the default addresses. Worth a retry.
     #[error(
-        "no container runtime answers ({0}); install one, like docker.io, or podman with `systemctl enable --now podman.socket`, or set `runtime.socket` to where one is; for containerd, restart fizz after that"
+        "no container runtime is responding ({0}); install one, such as docker.io, or podman with `systemctl enable \
+         --now podman.socket`, or set `runtime.socket`; for containerd, restart fizz afterwards"
     )]
     Absent(String),
     /// The named object does not exist.
-    #[error("{kind} `{name}` is not there")]
+    #[error("{kind} `{name}` does not exist")]
     NotFound {
         /// The kind of object: `image`, `container`, `network`, `volume`.
         kind: &'static str,
@@ -39,7 +40,8 @@ pub enum RuntimeError {
     Conflict(String),
     /// The ranges from which the runtime takes subnets are used up.
     #[error(
-        "network {network} gets no addresses: {why}. Give the engine more or smaller ranges, as `default-address-pools` in /etc/docker/daemon.json, and restart it; or give the network a `subnet` of its own; or use fewer networks"
+        "can't allocate addresses for network {network}: {why}. Add more or smaller ranges to `default-address-pools` \
+         in /etc/docker/daemon.json and restart the engine, set a `subnet` for the network, or use fewer networks"
     )]
     NoAddresses {
         /// The network's name.
@@ -48,7 +50,7 @@ pub enum RuntimeError {
         why: String,
     },
     /// The registry wants other credentials.
-    #[error("{registry} refused {image}: {why}; log in with `docker login {registry}`")]
+    #[error("{registry} denied access to {image}: {why}; log in with `docker login {registry}`")]
     Unauthorized {
         /// The registry's name, such as `docker.io`.
         registry: String,
@@ -89,8 +91,8 @@ impl RuntimeError {
 /// How to start the runtime's service. Docker's starts with the machine; the others' may have to be enabled first.
 fn how_to_start(runtime: &str) -> &'static str {
     match runtime {
-        "podman" => "start it by `systemctl enable --now podman.socket`",
-        "containerd" => "start it by `systemctl enable --now containerd`",
+        "podman" => "start it with `systemctl enable --now podman.socket`",
+        "containerd" => "start it with `systemctl enable --now containerd`",
         _ => "start it",
     }
 }

@@ -130,7 +130,7 @@ pub(super) async fn copy_in(
     let body = bollard::body_try_stream(tar);
     let result = engine.client.upload_to_container(&id.0, Some(options), body).await;
     result.map_err(|error| {
-        stream_error.take("read what is to be copied").unwrap_or_else(|| {
+        stream_error.take("read the data to copy").unwrap_or_else(|| {
             let name = format!("{directory} of {id}");
             engine.error(CallError::from(error), error_context("copy into", "directory", name))
         })

@@ -26,13 +26,15 @@ pub(super) async fn build(
 ) -> Result<ImageId, RuntimeError> {
     if request.shm_bytes.is_some() && engine.flavour == Flavour::Podman {
         return Err(RuntimeError::Unsupported(format!(
-            "Podman {} can't build with `shm_size` through its service; leave it out, or build with `podman build` and name the image",
+            "Podman {} can't build with `shm_size` through its API; remove it, or build with `podman build` and set \
+             `image`",
             engine.version
         )));
     }
     if request.privileged {
         return Err(RuntimeError::Unsupported(
-            "Docker's classic builder can't build with `privileged: true`; leave it out, or build with `docker buildx` and name the image".to_owned(),
+            "Docker's classic builder can't build with `privileged: true`; remove it, or build with `docker buildx` and \
+             set `image`".to_owned(),
         ));
     }
     // Podman's builder supports most features of BuildKit.
@@ -83,7 +85,7 @@ pub(super) async fn build(
     }
     match output.id {
         Some(id) => Ok(id),
-        None => Err(engine.error(CallError::failed("it ended without an image"), error_context())),
+        None => Err(engine.error(CallError::failed("no image was built"), error_context())),
     }
 }
 

@@ -184,7 +184,7 @@ pub(super) async fn change(
             containers::stop(engine, id, None).await?;
             if is_running(&inspect(engine, id).await?) {
                 let operation = format!("stop container {}", name_of(&container));
-                return Err(RuntimeError::Failed { operation, why: "it still runs".to_owned() });
+                return Err(RuntimeError::Failed { operation, why: "still running".to_owned() });
             }
             Ok(())
         }

@@ -204,13 +204,13 @@ impl Engine {
         Err(RuntimeError::Unsupported(match self.flavour {
             Flavour::Docker => {
                 format!(
-                    "{requirement} {} (API {}): upgrade it or leave it out",
+                    "{requirement} {} (API {}): upgrade Docker or remove the option",
                     self.version, self.api
                 )
             }
             Flavour::Podman => {
                 format!(
-                    "{requirement} Podman {}: leave it out, or run this on a node with Docker",
+                    "{requirement} Podman {}: remove the option, or run this on a node with Docker",
                     self.version
                 )
             }
@@ -232,7 +232,7 @@ impl Engine {
 }
 
 fn timeout_message(limit: Duration) -> String {
-    format!("no answer in {} s", limit.as_secs())
+    format!("no response in {} s", limit.as_secs())
 }
 
 /// Finds out which engine is behind a socket. Podman names itself in the headers of every response. Its `/version` is
@@ -243,7 +243,7 @@ async fn query_version(socket: &Path) -> Result<EngineVersion, CallError> {
         return Ok(podman);
     }
     EngineVersion::from_version_response(&http_client::get(socket, "/version").await?)
-        .map_err(|error| CallError::Unavailable(format!("it is no container engine: {error}")))
+        .map_err(|error| CallError::Unavailable(format!("not a container engine: {error}")))
 }
 
 /// Connects to the engine behind a socket, if it is one that the selector accepts.
@@ -267,7 +267,8 @@ async fn connect(socket: &Path, selector: &EngineSelector) -> Result<Engine, Run
     let oldest = engine_version.api_version_min.as_deref().and_then(ApiVersion::parse);
     if newest < API_OLDEST || oldest.is_some_and(|oldest| oldest > API_NEWEST) {
         return Err(RuntimeError::Unsupported(format!(
-            "{} {} at {address} speaks API {}{newest}; Fizz speaks {API_OLDEST} to {API_NEWEST}: use Docker 20.10 or newer, or Podman 4.0 or newer",
+            "{} {} at {address} supports API {}{newest}; Fizz supports {API_OLDEST} to {API_NEWEST}: use Docker 20.10 \
+             or newer, or Podman 4.0 or newer",
             engine_version.flavour,
             engine_version.version,
             oldest.map(|oldest| format!("{oldest} to ")).unwrap_or_default(),
@@ -345,7 +346,7 @@ mod tests {
         drop(listener);
         std::fs::remove_dir_all(&dir).unwrap();
         assert!(
-            matches!(&error, RuntimeError::Unreachable { why, .. } if why.contains("no answer in 30 s")),
+            matches!(&error, RuntimeError::Unreachable { why, .. } if why.contains("no response in 30 s")),
             "{error}"
         );
     }

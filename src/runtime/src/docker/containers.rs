@@ -51,9 +51,7 @@ pub(super) async fn inspect(
             let response = engine.get(&format!("/containers/{id}/json")).await?;
             let response =
                 serde_json::from_slice(&response).and_then(podman::convert_inspect_response);
-            response.map_err(|error| {
-                CallError::failed(format!("its answer is not understood: {error}"))
-            })
+            response.map_err(|error| CallError::failed(format!("invalid response: {error}")))
         }
     }
 }
@@ -236,11 +234,11 @@ async fn resolve_name_conflict(
             Ok(container.runtime_id)
         }
         Some(other) => Err(RuntimeError::Conflict(format!(
-            "the name {name} is taken by another container of service {} of project {}; remove it first",
+            "the name {name} is in use by another container of service {} in project {}; remove it first",
             other.service, other.project
         ))),
         None => Err(RuntimeError::Conflict(format!(
-            "the name {name} is taken by a container that is not Fizz's; remove it, or run `fizz up --adopt` if \
+            "the name {name} is in use by a container that Fizz does not manage; remove it, or run `fizz up --adopt` if \
              Docker Compose created it"
         ))),
     }
@@ -379,7 +377,7 @@ pub(super) async fn inspect_raw(
         response.map_err(|error| engine.error(error, error_context("inspect", "container", id)))?;
     serde_json::from_slice(&response).map_err(|error| RuntimeError::Failed {
         operation: format!("inspect container {id}"),
-        why: format!("the engine's answer is not understood: {error}"),
+        why: format!("invalid response from the engine: {error}"),
     })
 }
 

@@ -182,19 +182,19 @@ fn classify(status: u16, message: String, error_context: ErrorContext) -> Runtim
     }
     if contains("port is already allocated") || contains("address already in use") {
         return RuntimeError::Conflict(format!(
-            "{kind} {name} wants a port of this node that is taken: {message}; stop what uses it or publish another port"
+            "{kind} {name} needs a port in use on this node: {message}; free it or publish another port"
         ));
     }
     if contains("bind source path does not exist") {
         return failed(format!(
-            "{message}; make that path on this node, or let it be made with `create_host_path: true`"
+            "{message}; create it on this node, or set `create_host_path: true`"
         ));
     }
     if contains("configured logging driver does not support reading")
         || contains("log driver, cannot read logs")
     {
         return RuntimeError::Unsupported(format!(
-            "the logging driver of {kind} {name} cannot be read from: {message}; use `json-file`, `local` or `journald`"
+            "the logging driver of {kind} {name} can't be read: {message}; use `json-file`, `local` or `journald`"
         ));
     }
     if let Some(error) = missing_object(&message, &lower) {
@@ -253,11 +253,9 @@ impl From<Error> for CallError {
             Error::DockerStreamError { error } => Self::failed(error),
             Error::DockerContainerWaitError { error, .. } => Self::failed(error),
             Error::JsonDataError { message, .. } => {
-                Self::failed(format!("its answer is not understood: {message}"))
+                Self::failed(format!("invalid response: {message}"))
             }
-            Error::JsonSerdeError { err } => {
-                Self::failed(format!("its answer is not understood: {err}"))
-            }
+            Error::JsonSerdeError { err } => Self::failed(format!("invalid response: {err}")),
             other => Self::Unavailable(with_causes(&other)),
         }
     }

@@ -31,9 +31,9 @@ pub(super) fn events(
         let end = {
             let engine = engine.clone();
             stream::once(async move {
-                let error = CallError::Unavailable("it ended its events".to_owned());
+                let error = CallError::Unavailable("the event stream ended".to_owned());
                 engine.note_unavailable(&error);
-                Some(Err(engine.identity().unreachable("it ended its events")))
+                Some(Err(engine.identity().unreachable("the event stream ended")))
             })
         };
         let to_runtime_error = {

@@ -82,7 +82,8 @@ impl EngineSelector {
         let (flavour, version) = (engine.flavour, &engine.version);
         if let Some(required) = self.flavour.filter(|required| *required != flavour) {
             return Err(RuntimeError::Unsupported(format!(
-                "{flavour} {version} answers at {address}, and {required} is wanted; set `runtime.kind: {}`, or `runtime.socket` to where {required} is, and restart fizz",
+                "found {flavour} {version} at {address}, but {required} is configured; set `runtime.kind: {}`, or point \
+                 `runtime.socket` at {required}, and restart fizz",
                 flavour.name(),
             )));
         }
@@ -99,9 +100,9 @@ impl EngineSelector {
     pub(super) fn reason(&self, unavailable: &[String]) -> String {
         match self.flavour {
             Some(flavour) => format!("`runtime.kind` is `{}`", flavour.name()),
-            None if self.sockets.len() == 1 => "it is what answers at `runtime.socket`".to_owned(),
-            None if unavailable.is_empty() => "it is the first that is looked for".to_owned(),
-            None => format!("nothing answers before it: {}", unavailable.join("; ")),
+            None if self.sockets.len() == 1 => "it responds at `runtime.socket`".to_owned(),
+            None if unavailable.is_empty() => "it is first in the search order".to_owned(),
+            None => format!("earlier candidates did not respond: {}", unavailable.join("; ")),
         }
     }
 }

@@ -69,7 +69,7 @@ impl FrameDecoder {
             2 | 3 => StreamKind::Stderr,
             other => {
                 return Err(CallError::failed(format!(
-                    "its stream is not understood: frame of kind {other}"
+                    "invalid stream: unknown frame type {other}"
                 )));
             }
         };

@@ -90,7 +90,7 @@ pub(super) async fn post<T: DeserializeOwned + Send + 'static>(
     let documents = lines.map(|line| {
         let line = line.map_err(|error| CallError::Unavailable(error.to_string()))?;
         serde_json::from_str(&line)
-            .map_err(|error| CallError::failed(format!("its answer is not understood: {error}")))
+            .map_err(|error| CallError::failed(format!("invalid response: {error}")))
     });
     Ok(documents.boxed())
 }
@@ -119,7 +119,10 @@ pub(super) async fn upgrade(
     let (response, mut driver) =
         send(socket, Method::POST, path, &headers, Full::new(body)).await?;
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
-        return Err(CallError::failed(format!("it answered {} and no stream", response.status())));
+        return Err(CallError::failed(format!(
+            "the engine returned {} instead of a stream",
+            response.status()
+        )));
     }
     let mut upgraded = std::pin::pin!(hyper::upgrade::on(response));
     let upgraded = loop {

@@ -162,7 +162,7 @@ where
             Ok(None) => return Ok(()),
             Err(_) => {
                 let seconds = PULL_IDLE_TIMEOUT.as_secs();
-                return Err(CallError::failed(format!("nothing was heard of it for {seconds} s")));
+                return Err(CallError::failed(format!("no progress reported for {seconds} s")));
             }
         };
         if let Some(message) = step.error_detail.and_then(|detail| detail.message) {

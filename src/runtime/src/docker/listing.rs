@@ -28,9 +28,8 @@ pub(super) async fn list_containers(
         }
         Flavour::Podman => {
             let body = engine.with_timeout(QUERY_TIMEOUT, read_list(engine, filter)).await?;
-            parse_podman_list(&body).map_err(|error| {
-                CallError::failed(format!("its answer is not understood: {error}"))
-            })
+            parse_podman_list(&body)
+                .map_err(|error| CallError::failed(format!("invalid response: {error}")))
         }
     }
 }

@@ -57,8 +57,9 @@ pub(super) fn logs(
         let path = format!("{base}/containers/{id}/logs?{}", query(request));
         let response =
             tokio::time::timeout(QUERY_TIMEOUT, http_client::stream(&engine.socket, &path)).await;
-        let response =
-            response.unwrap_or_else(|_| Err(CallError::Unavailable("no answer to logs".into())));
+        let response = response.unwrap_or_else(|_| {
+            Err(CallError::Unavailable("no response to the logs request".into()))
+        });
         let lines = lines(response.map_err(&to_runtime_error)?, LineDecoder::new(tty, is_framed));
         Ok(lines.map(move |line| line.map_err(&to_runtime_error)))
     };
@@ -255,9 +256,7 @@ impl StreamDecoder {
     fn parse_timestamp(&mut self) -> Result<bool, CallError> {
         let Some(space) = self.buffer.iter().position(|byte| *byte == b' ') else {
             if self.buffer.len() > TIMESTAMP_BYTES_MAX {
-                return Err(CallError::failed(
-                    "its log is not understood: a message without a time",
-                ));
+                return Err(CallError::failed("invalid log: a message has no timestamp"));
             }
             return Ok(false);
         };
@@ -265,7 +264,7 @@ impl StreamDecoder {
         let at_ns = std::str::from_utf8(&timestamp[..space]).ok().and_then(timestamps::parse_nanos);
         let at_ns = at_ns.ok_or_else(|| {
             let text = String::from_utf8_lossy(&timestamp).into_owned();
-            CallError::failed(format!("its log is not understood: `{text}` is no time"))
+            CallError::failed(format!("invalid log: `{text}` is not a timestamp"))
         })?;
         // The time of a line is that of its first message.
         if self.line.is_empty() && !self.has_returned_part {

@@ -70,12 +70,10 @@ pub(super) async fn ensure(
         .and_then(|label| label.get(labels::PROJECT).or_else(|| label.get(compose::PROJECT_LABEL)));
     if existing_project != labels.get(labels::PROJECT) {
         return Err(RuntimeError::Conflict(format!(
-            "network {} is there already and belongs to {}; remove it, name this one otherwise, or declare it `external: true`",
+            "network {} already exists and belongs to {}; remove it, rename this network, or declare it `external: true`",
             spec.name,
-            existing_project.map_or_else(
-                || "nobody that Fizz knows".to_owned(),
-                |name| format!("project {name}")
-            ),
+            existing_project
+                .map_or_else(|| "no known project".to_owned(), |name| format!("project {name}")),
         )));
     }
     let differences = differences(engine.flavour, spec, &existing);
@@ -86,7 +84,7 @@ pub(super) async fn ensure(
     let containers = containers.map_err(|error| to_runtime_error("list containers of", error))?;
     if !containers.is_empty() {
         return Err(RuntimeError::Conflict(format!(
-            "network {} has to be recreated ({}), and {} use it; remove them first, for instance with `fizz down`",
+            "network {} has to be recreated ({}), but is in use by {}; remove them first, for example with `fizz down`",
             spec.name,
             differences.join("; "),
             containers.join(", "),
@@ -148,7 +146,8 @@ async fn create(
         && spec.ipam.pools.iter().any(|pool| !pool.reserved.is_empty())
     {
         return Err(RuntimeError::Unsupported(format!(
-            "Podman {} can't keep `ipam.config.aux_addresses` of network {} free; leave them out, or give an `ip_range` without them",
+            "Podman {} can't reserve `ipam.config.aux_addresses` of network {}; remove them, or set an `ip_range` that \
+             excludes them",
             engine.version, spec.name
         )));
     }
@@ -192,7 +191,7 @@ async fn create(
     if !created.warning.is_empty() {
         // Podman reports options that it ignores in this way.
         let (network, warning) = (&spec.name, &created.warning);
-        warn!(network, warning, "the network is made, but not wholly as it is described");
+        warn!(network, warning, "created the network, but some settings were not applied");
     }
     Ok(())
 }
@@ -238,7 +237,7 @@ fn differences(flavour: Flavour, spec: &NetworkSpec, existing: &NetworkInspect) 
     let mut differences = Vec::new();
     let mut compare = |setting: &str, desired: &str, actual: &str| {
         if desired != actual {
-            differences.push(format!("{setting} is `{actual}`, wanted is `{desired}`"));
+            differences.push(format!("{setting} is `{actual}`, expected `{desired}`"));
         }
     };
     let bool_text = |value: Option<bool>| value.unwrap_or(false).to_string();
@@ -293,7 +292,7 @@ fn differences(flavour: Flavour, spec: &NetworkSpec, existing: &NetworkInspect) 
             && !pools.iter().any(|pool| matches_pool(flavour, desired, pool))
         {
             let subnet = desired.subnet.as_deref().unwrap_or("any");
-            differences.push(format!("ipam has no subnet `{subnet}` as it is wanted"));
+            differences.push(format!("ipam has no matching subnet `{subnet}`"));
         }
     }
     differences.sort();

@@ -72,7 +72,7 @@ pub(super) async fn image_health(
     let response = engine.get_libpod(&format!("/images/{reference}/json")).await;
     let image = response.and_then(|bytes| {
         serde_json::from_slice::<ImageResponse>(&bytes)
-            .map_err(|error| CallError::failed(format!("its answer is not understood: {error}")))
+            .map_err(|error| CallError::failed(format!("invalid response: {error}")))
     });
     image
         .map(|image| image.health)

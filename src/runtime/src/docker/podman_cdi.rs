@@ -37,7 +37,7 @@ pub(super) fn write_copies(specs: &CdiSpecs) {
     let files = specs.specs.iter().enumerate().map(file).collect();
     let _lock = WRITE_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
     if let Err(error) = write_files(Path::new(DYNAMIC_DIR), &files) {
-        warn!(%error, directory = DYNAMIC_DIR, "the CDI specs for Podman were not written");
+        warn!(%error, directory = DYNAMIC_DIR, "can't write the CDI specs for Podman");
     }
 }
 

@@ -25,12 +25,12 @@ pub(super) async fn check(engine: &Engine, request: &CreateContainer) -> Result<
     let image_variables = image.config.unwrap_or_default().env.unwrap_or_default();
     for (name, _) in request.spec.environment.iter().filter(|(_, value)| value.is_none()) {
         if image_variables.iter().any(|variable| variable.split('=').next() == Some(name)) {
-            unsupported.push(format!("`environment` that takes away the image's `{name}`"));
+            unsupported.push(format!("`environment` that unsets the image's `{name}`"));
         }
     }
     if !unsupported.is_empty() {
         return Err(RuntimeError::Unsupported(format!(
-            "Podman {} can't do this for container {}: {}; leave it out, or run this on a node with Docker",
+            "Podman {} does not support this for container {}: {}; remove it, or run this on a node with Docker",
             engine.version,
             request.name,
             unsupported.join(", "),
@@ -45,7 +45,7 @@ pub(super) async fn check(engine: &Engine, request: &CreateContainer) -> Result<
         return Err(RuntimeError::Failed {
             operation: format!("create container {}", request.name),
             why: format!(
-                "image {} is for {}, and `platform` is {platform}; pull it for that platform",
+                "image {} is for {}, but `platform` is {platform}; pull it for that platform",
                 request.spec.image,
                 image_platform.map(Option::unwrap_or_default).join("/"),
             ),
@@ -66,7 +66,7 @@ fn unsupported_settings(request: &CreateContainer) -> Vec<String> {
         ),
         ("`device_cgroup_rules`", !spec.resources.device_cgroup_rules.is_empty()),
         ("`external_links`", !spec.external_links.is_empty()),
-        ("`host-gateway` in a network namespace that others make", uses_host_gateway(request)),
+        ("`host-gateway` in an externally created network namespace", uses_host_gateway(request)),
         (
             "`isolation`",
             spec.security.isolation.as_deref().is_some_and(|isolation| isolation != "default"),
@@ -121,6 +121,6 @@ fn warn_about_ignored_options(request: &CreateContainer) {
         .collect();
     if !ignored.is_empty() {
         let (container, options) = (&request.name, ignored.join(", "));
-        warn!(%container, options, "Podman has no such `logging.options`; the container is made without them");
+        warn!(%container, options, "Podman does not support these `logging.options`; creating the container without them");
     }
 }

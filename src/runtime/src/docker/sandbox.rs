@@ -139,7 +139,7 @@ pub(super) async fn ensure(
     let pause = find(engine, request.container).await?;
     pause.ok_or_else(|| RuntimeError::Failed {
         operation: format!("start container {name}"),
-        why: "it has ended at once".to_owned(),
+        why: "it exited immediately".to_owned(),
     })
 }
 
@@ -227,7 +227,7 @@ async fn load(engine: &Engine) -> Result<(), RuntimeError> {
         .await
         .map_err(to_runtime_error)?
     {
-        tracing::debug!(output = ?step.stream, "the image {IMAGE} is loaded");
+        tracing::debug!(output = ?step.stream, "loading image {IMAGE}");
     }
     Ok(())
 }

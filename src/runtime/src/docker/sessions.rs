@@ -135,7 +135,9 @@ async fn connect(
         http_client::upgrade(&engine.socket, path, &[("Upgrade", "tcp")], body),
     )
     .await;
-    result.unwrap_or_else(|_| Err(CallError::Unavailable("no answer to a new stream".to_owned())))
+    result.unwrap_or_else(|_| {
+        Err(CallError::Unavailable("no response to the stream request".to_owned()))
+    })
 }
 
 fn session(

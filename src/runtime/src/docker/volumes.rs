@@ -37,12 +37,13 @@ pub(super) async fn ensure(
                 return Ok(());
             }
             let difference = if existing.driver == driver {
-                format!("other `driver_opts` ({})", differing_options(&options, &desired))
+                format!("different `driver_opts` ({})", differing_options(&options, &desired))
             } else {
                 format!("driver {}, not {driver}", existing.driver)
             };
             Err(RuntimeError::Conflict(format!(
-                "volume {} is there with {difference}; it holds data, so remove it yourself (`fizz volume rm {}`) or name this one otherwise",
+                "volume {} already exists with {difference}; it contains data, so remove it manually (`fizz volume rm \
+                 {}`) or rename this volume",
                 spec.name, spec.name
             )))
         }

@@ -43,7 +43,7 @@ fn published_devices_round_trip() {
 fn a_replica_runs_only_where_a_device_is_left_for_it() {
     let mut harness = cluster(&[2, 0, 1], &json!({"web": service(4, 1)}));
     assert_eq!((harness.settle(), counts(&harness)), (1, vec![2, 0, 1]));
-    assert_eq!(harness.rejections("web", 1), "1 nvidia gpu asked, 0 free of 2");
+    assert_eq!(harness.rejections("web", 1), "1 nvidia gpu requested, 0 free of 2");
     assert_eq!(harness.rejections("web", 2), "it has no nvidia gpu");
     let mut harness = cluster(&[5, 1], &json!({"web": service(3, 2)}));
     assert_eq!((harness.settle(), counts(&harness)), (1, vec![2, 0]));
@@ -131,7 +131,10 @@ fn generic_resources_are_never_shared() {
         assert_ne!(harness.settle_as(colocated), 0);
         if !colocated {
             assert_eq!(harness.container_count(1), 2);
-            assert_eq!(harness.rejections("b", 1), "1 generic resource licence asked, 0 free of 3");
+            assert_eq!(
+                harness.rejections("b", 1),
+                "1 generic resource licence requested, 0 free of 3"
+            );
         }
     }
 }

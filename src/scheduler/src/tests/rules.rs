@@ -85,7 +85,7 @@ fn a_node_without_a_runtime_gets_nothing() {
     assert_eq!(eligible_nodes(&harness, &json!({})), [3, 4]);
     harness.deploy(&json!({"web": {}}), &json!({}));
     assert_eq!(harness.rejections("web", 1), "it has no container runtime (runtime.kind: none)");
-    assert_eq!(harness.rejections("web", 2), "its container runtime does not answer");
+    assert_eq!(harness.rejections("web", 2), "its container runtime is not responding");
 }
 
 #[test]
@@ -114,7 +114,10 @@ fn max_replicas_per_node_is_respected() {
     let Placement { assignments, unplaced } = harness.place("web");
     assert_eq!((assignments.len(), unplaced.len()), (4, 1));
     assert_eq!(unplaced[0].rejections.len(), 2);
-    assert_eq!(harness.rejections("web", 1), "2 are there, and no more may be on a node");
+    assert_eq!(
+        harness.rejections("web", 1),
+        "it already has 2 replicas, which is the limit per node"
+    );
 }
 
 #[test]
@@ -127,14 +130,14 @@ fn affinity_and_anti_affinity_are_respected() {
     });
     let mut harness = Harness::with_nodes(3).with_services(&services);
     assert_eq!(harness.place("near").unplaced.len(), 3);
-    assert_eq!(harness.rejections("near", 1), "db, to which it is to be near, is not there");
+    assert_eq!(harness.rejections("near", 1), "it does not run db, which is required by affinity");
     harness.settle();
     harness.settle();
     let db = harness.nodes_of("db")[0];
     assert_eq!(harness.nodes_of("near"), [db; 3]);
     let away = harness.nodes_of("away");
     assert!(away.len() == 4 && !away.contains(&db));
-    assert_eq!(harness.rejections("away", db), "db, which it is to be away from, is there");
+    assert_eq!(harness.rejections("away", db), "it runs db, which is ruled out by anti-affinity");
     // A service that others have an anti-affinity for does not wait for them. They move.
     harness.node(db).schedulability = Schedulability::Dead;
     assert_eq!(harness.settle(), 0);
@@ -165,7 +168,10 @@ fn anti_affinity_to_itself_limits_a_service_to_one_replica_per_node() {
     let harness = Harness::with_nodes(2)
         .with_services(&json!({"web": {"deploy": {"replicas": 3}, "x-fizz": away}}));
     assert_eq!(harness.place("web").unplaced.len(), 1);
-    assert_eq!(harness.rejections("web", 1), "one is there, and no more may be on a node");
+    assert_eq!(
+        harness.rejections("web", 1),
+        "it already has a replica, and the limit is 1 per node"
+    );
 }
 
 #[test]
@@ -179,9 +185,12 @@ fn a_slot_waits_until_its_reservation_fits() {
     harness.node(2).memory_bytes = 900 << 20;
     assert_eq!(harness.settle(), 1);
     assert_eq!((harness.container_count(1), harness.container_count(2)), (2, 1));
-    let rejection = "1.5 CPUs asked, 1 free of 4";
+    let rejection = "1.5 CPUs requested, 1 free of 4";
     assert_eq!(harness.rejections("web", 1), rejection);
-    assert_eq!(harness.rejections("web", 2), "512 MiB of memory asked, 388 MiB free of 900 MiB");
+    assert_eq!(
+        harness.rejections("web", 2),
+        "512 MiB of memory requested, 388 MiB free of 900 MiB"
+    );
     assert_eq!(harness.usage.reserved(NodeId(1)), (3000, 1 << 30));
     harness.nodes.insert(NodeId(3), node(3));
     assert_eq!(harness.settle(), 0);
@@ -287,7 +296,7 @@ fn a_global_service_reports_the_nodes_where_it_cannot_run() {
     assert_eq!(harness.rejections("log", 3), "cordoned");
     assert_eq!(
         harness.rejections("log", 4),
-        "node.hostname is n4, constraint wants node.hostname != n4"
+        "node.hostname is n4, but a constraint requires node.hostname != n4"
     );
     assert_eq!(harness.rejections("log", 1), "");
 }
@@ -302,9 +311,9 @@ fn an_explanation_names_every_reason() {
     harness.deploy(&json!({"web": web}), &json!({}));
     assert_eq!(
         harness.rejections("web", 3),
-        "it is linux/arm64, platform linux/amd64 is asked for; \
+        "it is linux/arm64, but platform linux/amd64 is required; \
          x-fizz.placement.nodes allows only n1, n4; \
-         it has no label disk, x-fizz.placement.labels wants ssd; \
-         label zone is b, constraint wants node.labels.zone == a; draining"
+         it has no label disk, but x-fizz.placement.labels requires ssd; \
+         label zone is b, but a constraint requires node.labels.zone == a; draining"
     );
 }

@@ -272,7 +272,7 @@ fn colocated_services_run_as_far_as_capacity_allows() {
     assert_eq!((placement.assignments.len(), placement.unplaced.len()), (4, 2));
     assert!(placement.assignments.iter().all(|assignment| assignment.node.0 == 2));
     let rejection = placement.unplaced[0].rejections[0].1.to_string();
-    assert_eq!(rejection, "1 GiB of memory asked, 0 bytes free of 3 GiB");
+    assert_eq!(rejection, "1 GiB of memory requested, 0 bytes free of 3 GiB");
     harness.settle_as(true);
     // Running containers do not move to a node with more capacity.
     harness.nodes.insert(NodeId(4), node(4));

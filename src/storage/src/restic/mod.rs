@@ -200,7 +200,7 @@ impl Restic {
         match self.0.run(&arguments, TRANSFER_TIMEOUT).await {
             Err(ResticError::Failed(message)) if message.contains(SELINUX_ATTRIBUTE) => {
                 return Err(ResticError::Failed(format!(
-                    "{message}; restic {version} can't leave out SELinux labels, so install 0.18 or later"
+                    "{message}; restic {version} can't exclude SELinux labels, so install 0.18 or later"
                 )));
             }
             result => result?,
@@ -251,7 +251,7 @@ fn parse_last_line<T: serde::de::DeserializeOwned>(output: &Output) -> Result<T,
 
 fn parse<T: serde::de::DeserializeOwned>(json: &[u8]) -> Result<T, ResticError> {
     serde_json::from_slice(json)
-        .map_err(|error| ResticError::Failed(format!("its output is not understood: {error}")))
+        .map_err(|error| ResticError::Failed(format!("can't parse its output: {error}")))
 }
 
 fn deserialize_time<'de, D: serde::Deserializer<'de>>(input: D) -> Result<WallTime, D::Error> {

@@ -70,7 +70,7 @@ const OOM_SCORE_ADJUSTMENT: &[u8] = b"1000";
 #[derive(Debug, thiserror::Error)]
 pub enum ResticError {
     /// The program was not found.
-    #[error("restic is not installed; install the package `restic` there")]
+    #[error("restic is not installed; install the `restic` package on that node")]
     NotInstalled,
     /// The installed version is not supported.
     #[error("restic {0} is too old; install {oldest} or later", oldest = Version::OLDEST)]
@@ -85,7 +85,7 @@ pub enum ResticError {
     #[error("restic: {0}")]
     Locked(String),
     /// restic was killed after its time limit.
-    #[error("restic did not end within {} s", .0.as_secs())]
+    #[error("restic did not finish within {} s", .0.as_secs())]
     TimedOut(Duration),
     /// restic was killed after its time limit, while it retried a request that fails with this message.
     #[error("restic did not succeed within {} s: {}", .0.as_secs(), .1)]
@@ -330,7 +330,7 @@ fn message(stderr: &str) -> String {
 impl Drop for Launcher {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.directory) {
-            tracing::warn!(%error, "restic's working directory was not removed");
+            tracing::warn!(%error, "can't remove restic's working directory");
         }
     }
 }

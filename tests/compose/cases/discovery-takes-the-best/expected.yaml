@@ -1,4 +1,4 @@
-# several files have names that are looked for: /project/compose.yml, /project/docker-compose.yml; using /project/compose.yml, remove the others
+# found multiple Compose files: /project/compose.yml, /project/docker-compose.yml; using /project/compose.yml, remove the others
 name: t
 services:
   a:

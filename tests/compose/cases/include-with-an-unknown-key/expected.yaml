@@ -1,4 +1,4 @@
-# compose.yaml:1:26: include[0].foo: unknown key `foo`, which is ignored; known are path, env_file and project_directory
+# compose.yaml:1:26: include[0].foo: unknown key `foo` is ignored; valid keys are path, env_file and project_directory
 name: t
 services:
   a:

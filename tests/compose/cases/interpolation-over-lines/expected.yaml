@@ -1,4 +1,4 @@
-# compose.yaml:6:7: services.a.command: the "B" variable is not set, a blank string is used; set it or write ${B:-default}
+# compose.yaml:6:7: services.a.command: the "B" variable is not set, defaulting to a blank string; set it or write ${B:-default}
 name: t
 services:
   a:

@@ -1,4 +1,4 @@
-# compose.yaml:6:132: volumes.x.external.name: external.name is deprecated; write name beside external: true
+# compose.yaml:6:132: volumes.x.external.name: external.name is deprecated; use name together with external: true
 name: t
 services:
   a:

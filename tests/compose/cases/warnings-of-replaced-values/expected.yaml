@@ -1,6 +1,6 @@
-# compose.yaml:14:14: services.kept.command: "; two" is left out, because no shell runs this; write ["sh", "-c", "..."]
-# compose.yaml:15:15: services.kept.volumes[0]: "cached" is no option of a mount and has no effect
-# over.yaml:3:14: services.overridden.command: "> four" is left out, because no shell runs this; write ["sh", "-c", "..."]
+# compose.yaml:14:14: services.kept.command: "; two" is ignored, because the command does not run in a shell; write ["sh", "-c", "..."]
+# compose.yaml:15:15: services.kept.volumes[0]: "cached" is not a mount option and is ignored
+# over.yaml:3:14: services.overridden.command: "> four" is ignored, because the command does not run in a shell; write ["sh", "-c", "..."]
 name: t
 services:
   extended:

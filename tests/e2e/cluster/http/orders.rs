@@ -91,8 +91,8 @@ fn a_failed_order_says_what_to_do_and_a_closed_port_80_is_no_obstacle() {
     }
     let listed = nodes.run("a", &["cert", "ls"]);
     assert!(
-        listed.contains("elsewhere.test: the name leads to another server")
-            && listed.contains("next try: "),
+        listed.contains("elsewhere.test: the name resolves to another server")
+            && listed.contains("next attempt: "),
         "{listed}"
     );
     let report = nodes.fizz("a", &["doctor", "-o", "json"]).output().unwrap();
@@ -110,10 +110,7 @@ fn a_failed_order_says_what_to_do_and_a_closed_port_80_is_no_obstacle() {
     );
 
     let error = nodes.expect_error("a", &["cert", "renew", "closed.test"]);
-    assert!(
-        error.starts_with("closed.test: the authority reaches neither port 80 nor 443"),
-        "{error}"
-    );
+    assert!(error.starts_with("closed.test: the CA can't reach port 80 or 443"), "{error}");
     pebble.resolve([("unknown.test".to_owned(), nodes.ip("a"))]);
     nodes.run("a", &["cert", "renew", "unknown.test"]);
     assert_eq!(certificate(&nodes, "a", "unknown.test")["problem"], Value::Null);

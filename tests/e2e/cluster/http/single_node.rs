@@ -125,7 +125,7 @@ fn expect_reports(nodes: &Nodes) {
     assert_eq!(blog[1..4], ["site/blog:80", "1", "valid"], "{table}");
     assert_eq!(blog.last(), Some(&"traefik"));
     let log_warning = |host| nodes.run_for_stderr("a", &["http", "log", host]);
-    assert!(log_warning("typo.test").contains("no route is for typo.test"));
+    assert!(log_warning("typo.test").contains("no route matches typo.test"));
     assert!(!log_warning("any.wild.test").contains("no route"));
     let log = nodes.run("a", &["http", "log", "any.wild.test", "--tail", "1"]);
     assert!(

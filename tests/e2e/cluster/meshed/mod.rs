@@ -238,7 +238,7 @@ fn a_project_moves_into_the_mesh_when_its_networks_are_migrated() {
     nodes.run("a", &["-p", "shop", "stop", "db"]);
     let expect_error = |args: &[&str]| nodes.expect_error("a", args);
     let error = expect_error(&["network", "migrate", "shop"]);
-    assert!(error.contains("this node is in no cluster"), "{error}");
+    assert!(error.contains("this node is not in a cluster"), "{error}");
     nodes.run("a", &["init"]);
     let token = nodes.run("a", &["token", "create"]);
     nodes.run("b", &["join", &nodes.address("a"), "--token", &token]);
@@ -255,7 +255,7 @@ fn a_project_moves_into_the_mesh_when_its_networks_are_migrated() {
     };
     let before = ids(&get_web_containers());
     let plan = nodes.run("b", &["network", "migrate", "shop", "--dry-run"]);
-    assert!(plan.contains("networks  they now span the nodes"), "{plan}");
+    assert!(plan.contains("networks  they now span all nodes"), "{plan}");
     assert!(plan.contains("web"), "{plan}");
     assert_eq!(ids(&get_web_containers()), before, "a plan changes nothing");
     nodes.run("b", &["network", "migrate", "shop"]);
@@ -271,7 +271,7 @@ fn a_project_moves_into_the_mesh_when_its_networks_are_migrated() {
     let db = nodes.run_json("a", &["-p", "shop", "ps", "-a", "db"]);
     assert!(db.as_array().unwrap().iter().all(|container| container["state"] != "running"), "{db}");
     let error = expect_error(&["network", "migrate", "shop"]);
-    assert!(error.contains("span the nodes already"), "{error}");
+    assert!(error.contains("already span all nodes"), "{error}");
     let error = expect_error(&["network", "migrate", "missing"]);
     assert!(error.contains("missing"), "{error}");
 }

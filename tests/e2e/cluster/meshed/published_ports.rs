@@ -145,7 +145,7 @@ fn a_port_in_use_is_reported_with_its_program_or_service() {
     };
     let file = write(&SHOP.replace("replicas: 4", "replicas: 1"));
     let output = nodes.run_for_stderr("a", &["-f", &file.0, "up", "-d"]);
-    assert!(output.contains("port 8080/tcp of node b is taken by busybox (process"), "{output}");
+    assert!(output.contains("port 8080/tcp on node b is in use by busybox (process"), "{output}");
     assert!(
         !output.contains("is ignored"),
         "the canary's weight must not be ignored in a cluster: {output}"
@@ -161,7 +161,7 @@ fn a_port_in_use_is_reported_with_its_program_or_service() {
     nodes.shell("c", &format!("rm -r {directory}"));
     let file = write(&SHOP.replace("name: web", "name: other"));
     let error = nodes.expect_error("c", &["-f", &file.0, "up", "-d"]);
-    assert!(error.contains("web/web publishes port 8080/tcp already"), "{error}");
+    assert!(error.contains("web/web already publishes port 8080/tcp"), "{error}");
 }
 
 /// Docker keeps the source port of its own containers' packets if it can.

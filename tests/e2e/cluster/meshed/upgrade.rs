@@ -117,12 +117,12 @@ fn a_program_that_exits_at_once_stops_the_upgrade_at_the_first_node() {
     let (nodes, program) = (Nodes::cluster(3, "none"), TempFile::new("broken"));
     write_program(&program, b"#!/bin/sh\necho cat 1.0\n");
     let start = ["cluster", "upgrade", "--file", &program.0, "--canary", "c"];
-    assert_eq!(nodes.expect_error("a", &start), "the program is not Fizz");
+    assert_eq!(nodes.expect_error("a", &start), "the binary is not Fizz");
     write_program(&program, b"#!/bin/sh\n[ \"$1\" = --version ] && exec echo fizz 9.0.0\nexit 3\n");
     nodes.run("a", &start);
     let failed = wait_for_state(&nodes, "failed");
     assert_eq!(node_states(&failed), [("c", "failed"), ("a", "waiting"), ("b", "waiting")]);
-    let reason = "c went back to what it ran before: it ended with status 3, and its log says why";
+    let reason = "c rolled back to its previous binary: it exited with status 3; check its log";
     assert_eq!(failed["reason"], reason);
     assert_eq!(daemon_program(&nodes, "c"), "fizz");
     for node in NODES {
@@ -130,5 +130,7 @@ fn a_program_that_exits_at_once_stops_the_upgrade_at_the_first_node() {
     }
     nodes.run("b", &["cluster", "upgrade", "abort"]);
     wait_for_state(&nodes, "aborted");
-    assert!(nodes.expect_error("b", &["cluster", "upgrade", "resume"]).contains("no upgrade"));
+    assert!(
+        nodes.expect_error("b", &["cluster", "upgrade", "resume"]).contains("no cluster upgrade")
+    );
 }

@@ -79,7 +79,7 @@ impl Logins {
                     registries.extend(names.iter().map(|name| canonical_domain(name).to_owned()));
                 }
                 Err(error) => {
-                    self.warnings.push(format!("no list of registries from {source}: {error}"))
+                    self.warnings.push(format!("can't list registries from {source}: {error}"))
                 }
             }
         }
@@ -102,7 +102,7 @@ impl Logins {
                     Ok(None) => {}
                     Err(error) => self
                         .warnings
-                        .push(format!("no credentials for {registry} from {source}: {error}")),
+                        .push(format!("can't get the login for {registry} from {source}: {error}")),
                 }
             }
         }
@@ -138,7 +138,7 @@ fn from_auth(registry: &str, auth: &Auth) -> Result<Option<RegistryCredentials>,
         let decoded =
             STANDARD.decode(&auth.auth).ok().and_then(|bytes| String::from_utf8(bytes).ok());
         let pair = decoded.as_deref().and_then(|decoded| decoded.split_once(':'));
-        let (user, secret) = pair.ok_or("its `auth` is not base64 of user:password")?;
+        let (user, secret) = pair.ok_or("its `auth` is not a base64-encoded user:password")?;
         (username, password) = (user.into(), secret.trim_end_matches('\0').into());
     }
     let identity_token = auth.identity_token.clone();
@@ -176,8 +176,8 @@ fn expiry_warning(credentials: &RegistryCredentials) -> Option<String> {
         Expiry::After(duration) => duration,
     };
     Some(format!(
-        "the login to {} ends within {}: a node that pulls from there later is refused. Log in and run `fizz up` again \
-         before, or give the nodes a credential helper (`runtime.credential_helpers` in their settings)",
+        "the login to {} expires within {}, after which nodes can't pull from it; log in and run `fizz up` again \
+         before then, or configure a credential helper on the nodes (`runtime.credential_helpers`)",
         credentials.registry,
         human_duration(duration).to_lowercase()
     ))
@@ -223,7 +223,10 @@ mod tests {
             identity_token: String::new(),
         };
         let warning = expiry_warning(&credentials("AWS")).unwrap();
-        assert!(warning.starts_with("the login to r.example ends within 12 hours:"), "{warning}");
+        assert!(
+            warning.starts_with("the login to r.example expires within 12 hours,"),
+            "{warning}"
+        );
         assert_eq!(expiry_warning(&credentials("me")), None);
     }
 

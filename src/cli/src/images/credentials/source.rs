@@ -96,7 +96,8 @@ impl Source {
         // The parser's message is left out, as it may quote a password.
         serde_json::from_slice(&text).map(Some).map_err(|error| {
             CliError::Failed(format!(
-                "{self} is not a docker configuration: it is wrong at line {}, column {}; correct it, or remove it and log in again",
+                "{self} is not a valid Docker configuration: error at line {}, column {}; fix it, or remove it and log \
+                 in again",
                 error.line(),
                 error.column()
             ))

@@ -103,25 +103,23 @@ impl OrderProblem {
                 "the name has no address in DNS: add an A or AAAA record with the address of a node"
             }
             Self::PortClosed => {
-                "the authority reaches neither port 80 nor 443 at the name's address: open one of them in the \
-                 firewall, and check that the address is a node's"
+                "the CA can't reach port 80 or 443 at the name's address: open one of them in the firewall, and check \
+                 that the address belongs to a node"
             }
             Self::WrongServer => {
-                "the name leads to another server: point all its A and AAAA records at nodes of this cluster"
+                "the name resolves to another server: point all its A and AAAA records at nodes of this cluster"
             }
-            Self::RateLimited => {
-                "a rate limit of the authority is reached: wait until the next try"
-            }
+            Self::RateLimited => "the CA's rate limit is reached: wait for the next attempt",
             Self::NameRefused => {
-                "the authority issues no certificate for this name: check it and its CAA records, or add a \
-                 certificate or an authority of your own with `fizz cert add`"
+                "the CA refuses to issue a certificate for this name: check the name and its CAA records, or add your \
+                 own certificate or CA with `fizz cert add`"
             }
             Self::DnsRecord => {
-                "the TXT record was not published: the job of `certificate.dns` must end with status 0 once the \
-                 record is on all name servers"
+                "the TXT record was not published: the `certificate.dns` job must exit with status 0 once the record is \
+                 on all name servers"
             }
             Self::AuthorityUnreachable => {
-                "the authority is not reached: let the nodes connect to the directory of `fizz cert account`"
+                "the CA is unreachable: allow the nodes to connect to the directory URL that `fizz cert account` shows"
             }
             Self::Other => "the order failed",
         }

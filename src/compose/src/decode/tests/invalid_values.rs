@@ -18,21 +18,21 @@ fn invalid_network_settings_are_refused() {
             json!({"ports": [{"target": "http"}]}),
             "ports[0].target: `http` is not an integer from 1",
         ),
-        (json!({"ports": [{"published": "1"}]}), "ports[0]: names no container port; add `target`"),
+        (json!({"ports": [{"published": "1"}]}), "ports[0]: has no container port; add `target`"),
         (json!({"ports": [{"target": 1, "published": "9-8"}]}), "published: `9-8` is not a port"),
         (json!({"ports": [{"target": 1, "host_ip": "x"}]}), "host_ip: `x` is not an IP address"),
         (
             json!({"ports": [{"target": 1, "protocol": "tpc"}]}),
-            "protocol: `tpc` is not known here; did",
+            "protocol: `tpc` is not a valid value; did",
         ),
         (json!({"ports": {}}), "ports: is a mapping; it must be a list"),
         (json!({"expose": ["80/x"]}), "expose[0]: `80/x` is not a port"),
         (json!({"network_mode": "service:x"}), "network_mode: there is no service `x`"),
-        (json!({"network_mode": "host", "networks": {"net": null}}), "excludes `networks`"),
+        (json!({"network_mode": "host", "networks": {"net": null}}), "conflicts with `networks`"),
         (json!({"networks": {"x": null}}), "networks.x: `x` is not declared under the top-level"),
         (json!({"networks": {"net": {"ipv4_address": "::1"}}}), "`::1` is not an IPv4 address"),
         (json!({"mac_address": "x"}), "mac_address: `x` is not a MAC address"),
-        (json!({"ipc": "shared"}), "ipc: `shared` is not known here; use `host`"),
+        (json!({"ipc": "shared"}), "ipc: `shared` is not a valid value; use `host`"),
         (json!({"extra_hosts": ["a=b"]}), "extra_hosts[0]: `a=b` is not a host and its address"),
         (json!({"dns": ["a"]}), "dns[0]: `a` is not an IP address"),
         (json!({"links": ["x"]}), "links[0]: there is no service `x`"),
@@ -66,16 +66,19 @@ fn invalid_mounts_are_refused() {
 #[test]
 fn invalid_image_names_are_refused() {
     assert_refused([
-        (json!({"image": "Shop/Web:1"}), "image: `Shop/Web:1` is not the name of an image: repos"),
-        (json!({"build": {"tags": ["a", "B"]}}), "build.tags[1]: `B` is not the name of an image"),
+        (
+            json!({"image": "Shop/Web:1"}),
+            "image: `Shop/Web:1` is not a valid image name: the repos",
+        ),
+        (json!({"build": {"tags": ["a", "B"]}}), "build.tags[1]: `B` is not a valid image name"),
         (
             json!({"volumes": [{"type": "image", "source": "a b", "target": "/a"}]}),
-            "volumes[0].source: `a b` is not the name of an image",
+            "volumes[0].source: `a b` is not a valid image name",
         ),
     ]);
     let root = json!({"name": "p", "services": {"Web": {"build": {}}}});
     let error = decode_project(&root).unwrap_err();
-    assert!(error.starts_with("services.Web: `p-Web`, as which this is built without"), "{error}");
+    assert!(error.starts_with("services.Web: `p-Web`, the default for a build without"), "{error}");
     let mut problems = Problems::default();
     let root = json!({"name": "p", "services": {"web": {"image": "Web"}}});
     assert!(
@@ -95,7 +98,10 @@ fn invalid_counts_and_limits_are_refused() {
         ),
         (json!({"scale": 1, "deploy": {"replicas": 2}}), "scale: differs from `deploy.replicas`"),
         (json!({"scale": -1}), "scale: `-1` is not an integer from 0 to"),
-        (json!({"deploy": {"mode": "gobal"}}), "mode: `gobal` is not known here; did you mean `gl"),
+        (
+            json!({"deploy": {"mode": "gobal"}}),
+            "mode: `gobal` is not a valid value; did you mean `gl",
+        ),
         (json!({"deploy": {"mode": "global", "replicas": 2}}), "runs one container on each node"),
         (json!({"container_name": "c", "scale": 2}), "several replicas cannot share one container"),
         (json!({"container_name": "-"}), "`-` can't be a container name"),
@@ -110,18 +116,21 @@ fn invalid_counts_and_limits_are_refused() {
         (json!({"blkio_config": {"weight": 5}}), "weight: `5` is not a weight from 10 to 1000"),
         (
             json!({"devices": [{"source": "/d", "permissions": "x"}]}),
-            "`x` is not a set of the letters",
+            "`x` is not a combination of the letters",
         ),
         (json!({"device_cgroup_rules": ["c 1"]}), "`c 1` is not a device rule"),
-        (json!({"gpus": [{"count": 1, "device_ids": ["0"]}]}), "count: excludes `device_ids`"),
+        (
+            json!({"gpus": [{"count": 1, "device_ids": ["0"]}]}),
+            "count: conflicts with `device_ids`",
+        ),
         (
             json!({"deploy": {"resources": {"reservations": {"devices": [{}]}}}}),
-            "devices[0]: names no `capabilities`",
+            "devices[0]: has no `capabilities`",
         ),
         (json!({"deploy": {"update_config": {"max_failure_ratio": 1.5}}}), "`1.5` is not a ratio"),
         (
             json!({"deploy": {"rollback_config": {"failure_action": "rollback"}}}),
-            "failure_action: `rollback` is not known here; use `pause`, `continue`",
+            "failure_action: `rollback` is not a valid value; use `pause`, `continue`",
         ),
     ]);
 }
@@ -134,10 +143,10 @@ fn invalid_commands_and_policies_are_refused() {
         (json!({"restart": "sometimes"}), "restart: `sometimes` is not a restart policy"),
         (json!({"restart": "always:3"}), "restart: `always:3` is not a restart policy"),
         (json!({"pull_policy": "every_day"}), "pull_policy: `every_day` is not a pull policy"),
-        (json!({"pull_refresh_after": "1h"}), "has a meaning only together with"),
+        (json!({"pull_refresh_after": "1h"}), "only applies with"),
         (json!({"healthcheck": {"test": ["curl"]}}), "healthcheck.test: must be [\"NONE\"]"),
         (json!({"healthcheck": {"test": ["CMD"]}}), "healthcheck.test: must be [\"NONE\"]"),
-        (json!({"healthcheck": {"test": ["CMD-SHELL"]}}), "[\"CMD-SHELL\", line, argument...]"),
+        (json!({"healthcheck": {"test": ["CMD-SHELL"]}}), "[\"CMD-SHELL\", command, argument...]"),
         (json!({"post_start": [{"user": "x"}]}), "post_start[0].command: a hook needs a command"),
         (json!({"depends_on": {"x": {}}}), "depends_on.x: there is no service `x`"),
         (json!({"depends_on": {"web": {}}}), "depends_on.web: a service cannot wait for itself"),

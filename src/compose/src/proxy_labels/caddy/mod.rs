@@ -39,7 +39,7 @@ pub(super) fn read<'a>(
         if !is_site && is_read {
             findings.warnings.ignore(
                 block.label,
-                "its block has no address, and Fizz reads no global options or snippets",
+                "its block has no address, and Fizz does not read global options or snippets",
             );
         }
         for text in block.value.split([',', ' ']).filter(|text| is_site && !text.is_empty()) {
@@ -81,7 +81,7 @@ fn read_site<'a>(
             let (name, service) = (unsupported.label.name, unsupported.label.service);
             for block in blocks.iter().filter(|block| block.label.service != service) {
                 let reason = format!(
-                    "Fizz does not understand `{name}` of `{service}`, which is for the same site"
+                    "Fizz does not support `{name}` of `{service}`, which is for the same site"
                 );
                 findings.warnings.refuse(block.label.unsupported(reason));
             }

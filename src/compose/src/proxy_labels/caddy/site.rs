@@ -28,7 +28,7 @@ pub(super) fn routes<'a>(
                 "basic_auth" | "basicauth" => add_users(directive, &mut shared)?,
                 "header" => add_response_headers(directive, &mut shared.response_headers, warnings),
                 "encode" | "log" => {
-                    warnings.ignore(directive.label, "Fizz's proxy does not have this directive")
+                    warnings.ignore(directive.label, "Fizz's proxy does not support this directive")
                 }
                 "tls" if directive.children().all(|option| option.name != "client_auth") => {
                     warnings.ignore(
@@ -53,7 +53,7 @@ pub(super) fn routes<'a>(
         let paths = paths(block, matcher).ok_or_else(|| {
             handler
                 .label
-                .unsupported("routes match only hosts, and paths with at most a `*` at their end")
+                .unsupported("routes match only hosts, and paths with an optional trailing `*`")
         })?;
         for path in paths {
             let prefix = if handler.name == "handle_path" { Some(path.as_str()) } else { stripped };
@@ -67,7 +67,7 @@ pub(super) fn routes<'a>(
 fn unknown<'a>(directive: &Directive<'a>) -> Unsupported<'a> {
     let name = directive.name;
     directive.label.unsupported(format!(
-        "`{name}` may restrict access to the site, and Fizz does not understand it here"
+        "`{name}` may restrict access to the site, and Fizz does not support it here"
     ))
 }
 
@@ -128,7 +128,7 @@ fn reverse_proxy<'a>(
 ) -> Result<HttpRoute, Unsupported<'a>> {
     (route.protocol, route.port) =
         parse_upstreams(upstreams, proxy.label.service).ok_or_else(|| {
-            proxy.label.unsupported("it leads elsewhere than to `{{upstreams}}` of this service")
+            proxy.label.unsupported("it does not route to this service's `{{upstreams}}`")
         })?;
     for option in proxy.children() {
         match option.name {
@@ -160,14 +160,14 @@ fn reverse_proxy<'a>(
                         "versions" if setting.value.contains("h2c") => {
                             route.protocol = BackendProtocol::H2c
                         }
-                        _ => warnings.ignore(setting.label, "routes do not have this setting"),
+                        _ => warnings.ignore(setting.label, "routes do not support this setting"),
                     }
                 }
             }
             name if TUNING.iter().any(|prefix| name.starts_with(prefix)) => {
                 warnings.ignore(
                     option.label,
-                    "Fizz balances requests in its own way, over the healthy replicas",
+                    "Fizz uses its own load balancing across healthy replicas",
                 );
             }
             _ => return Err(unknown(option)),
@@ -230,7 +230,7 @@ fn add_response_headers<'a>(
         if matcher.is_some() || edit_header(edits, name, value).is_none() {
             warnings.ignore(
                 label,
-                "routes only remove headers and set them to fixed values, for all their paths",
+                "routes can only remove headers or set them to fixed values, for all paths",
             );
         }
     }

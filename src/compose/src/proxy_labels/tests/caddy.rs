@@ -69,6 +69,6 @@ fn a_directive_that_is_not_understood_leaves_its_site_without_routes() {
             "api": service("caddy=a.test\ncaddy.reverse_proxy=/api/* {{upstreams}}"),
             "web": service(&format!("{sites}\n{labels}")),
         }))
-        .assert(&[], &["for the same site", "`https://*.test/`", "gives no route: "]);
+        .assert(&[], &["for the same site", "`https://*.test/`", "creates no route: "]);
     }
 }

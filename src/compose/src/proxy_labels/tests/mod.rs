@@ -164,7 +164,7 @@ fn written_routes_come_before_labels() {
 #[test]
 fn of_two_services_with_the_same_rule_the_first_gets_the_route() {
     Outcome::of(json!({"a": service("R.a.rule=Host(`a`)"), "b": service("R.b.rule=Host(`a`)")}))
-        .assert(&["a a 8080 off"], &["takes the same requests"]);
+        .assert(&["a a 8080 off"], &["matches the same requests"]);
 }
 
 #[test]
@@ -200,7 +200,7 @@ fn labels_with_too_many_routes_give_none() {
     Outcome::of(
         json!({"web": {"expose": ["80"], "environment": {"VIRTUAL_HOST": hosts.join(",")}}}),
     )
-    .assert(&[], &["may have only 2000"]);
+    .assert(&[], &["is limited to 2000"]);
 }
 
 #[test]

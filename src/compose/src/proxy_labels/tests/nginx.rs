@@ -50,7 +50,7 @@ fn what_may_restrict_access_or_is_not_understood_gives_no_route() {
     ] {
         let (name, _) = variable.split_once('=').unwrap();
         project(&format!("VIRTUAL_HOST=a {variable}"))
-            .assert(&[], &[&format!("{name}: gives no route")]);
+            .assert(&[], &[&format!("{name}: creates no route")]);
     }
     let proxy =
         with(json!({"profiles": ["old"]}), "volumes", json!(["./users:/etc/nginx/htpasswd"]));

@@ -58,7 +58,7 @@ fn a_router_leads_to_the_port_of_its_service() {
     }));
     outcome.assert(
         &["api a 1 off", "api c 2 off", "web d 80 off"],
-        &["names none of them", "go to port 80"],
+        &["does not select one", "go to port 80"],
     );
     assert_eq!(outcome.http("api")[1]["protocol"], "h2c");
 }
@@ -70,7 +70,7 @@ fn labels_without_a_rule_give_no_route() {
     Outcome::of_labels("R.a.tls=true").assert(&[], &["no `rule`"]);
     Outcome::of_labels("traefik.frontend.rule=Host:a").assert(&[], &["Traefik 2 and 3"]);
     Outcome::of_labels("R.a.rule=Host(`a`)\ntraefik.http.router.a.middlewares=b")
-        .assert(&[], &["not a label of"]);
+        .assert(&[], &["not a router, service or middleware label"]);
 }
 
 #[test]
@@ -118,8 +118,11 @@ fn a_route_strips_one_fixed_prefix() {
 fn a_router_that_may_restrict_access_gets_no_route_and_neither_does_a_wider_one() {
     for (labels, reason) in [
         ("R.admin.middlewares=sso@file", "not defined in the labels"),
-        ("R.admin.middlewares=m\nM.m.forwardauth.address=http://sso", "no `forwardauth`"),
-        ("R.admin.middlewares=m\nM.m.ipallowlist.sourcerange=10.0.0.0/8", "no `ipallowlist`"),
+        ("R.admin.middlewares=m\nM.m.forwardauth.address=http://sso", "not support `forwardauth`"),
+        (
+            "R.admin.middlewares=m\nM.m.ipallowlist.sourcerange=10.0.0.0/8",
+            "not support `ipallowlist`",
+        ),
         ("R.admin.middlewares=m\nM.m.basicauth.usersfile=/users", "usersfile"),
         ("R.admin.middlewares=m\nM.m.basicauth.users=", "no users"),
         ("R.admin.middlewares=m\nM.m.basicauth.users=ann:plain", "invalid user"),
@@ -136,7 +139,7 @@ fn a_router_that_may_restrict_access_gets_no_route_and_neither_does_a_wider_one(
         ))
         .assert(
             &["web a/api 8080 off", "web b 8080 off"],
-            &[reason, "site.rule: gives no route for `https://a/`"],
+            &[reason, "site.rule: creates no route for `https://a/`"],
         );
     }
 }
@@ -168,7 +171,7 @@ fn no_route_bypasses_the_users_of_a_router_that_traefik_prefers() {
         ))
     };
     project("R.users.rule=Host(`a`)\nR.users.priority=100\nR.open.rule=Host(`a`) && Path(`/x`)")
-        .assert(&["web a 8080 off"], &["takes the same requests"]);
+        .assert(&["web a 8080 off"], &["matches the same requests"]);
     project("R.users.rule=PathPrefix(`/admin`)\nR.open.rule=Host(`a`)")
         .assert(&["web /admin 8080 off"], &["may restrict access"]);
     project("R.users.rule=Host(`a`)\nR.users.tls=true\nR.open.rule=Host(`a`)")
@@ -213,7 +216,7 @@ fn a_redirect_that_restricts_nothing_is_left_out_of_the_route() {
     let (strip, other) = ("M.s.stripprefix.prefixes=/app", "M.s.headers.framedeny=true");
     let (ignored, refused) = ("regex: is ignored", "may restrict access to");
     project("Host(`a`)", "/.well-known/x", other).assert(&["web a 8080 off"], &[ignored]);
-    project("Host(`a`)", "/admin", other).assert(&[], &["no `redirectregex`"]);
+    project("Host(`a`)", "/admin", other).assert(&[], &["not support `redirectregex`"]);
     project("Host(`a`)", "/.well-known/x", &format!("{other}\nM.m.redirectregex.permanant=true"))
         .assert(&[], &["has `redirectregex.permanant`, which is not"]);
     project("Host(`a`) || Host(`www.a`)", r"^http://www\.(.+)", other)

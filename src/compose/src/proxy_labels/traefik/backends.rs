@@ -76,7 +76,7 @@ impl<'a> Backends<'a> {
                 label.value
             )),
             None => rule.unsupported(
-                "the labels define several services, and the router names none of them",
+                "the labels define several services, and the router does not select one",
             ),
         })
     }
@@ -102,14 +102,12 @@ impl<'a> Backend<'a> {
                 }
                 "loadbalancer.passhostheader" if label.is_true() => {}
                 _ if HARMLESS.iter().any(|prefix| option.starts_with(prefix)) => {
-                    warnings.ignore(
-                        *label,
-                        "Fizz balances requests in its own way, over the healthy replicas",
-                    );
+                    warnings
+                        .ignore(*label, "Fizz uses its own load balancing across healthy replicas");
                 }
                 _ => {
                     return Err(label
-                        .unsupported("a route leads to one port of the service's own containers"));
+                        .unsupported("a route targets one port of the service's own containers"));
                 }
             }
         }

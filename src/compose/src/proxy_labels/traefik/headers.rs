@@ -58,7 +58,7 @@ pub(super) fn apply<'a>(
                 warnings.ignore(*label, "routes only set and remove headers");
                 continue;
             }
-            _ => return Err(format!("has `{option}`")),
+            _ => return Err(format!("has the unsupported option `{option}`")),
         };
         if values::is_framing_header(name) {
             warnings.ignore(*label, "the proxy sets this header itself");

@@ -66,7 +66,7 @@ impl Pipeline {
             (Some(prefix), _) if path.starts_with(prefix) => Ok(values::prefix_to_strip(prefix)),
             (prefix, None) => Ok(prefix.cloned()),
             (_, Some(_)) => {
-                Err("its middleware strips several prefixes, and a route strips one".to_owned())
+                Err("its middleware strips several prefixes; a route strips only one".to_owned())
             }
         }
     }
@@ -145,7 +145,7 @@ fn apply<'a>(
     let mut kinds = options.keys().filter_map(|option| option.split('.').next());
     let kind = kinds.next().unwrap_or_default();
     if kinds.any(|other| other != kind) {
-        return Err("is of several kinds".to_owned());
+        return Err("combines several middleware types".to_owned());
     }
     match kind {
         "basicauth" => basic_auth(options, &mut pipeline.route, warnings),
@@ -160,17 +160,17 @@ fn apply<'a>(
             pipeline.redirects = true;
             match (value("redirectscheme.scheme"), value("redirectscheme.port")) {
                 (Some("https"), None | Some("443")) => Ok(()),
-                _ => Err("redirects elsewhere than to HTTPS on port 443".to_owned()),
+                _ => Err("redirects to something other than HTTPS on port 443".to_owned()),
             }
         }
         "stripprefix" | "stripprefixregex" => strip_prefix(options, pipeline),
         _ if HARMLESS.contains(&kind) => {
-            options
-                .values()
-                .for_each(|label| warnings.ignore(*label, format!("Fizz's proxy has no `{kind}`")));
+            options.values().for_each(|label| {
+                warnings.ignore(*label, format!("Fizz's proxy does not support `{kind}`"))
+            });
             Ok(())
         }
-        _ => Err(format!("Fizz's proxy has no `{kind}`")),
+        _ => Err(format!("Fizz's proxy does not support `{kind}`")),
     }
 }
 
@@ -193,8 +193,8 @@ fn basic_auth<'a>(
                     .request_headers
                     .extend(label.is_true().then(|| ("authorization".to_owned(), None)));
             }
-            "basicauth.realm" => warnings.ignore(*label, "routes have no realm of their own"),
-            _ => return Err(format!("has `{option}`")),
+            "basicauth.realm" => warnings.ignore(*label, "routes can't set a realm"),
+            _ => return Err(format!("has the unsupported option `{option}`")),
         }
     }
     if route.basic_auth.is_empty() { Err("has no users".to_owned()) } else { Ok(()) }
@@ -211,7 +211,7 @@ fn redirect_regex<'a>(
     if let Some(option) = options.keys().find(|option| !is_known(option)) {
         return Err(format!("has `{option}`, which is not `regex`, `replacement` or `permanent`"));
     }
-    let unsupported = || "Fizz's proxy has no `redirectregex`".to_owned();
+    let unsupported = || "Fizz's proxy does not support `redirectregex`".to_owned();
     let regex = options.get("redirectregex.regex").ok_or_else(unsupported)?;
     let replacement = options.get("redirectregex.replacement").map_or("", |label| label.value);
     let redirect = RegexRedirect::parse(regex.value, replacement).ok_or_else(unsupported)?;

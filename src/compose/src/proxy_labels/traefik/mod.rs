@@ -75,14 +75,14 @@ fn check_labels<'a>(
             ["enable"] | ["docker" | "swarm", "network" | "lbswarm"] | ["http", "services", _, _] => continue,
             ["http", "routers" | "middlewares", _, _] => {}
             // It may be a misspelt middleware. Traefik skips the whole container, too.
-            ["http", ..] => return Err(label.unsupported("it is not a label of a router, a service or a middleware")),
+            ["http", ..] => return Err(label.unsupported("it is not a router, service or middleware label")),
             ["tcp" | "udp", ..] => warnings.add(label, "is ignored: routes are for HTTP; publish the port under `ports`"),
             ["frontend", ..] | [_, "frontend", ..] => warnings.add(
                 label,
-                "is ignored: Fizz reads the labels of Traefik 2 and 3, not 1; write the routes in `x-fizz.http`",
+                "is ignored: Fizz reads Traefik 2 and 3 labels, not Traefik 1; define the routes in `x-fizz.http`",
             ),
             _ => {
-                warnings.ignore(label, "Fizz does not know this label");
+                warnings.ignore(label, "Fizz does not recognize this label");
                 continue;
             }
         }
@@ -199,7 +199,7 @@ impl<'a> Reader<'a> {
                 }
                 _ => {
                     return Err(label.unsupported(
-                        "this option may restrict access, and routes do not have it",
+                        "this option may restrict access, and routes do not support it",
                     ));
                 }
             }

@@ -74,7 +74,7 @@ impl<'a> Parser<'a> {
         }
         if self.accept("!") {
             self.operand(depth + 1)?;
-            return Some(vec![self.unknown("routes have no `!`".to_owned())]);
+            return Some(vec![self.unknown("routes do not support `!`".to_owned())]);
         }
         if self.accept("(") {
             let alternatives = self.disjunction(depth + 1)?;
@@ -124,7 +124,9 @@ impl<'a> Parser<'a> {
             }
         };
         requests.unwrap_or_else(|| {
-            self.unknown(format!("\"{argument}\" in `{name}` is no plain host, wildcard or path"))
+            self.unknown(format!(
+                "\"{argument}\" in `{name}` is not a plain host, wildcard or path"
+            ))
         })
     }
 

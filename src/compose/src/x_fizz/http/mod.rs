@@ -110,7 +110,7 @@ fn short_syntax(cursor: &Cursor<'_>) -> Option<(HostName, PathMatch)> {
     let path_start = text.find('/').filter(|_| !text.contains("://"));
     let (host, path) = path_start.map_or((text, "/"), |index| text.split_at(index));
     if host.is_empty() {
-        cursor.error("names no host; write `HOST` or `HOST/path`, or `{path: /path}` for any host");
+        cursor.error("has no host; write `HOST` or `HOST/path`, or `{path: /path}` for any host");
         return None;
     }
     let host = host.parse::<HostName>().map_err(|error| cursor.error(error.to_string())).ok();
@@ -121,7 +121,7 @@ fn short_syntax(cursor: &Cursor<'_>) -> Option<(HostName, PathMatch)> {
 /// An empty host is an error: a variable that is not set must not open a route to all hosts.
 fn host(cursor: &Cursor<'_>) -> Option<HostName> {
     if cursor.text() == Some("") {
-        cursor.error("is empty; name a host, or remove the key for a route that takes any host");
+        cursor.error("is empty; specify a host, or remove the key to match any host");
     }
     cursor.name()
 }
@@ -134,7 +134,7 @@ fn path(route: &Cursor<'_>) -> Option<PathMatch> {
     let mut given = keys.into_iter().zip(kinds).filter(|(key, _)| route.key(key).is_set());
     let Some((key, kind)) = given.next() else { return Some(PathMatch::default()) };
     if let Some((other, _)) = given.next() {
-        route.key(other).error(format!("excludes `{key}`; write a route for each path"));
+        route.key(other).error(format!("conflicts with `{key}`; write a route for each path"));
     }
     let cursor = route.key(key);
     checked_path(&cursor, cursor.text()?).map(kind).map(values::normalise_path)
@@ -155,7 +155,7 @@ fn port(route: &Cursor<'_>, declared: &[u16]) -> Option<u16> {
         [port] => Some(*port),
         [] => {
             route.warn(format!(
-                "names no port, and the service has none under `expose` or `ports`, so requests go to port \
+                "specifies no port, and the service has none under `expose` or `ports`, so requests go to port \
                  {DEFAULT_PORT}; add the container's port to the service, as in `expose: [{DEFAULT_PORT}]`"
             ));
             Some(DEFAULT_PORT)
@@ -163,7 +163,7 @@ fn port(route: &Cursor<'_>, declared: &[u16]) -> Option<u16> {
         [first, ..] => {
             let ports: Vec<String> = declared.iter().map(u16::to_string).collect();
             route.error(format!(
-                "names no port, and the service has several ({}); choose one, as in `{{host: HOST, port: {first}}}`",
+                "specifies no port, and the service has several ({}); choose one, as in `{{host: HOST, port: {first}}}`",
                 ports.join(", ")
             ));
             None
@@ -197,10 +197,10 @@ fn users(cursor: &Cursor<'_>) -> BTreeMap<String, String> {
     for item in one_or_many(cursor) {
         match values::parse_user(item.text().unwrap_or_default()) {
             Ok((name, _)) if users.contains_key(&name) => {
-                item.error(format!("user `{name}` is named twice; keep one of the two"));
+                item.error(format!("user `{name}` is listed twice; keep one of the two"));
             }
             Ok((name, hash)) => drop(users.insert(name, hash)),
-            Err(rule) => item.error(format!("is not a user with the hash of a password; {rule}")),
+            Err(rule) => item.error(format!("is not a valid user and password hash; {rule}")),
         }
     }
     users
@@ -213,7 +213,7 @@ fn header_edits(cursor: &Cursor<'_>) -> HeaderEdits {
         if let Err(rule) = values::check_header(&name, value) {
             header.error(format!("is not a header that a route can change; {rule}"));
         } else if edits.insert(name, value.map(str::to_owned)).is_some() {
-            header.error("is named twice, as case does not matter in headers; keep one of the two");
+            header.error("is listed twice (header names are case-insensitive); keep one");
         }
     }
     edits
@@ -229,11 +229,11 @@ fn dns_hook(
     certificate.allow_only(&["dns"]);
     if !is_mapping || !certificate.key("dns").is_set() {
         certificate.error(
-            "names no service that publishes DNS records; write `{dns: SERVICE}`, or add a certificate of your own \
-             with `fizz cert add`",
+            "specifies no service that publishes DNS records; write `{dns: SERVICE}`, or add your own certificate with \
+             `fizz cert add`",
         );
     } else if !has_host || !tls.serves_https() {
-        certificate.error("only a route with a `host` and with HTTPS has a certificate; remove it");
+        certificate.error("only an HTTPS route with a `host` has a certificate; remove it");
     }
     find_service(&certificate.key("dns"))
 }
@@ -244,7 +244,7 @@ pub(crate) fn check_project(root: &Cursor<'_>, services: &BTreeMap<ServiceName, 
     let count: usize = services.values().map(|spec| spec.x_fizz.http.len()).sum();
     if ROUTES_MAX < count {
         section.error(format!(
-            "has {count} HTTP routes, and a project may have {ROUTES_MAX}; use wildcards, or split the project"
+            "has {count} HTTP routes, but the limit per project is {ROUTES_MAX}; use wildcards, or split the project"
         ));
         return;
     }
@@ -265,7 +265,7 @@ pub(crate) fn check_project(root: &Cursor<'_>, services: &BTreeMap<ServiceName, 
             // Items with errors have no route, and then the indices differ.
             let cursor = items.get(index).filter(|_| items.len() == routes.len()).unwrap_or(&list);
             let message = format!(
-                "service `{owner}` already has a route for `{}{}`, and only one can get a request; remove one, or \
+                "service `{owner}` already has a route for `{}{}`, and a request can go to only one; remove one, or \
                  change its host or path",
                 route.host.as_ref().map_or("", HostName::as_str),
                 route.path.as_str()

@@ -43,7 +43,7 @@ pub(crate) fn check_path(path: &str) -> Result<(), &'static str> {
     if !path.starts_with('/') {
         Err("begin it with `/`")
     } else if path.contains(['*', '{', '}']) {
-        Err("paths have no patterns; write the part before the pattern")
+        Err("paths can't contain patterns; use the prefix before the pattern")
     } else if path.contains(['?', '#']) {
         Err("routes do not match queries or fragments; write the path alone")
     } else if TEXT_BYTES_MAX < path.len() || !path.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -73,7 +73,7 @@ pub(crate) fn prefix_to_strip(path: &str) -> Option<String> {
 pub(crate) fn parse_user(line: &str) -> Result<(String, String), &'static str> {
     let is_name = |name: &str| !name.is_empty() && !name.contains(char::is_control);
     let Some((name, hash)) = line.trim().split_once(':').filter(|(name, _)| is_name(name)) else {
-        return Err("write `USER:HASH`, as `htpasswd -nB USER` prints it");
+        return Err("write `USER:HASH`, as printed by `htpasswd -nB USER`");
     };
     let is_encoded = |text: &str, length: usize, symbols: &[u8]| {
         text.len() == length
@@ -91,7 +91,7 @@ pub(crate) fn parse_user(line: &str) -> Result<(String, String), &'static str> {
             .is_some_and(|digest| is_encoded(digest, 27, b"+/")),
     };
     is_valid.then(|| (name.to_owned(), hash.to_owned())).ok_or(
-        "the hash must be bcrypt, `$apr1$` or `{SHA}`; make one with `htpasswd -nB USER`, and write each `$` as `$$`",
+        "the hash must be bcrypt, `$apr1$` or `{SHA}`; create one with `htpasswd -nB USER`, and write each `$` as `$$`",
     )
 }
 
@@ -110,7 +110,7 @@ pub(crate) fn check_header(name: &str, value: Option<&str>) -> Result<(), &'stat
     if !(1..=TEXT_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_token) {
         Err("use letters, digits and `-` in its name")
     } else if is_framing_header(name) {
-        Err("it frames messages, so only the proxy sets it; remove it")
+        Err("it controls message framing, so only the proxy sets it; remove it")
     } else if !value.is_none_or(is_value) {
         Err("use one line of at most 4096 ASCII characters as its value")
     } else {
@@ -143,7 +143,7 @@ pub(crate) fn unroutable_reason(service: &Node) -> Option<&'static str> {
         || has_fizz_setting("job")
         || has_fizz_setting("cron")
     {
-        Some("the service is a job, which runs to completion and gets no requests")
+        Some("the service is a job, which runs to completion and receives no requests")
     } else if service.get("network_mode").and_then(Node::as_text) == Some("none") {
         Some("no request can reach a container with `network_mode: none`")
     } else {

@@ -102,7 +102,7 @@ impl ExecutorState {
             Ok(()) => (EventKind::ResourceRemoved, None),
             Err(RuntimeError::NotFound { .. }) => return Ok(()),
             Err(RuntimeError::Conflict(reason)) => {
-                warn!(%project, name, reason, "{kind} stays: it is in use");
+                warn!(%project, name, reason, "keeping the {kind}: it is in use");
                 (EventKind::ResourceFailed, Some(reason))
             }
             Err(error) => return Err(runtime_failure(error)),

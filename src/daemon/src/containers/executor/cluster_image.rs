@@ -44,13 +44,12 @@ fn fetch_failure(view: &NodeView, digest: BlobDigest, error: &RegistryError) -> 
     let mut unavailable: Vec<String> = unavailable.map(|node| view.name_of(node)).collect();
     unavailable.sort();
     unavailable.dedup();
-    let remedy =
-        "`fizz up --build`, or `fizz image push` and `fizz up`, gives it to the cluster again";
+    let remedy = "upload it again with `fizz up --build`, or with `fizz image push` and `fizz up`";
     let reason = if unavailable.is_empty() {
         format!("no node has image {image}; {remedy}")
     } else {
         format!(
-            "waits for image {image}, which only nodes that are away or failing can have: {}; {remedy}",
+            "waiting for image {image}, which can only be on offline or failing nodes: {}; {remedy}",
             unavailable.join(", ")
         )
     };

@@ -30,7 +30,7 @@ impl ExecutorState {
             return Ok(());
         };
         let reason = format!(
-            "container {} of Docker Compose runs on the same data; stop it with `docker compose down`",
+            "Docker Compose container {} is using the same data; stop it with `docker compose down`",
             old.name
         );
         Err(Failure { reason: reason.into(), is_transient: true })

@@ -41,7 +41,7 @@ impl ExecutorState {
             record.project == key.project && record.services.contains(&key.service)
         });
         if let Err(why) = verified.await {
-            tracing::debug!(%container, why, "a container has ended without its data");
+            tracing::debug!(%container, why, "can't verify the data of an exited container");
         }
     }
 

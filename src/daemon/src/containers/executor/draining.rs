@@ -47,10 +47,10 @@ impl ExecutorState {
         };
         match timeout(Duration::from_millis(drain.0), until_idle).await {
             Ok(()) => {
-                debug!(%container, after = ?start.elapsed(), "no client is connected any more")
+                debug!(%container, after = ?start.elapsed(), "all clients have disconnected")
             }
             Err(_) => {
-                info!(%container, after = %drain, "the container is stopped with clients still connected")
+                info!(%container, after = %drain, "stopping the container with clients still connected")
             }
         }
     }

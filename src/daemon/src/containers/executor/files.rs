@@ -238,7 +238,7 @@ fn write_file(path: &Path, content: &FileContent) -> io::Result<()> {
         && let Err(error) = set_selinux_label(&file)
     {
         // Some file systems have one label for all files, which may be sufficient.
-        debug!(%error, path = %path.display(), "a file for a container has no SELinux label of its own");
+        debug!(%error, path = %path.display(), "can't set the SELinux label of a container's file");
     }
     std::fs::rename(&temporary, path)
 }
@@ -257,7 +257,10 @@ fn ensure_secrets_tmpfs(directory: &Path) -> Result<(), String> {
     let _guard = MOUNT_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
     disk::make_directory(directory, 0o700).map_err(|error| error.to_string())?;
     let mount_error = |reason: String| {
-        format!("can't keep secrets in memory at {}: {reason}; see `run_dir`", directory.display())
+        format!(
+            "can't keep secrets in memory at {}: {reason}; check `run_dir`",
+            directory.display()
+        )
     };
     if is_tmpfs_mount(directory).map_err(|error| mount_error(error.to_string()))? {
         return Ok(());
@@ -267,7 +270,7 @@ fn ensure_secrets_tmpfs(directory: &Path) -> Result<(), String> {
         |options: &str| mount(Some("fizz-secrets"), directory, Some("tmpfs"), flags, Some(options));
     match mount_with(&format!("{TMPFS_OPTIONS},noswap")) {
         Err(Errno::EINVAL) => {
-            debug!("this kernel's tmpfs knows no `noswap`; secrets may be swapped out");
+            debug!("this kernel's tmpfs does not support `noswap`; secrets may be swapped out");
             mount_with(TMPFS_OPTIONS).map_err(|error| mount_error(error.to_string()))?;
         }
         result => result.map_err(|error| mount_error(error.to_string()))?,

@@ -95,7 +95,7 @@ impl ExecutorState {
             is_running
         };
         if was_running {
-            debug!(container = %launch.name, "the container runs already");
+            debug!(container = %launch.name, "the container is already running");
             return Ok(());
         }
         tokio::select! {
@@ -122,12 +122,13 @@ impl ExecutorState {
         let run_hooks = async {
             for hook in hooks {
                 if let Err(failure) = self.run_hook(id, "pre_stop", hook).await {
-                    warn!(container = %id, reason = %failure.reason, "stopping it anyway");
+                    warn!(container = %id, reason = %failure.reason, "a pre_stop hook failed; stopping the container \
+                         anyway");
                 }
             }
         };
         if timeout(time_limit, run_hooks).await.is_err() {
-            warn!(container = %id, "its pre_stop hooks took too long; stopping it anyway");
+            warn!(container = %id, "the pre_stop hooks timed out; stopping the container anyway");
         }
     }
 
@@ -275,10 +276,10 @@ impl ExecutorState {
         }
         let output: String = result.output.trim().chars().take(HOOK_OUTPUT_CHARS_MAX).collect();
         let status =
-            result.status.map_or_else(|| "no status".to_owned(), |status| status.to_string());
+            result.status.map_or_else(|| "unknown".to_owned(), |status| status.to_string());
         let command = hook.command.join(" ");
         Err(permanent_failure(format!(
-            "{kind} hook `{command}` ended with status {status}: {output}"
+            "{kind} hook `{command}` exited with status {status}: {output}"
         )))
     }
 
@@ -338,7 +339,7 @@ async fn with_port_users(launch: &Launch, failure: Failure) -> Failure {
         let listeners = port_holders::Listeners::read();
         let describe_program = |(protocol, address, port)| {
             let program = listeners.port_holder(protocol, address, port, false)?;
-            Some(format!("; port {port} of this node is taken by {program}"))
+            Some(format!("; port {port} on this node is in use by {program}"))
         };
         ports.into_iter().filter_map(describe_program).collect()
     };

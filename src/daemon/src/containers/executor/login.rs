@@ -43,7 +43,7 @@ impl ExecutorState {
             Err(reason) => {
                 warn!(
                     registry,
-                    reason, "this node's credential helper fails; taking the deployed login"
+                    reason, "this node's credential helper failed; using the deployed login"
                 );
             }
         }
@@ -58,9 +58,9 @@ impl ExecutorState {
         let opened = view
             .unwrap_secret(sealed)
             .and_then(|sealed| self.context.vault.open(&path, &sealed))
-            .map_err(|error| secret_failure(&format!("credentials of {image}"), &error))?;
+            .map_err(|error| secret_failure(&format!("credentials for {image}"), &error))?;
         let credentials = serde_json::from_slice(&opened).map_err(|_| {
-            permanent_failure(format!("the stored credentials of {image} cannot be read"))
+            permanent_failure(format!("can't read the stored credentials for {image}"))
         })?;
         Ok(Some(Login { credentials, is_deployed: true }))
     }
@@ -90,11 +90,11 @@ impl Login {
         let expiry = match self.credentials.expiry()? {
             Expiry::At(time) if time <= now => "has expired".to_owned(),
             Expiry::At(_) => return None,
-            Expiry::After(lifetime) => format!("lasts {} h only", lifetime.0 / 3_600_000),
+            Expiry::After(lifetime) => format!("is valid for only {} h", lifetime.0 / 3_600_000),
         };
         Some(format!(
-            "the login that was deployed {expiry}: log in and run `fizz up` again, or set \
-             `runtime.credential_helpers` on this node"
+            "the deployed login {expiry}; log in and run `fizz up` again, or set `runtime.credential_helpers` on this \
+             node"
         ))
     }
 }
@@ -129,7 +129,7 @@ mod tests {
             why: "denied".to_owned(),
         };
         let hint = login("AWS", true).expiry_hint(&unauthorized, WallTime(0)).unwrap();
-        assert!(hint.starts_with("the login that was deployed lasts 12 h only"), "{hint}");
+        assert!(hint.starts_with("the deployed login is valid for only 12 h"), "{hint}");
         assert_eq!(login("me", true).expiry_hint(&unauthorized, WallTime(0)), None);
         assert_eq!(login("AWS", false).expiry_hint(&unauthorized, WallTime(0)), None);
         let missing = RuntimeError::NotFound { kind: "image", name: "r.example/a".to_owned() };

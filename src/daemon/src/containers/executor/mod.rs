@@ -141,7 +141,7 @@ impl Executor {
                 self.0.tasks.spawn("signal", async move {
                     // This does not wait for the container's lock, as a stop that hangs holds it.
                     if let Err(error) = inner.context.runtime.kill(&id, &signal).await {
-                        tracing::warn!(%container, signal, %error, "the signal was not sent");
+                        tracing::warn!(%container, signal, %error, "can't send the signal");
                     }
                     if let Ok(observation) = inner.context.inspector.inspect(&id).await {
                         inner.send_event(Event::ContainerObserved(container, observation)).await;
@@ -163,8 +163,8 @@ impl Executor {
                 self.0.tasks.spawn("reattach", async move {
                     let _guard = inner.container_locks.lock(container).await;
                     match inner.reattach(container, address).await {
-                        Ok(()) => tracing::debug!(%container, %address, "the container is attached to the mesh again"),
-                        Err(error) => tracing::warn!(%container, %error, "the container did not get its new address"),
+                        Ok(()) => tracing::debug!(%container, %address, "reattached the container to the mesh"),
+                        Err(error) => tracing::warn!(%container, %error, "can't assign the container's new address"),
                     }
                 });
             }
@@ -218,14 +218,14 @@ impl ExecutorState {
             Operation::Start(launch) => {
                 let result = match &launch.runtime_id {
                     Some(id) => self.start(&launch, id).await,
-                    None => Err(permanent_failure("it is not in the runtime yet")),
+                    None => Err(permanent_failure("it has not been created yet")),
                 };
                 (launch.runtime_id.clone(), result)
             }
             Operation::Reconnect(launch) => {
                 let result = match &launch.runtime_id {
                     Some(id) => self.connect(&launch, id).await,
-                    None => Err(permanent_failure("it is not in the runtime yet")),
+                    None => Err(permanent_failure("it has not been created yet")),
                 };
                 (launch.runtime_id.clone(), result)
             }

@@ -71,11 +71,11 @@ impl ExecutorState {
             }
             if launch.requires_exact_image {
                 return Err(permanent_failure(format!(
-                    "the image that was built as `{reference}` is not on this node: build and deploy it again with \
-                     `fizz up --build`"
+                    "the image that was built as `{reference}` is not on this node; rebuild and deploy it with `fizz up \
+                     --build`"
                 )));
             }
-            warn!(image = reference, %deployed, "the image that was deployed cannot be had; taking what has its name");
+            warn!(image = reference, %deployed, "the deployed image is unavailable; using the image with the same name");
         }
         if self.must_pull(launch).await? {
             self.pull(launch, reference).await?;
@@ -101,7 +101,7 @@ impl ExecutorState {
         match self.pull(launch, deployed).await {
             Ok(_) => Ok(true),
             Err(failure) if has_fallback => {
-                warn!(image = deployed, reason = %failure.reason, "the image cannot be fetched");
+                warn!(image = deployed, reason = %failure.reason, "can't pull the image");
                 Ok(false)
             }
             Err(failure) => Err(failure),
@@ -137,10 +137,10 @@ impl ExecutorState {
             PullPolicy::Missing => Ok(!is_present),
             PullPolicy::Never | PullPolicy::Build if is_present => Ok(false),
             PullPolicy::Never => Err(permanent_failure(format!(
-                "image `{reference}` is not on this node and `pull_policy: never` forbids to fetch it"
+                "image `{reference}` is not on this node, and `pull_policy: never` forbids pulling it"
             ))),
             PullPolicy::Build => Err(permanent_failure(format!(
-                "image `{reference}` is not on this node: build it with `fizz build`"
+                "image `{reference}` is not on this node; build it with `fizz build`"
             ))),
             PullPolicy::OlderThanSeconds(seconds) => {
                 let last_pull = self.context.pull_times.last_pull(reference).await;

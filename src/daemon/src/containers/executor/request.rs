@@ -69,7 +69,7 @@ fn resolve_networks(launch: &Launch) -> Result<Vec<ResolvedNetwork>, Failure> {
 pub(super) fn find_network<'a>(launch: &'a Launch, key: &str) -> Result<&'a NetworkSpec, Failure> {
     let network = launch.project.networks.get(key);
     network.ok_or_else(|| {
-        permanent_failure(format!("the network `{key}` is not in the project: deploy it again"))
+        permanent_failure(format!("the network `{key}` is not in the project; deploy it again"))
     })
 }
 
@@ -77,7 +77,7 @@ pub(super) fn find_network<'a>(launch: &'a Launch, key: &str) -> Result<&'a Netw
 pub(super) fn find_volume<'a>(launch: &'a Launch, key: &str) -> Result<&'a VolumeSpec, Failure> {
     let volume = launch.project.volumes.get(key);
     volume.ok_or_else(|| {
-        permanent_failure(format!("the volume `{key}` is not in the project: deploy it again"))
+        permanent_failure(format!("the volume `{key}` is not in the project; deploy it again"))
     })
 }
 

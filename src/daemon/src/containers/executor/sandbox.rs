@@ -130,7 +130,7 @@ impl ExecutorState {
         let Some(address) = launch.address else { return Ok(None) };
         let Some(mesh) = &self.context.mesh else {
             return Err(permanent_failure(
-                "it has an address of the mesh, and this node is in none (network.driver: bridge)",
+                "it has a mesh address, but this node is not in a mesh (network.driver: bridge)",
             ));
         };
         let (spec, resolver) = (&launch.spec, RESOLVER.to_string());

@@ -50,7 +50,7 @@ impl ExecutorState {
             () = check.reply.closed() => return Ok(()),
         };
         let image = pulled
-            .map_err(|_| permanent_failure("the pull of its image takes more than 30 minutes"))??;
+            .map_err(|_| permanent_failure("pulling its image timed out after 30 minutes"))??;
         self.probe_nfs_and_cifs_servers(&launch).await?;
         self.check_external_resources(&launch, &check.data).await?;
 

@@ -60,7 +60,7 @@ impl Attempt<'_> {
             let result = result.map_err(|error| {
                 let id = &backup.snapshot;
                 BackupError::Other(format!(
-                    "snapshot {id:.8} was made, but can't be restored: {error}"
+                    "snapshot {id:.8} was created, but can't be restored: {error}"
                 ))
             });
             backup.warnings.extend(self.record(Step::Verification, result)?);

@@ -55,7 +55,7 @@ impl Context {
             }
             (None, None) => {
                 return Err(BackupError::Other(format!(
-                    "no deployment has `x-fizz.backup` for `{source}`; name a repository with `--repo`"
+                    "no deployment has `x-fizz.backup` for `{source}`; specify a repository with `--repo`"
                 )));
             }
         };
@@ -82,7 +82,7 @@ impl Context {
             let (path, sealed) = found.ok_or("no service of the project mounts it")??;
             let opened =
                 view.unwrap_secret(sealed).and_then(|sealed| self.vault.open(&path, &sealed));
-            opened.map_err(|error| format!("the secret `{key}` can't be opened: {error}"))
+            opened.map_err(|error| format!("can't decrypt the secret `{key}`: {error}"))
         };
         let secrets = backup.spec.secrets.iter();
         secrets.map(|(name, key)| Ok((*name, open(key).map_err(BackupError::Other)?))).collect()

@@ -133,14 +133,14 @@ impl Backup<'_> {
         });
         let failed = |why: String| BackupError::Other(format!("`before` failed: {why}"));
         let container =
-            container.ok_or_else(|| failed(format!("`{service}` does not run on the node")))?;
+            container.ok_or_else(|| failed(format!("`{service}` is not running on the node")))?;
         let (command, user) = (hook.command.clone(), hook.user.clone());
         let request = ExecRequest { command, user, ..ExecRequest::default() };
         let exec = runtime.exec(&container.runtime_id, request).await?;
         let ended = timeout(HOOK_TIMEOUT, commands::collect_output(exec.session, exec.exit_code));
         let Ok(ended) = ended.await else {
             exec.kill.await?;
-            return Err(failed(format!("it took longer than {} s", HOOK_TIMEOUT.as_secs())));
+            return Err(failed(format!("timed out after {} s", HOOK_TIMEOUT.as_secs())));
         };
         let commands::CommandOutput { status, output } = ended?;
         if status != Some(0) {
@@ -179,7 +179,7 @@ impl Backup<'_> {
                     if attempts < ATTEMPTS_MAX => {}
                 Err(BackupError::Restic(ResticError::TimedOut(_))) => {
                     return Err(BackupError::Other(format!(
-                        "the last pass took longer than {} ms; raise `pause_timeout`, or make a dump with `before`",
+                        "the final pass took longer than {} ms; increase `pause_timeout`, or create a dump with `before`",
                         self.pause_timeout.as_millis()
                     )));
                 }

@@ -130,7 +130,7 @@ pub(super) fn volume_path<'a>(
 }
 
 pub(super) fn no_directory() -> BackupError {
-    let why = "its driver or its options put the data elsewhere than in a directory of the node";
+    let why = "its driver or options do not store the data in a directory on the node";
     BackupError::Other(why.to_owned())
 }
 

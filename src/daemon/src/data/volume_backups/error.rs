@@ -20,16 +20,16 @@ pub(super) enum BackupError {
     #[error(transparent)]
     Task(#[from] tokio::task::JoinError),
     /// This container could write to the data while it was read.
-    #[error("container {0} started or was unpaused while the data was read")]
+    #[error("container {0} started or was unpaused while the data was being read")]
     NotPaused(String),
     /// A schedule would back up nothing in place of data.
     #[error(
-        "the data is empty, and was not before; restore it with `fizz volume restore`, or accept that it is empty with \
-         `fizz volume reset`"
+        "the data is unexpectedly empty; restore it with `fizz volume restore`, or accept that it is empty with `fizz \
+         volume reset`"
     )]
     Empty,
     /// A schedule would back up something else in place of the data.
-    #[error("the data is lost; `fizz volume ls` says why")]
+    #[error("the data is lost; see `fizz volume ls` for the reason")]
     Lost,
     /// Any other reason, in words for people.
     #[error("{0}")]

@@ -222,7 +222,7 @@ impl History {
         let (file, bytes) = (self.file.clone(), serde_json::to_vec(&self.entries));
         let write = move || disk::write_durably(&file, &bytes.unwrap_or_default(), 0o600);
         if let Ok(Err(error)) = tasks::blocking(write).await {
-            warn!(%error, "after a restart, a scheduled backup may be repeated or missed");
+            warn!(%error, "can't save the backup history; a scheduled backup may be repeated or missed after a restart");
         }
     }
 }

@@ -215,7 +215,7 @@ impl VolumeBackups {
     ) -> Result<wire::VolumeBackupChecked, String> {
         let Ok(mut history) = timeout(BUSY_TIMEOUT, self.history.lock()).await else {
             let busy = BackupError::Other("the node is busy with another backup".to_owned());
-            return self.describe("try the repository of", source, Err(busy));
+            return self.describe("check the repository of", source, Err(busy));
         };
         let (context, options, mut unrecorded) =
             (&self.context, BackupOptions::default(), Entry::default());
@@ -245,7 +245,7 @@ impl VolumeBackups {
         for (volume, status) in history.unreplicated(&self.context.view()) {
             let request = Request::Volume(Box::new(VolumeRequest::BackupStatus { volume, status }));
             if let Err(refusal) = self.context.daemon.ask_local_node(request).await {
-                debug!(%refusal, "the result of a backup is not replicated yet");
+                debug!(%refusal, "can't replicate a backup result yet");
             }
         }
     }

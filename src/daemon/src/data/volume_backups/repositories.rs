@@ -97,7 +97,7 @@ impl KnownRepositories {
             None => create(&restic).await?,
         };
         if is_new {
-            tracing::info!(repository = location, "created a repository for backups");
+            tracing::info!(repository = location, "created a backup repository");
         }
         if ids.get(&key) != Some(&id) {
             if REPOSITORIES_MAX <= ids.len() {
@@ -114,7 +114,7 @@ impl KnownRepositories {
         match serde_json::from_slice(&bytes) {
             Ok(Contents { version: FORMAT_VERSION, ids }) => Ok(ids),
             Ok(_) | Err(_) => Err(BackupError::Other(format!(
-                "{} is damaged or from a later release, so the repository can't be recognised; remove the file",
+                "{} is damaged or from a newer release, so the repository can't be identified; remove the file",
                 self.0.display()
             ))),
         }
@@ -132,7 +132,7 @@ impl Expectation {
     fn fault(&self, found: Option<&str>) -> Option<String> {
         match (self, found) {
             (Self::Id(_) | Self::Existing, None) => {
-                Some("was used before, and is missing now".to_owned())
+                Some("was used before, but is now missing".to_owned())
             }
             (Self::Id(id), Some(found)) if id != found => Some(format!(
                 "is not the one that was used before: its id is {found:.8}, not {id:.8}"

@@ -64,7 +64,7 @@ pub(super) async fn restore(
     // restic 0.14 does not report attributes that it fails to set.
     let lacks_capability = restored_files::missing_capabilities().contains(&"CAP_SETFCAP");
     let incomplete = lacks_capability.then(|| {
-        "file capabilities were not restored, as the daemon lacks CAP_SETFCAP; update its systemd unit".to_owned()
+        "file capabilities were not restored because the daemon lacks CAP_SETFCAP; update its systemd unit".to_owned()
     });
     Ok(VolumeRestored {
         snapshot: render(snapshot),
@@ -83,7 +83,7 @@ fn select<'a>(
         snapshots.iter().rev().filter(|snapshot| id.is_none_or(|id| snapshot.id.starts_with(id)));
     let why = match (matching.next(), id) {
         (Some(_), Some(id)) if matching.next().is_some() => {
-            format!("several snapshots begin with `{id}`; give more digits")
+            format!("several snapshots start with `{id}`; use a longer prefix")
         }
         (Some(snapshot), _) => return Ok(snapshot),
         (None, Some(id)) => format!("`{from}` has no snapshot `{id}`; see `fizz volume backups`"),
@@ -115,7 +115,7 @@ impl Restore<'_> {
     async fn refuse_if_in_use(&self) -> Result<(), BackupError> {
         self.mounting_container_names().await?.map_or(Ok(()), |names| {
             Err(BackupError::Other(format!(
-                "it is in use by {names}; `fizz stop` the service first"
+                "it is in use by {names}; stop the service with `fizz stop` first"
             )))
         })
     }
@@ -125,11 +125,11 @@ impl Restore<'_> {
         let is_mounted = is_mount_point(&path).map_err(BackupError::io("read", &path))?;
         let Some(parent) = path.parent().filter(|_| !is_mounted) else {
             return Err(BackupError::Other(format!(
-                "{} is a mount point, so its data can't be kept aside; restore to a directory below it with `--from`",
+                "{} is a mount point, so its data can't be set aside; restore to a subdirectory with `--from`",
                 path.display()
             )));
         };
-        fs::create_dir_all(parent).map_err(BackupError::io("make", parent))?;
+        fs::create_dir_all(parent).map_err(BackupError::io("create", parent))?;
         let aside = with_suffix(&path, &self.suffix);
         let staging = with_suffix(&path, ".fizz-restoring");
         let moved = async {
@@ -174,7 +174,10 @@ impl Restore<'_> {
         }
         let aside = VolumeSpec { name: format!("{name}{}", self.suffix), ..VolumeSpec::default() };
         if Data::find(&**runtime, &BackupSource::Volume(aside.name.clone())).await?.is_some() {
-            return Err(BackupError::Other(format!("volume {} exists; try again", aside.name)));
+            return Err(BackupError::Other(format!(
+                "volume {} already exists; try again",
+                aside.name
+            )));
         }
         let key = labels.remove(labels::RESOURCE);
         let aside_path = self.create_volume(&aside, &labels).await?;
@@ -241,13 +244,14 @@ impl Restore<'_> {
         let runtime = &*self.context.runtime;
         runtime.ensure_volume(spec, labels).await?;
         let data = Data::find(runtime, &BackupSource::Volume(spec.name.clone())).await?;
-        let removed = || BackupError::Other(format!("volume {} was removed meanwhile", spec.name));
+        let removed =
+            || BackupError::Other(format!("volume {} was removed during the restore", spec.name));
         Ok(data.ok_or_else(removed)?.path)
     }
 
     /// Writes the snapshot to a new directory, and returns the path of the data in it, which is to replace `replaced`.
     async fn download(&self, staging: &Path, replaced: &Path) -> Result<PathBuf, BackupError> {
-        let not_ours = || BackupError::Other("the snapshot was not made by Fizz".to_owned());
+        let not_ours = || BackupError::Other("the snapshot was not created by Fizz".to_owned());
         let [path] = &self.snapshot.paths[..] else { return Err(not_ours()) };
         let relative = Path::new(path).strip_prefix("/").map_err(|_| not_ours())?;
         if !relative.components().all(|part| matches!(part, Component::Normal(_))) {
@@ -259,7 +263,7 @@ impl Restore<'_> {
             .mode(0o700)
             .create(staging)
             .await
-            .map_err(BackupError::io("make", staging))?;
+            .map_err(BackupError::io("create", staging))?;
         self.restic.restore(&self.snapshot.id, staging).await?;
         let root = fs::canonicalize(staging).map_err(BackupError::io("find", staging))?;
         let staged = root.join(relative);
@@ -290,7 +294,7 @@ fn rename(from: &Path, to: &Path, flags: RenameFlags) -> Result<(), BackupError>
 pub(super) async fn remove_staging(path: &Path) {
     match tokio::fs::remove_dir_all(path).await {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            tracing::warn!(%error, path = %path.display(), "the files of a restore were not removed");
+            tracing::warn!(%error, path = %path.display(), "can't remove a restore's temporary files");
         }
         Ok(()) | Err(_) => {}
     }

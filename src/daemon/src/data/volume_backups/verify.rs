@@ -29,7 +29,7 @@ pub(super) async fn verify(
         }
         restic.read(snapshot).await?;
         Ok(Some(format!(
-            "all of the backup was read, but it was not restored, as {} has too little space",
+            "the whole backup was read, but it was not restored because {} has too little free space",
             directory.display()
         )))
     };

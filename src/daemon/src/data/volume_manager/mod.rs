@@ -151,7 +151,7 @@ impl VolumeManager {
                 None => Ok(()),
             };
             if let Err(why) = result {
-                warn!(volumes = ?task.group, action = ?task.action, why, "a task with local data has failed");
+                warn!(volumes = ?task.group, action = ?task.action, why, "a volume task failed");
                 drop(self.report(VolumeRequest::Finished(task.clone(), Err(why))).await);
             }
             unlisted.run_until_cancelled(sleep(delay)).await;
@@ -196,7 +196,7 @@ impl VolumeManager {
                     let kept = leftover_data_name(volume.name(), since);
                     info!(
                         volume = volume.name(),
-                        kept, "another node owns this data now: it is set aside"
+                        kept, "another node now owns this data; setting it aside"
                     );
                     volume.set_aside(&kept).await
                 })

@@ -33,7 +33,7 @@ impl VolumeManager {
             let duration = self.precopy(refresh.task, refresh.to, PassKind::Changes).await?;
             if PAUSE_MAX < duration {
                 return Err(format!(
-                    "a pass takes {duration}, and containers are paused for {PAUSE_MAX} at most"
+                    "a copy pass takes {duration}, but containers can be paused for at most {PAUSE_MAX}"
                 ));
             }
             Ok(self.daemon.volumes.acquire_pause_mutex().await)
@@ -78,7 +78,7 @@ impl VolumeManager {
             return Ok(true);
         }
         let log =
-            |why: &String| warn!(volumes = ?task.group, %why, "a node cannot keep a standby copy");
+            |why: &String| warn!(volumes = ?task.group, %why, "a node can't keep a standby copy");
         let mut is_verified = true;
         for volume in &task.volumes_with_files {
             let checked = self.daemon.check_receiver(to, volume).await.inspect_err(log);
@@ -108,7 +108,7 @@ impl VolumeManager {
             let before = self.states_of(services).await?;
             let time = self.last_pass(task, to).await?;
             if before.iter().any(is_running) || self.states_of(services).await? != before {
-                return Err("a container has started during the last pass".to_owned());
+                return Err("a container started during the final pass".to_owned());
             }
             Ok(time)
         };
@@ -116,7 +116,7 @@ impl VolumeManager {
         {
             Ok(copied) => copied.transpose(),
             Err(_) => Err(format!(
-                "the last pass takes longer than the {PAUSE_MAX} for which containers are paused"
+                "the final pass takes longer than the {PAUSE_MAX} limit for pausing containers"
             )),
         }
     }

@@ -49,7 +49,7 @@ async fn write<T: Serialize + Sync>(
 ) -> Result<(), PassError> {
     match timeout(IDLE_TIMEOUT, write_message(stream, frame, MESSAGE_BYTES_MAX)).await {
         Ok(written) => written.map_err(|error| PassError::Stream(error.to_string())),
-        Err(_) => Err(PassError::Stream("the other node has stopped reading".to_owned())),
+        Err(_) => Err(PassError::Stream("the other node stopped reading".to_owned())),
     }
 }
 
@@ -82,7 +82,7 @@ pub(crate) async fn receive<T: DeserializeOwned>(
             Ok(Ok(Frame::Failed(why))) => return Err(PassError::Remote(why)),
             Ok(Ok(Frame::Working)) => {}
             Ok(Err(error)) => return Err(PassError::Stream(error.to_string())),
-            Err(_) => return Err(PassError::Stream("the other node does not answer".to_owned())),
+            Err(_) => return Err(PassError::Stream("the other node is not responding".to_owned())),
         }
     }
 }

@@ -96,7 +96,9 @@ impl Sender<'_> {
             match self.run_rsync(stream).await? {
                 Outcome::Complete => {}
                 Outcome::SourceFilesVanished => {
-                    return Err(PassError::Local("another program changes the files".to_owned()));
+                    return Err(PassError::Local(
+                        "another program is changing the files".to_owned(),
+                    ));
                 }
                 Outcome::Partial(why) => return Err(PassError::Local(why)),
             }
@@ -112,8 +114,8 @@ impl Sender<'_> {
             let files = self.describe(&differing);
             if attempt == ATTEMPTS_MAX {
                 return Err(PassError::Remote(format!(
-                    "the copy of {files} differs from the original, although it was sent twice: check that no \
-                     other program writes to it, and check the disks and rsync of both nodes"
+                    "the copy of {files} differs from the original after two attempts; check that no other program \
+                     writes to it, and check the disks and rsync on both nodes"
                 )));
             }
             warn!(files, "a copy differs from the original; sending it again");
@@ -198,7 +200,7 @@ pub async fn receive(
 
 /// Limits the time of a short operation on the disk.
 pub(crate) async fn on_disk<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-    timeout(DISK_TIMEOUT, work).await.map_err(|_| "its disk does not answer")?
+    timeout(DISK_TIMEOUT, work).await.map_err(|_| "its disk is not responding")?
 }
 
 /// The receiving side of a pass.

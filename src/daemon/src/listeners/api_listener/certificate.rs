@@ -74,7 +74,10 @@ impl Certificates {
                 HOUR_MS
             }
             Err(error) => {
-                warn!(error, "the API has no new certificate; see `api.certificate` and `api.key`");
+                warn!(
+                    error,
+                    "can't update the API's certificate; check `api.certificate` and `api.key`"
+                );
                 RETRY_MS
             }
         };
@@ -103,7 +106,7 @@ fn issue(
 ) -> Result<Arc<ServerConfig>, String> {
     let (mut key, mut serial) = (Zeroizing::new([0; 32]), [0; 16]);
     let result = OsRng.try_fill_bytes(&mut *key).and_then(|()| OsRng.try_fill_bytes(&mut serial));
-    result.map_err(|error| format!("the system has no random number: {error}"))?;
+    result.map_err(|error| format!("can't generate random numbers: {error}"))?;
     let not_before = WallTime(now.0.saturating_sub(CLOCK_ERROR_MS_MAX));
     let validity = Validity { not_before, not_after: WallTime(now.0.saturating_add(VALIDITY_MS)) };
     let certificate = authority.issue(&key, &names, validity, serial);

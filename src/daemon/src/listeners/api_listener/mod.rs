@@ -43,7 +43,7 @@ pub(crate) async fn run(
     clients: mpsc::Sender<RemoteClient>,
 ) {
     let listener = tcp_listener::listen(address, "api.listen").await;
-    info!(%address, "the API is served to clients with access tokens");
+    info!(%address, "serving the API to clients with access tokens");
     let permits = Arc::new(Semaphore::new(CLIENTS_MAX));
     let mut handshakes = JoinSet::new();
     loop {
@@ -64,7 +64,7 @@ pub(crate) async fn run(
                     ));
                 }
                 Err(error) => {
-                    warn!(%error, "no client from elsewhere could be accepted");
+                    warn!(%error, "can't accept a remote API connection");
                     sleep(ACCEPT_RETRY_DELAY).await;
                 }
             },
@@ -81,7 +81,7 @@ async fn accept_client(
     clients: mpsc::Sender<RemoteClient>,
 ) {
     if let Err(error) = set_socket_options(&stream) {
-        debug!(%address, %error, "a connection has the system's own settings");
+        debug!(%address, %error, "can't set socket options");
     }
     match timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(server_config).accept(stream)).await {
         Ok(Ok(stream)) => {
@@ -89,8 +89,8 @@ async fn accept_client(
             // Sending fails only if the API has stopped.
             drop(clients.send(RemoteClient { stream, address, permit }).await);
         }
-        Ok(Err(error)) => debug!(%address, %error, "a handshake failed"),
-        Err(_) => debug!(%address, "a handshake took too long"),
+        Ok(Err(error)) => debug!(%address, %error, "TLS handshake failed"),
+        Err(_) => debug!(%address, "TLS handshake timed out"),
     }
 }
 

@@ -27,8 +27,8 @@ impl ClusterHandle {
     ) -> Result<Vec<u8>, Refusal> {
         let view = self.view();
         if view.cluster.as_ref().is_some_and(|cluster| !cluster.ready) {
-            let why = "this node has not compared its state with the others' since it was started: try again in a \
-                       moment, or ask another node";
+            let why = "this node has not synced with the other nodes since it started; try again in a moment, or use \
+                 another node";
             return Err(Refusal::Conflict(why.to_owned()));
         }
         let cluster =
@@ -40,7 +40,7 @@ impl ClusterHandle {
             let keys = WrappingKeys { cluster: &cluster_keys, locks: &view.lock_keys };
             let backup = collect(&view.state, keys, &vault, origin)?;
             encrypt(&backup, &recipients)
-                .map_err(|error| format!("the backup was not encrypted: {error}"))
+                .map_err(|error| format!("can't encrypt the backup: {error}"))
         });
         result.await.map_err(|error| error.to_string()).flatten().map_err(Refusal::Conflict)
     }

@@ -24,7 +24,7 @@ impl ClusterHandle {
         self.tasks.spawn("leave", async move {
             let result = admin.leave_cluster(force, drain_timeout).await;
             if let Err(Err(why)) = result_sender.send(result) {
-                tracing::warn!(%why, "this node does not leave");
+                tracing::warn!(%why, "can't leave the cluster");
             }
         });
         let stopping = |_| Refusal::Conflict("the daemon is stopping".to_owned());
@@ -42,15 +42,14 @@ impl ClusterHandle {
         };
         if !unique_data.is_empty() {
             return Err(Refusal::Conflict(format!(
-                "{} on this node only, and without it {} nothing to run with. Move it with `fizz volume mv`, or \
-                 use --force: the data stays on this machine, and the service waits until you restore, adopt or \
-                 reset it",
+                "{} only on this node, and {} run without it. Move it with `fizz volume mv`, or use --force: the data \
+                 stays on this machine, and the service waits until you restore, adopt or reset it",
                 unique_data.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and "),
-                if unique_data.len() == 1 { "its service has" } else { "their services have" },
+                if unique_data.len() == 1 { "its service can't" } else { "their services can't" },
             )));
         }
         self.ask_local_node(Request::SetAvailability(Availability::Draining)).await?;
-        tracing::info!(node = %me, "this node is to leave its cluster: what runs here moves");
+        tracing::info!(node = %me, "draining this node before it leaves the cluster");
         let mut view = self.view.clone();
         let drained = view.wait_for(|view| remaining_containers(me, &view.state).next().is_none());
         let drained = timeout(Duration::from_millis(drain_timeout.0), drained).await.map(drop);
@@ -60,8 +59,8 @@ impl ClusterHandle {
         let why = self.explain_remaining(me).await;
         self.ask_local_node(Request::SetAvailability(availability)).await?;
         Err(Refusal::Conflict(format!(
-            "not all that runs here has moved within {} s: {why}. The node goes on as before. Try again \
-             with a longer --timeout, or leave with --force: what is left is stopped then",
+            "the node did not drain within {} s: {why}. It stays in the cluster as before. Try again with a longer \
+             --timeout, or use --force to stop the remaining containers and leave",
             drain_timeout.0 / 1_000
         )))
     }

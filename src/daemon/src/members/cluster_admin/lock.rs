@@ -59,7 +59,7 @@ impl ClusterHandle {
         let conflict = |error: &dyn std::fmt::Display| Refusal::Conflict(error.to_string());
         if !recipients.is_empty() && recipients.len() != usize::from(SHARES) {
             let number = recipients.len();
-            return Err(conflict(&format!("there are {SHARES} shares, and {number} recipients")));
+            return Err(conflict(&format!("got {number} recipients for {SHARES} shares")));
         }
         let key = random_key();
         let lock = self.change_lock(key.clone(), true).await?;
@@ -111,7 +111,7 @@ impl ClusterHandle {
         let request = LockRequest { key, is_locked, identity: vault.identity() };
         let answer = self.ask_local_node(Request::LockSecrets(Box::new(request))).await?;
         let Response::SecretsLocked(lock) = answer else {
-            return Err(Refusal::Conflict(format!("this is no lock: {answer:?}")));
+            return Err(Refusal::Conflict(format!("unexpected response: {answer:?}")));
         };
         Ok(lock)
     }
@@ -121,14 +121,14 @@ impl ClusterHandle {
         let conflict = |error: &dyn std::fmt::Display| Refusal::Conflict(error.to_string());
         let share: Share = text.parse().map_err(|error| conflict(&error))?;
         if share.cluster != self.cluster_hash() {
-            return Err(conflict(&"this share is of another cluster"));
+            return Err(conflict(&"this share belongs to another cluster"));
         }
         if self.current_lock_status().is_open {
-            return Err(conflict(&"the cluster's secrets are open on this node"));
+            return Err(conflict(&"the secrets are already unlocked on this node"));
         }
         let lock = share.lock;
         if !secrets::secrets_lock_records(&self.state()).any(|(other, _)| other == lock) {
-            let why = "this share was replaced: `fizz secret lock` has made new ones since";
+            let why = "this share was replaced by a later `fizz secret lock`";
             return Err(conflict(&why));
         }
         let combined_key = {
@@ -136,7 +136,9 @@ impl ClusterHandle {
             shares.retain(|other| other.lock == lock);
             if shares.iter().any(|other| other.number == share.number) {
                 let number = share.number;
-                return Err(conflict(&format!("share {number} was given already: give another")));
+                return Err(conflict(&format!(
+                    "share {number} was already entered; enter another"
+                )));
             }
             shares.push(share);
             let combined_key = Share::combine(&shares);
@@ -149,7 +151,7 @@ impl ClusterHandle {
             let result = self.ask_local_node(Request::UnlockSecrets(lock, key)).await;
             result.map_err(|error| {
                 conflict(&format!(
-                    "the {THRESHOLD} shares do not open the secrets, so one of them is forged ({error}): begin again"
+                    "the {THRESHOLD} shares do not unlock the secrets, so one of them is forged ({error}); start again"
                 ))
             })?;
             // The vault opens asynchronously. After a timeout, the returned status shows that it is still closed.

@@ -189,7 +189,7 @@ impl ClusterHandle {
         let path = SecretPath::ClusterKey(epoch.0, self.identity.id());
         let key_bytes = self.node_vault.open(&path, sealed).map_err(|error| error.to_string())?;
         let key_bytes: [u8; 32] =
-            key_bytes.as_slice().try_into().map_err(|_| "its length is wrong")?;
+            key_bytes.as_slice().try_into().map_err(|_| "the key has the wrong length")?;
         let key = Zeroizing::new(key_bytes);
         self.store_key(epoch, &key).await.map(|()| key)
     }
@@ -202,7 +202,7 @@ impl ClusterHandle {
         age_recipient: &str,
     ) -> Result<(), String> {
         let keys = self.keys();
-        let key_bytes = keys.get(epoch).ok_or("this node does not have it")?;
+        let key_bytes = keys.get(epoch).ok_or("this node does not have the key")?;
         let path = SecretPath::ClusterKey(epoch.0, node);
         let sealed = self.node_vault.seal_for(age_recipient, &path, &**key_bytes);
         let sealed = sealed.map_err(|error| error.to_string())?;
@@ -266,7 +266,7 @@ impl ClusterHandle {
                 Err(why) => first_error = first_error.or(Some(why)),
             }
         }
-        Err(first_error.unwrap_or_else(|| "nobody knows where it is".to_owned()))
+        Err(first_error.unwrap_or_else(|| "its address is unknown".to_owned()))
     }
 
     /// Opens a stream to a member at this address.
@@ -276,7 +276,7 @@ impl ClusterHandle {
         address: Option<SocketAddr>,
         purpose: Purpose,
     ) -> Result<SecureStream, String> {
-        let address = address.ok_or("nobody knows where it is")?.to_string();
+        let address = address.ok_or("its address is unknown")?.to_string();
         let (epoch, psk) = self.stream_key(node).ok_or("this node has no keys")?;
         let credential = Credential::Member { cluster: self.cluster_hash(), epoch };
         let preamble = Preamble { purpose, credential };
@@ -326,7 +326,7 @@ impl ClusterHandle {
             (observed_address.or(recorded_address), record.is_some())
         };
         if !is_member {
-            return Err(format!("{node} is no member of this cluster"));
+            return Err(format!("{node} is not a member of this cluster"));
         }
         self.open_stream_with_fallback(node, address, purpose).await
     }

@@ -53,7 +53,9 @@ impl ClusterHandle {
         if let Some(epoch) = epoch.filter(|_| result.is_err()) {
             let remove_key = move |store: &Store| store.change_keys(|keys| keys.forget(epoch));
             if self.with_store(remove_key).await.is_err() {
-                tracing::warn!("a key that the cluster did not take is still on this node's disk");
+                tracing::warn!(
+                    "can't remove a key that the cluster rejected from this node's disk"
+                );
             }
         }
         result
@@ -61,7 +63,7 @@ impl ClusterHandle {
 
     /// The credentials of this node's cluster. Refuses if it is in none.
     pub(super) fn require_cluster(&self) -> Result<&Credentials, Refusal> {
-        let why = "this node is in no cluster: make one with `fizz init`, or come into one with `fizz join`";
+        let why = "this node is not in a cluster; create one with `fizz init`, or join one with `fizz join`";
         self.credentials.as_ref().ok_or_else(|| Refusal::Conflict(why.to_owned()))
     }
 
@@ -70,7 +72,7 @@ impl ClusterHandle {
         match &self.credentials {
             None => Ok(()),
             Some(credentials) => Err(Refusal::Conflict(format!(
-                "this node is in the cluster `{}` already: `fizz leave` it first",
+                "this node is already in the cluster `{}`; run `fizz leave` first",
                 credentials.name
             ))),
         }
@@ -96,8 +98,8 @@ impl ClusterHandle {
             return Ok(());
         }
         Err(Refusal::Conflict(format!(
-            "this node has deployments of its own ({}), which would not come along: take them down \
-             first (`fizz down -p NAME`), and bring them up in the cluster",
+            "this node has its own deployments ({}), which would not be carried over; remove them first (`fizz down -p \
+             NAME`), then deploy them to the cluster",
             deployed.join(", ")
         )))
     }
@@ -129,8 +131,8 @@ impl ClusterHandle {
         let peers = self.alive_peers();
         if peers.is_empty() && !force {
             return Err(Refusal::Conflict(
-                "no other member is within reach: what this node knows would be lost to the cluster, and \
-                 the others would go on counting it; use --force to leave all the same"
+                "no other node is reachable: changes that only this node has would be lost, and the others would still \
+                 count it as a member; use --force to leave anyway"
                     .to_owned(),
             ));
         }
@@ -149,11 +151,11 @@ impl ClusterHandle {
         }
         if let Some(error) = last_error.filter(|_| !force) {
             return Err(Refusal::Conflict(format!(
-                "no member has removed this node, and the others would go on counting it: {error}. If it was \
-                 removed from the cluster already, use --force"
+                "no other node has removed this one, so they would still count it as a member: {error}. If it was \
+                 already removed from the cluster, use --force"
             )));
         }
-        tracing::info!(node = %me, "this node leaves its cluster");
+        tracing::info!(node = %me, "leaving the cluster");
         self.ask_local_node(Request::Leave).await.map(drop)
     }
 

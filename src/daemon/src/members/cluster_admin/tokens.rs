@@ -35,15 +35,15 @@ impl ClusterHandle {
         if fields.uses != 0 && usize::from(fields.uses) <= use_count {
             let uses = fields.uses;
             return Err(format!(
-                "the token was good for {uses} node(s), and they have come: get a new one from `fizz \
-                 token create`"
+                "the token has already been used by {uses} node(s), which is its limit; get a new one with `fizz token \
+                 create`"
             ));
         }
         let path = SecretPath::JoinToken(fields.id);
         let stored = state.secrets().get(&path).and_then(|secret| self.read_token(&path, secret));
         match stored {
             Some(stored) if stored.revoked => {
-                Err("the token was revoked: get a new one from `fizz token create`".to_owned())
+                Err("the token was revoked; get a new one with `fizz token create`".to_owned())
             }
             // During a partition, this side may not know a token that the other side has created. Its secret proves
             // that it is valid.

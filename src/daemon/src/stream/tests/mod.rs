@@ -135,7 +135,7 @@ async fn a_stream_truncated_at_any_point_is_an_error() {
         let cut = Proxy { cut: Some(length - missing), ..Proxy::default() };
         let (_, part) = exchange_through(&cut, sent).await;
         let error = part.unwrap_err();
-        assert!(error.contains("cut off before its end"), "{missing} missing: {error}");
+        assert!(error.contains("the stream was cut off"), "{missing} missing: {error}");
     }
 }
 
@@ -204,7 +204,7 @@ async fn a_client_without_the_secret_gets_no_byte() {
     );
     let message = dial_problem(dialled);
     assert!(matches!(message, DialProblem::WrongSecret), "{message}");
-    assert!(message.to_string().contains("get a new token from `fizz token create`"), "{message}");
+    assert!(message.to_string().contains("get a new token with `fizz token create`"), "{message}");
 }
 
 #[tokio::test]
@@ -246,7 +246,7 @@ async fn a_peer_that_proves_to_be_another_node_is_refused() {
     let opened = server.connect_with(member_preamble(), member_key(), Some(alice().id()));
     let (dialled, _) = tokio::join!(opened, server.accept());
     let message = dial_problem(dialled).to_string();
-    let expected = format!("the node there is {} and not {}", bob().id(), alice().id());
+    let expected = format!("found node {} instead of {}", bob().id(), alice().id());
     assert!(message.contains(&expected), "{message}");
 }
 
@@ -289,9 +289,9 @@ async fn the_longest_frame_is_read_and_nothing_after_the_end() {
 #[tokio::test]
 async fn every_refusal_reaches_the_client_with_a_hint() {
     let cases = [
-        (Refusal::OtherVersion, "bring both to one version of fizz"),
-        (Refusal::OtherCluster, "get a token of that cluster"),
-        (Refusal::UnknownEpoch, "does not know key 0 of the cluster"),
+        (Refusal::OtherVersion, "run the same version of fizz on both"),
+        (Refusal::OtherCluster, "get a token for that cluster"),
+        (Refusal::UnknownEpoch, "does not have cluster key 0"),
         (Refusal::Busy, "try again in a few seconds"),
     ];
     for (refusal, expected) in cases {
@@ -375,15 +375,15 @@ async fn a_silent_server_fails_at_the_deadline() {
 #[tokio::test]
 async fn another_protocol_is_distinguished_from_a_wrong_secret() {
     let replies = [
-        (b"SSH-2.0-OpenSSH_10.0\r\n".to_vec(), "is not a fizz: check the port"),
-        (b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec(), "is not a fizz: check the port"),
+        (b"SSH-2.0-OpenSSH_10.0\r\n".to_vec(), "is not a Fizz node; check the port"),
+        (b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec(), "is not a Fizz node; check the port"),
         (
             [&[ACCEPTED][..], &[1; SECOND_MESSAGE_BYTES]].concat(),
             "does not know the cluster's secret",
         ),
-        (vec![ACCEPTED], "the connection broke during the handshake"),
-        (vec![0xef], "only a newer fizz knows (239): upgrade fizz here"),
-        (vec![], "it hung up on the first message"),
+        (vec![ACCEPTED], "the connection was lost during the handshake"),
+        (vec![0xef], "a code from a newer version (239); upgrade fizz on this node"),
+        (vec![], "the connection was closed after the first message"),
     ];
     for (answer, expected) in replies {
         let server = Server::start().await;
@@ -407,7 +407,7 @@ async fn a_refused_connection_is_reported_as_such() {
         connect(&address, member_preamble(), &key, &alice(), None).await.unwrap_err().to_string()
     };
     let closed = message(server.address).await;
-    assert!(closed.contains("nothing listens there: check address and port"), "{closed}");
+    assert!(closed.contains("connection refused; check the address and port"), "{closed}");
     for invalid_address in ["127.0.0.1", "127.0.0.1:port", ""] {
         let error = message(invalid_address.to_owned()).await;
         assert!(error.contains("write it as HOST:PORT"), "{error}");

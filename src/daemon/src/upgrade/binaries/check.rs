@@ -39,7 +39,7 @@ impl BinaryStore {
         let path = self.path(binary);
         if !keys.is_empty() {
             let text = signature.ok_or(
-                "the program has no signature, and this node wants one (`upgrades.trusted_keys`): sign it with \
+                "the binary is not signed, and this node requires a signature (`upgrades.trusted_keys`); sign it with \
                  `minisign -S`",
             )?;
             let (text, keys, path) = (text.to_owned(), keys.to_vec(), path.clone());
@@ -51,13 +51,13 @@ impl BinaryStore {
         }
         let answer = match timeout(ANSWER_TIMEOUT, ask_version(&path)).await {
             Ok(answer) => {
-                answer.map_err(|why| format!("the program does not run on this machine: {why}"))?
+                answer.map_err(|why| format!("the binary does not run on this machine: {why}"))?
             }
-            Err(_) => return Err("the program does not tell its version".to_owned()),
+            Err(_) => return Err("the binary did not report its version".to_owned()),
         };
         let text = String::from_utf8_lossy(&answer.stdout);
         let version = text.trim().strip_prefix("fizz ").filter(|_| answer.status.success());
-        version.map(str::to_owned).ok_or_else(|| "the program is not Fizz".to_owned())
+        version.map(str::to_owned).ok_or_else(|| "the binary is not Fizz".to_owned())
     }
 }
 
@@ -79,7 +79,7 @@ async fn ask_version(binary: &Path) -> io::Result<Output> {
 /// Checks that one of the keys has made the signature.
 fn check_signature(mut file: impl Read, text: &str, keys: &[PublicKey]) -> Result<(), String> {
     let signature = Signature::decode(text)
-        .map_err(|error| format!("the program's signature can't be read: {error}"))?;
+        .map_err(|error| format!("can't read the binary's signature: {error}"))?;
     let verifiers = keys.iter().map(|key| key.verify_stream(&signature));
     let mut verifiers: Vec<_> = verifiers.filter_map(Result::ok).collect();
     let mut chunk = vec![0; CHUNK_BYTES];
@@ -95,7 +95,7 @@ fn check_signature(mut file: impl Read, text: &str, keys: &[PublicKey]) -> Resul
     if verifiers.iter_mut().any(|verifier| verifier.finalize().is_ok()) {
         return Ok(());
     }
-    Err("the program was signed by nobody whom this node trusts (`upgrades.trusted_keys`)"
+    Err("the binary is not signed by a key that this node trusts (`upgrades.trusted_keys`)"
         .to_owned())
 }
 
@@ -115,9 +115,9 @@ y/rUw2y8/hOUYjZU71eHp/Wo1KZ40fGy2VJEDl34XMJM+TX48Ss/17u3IvIfbVR1FkZZSNCisQbuQY+b
         let key = PublicKey::from_base64(KEY).unwrap();
         assert_eq!(check_signature(&b"test"[..], SIGNATURE, std::slice::from_ref(&key)), Ok(()));
         let changed = check_signature(&b"Test"[..], SIGNATURE, std::slice::from_ref(&key));
-        assert!(changed.unwrap_err().contains("by nobody whom this node trusts"));
+        assert!(changed.unwrap_err().contains("not signed by a key that this node trusts"));
         let unreadable = check_signature(&b"test"[..], "signed", &[key]);
-        assert!(unreadable.unwrap_err().contains("can't be read"));
+        assert!(unreadable.unwrap_err().contains("can't read the binary's signature"));
         assert!(check_signature(&b"test"[..], SIGNATURE, &[]).is_err());
     }
 }

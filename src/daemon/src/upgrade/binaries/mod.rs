@@ -132,7 +132,7 @@ impl BinaryStore {
         let (path, partial_file) = (self.path(binary), disk::temporary_path(&self.path(binary)));
         if digest_of(&partial_file)? != binary {
             disk::remove(&partial_file)?;
-            return Err(io::Error::other("what came is another program than was asked for"));
+            return Err(io::Error::other("the received binary is not the requested one"));
         }
         install(&partial_file, &path)
     }
@@ -152,7 +152,7 @@ impl BinaryStore {
         path: PathBuf,
         mut chunks: BoxStream<'static, io::Result<Bytes>>,
     ) -> Result<BlobDigest, String> {
-        let failed = |why: io::Error| format!("the program can't be kept: {why}");
+        let failed = |why: io::Error| format!("can't store the binary: {why}");
         self.make_directory().map_err(failed)?;
         let mut file = tokio::fs::File::from_std(disk::create(&path, 0o700).map_err(failed)?);
         let (mut hash, mut bytes) = (Sha256::new(), 0);
@@ -160,7 +160,7 @@ impl BinaryStore {
             let chunk = chunk.map_err(failed)?;
             bytes += chunk.len() as u64;
             if BINARY_BYTES_MAX < bytes {
-                return Err(format!("a program has at most {BINARY_BYTES_MAX} bytes"));
+                return Err(format!("the binary is larger than {BINARY_BYTES_MAX} bytes"));
             }
             hash.update(&chunk);
             tokio::io::AsyncWriteExt::write_all(&mut file, &chunk).await.map_err(failed)?;
@@ -222,7 +222,7 @@ impl BinaryStore {
     pub(crate) fn record_failure(&self, started: WallTime, why: &str) {
         let failure = Some(Failure { started: started.0, why: why.to_owned() });
         if let Err(error) = self.write_choice(&Choice { failure, ..self.read_choice() }) {
-            warn!(error, "why the upgrade failed is not kept");
+            warn!(error, "can't record why the upgrade failed");
         }
     }
 
@@ -241,7 +241,7 @@ impl BinaryStore {
         if Installed::at(current_exe).is_ok_and(|installed| installed == chosen.instead_of) {
             let error = daemon_command(&self.data_dir.join(DIRECTORY).join(chosen.binary)).exec();
             print_error(&format!(
-                "the upgraded program does not start, so the installed one runs: {error}"
+                "can't start the upgraded binary, so the installed one is used: {error}"
             ));
         } else if let Err(error) = self.write_choice(&Choice::default()) {
             print_error(&error);
@@ -363,7 +363,9 @@ mod tests {
         assert_eq!(binaries.length(expected), Some(5));
         let other = BlobDigest([7; 32]);
         binaries.partial_file(other).unwrap().write_all(b"whole").unwrap();
-        assert!(binaries.complete(other).unwrap_err().to_string().contains("another program"));
+        assert!(
+            binaries.complete(other).unwrap_err().to_string().contains("not the requested one")
+        );
         assert_eq!(
             binaries.partial_file(other).unwrap().metadata().unwrap().len(),
             0,

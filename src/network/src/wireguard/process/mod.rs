@@ -87,11 +87,11 @@ pub fn serve(name: &str, control: &Path) -> ExitCode {
         tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build();
     match runtime.and_then(|runtime| runtime.block_on(run(name, control))) {
         Ok(()) => {
-            info!(name, "ended: the link is gone");
+            info!(name, "exiting: the link was removed");
             ExitCode::SUCCESS
         }
         Err(error) => {
-            error!(name, %error, "ended");
+            error!(name, %error, "exiting");
             ExitCode::FAILURE
         }
     }
@@ -101,7 +101,7 @@ async fn run(name: &str, control: &Path) -> io::Result<()> {
     let pid_file = control.with_extension("pid");
     let _lock = lock(&pid_file)?;
     let tun = Tun::new(name).map_err(|error| {
-        io::Error::new(error.kind(), format!("can't make the TUN device: {error}"))
+        io::Error::new(error.kind(), format!("can't create the TUN device: {error}"))
     })?;
     let (writer, reader) = tun.start();
     let device =
@@ -121,7 +121,7 @@ fn lock(pid_file: &Path) -> io::Result<Flock<fs::File>> {
     options.create(true).write(true).truncate(false).mode(0o600);
     let file = options.open(pid_file)?;
     let mut lock = Flock::lock(file, FlockArg::LockExclusiveNonblock)
-        .map_err(|(_, error)| io::Error::new(io::Error::from(error).kind(), "one runs already"))?;
+        .map_err(|(_, error)| io::Error::new(io::Error::from(error).kind(), "already running"))?;
     lock.set_len(0)?;
     lock.write_all(std::process::id().to_string().as_bytes())?;
     Ok(lock)
@@ -156,7 +156,7 @@ async fn serve_device(
             _ = link_check.tick() => match tun.update_mtu() {
                 Ok(()) => {}
                 Err(error) if error.raw_os_error() == Some(libc::ENODEV) => return Ok(()),
-                Err(error) => warn!(%error, "can't look at the link"),
+                Err(error) => warn!(%error, "can't read the link's MTU"),
             },
             _ = handshakes.tick() => start_missing_handshakes(&device).await,
             connection = listener.accept() => {
@@ -164,7 +164,7 @@ async fn serve_device(
                 tun.update_mtu()?;
                 match serve_client(&device, stream).await {
                     Ok(()) => {}
-                    Err(RequestError::Client(error)) => warn!(%error, "a request was not answered"),
+                    Err(RequestError::Client(error)) => warn!(%error, "can't answer a request"),
                     Err(RequestError::Device(error)) => return Err(error),
                 }
             }
@@ -222,7 +222,7 @@ async fn serve_client(
                 }
             },
             Err(error) => {
-                warn!(%error, "a request was not understood");
+                warn!(%error, "invalid request");
                 uapi::errno_text(libc::EPROTO)
             }
         };

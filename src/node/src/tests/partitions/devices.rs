@@ -52,7 +52,7 @@ fn a_waiting_replica_starts_when_a_node_finds_a_device() {
     cluster.advance(10_000);
     assert_eq!(cluster.running(), [0, 0]);
     let reasons = cluster.stuck_reasons(1);
-    assert!(reasons.contains("1 gpu asked, 0 free of 2"), "{reasons}");
+    assert!(reasons.contains("1 gpu requested, 0 free of 2"), "{reasons}");
     set_gpus(&mut cluster, 2, 1);
     assert_eq!(cluster.running(), [0, 0, 2]);
 }

@@ -106,7 +106,7 @@ fn with_two_nodes_neither_runs_a_singleton_alone() {
     cluster.advance(120_000);
     assert_eq!(cluster.running(), <[usize; 0]>::default());
     let other = 1 - node;
-    let reason = "waits for more than half of the nodes to answer, as it must not run twice";
+    let reason = "waits for a majority of the nodes to respond, because it must not run twice";
     assert_eq!(cluster.stuck_reasons(node), reason);
     cluster.heal();
     cluster.advance(30_000);

@@ -89,5 +89,10 @@ fn admit(version: &str) -> Result<Response, Refusal> {
 fn a_node_that_cannot_read_the_current_encoding_version_is_refused() {
     assert_eq!(admit("0.3.0+form.2"), Ok(Response::Done));
     let refused = admit("0.2.0").unwrap_err().to_string();
-    assert!(refused.contains("`attic` can't read, as it has fizz 0.2.0: upgrade it"), "{refused}");
+    assert!(
+        refused.contains(
+            "`attic` runs fizz 0.2.0, which can't read this cluster's records: upgrade it"
+        ),
+        "{refused}"
+    );
 }

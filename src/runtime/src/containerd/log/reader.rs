@@ -241,7 +241,7 @@ impl EntryReader {
             }
             files.push_front(file);
         }
-        let first = files.pop_front().ok_or_else(|| io::Error::other("it has no file"))?;
+        let first = files.pop_front().ok_or_else(|| io::Error::other("no log file found"))?;
         Ok(Self {
             connection,
             id: id.to_owned(),
@@ -294,7 +294,7 @@ impl EntryReader {
             if self.polls.is_multiple_of(POLLS_PER_REAP)
                 && let Err(error) = reap(&self.connection, &self.id).await
             {
-                tracing::debug!(%error, "an ended process is deleted later");
+                tracing::debug!(%error, "can't delete an exited process; will retry");
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

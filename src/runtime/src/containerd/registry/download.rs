@@ -95,7 +95,7 @@ impl Download {
                     return Ok(Some(bytes));
                 }
                 Some(Err(error)) => error.to_string(),
-                None => "the connection ended".to_owned(),
+                None => "the connection closed".to_owned(),
             };
             let (offset, size) = (self.offset_bytes, self.size_bytes);
             let why = format!("{why}, after {offset} of {size} bytes of {}", self.digest);

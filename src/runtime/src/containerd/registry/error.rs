@@ -45,7 +45,7 @@ impl RegistryError {
     /// The message of the error.
     pub(super) fn message(self) -> String {
         match self {
-            Self::NotFound => "it is no longer there".to_owned(),
+            Self::NotFound => "it no longer exists".to_owned(),
             Self::Unauthorized(why) | Self::Temporary { why, .. } | Self::Failed(why) => why,
         }
     }

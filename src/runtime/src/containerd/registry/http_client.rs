@@ -116,8 +116,9 @@ impl HttpClient {
         for _ in 0..=REDIRECTS_MAX {
             let result = tokio::time::timeout(RESPONSE_TIMEOUT, self.send_once(&request)).await;
             // This is not retried, because the wait was long already.
-            let timed_out =
-                |_| SendError::permanent(format!("no answer in {} s", RESPONSE_TIMEOUT.as_secs()));
+            let timed_out = |_| {
+                SendError::permanent(format!("no response in {} s", RESPONSE_TIMEOUT.as_secs()))
+            };
             let response = result
                 .map_err(timed_out)
                 .flatten()
@@ -136,7 +137,7 @@ impl HttpClient {
             let location = location.ok_or_else(no_location)?;
             if request.uri.scheme_str() == Some("https") && location.scheme_str() != Some("https") {
                 return Err(RegistryError::Failed(format!(
-                    "{} redirects to {location}, which is not safe",
+                    "{} redirects to insecure URL {location}",
                     authority(&request.uri)
                 )));
             }
@@ -145,7 +146,7 @@ impl HttpClient {
             }
             request.uri = location;
         }
-        let why = format!("{} redirects too often", authority(&request.uri));
+        let why = format!("{} redirects too many times", authority(&request.uri));
         Err(RegistryError::Failed(why))
     }
 
@@ -179,7 +180,7 @@ impl HttpClient {
 
     async fn connect(&self, uri: &Uri) -> Result<Box<dyn Connection>, SendError> {
         let is_encrypted = uri.scheme_str() == Some("https");
-        let host = uri.host().ok_or_else(|| SendError::permanent("an address without a host"))?;
+        let host = uri.host().ok_or_else(|| SendError::permanent("the address has no host"))?;
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
         let port = uri.port_u16().unwrap_or(if is_encrypted { 443 } else { 80 });
         let stream = TcpStream::connect((host.as_str(), port)).await;
@@ -212,7 +213,7 @@ fn tls_settings(registry: &str) -> Result<Arc<ClientConfig>, String> {
         roots.add_parsable_certificates(certificates.flatten());
     }
     if roots.is_empty() {
-        return Err("this node trusts no certificates; install ca-certificates".to_owned());
+        return Err("this node has no trusted CA certificates; install ca-certificates".to_owned());
     }
     let settings = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
@@ -233,7 +234,7 @@ impl HttpResponse {
             if body.len() > bytes_max {
                 let limit = bytes_max >> 20;
                 return Err(RegistryError::Failed(format!(
-                    "its answer is longer than {limit} MiB"
+                    "the response is larger than {limit} MiB"
                 )));
             }
         }
@@ -255,7 +256,7 @@ impl HttpResponse {
                 Ok(Some(Ok(bytes))) => Some((Ok(bytes), Some(chunks))),
                 Ok(Some(Err(error))) => Some((Err(io::Error::other(with_causes(&error))), None)),
                 Err(_) => {
-                    let why = format!("nothing came for {} s", IDLE_TIMEOUT.as_secs());
+                    let why = format!("no data received for {} s", IDLE_TIMEOUT.as_secs());
                     Some((Err(io::Error::other(why)), None))
                 }
             }

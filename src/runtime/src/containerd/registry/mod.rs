@@ -118,7 +118,7 @@ impl RegistryClient {
         let bytes = response.read_body(DOCUMENT_BYTES_MAX).await?;
         let digest = sha256(&bytes);
         if version.starts_with("sha256:") && version != digest {
-            return Err(RegistryError::Failed(format!("it gave {digest} for {version}")));
+            return Err(RegistryError::Failed(format!("received {digest} for {version}")));
         }
         Ok(Manifest { media_type, digest, bytes })
     }
@@ -140,9 +140,9 @@ impl RegistryClient {
         }
         match range_start(&response.headers).filter(|start| *start <= offset_bytes) {
             Some(start) => Ok((response, start)),
-            None => {
-                Err(RegistryError::Failed(format!("it gave another part of {digest} than {range}")))
-            }
+            None => Err(RegistryError::Failed(format!(
+                "the registry returned the wrong part of {digest} for {range}"
+            ))),
         }
     }
 
@@ -204,11 +204,11 @@ impl RegistryClient {
         let challenge = challenges.filter_map(challenge::parse).next();
         match challenge {
             None => Err(RegistryError::Unauthorized(
-                "it wants credentials, but names no authentication scheme that Fizz supports"
+                "the registry requires credentials, but offers no authentication scheme that Fizz supports"
                     .to_owned(),
             )),
             Some(Challenge::Basic) => self.basic_authorization().ok_or_else(|| {
-                RegistryError::Unauthorized("it wants a name and a password".to_owned())
+                RegistryError::Unauthorized("the registry requires a username and password".to_owned())
             }),
             Some(Challenge::Bearer { realm, parameters }) => {
                 self.request_token(&realm, parameters.into_iter().collect()).await
@@ -239,7 +239,7 @@ impl RegistryClient {
             || (self.reference.is_on_loopback() && host.is_some_and(|host| is_loopback(&host)));
         if !is_encrypted_or_local {
             return Err(RegistryError::Failed(format!(
-                "it wants a token of {realm}, which is not safe"
+                "the registry requires a token from insecure URL {realm}"
             )));
         }
         let identity =
@@ -247,19 +247,19 @@ impl RegistryClient {
         let request = token_request(realm, parameters, identity, self.basic_authorization())?;
         let response = check_status(self.http.send(request).await?).await;
         let response = response.map_err(|error| match error {
-            RegistryError::NotFound => RegistryError::Failed(format!("{realm} gives no tokens")),
+            RegistryError::NotFound => RegistryError::Failed(format!("{realm} issues no tokens")),
             RegistryError::Unauthorized(_)
             | RegistryError::Temporary { .. }
             | RegistryError::Failed(_) => error,
         })?;
         let bytes = response.read_body(RESPONSE_BYTES_MAX).await?;
         let token: TokenResponse = serde_json::from_slice(&bytes)
-            .map_err(|error| RegistryError::Failed(format!("{realm} gave no token: {error}")))?;
+            .map_err(|error| RegistryError::Failed(format!("{realm} sent no token: {error}")))?;
         let token = token
             .token
             .or(token.access_token)
             .and_then(|text| sensitive_header(&format!("Bearer {text}")));
-        token.ok_or_else(|| RegistryError::Failed(format!("{realm} gave no token")))
+        token.ok_or_else(|| RegistryError::Failed(format!("{realm} sent no token")))
     }
 }
 

@@ -49,7 +49,7 @@ impl Retries {
             {
                 let limit = RETRY_AFTER_MAX.as_secs();
                 Err(RegistryError::Failed(format!(
-                    "{why}; it asks to wait for more than {limit} s"
+                    "{why}; the registry requests a delay of more than {limit} s"
                 )))
             }
             RegistryError::Temporary { retry_after, .. } if self.failed_attempts < ATTEMPTS_MAX => {

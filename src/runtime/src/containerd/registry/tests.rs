@@ -115,7 +115,7 @@ async fn an_interrupted_download_resumes_without_range_support() {
     let complete = "HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\n0123456789";
     assert_eq!(blob(&[first_half, complete]).await.0.unwrap(), "0123456789");
     let wrong_range = "HTTP/1.1 206 Partial Content\r\nContent-Range: bytes 6-9/10\r\n\r\n6789";
-    assert!(blob(&[first_half, wrong_range]).await.0.unwrap_err().contains("another part"));
+    assert!(blob(&[first_half, wrong_range]).await.0.unwrap_err().contains("the wrong part"));
 }
 
 #[tokio::test]

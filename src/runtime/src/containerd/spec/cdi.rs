@@ -81,7 +81,7 @@ pub(in super::super) fn apply_edits(spec: &mut Value, edits: &Value) -> Result<(
     spec["mounts"] = sort_mounts(mounts).into();
     for HookEdit { hook_name, hook } in edits.hooks {
         if !HOOK_NAMES.contains(&hook_name.as_str()) {
-            return Err(invalid(format!("`{hook_name}` is no `hookName`")));
+            return Err(invalid(format!("`{hook_name}` is not a valid `hookName`")));
         }
         replace(&mut spec["hooks"][hook_name], |_| false, hook.into());
     }

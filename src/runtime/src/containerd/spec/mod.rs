@@ -101,7 +101,7 @@ fn propagation(mounts: &[Value]) -> &'static str {
 /// Refuses settings that containerd does not support.
 pub(super) fn check(request: &CreateContainer) -> Result<(), RuntimeError> {
     let spec = &request.spec;
-    let instead = "leave it out, or run this on a node with Docker";
+    let instead = "remove it, or run this on a node with Docker";
     let refuse = |feature: &str| Err(unsupported(feature, instead));
     if !spec.storage_options.is_empty() {
         return refuse("`storage_opt`");
@@ -112,13 +112,13 @@ pub(super) fn check(request: &CreateContainer) -> Result<(), RuntimeError> {
     if spec.init == Some(true) && process::init_program().is_none() {
         return Err(unsupported(
             "init process on this node",
-            "install `catatonit` or `tini`, or leave `init` out",
+            "install `catatonit` or `tini`, or remove `init`",
         ));
     }
     if let Some(program) = spec.oci_runtime.as_deref().filter(|text| !is_runtime(text)) {
         return Err(unsupported(
             format!("OCI runtime `{program}` on this node"),
-            "install it, name another in `runtime`, or leave that out",
+            "install it, or change or remove `runtime`",
         ));
     }
     match spec.security.userns.as_deref() {
@@ -135,7 +135,7 @@ pub(super) fn check(request: &CreateContainer) -> Result<(), RuntimeError> {
         return check_network(spec);
     }
     if spec.extra_hosts.iter().any(|(_, address)| address == "host-gateway") {
-        return refuse("`host-gateway` in a network namespace that others make");
+        return refuse("`host-gateway` in an externally created network namespace");
     }
     Ok(())
 }
@@ -152,7 +152,7 @@ fn check_network(spec: &ContainerSpec) -> Result<(), RuntimeError> {
         | NetworkMode::Host
         | NetworkMode::Service(_)
         | NetworkMode::Container(_) => None,
-        NetworkMode::Networks(_) => Some("the project's networks".to_owned()),
+        NetworkMode::Networks(_) => Some("project networks".to_owned()),
         NetworkMode::Bridge => Some("`network_mode: bridge`".to_owned()),
         NetworkMode::Named(name) => Some(format!("`network_mode: {name}`")),
     };
@@ -172,7 +172,7 @@ fn check_network(spec: &ContainerSpec) -> Result<(), RuntimeError> {
 /// The error for settings that need a network.
 pub(super) fn no_networks(feature: impl std::fmt::Display) -> RuntimeError {
     unsupported(
-        format!("{feature}: it leaves networks to others, and Fizz does not make them for it yet"),
+        format!("{feature}: it does not manage networks, and Fizz does not create them for it yet"),
         "use `network_mode: host`, `none` or `service:NAME`, or run this on a node with Docker or Podman",
     )
 }

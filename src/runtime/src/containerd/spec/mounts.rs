@@ -76,12 +76,12 @@ pub(in super::super) fn bind_mount(spec: &Mount, bind: &BindMount) -> Result<Val
         why,
     };
     if !bind.source.starts_with('/') {
-        return Err(failed("a path of the node begins with `/`".to_owned()));
+        return Err(failed("a host path must begin with `/`".to_owned()));
     }
     if !Path::new(&bind.source).exists() {
         if !bind.create_host_path {
             return Err(failed(format!(
-                "{} is not there; make that path on this node, or let it be made with `create_host_path: true`",
+                "{} does not exist; create it on this node, or set `create_host_path: true`",
                 bind.source
             )));
         }
@@ -90,8 +90,8 @@ pub(in super::super) fn bind_mount(spec: &Mount, bind: &BindMount) -> Result<Val
     }
     if bind.selinux.is_some() && Path::new("/sys/fs/selinux/enforce").exists() {
         return Err(unsupported(
-            format!("relabelling for SELinux, which the mount at {} asks for", spec.target),
-            "label the path by chcon(1) and leave the option out",
+            format!("SELinux relabelling, which the mount at {} requires", spec.target),
+            "label the path with chcon(1) and remove the option",
         ));
     }
     let (kind, read_only) = match bind.recursive.as_deref() {
@@ -100,7 +100,7 @@ pub(in super::super) fn bind_mount(spec: &Mount, bind: &BindMount) -> Result<Val
         Some("disabled") => ("bind", "ro"),
         Some(other) => {
             return Err(RuntimeError::Unsupported(format!(
-                "`recursive: {other}` of the mount at {} is none of `enabled`, `disabled`, `writable`, `readonly`",
+                "`recursive: {other}` of the mount at {} is not one of `enabled`, `disabled`, `writable`, `readonly`",
                 spec.target
             )));
         }

@@ -123,7 +123,9 @@ impl DeviceNode {
         let kind = match (file_type.is_char_device(), file_type.is_block_device()) {
             (true, _) => 'c',
             (_, true) => 'b',
-            (false, false) => return Err(failed("it is no device; name one of /dev".to_owned())),
+            (false, false) => {
+                return Err(failed("not a device; use one in /dev".to_owned()));
+            }
         };
         let (major, minor) = (major(metadata.rdev()), minor(metadata.rdev()));
         let mode = metadata.mode() & 0o777;
@@ -209,7 +211,7 @@ fn device_rules(limits: &ResourceLimits, privileged: bool) -> Result<Vec<Value>,
     for text in &limits.device_cgroup_rules {
         rules.push(parse_rule(text).ok_or_else(|| RuntimeError::Failed {
             operation: format!("read `device_cgroup_rules: {text}`"),
-            why: "it is no rule; write it as `c 42:* rmw`".to_owned(),
+            why: "invalid rule; write it as `c 42:* rmw`".to_owned(),
         })?);
     }
     Ok(rules)

@@ -75,10 +75,10 @@ pub(super) fn profile(
     };
     let failed = |why: String| RuntimeError::Failed {
         operation: format!("read seccomp profile {path}"),
-        why: format!("{why}; name a JSON file of this node, or `unconfined`"),
+        why: format!("{why}; specify a JSON file on this node, or `unconfined`"),
     };
     if path == "builtin" {
-        return Err(failed("Fizz has none built in for containerd".to_owned()));
+        return Err(failed("Fizz has no built-in profile for containerd".to_owned()));
     }
     let text = if path.starts_with('{') {
         path.to_owned()

@@ -39,7 +39,7 @@ pub(super) async fn build(
     let limits =
         [("shm_size", request.shm_bytes.is_some()), ("ulimits", !request.ulimits.is_empty())];
     for (key, _) in limits.iter().filter(|(_, is_set)| *is_set) {
-        let feature = format!("`build.{key}` with a Dockerfile for BuildKit");
+        let feature = format!("`build.{key}` with a BuildKit Dockerfile");
         engine.require(&feature, BUILDKIT_LIMITS_API, "23.0")?;
     }
     let name = request.tags.first().cloned().unwrap_or_else(|| "without a name".to_owned());
@@ -137,7 +137,7 @@ impl Output {
                 _ => document.stream.lines().for_each(|line| self.report(line.to_owned())),
             }
         }
-        image.map(ImageId).ok_or_else(|| CallError::failed("it ended without an image"))
+        image.map(ImageId).ok_or_else(|| CallError::failed("no image was built"))
     }
 
     fn report(&mut self, status: String) {

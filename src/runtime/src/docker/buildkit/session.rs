@@ -101,7 +101,7 @@ impl Session<()> {
         let opened = http_client::upgrade(&engine.socket, &path, &headers, Bytes::new());
         let opened = tokio::time::timeout(QUERY_TIMEOUT, opened).await;
         let connection = opened.unwrap_or_else(|_| {
-            Err(CallError::Unavailable(format!("no answer in {} s", QUERY_TIMEOUT.as_secs())))
+            Err(CallError::Unavailable(format!("no response in {} s", QUERY_TIMEOUT.as_secs())))
         })?;
         Ok(Session { id, connection, credentials })
     }
@@ -114,7 +114,7 @@ impl<C: AsyncRead + AsyncWrite + Send + Unpin + 'static> Session<C> {
         let service = service_fn(move |request| handle_request(request, Arc::clone(&credentials)));
         let server = http2::Builder::new(RequestTasks::default());
         let result = server.serve_connection(TokioIo::new(self.connection), service).await;
-        debug!(?result, "the session with BuildKit has ended");
+        debug!(?result, "the BuildKit session ended");
         std::future::pending().await
     }
 }

@@ -117,7 +117,8 @@ fn joined_namespace(engine: &Engine, path: &str) -> Result<NetworkSettings, Runt
             mac_address: None,
         }),
         Flavour::Docker => Err(RuntimeError::Unsupported(format!(
-            "Docker can't start a container in a network namespace that is there already ({path}); join it to the network of a container that holds one, by `network_mode: container:NAME`"
+            "Docker can't start a container in an existing network namespace ({path}); use `network_mode: \
+             container:NAME` to join a container that holds one"
         ))),
     }
 }
@@ -141,7 +142,7 @@ fn project_networks(
         } else if index == 0 {
             mac_address = settings.mac_address.take().or(mac_address);
         } else if settings.mac_address.is_some() {
-            let feature = format!("`mac_address` in the further network `{}`", network.name);
+            let feature = format!("`mac_address` in the additional network `{}`", network.name);
             engine.require(&feature, MULTIPLE_NETWORKS_API, "25.0")?;
         }
         endpoints.push(Endpoint { network: network.name.clone(), settings });

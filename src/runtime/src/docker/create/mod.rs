@@ -222,7 +222,7 @@ fn exposed_ports(spec: &ContainerSpec) -> Result<Vec<String>, RuntimeError> {
         let (Ok(first), Ok(last)) = (first.parse::<u16>(), last.parse::<u16>()) else {
             return Err(RuntimeError::Failed {
                 operation: format!("expose port {text}"),
-                why: "it is no port: write `8080`, `8080-8090` or `8080/udp`".to_owned(),
+                why: "invalid port; write `8080`, `8080-8090` or `8080/udp`".to_owned(),
             });
         };
         ports.extend((first..=last).map(|port| format!("{port}/{protocol}")));

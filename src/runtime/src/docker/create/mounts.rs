@@ -98,10 +98,11 @@ fn volume_mount(
         engine.require(&feature, ApiVersion(1, 45), "26.0")?;
     }
     let source = name.map(|key| {
-        request.volumes.get(key).cloned().ok_or_else(|| RuntimeError::NotFound {
-            kind: "volume of the project",
-            name: key.to_owned(),
-        })
+        request
+            .volumes
+            .get(key)
+            .cloned()
+            .ok_or_else(|| RuntimeError::NotFound { kind: "project volume", name: key.to_owned() })
     });
     Ok(EngineMount {
         source: source.transpose()?,
@@ -152,7 +153,7 @@ async fn path_mount(
         why,
     };
     if !bind.source.starts_with('/') {
-        return Err(failed("a path of the node begins with `/`".to_owned()));
+        return Err(failed("a host path must begin with `/`".to_owned()));
     }
     // Podman creates a missing path in both formats.
     let must_exist = engine.flavour == Flavour::Podman && !bind.create_host_path;
@@ -167,7 +168,8 @@ async fn path_mount(
     if let Some(label) = bind.selinux {
         if needs_mount {
             return Err(RuntimeError::Unsupported(format!(
-                "Docker can't relabel ({label}) a mount with `recursive` or a path with a colon: {} at {}; leave one of them out",
+                "Docker can't relabel ({label}) a mount with `recursive` or a path with a colon: {} at {}; remove one \
+                 of them",
                 bind.source, mount.target
             )));
         }
@@ -188,7 +190,7 @@ async fn path_mount(
     } else if exists().await.unwrap_or(false) {
         false
     } else {
-        let feature = format!("making the missing path {} for a mount with options", bind.source);
+        let feature = format!("creating the missing path {} for a mount with options", bind.source);
         engine.require(&feature, CREATE_PATH_API, "23.0")?;
         true
     };
@@ -196,9 +198,7 @@ async fn path_mount(
 }
 
 fn missing_path_message(source: &str) -> String {
-    format!(
-        "{source} is not there; make that path on this node, or let it be made with `create_host_path: true`"
-    )
+    format!("{source} does not exist; create it on this node, or set `create_host_path: true`")
 }
 
 fn bind_text(mount: &Mount, bind: &BindMount) -> String {
@@ -230,7 +230,7 @@ fn mount_with_options(
         Some("readonly") => options.read_only_force_recursive = Some(true),
         Some(other) => {
             return Err(RuntimeError::Unsupported(format!(
-                "`recursive: {other}` of the mount at {} is none of `enabled`, `disabled`, `writable`, `readonly`",
+                "`recursive: {other}` of the mount at {} is not one of `enabled`, `disabled`, `writable`, `readonly`",
                 mount.target
             )));
         }

@@ -43,7 +43,7 @@ pub(super) async fn set(
 }
 
 fn unknown_value(key: &str, value: &str, valid: &str) -> RuntimeError {
-    RuntimeError::Unsupported(format!("`{key}: {value}` is unknown to Docker; use {valid}"))
+    RuntimeError::Unsupported(format!("Docker does not support `{key}: {value}`; use {valid}"))
 }
 
 fn namespace(
@@ -98,7 +98,8 @@ async fn options(
                     Flavour::Docker => format!("seccomp={profile}"),
                     Flavour::Podman if path.starts_with('{') => {
                         return Err(RuntimeError::Unsupported(
-                            "Podman takes `security_opt: seccomp` as a file's path only; write the profile to a file of the node"
+                            "Podman accepts `security_opt: seccomp` only as a file path; save the profile to a file on \
+                             the node"
                                 .to_owned(),
                         ));
                     }
@@ -117,7 +118,7 @@ async fn options(
 async fn seccomp_profile(path: &str) -> Result<String, RuntimeError> {
     let failed = |why: String| RuntimeError::Failed {
         operation: format!("read seccomp profile {path}"),
-        why: format!("{why}; name a JSON file of this node, or `unconfined`"),
+        why: format!("{why}; specify a JSON file on this node, or `unconfined`"),
     };
     let text = if path.starts_with('{') {
         path.to_owned()
