@@ -337,3 +337,22 @@ impl ApiEvent {
         }
     }
 }
+
+impl From<&Activity> for fizz_wire::Operation {
+    fn from(activity: &Activity) -> Self {
+        let (kind, waits_for, delay) = match activity {
+            Activity::Waiting(condition) => {
+                (fizz_wire::OperationKind::Waiting, Some(condition.to_string()), None)
+            }
+            Activity::Pulling => (fizz_wire::OperationKind::Pulling, None, None),
+            Activity::Creating => (fizz_wire::OperationKind::Creating, None, None),
+            Activity::Starting => (fizz_wire::OperationKind::Starting, None, None),
+            Activity::Stopping => (fizz_wire::OperationKind::Stopping, None, None),
+            Activity::Removing => (fizz_wire::OperationKind::Removing, None, None),
+            Activity::BackingOff(delay) => {
+                (fizz_wire::OperationKind::Restarting, None, Some(delay.0))
+            }
+        };
+        Self { kind, waits_for, delay_ms: delay }
+    }
+}

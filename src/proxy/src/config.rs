@@ -116,3 +116,12 @@ impl fmt::Debug for Certificate {
         f.debug_tuple("Certificate").field(&self.names).finish()
     }
 }
+
+impl From<Scheme> for fizz_wire::HttpScheme {
+    fn from(scheme: Scheme) -> Self {
+        match scheme {
+            Scheme::Http => Self::Http,
+            Scheme::Https => Self::Https,
+        }
+    }
+}

@@ -91,23 +91,6 @@ fn activity(view: &NodeView, record: &ContainerRecord) -> Option<Activity> {
     }
 }
 
-impl From<&Activity> for wire::Operation {
-    fn from(activity: &Activity) -> Self {
-        let (kind, waits_for, delay) = match activity {
-            Activity::Waiting(condition) => {
-                (wire::OperationKind::Waiting, Some(condition.to_string()), None)
-            }
-            Activity::Pulling => (wire::OperationKind::Pulling, None, None),
-            Activity::Creating => (wire::OperationKind::Creating, None, None),
-            Activity::Starting => (wire::OperationKind::Starting, None, None),
-            Activity::Stopping => (wire::OperationKind::Stopping, None, None),
-            Activity::Removing => (wire::OperationKind::Removing, None, None),
-            Activity::BackingOff(delay) => (wire::OperationKind::Restarting, None, Some(delay.0)),
-        };
-        Self { kind, waits_for, delay_ms: delay }
-    }
-}
-
 /// Whether a replica has the new template of a rollout that waits to be promoted.
 fn is_canary(service: &ServiceRecord, replica: &ContainerRecord) -> bool {
     service.rollout.stage == Stage::Canary && replica.matches_template(&service.template)

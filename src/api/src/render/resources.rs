@@ -3,7 +3,7 @@
 use fizz_cluster::state::DataKey;
 use fizz_node::NodeView;
 use fizz_registry::CLUSTER_IMAGE_PREFIX;
-use fizz_runtime::{self as runtime, ImageInfo, VolumeInfo, labels};
+use fizz_runtime::{ImageInfo, VolumeInfo, labels};
 use fizz_wire as wire;
 
 /// An image, and the names of the containers that run it.
@@ -57,14 +57,6 @@ pub(crate) fn volume(view: &NodeView, info: VolumeInfo) -> wire::Volume {
     }
 }
 
-impl From<runtime::Progress> for wire::Progress {
-    fn from(step: runtime::Progress) -> Self {
-        let runtime::Progress { layer, status, current_bytes, total_bytes } = step;
-        let layer_state = layer.as_ref().map(|_| wire::LayerState::of_status(&status));
-        Self { layer, layer_state, status, current_bytes, total_bytes, image: None, error: None }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -73,7 +65,8 @@ mod tests {
     fn a_step_has_the_state_of_its_layer() {
         let state = |layer: Option<&str>, status: &str| {
             let (layer, status) = (layer.map(str::to_owned), status.to_owned());
-            let step = runtime::Progress { layer, status, current_bytes: None, total_bytes: None };
+            let step =
+                fizz_runtime::Progress { layer, status, current_bytes: None, total_bytes: None };
             wire::Progress::from(step).layer_state
         };
         assert_eq!(state(Some("a"), "Downloading"), Some(wire::LayerState::Transferring));

@@ -152,12 +152,3 @@ impl From<&Listener> for wire::HttpListener {
         Self { scheme: scheme.into(), address: address.to_string(), state, reason }
     }
 }
-
-impl From<Scheme> for wire::HttpScheme {
-    fn from(scheme: Scheme) -> Self {
-        match scheme {
-            Scheme::Http => Self::Http,
-            Scheme::Https => Self::Https,
-        }
-    }
-}

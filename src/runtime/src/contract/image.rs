@@ -98,3 +98,11 @@ pub struct BuildRequest {
     /// Whether the Dockerfile needs BuildKit.
     pub buildkit: bool,
 }
+
+impl From<Progress> for fizz_wire::Progress {
+    fn from(step: Progress) -> Self {
+        let Progress { layer, status, current_bytes, total_bytes } = step;
+        let layer_state = layer.as_ref().map(|_| fizz_wire::LayerState::of_status(&status));
+        Self { layer, layer_state, status, current_bytes, total_bytes, image: None, error: None }
+    }
+}
