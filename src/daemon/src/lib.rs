@@ -212,7 +212,7 @@ async fn run_node(config: &Config, clock: Clock) -> Result<Option<Candidate>, Da
 /// Keeps a daemon from running its node, because another machine does.
 async fn run_hold(
     config: &Config,
-    hold: duplicate::Hold,
+    hold: members::duplicate::Hold,
     socket: &ApiSocket,
 ) -> Result<StopReason, DaemonError> {
     let tasks = Tasks::new(LASTING_TASKS_MAX);
