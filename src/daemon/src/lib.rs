@@ -1,8 +1,9 @@
 //! `fizz daemon`: the event loop around a [`Node`](fizz_node::Node), the state machine that makes all decisions.
 //!
-//! The [event loop](event_loop) is connected by bounded queues to the API, to the [observer] that follows the container
-//! runtime, and to the [executor] and the [prober], which carry out what the node decides. Containers keep running when
-//! the daemon stops or is killed: the next daemon finds them by their labels.
+//! The [event loop](event_loop) is connected by bounded queues to the API, to the
+//! [observer](containers::observer) that follows the container runtime, and to the [executor](containers::executor) and
+//! the [prober](containers::prober), which carry out what the node decides. Containers keep running when the daemon stops
+//! or is killed: the next daemon finds them by their labels.
 //!
 //! Signals: SIGTERM and SIGINT stop the daemon. SIGHUP only logs a warning: the configuration is read at the start, and
 //! a restart does not affect containers.
