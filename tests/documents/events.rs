@@ -45,7 +45,7 @@ fn the_code_sends_every_documented_event_and_no_other() {
     let read = |folder: &str| {
         read_sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(folder))
     };
-    let (node, others) = (read("node"), read("daemon") + &read("api/routes"));
+    let (node, others) = (read("node/src"), read("daemon/src") + &read("api/src/routes"));
     let kinds: BTreeSet<String> = event_kinds().into_iter().map(|(kind, _)| kind).collect();
     for kind in &kinds {
         let words = kind.split(['.', '_']);
