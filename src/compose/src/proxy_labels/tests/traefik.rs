@@ -150,9 +150,9 @@ fn a_rule_that_is_not_understood_protects_paths_only_if_it_may_restrict_access()
         Outcome::of_labels(&format!("R.site.rule=Host(`a`)\nR.x.rule=Host(`a`) && {labels}"))
     };
     project("Header(`Upgrade`, `websocket`)").assert(&["web a 8080 off"], &["not `Header`"]);
-    project("ClientIP(`10.0.0.0/8`)").assert(&[], &["not `ClientIP`", "may restrict access"]);
+    project("ClientIP(`10.0.0.0/8`)").assert(&[], &["not `ClientIP`", "of `web` may restrict"]);
     project(&format!("Method(`POST`)\nR.x.middlewares=m\nM.m.basicauth.users=ann:{BCRYPT}"))
-        .assert(&[], &["not `Method`", "may restrict access"]);
+        .assert(&[], &["not `Method`", "of `web` may restrict"]);
 }
 
 #[test]
@@ -173,7 +173,7 @@ fn no_route_bypasses_the_users_of_a_router_that_traefik_prefers() {
     project("R.users.rule=Host(`a`)\nR.users.priority=100\nR.open.rule=Host(`a`) && Path(`/x`)")
         .assert(&["web a 8080 off"], &["matches the same requests"]);
     project("R.users.rule=PathPrefix(`/admin`)\nR.open.rule=Host(`a`)")
-        .assert(&["web /admin 8080 off"], &["may restrict access"]);
+        .assert(&["web /admin 8080 off"], &["of `web` may restrict"]);
     project("R.users.rule=Host(`a`)\nR.users.tls=true\nR.open.rule=Host(`a`)")
         .assert(&["web a 8080 redirect"], &["`http://a/`"]);
     project("R.users.rule=Host(`a`) && PathPrefix(`/admin`)\nR.open.rule=Host(`a`)")
