@@ -125,7 +125,7 @@ fn a_service_waits_for_a_removed_volume_and_for_a_disk_that_is_not_mounted() {
         "a",
         "volume reset shop_data",
         true,
-        &["shop/db will start without the data that a had"],
+        &["shop/db will start without the data that was on a"],
     );
     assert_eq!(lab.content(lab.node_of_db(&["a"])), "empty");
     lab.expect("a", "volume reset shop_data", false, &["is not lost: it is on a"]);
