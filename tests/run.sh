@@ -16,6 +16,7 @@ OLD_RSYNC=3.2.7
 CORPUS=../shared/compose-corpus
 PACKAGES=(
     cc:gcc clang:clang ld:binutils /usr/include/stdio.h:libc6-dev git:git python3:python3 curl:curl
+    protoc:protobuf-compiler /usr/include/google/protobuf/any.proto:libprotobuf-dev
     dockerd:docker.io docker:docker.io docker-compose:docker-compose docker-registry:docker-registry skopeo:skopeo
     podman:podman /usr/lib/podman/netavark:netavark /usr/lib/podman/aardvark-dns:aardvark-dns
     catatonit:catatonit runc:runc containerd:containerd ps:procps
