@@ -3,15 +3,10 @@
 
 #[path = "membership/cluster.rs"]
 mod cluster;
-#[path = "membership/network.rs"]
-#[allow(dead_code, reason = "shared with the bench")]
-mod network;
 
 use cluster::Cluster;
 use fizz::{model::NodeState as S, swim::Config};
-use network::Micros;
-
-const SECOND: Micros = 1_000_000;
+use fizz_testing::{Micros, SECOND, VirtualCluster};
 
 /// The time until a probe has failed: it includes the timeouts of the direct and the indirect probes, and the wait for
 /// a second accuser.
@@ -47,7 +42,7 @@ fn an_idle_cluster_reports_no_changes() {
 fn a_crashed_member_is_unreachable_within_seconds_and_then_dead_to_all() {
     for_each_cluster(&[2, 3, 8, 64, 256], 5, |cluster, size| {
         cluster.crash(size - 1);
-        let crashed = cluster.network.now;
+        let crashed = cluster.network.now();
         cluster
             .advance_until(10 * SECOND, |cluster| cluster.all_see(size - 1, S::Unreachable))
             .unwrap();
@@ -76,7 +71,7 @@ fn a_suspected_member_is_probed_at_once_and_stays_alive_if_it_answers() {
         cluster.advance(10 * SECOND);
         assert!(cluster.changes.is_empty(), "{:?}", cluster.changes);
         cluster.crash(size - 1);
-        let crashed = cluster.network.now;
+        let crashed = cluster.network.now();
         cluster.probe_now(0, size - 1);
         cluster
             .advance_until(10 * SECOND, |cluster| cluster.all_see(size - 1, S::Unreachable))
@@ -136,7 +131,7 @@ fn a_member_that_leaves_is_never_suspected() {
 #[test]
 fn both_sides_of_a_partition_merge_after_an_hour() {
     for_each_cluster(&[2, 3, 8, 64], 3, |cluster, size| {
-        cluster.partition(size / 2);
+        cluster.network.partition(size / 2);
         cluster.advance(3600 * SECOND);
         let state_across = |cluster: &Cluster| {
             let (first, last) =
@@ -144,8 +139,8 @@ fn both_sides_of_a_partition_merge_after_an_hour() {
             first.swim.state(last.id)
         };
         assert_eq!(state_across(cluster), Some(S::Dead), "the fault happened");
-        cluster.heal();
-        let healed = cluster.network.now;
+        cluster.network.partitions.heal();
+        let healed = cluster.network.now();
         let merged = cluster.advance_until(20 * SECOND, Cluster::is_converged);
         assert!(merged.is_some_and(|merged| merged - healed <= 6 * SECOND), "{merged:?}");
         cluster.changes.clear();
@@ -157,8 +152,8 @@ fn both_sides_of_a_partition_merge_after_an_hour() {
 #[test]
 fn an_isolated_member_detects_it_soon_and_rejoins_within_a_second() {
     for_each_cluster(&[2, 3, 5, 64], 5, |cluster, size| {
-        cluster.partition(1);
-        let start = cluster.network.now;
+        cluster.network.partition(1);
+        let start = cluster.network.now();
         let isolated_sees = |cluster: &Cluster, state| {
             let (_, isolated) = cluster.running().next().unwrap();
             cluster.running().skip(1).all(|(_, other)| isolated.swim.state(other.id) == Some(state))
@@ -173,9 +168,9 @@ fn an_isolated_member_detects_it_soon_and_rejoins_within_a_second() {
             })
             .unwrap();
         cluster.advance(600 * SECOND);
-        cluster.heal();
+        cluster.network.partitions.heal();
         cluster.changes.clear();
-        let healed = cluster.network.now;
+        let healed = cluster.network.now();
         let merged = cluster.advance_until(20 * SECOND, Cluster::is_converged);
         let duration = merged.map(|merged| merged - healed);
         assert!(

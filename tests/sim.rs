@@ -45,8 +45,6 @@ mod migrations;
 mod network;
 #[path = "sim/workload.rs"]
 mod workload;
-#[path = "sim/queue.rs"]
-mod queue;
 #[path = "sim/regressions.rs"]
 mod regressions;
 #[path = "sim/runtime.rs"]
@@ -78,7 +76,8 @@ use std::{
 };
 
 use counters::{Counters, REQUIRED, WORKLOAD_REQUIRED};
-use fizz::model::Random;
+use fizz::{model::Random, node};
+use fizz_testing::MILLI;
 use key_rotations::{CONCURRENT_ROTATIONS, SECRETS_CHECKED};
 use regressions::{REGRESSIONS, WORKLOAD_REGRESSIONS};
 use simulation::Simulation;
@@ -156,7 +155,7 @@ fn run_scenario(
     let result = catch_unwind(AssertUnwindSafe(|| scenario(&mut simulation)));
     let failure = match result {
         Ok(()) => simulation.failure,
-        Err(_) => Some(format!("a panic at {} ms", simulation.queue.now / queue::MILLI)),
+        Err(_) => Some(format!("a panic at {} ms", simulation.queue.now / MILLI)),
     };
     SeedResult { counters: simulation.counters, trace: simulation.trace, failure }
 }

@@ -21,7 +21,7 @@ use source::{PathReference, Source};
 
 /// The crates that only decide, and do no input or output.
 const PURE_CRATES: &[&str] =
-    &["model", "compose", "cluster", "wire", "scheduler", "reconcile", "doctor", "node"];
+    &["model", "testing", "compose", "cluster", "wire", "scheduler", "reconcile", "doctor", "node"];
 
 /// Files of the other crates that only decide and leave input and output to other files. The rules of pure crates apply
 /// to them.

@@ -16,8 +16,6 @@
 mod cluster;
 #[path = "goals.rs"]
 mod goals;
-#[path = "../membership/network.rs"]
-mod network;
 #[path = "../sim/runtime.rs"]
 mod runtime;
 #[path = "gossip/stream.rs"]
@@ -29,13 +27,12 @@ use cluster::{Cluster, writer_id};
 use fizz::{
     gossip::{BroadcastPayload, Packet, RelayRange, SEAL_BYTES},
     model::Random,
-    node::Request,
+    node::{self, Request},
     state::{Change, ClusterState, SealedSecret, SecretPath, Write, encode_write},
 };
+use fizz_testing::{HEADER_BYTES, Micros, SECOND, VirtualCluster};
 use goals::{cpu_micros, memory_mib, percentiles, verdict};
-use network::{HEADER_BYTES, Micros};
 
-const SECOND: Micros = 1_000_000;
 const SIZES: [usize; 4] = [8, 64, 256, 1024];
 
 /// The number of keys in the state of the tables `newcomer` and `divergence`.
@@ -74,16 +71,16 @@ fn join(seeds: u64) {
             let mut cluster = Cluster::empty(count, seed);
             cluster.boot(0, ClusterState::new(writer_id(0)));
             cluster.advance(SECOND);
-            let start = cluster.network.now;
+            let start = cluster.network.now();
             let mut join_times: Vec<Micros> =
                 (1..count).map(|_| cluster.random.below(SECOND as usize) as Micros).collect();
             join_times.sort_unstable();
             for (node, join_time) in (1..).zip(join_times) {
-                cluster.advance((start + join_time).saturating_sub(cluster.network.now));
+                cluster.advance((start + join_time).saturating_sub(cluster.network.now()));
                 cluster.join(node, 0);
             }
             match cluster
-                .advance_until(60 * SECOND, |cluster| cluster.alive_pairs == count * (count - 1))
+                .step_until(60 * SECOND, |cluster| cluster.alive_pairs == count * (count - 1))
             {
                 Some(end) => times.push((end - start) as f64 / 1e6),
                 None => failures += 1,
@@ -129,7 +126,7 @@ fn measure_updates(count: usize, seeds: u64, loss_permille: u64, length: usize) 
             let bytes_before = cluster.network.bytes;
             cluster.advance(window);
             let idle_bytes = cluster.network.bytes - bytes_before;
-            let (start, bytes_before) = (cluster.network.now, cluster.network.bytes);
+            let (start, bytes_before) = (cluster.network.now(), cluster.network.bytes);
             let name = format!("registry-{round}");
             let sealed = sealed_secret(&mut cluster.random, length);
             let writer = cluster.random.below(count);
@@ -142,8 +139,7 @@ fn measure_updates(count: usize, seeds: u64, loss_permille: u64, length: usize) 
             costs
                 .copies
                 .push(bytes as f64 / (copy_bytes(&name, sealed) * (count as u64 - 1)) as f64);
-            cluster
-                .advance_until(26 * SECOND, |cluster| cluster.secrets.len() == count * (round + 1));
+            cluster.step_until(26 * SECOND, |cluster| cluster.secrets.len() == count * (round + 1));
             let times = cluster.secrets.iter().filter(|((_, secret), _)| *secret == name);
             let times: Vec<f64> = times
                 .map(|((node, _), time)| (node, time))
@@ -239,9 +235,9 @@ fn newcomer(seeds: u64) {
         cluster.boot(0, state);
         cluster.advance(SECOND);
         let (start, cpu_before, bytes_before) =
-            (cluster.network.now, cpu_micros(), cluster.network.bytes);
+            (cluster.network.now(), cpu_micros(), cluster.network.bytes);
         cluster.join(1, 0);
-        let end = cluster.advance_until(10 * SECOND, |cluster| cluster.alive_pairs == 2).unwrap();
+        let end = cluster.step_until(10 * SECOND, |cluster| cluster.alive_pairs == 2).unwrap();
         cpu_times.push((cpu_micros() - cpu_before) / 1e3);
         network_times.push((end - start) as f64 / 1e3);
         ratios.push((cluster.network.bytes - bytes_before) as f64 / state_bytes as f64);
@@ -277,8 +273,8 @@ fn divergence(seeds: u64) {
         cluster.boot(0, complete);
         cluster.boot(1, incomplete);
         let are_equal = |cluster: &Cluster| cluster.digest(0) == cluster.digest(1);
-        let end = cluster.advance_until(10 * SECOND, are_equal).unwrap();
-        cluster.advance((2 * SECOND).saturating_sub(cluster.network.now));
+        let end = cluster.step_until(10 * SECOND, are_equal).unwrap();
+        cluster.advance((2 * SECOND).saturating_sub(cluster.network.now()));
         (difference, cluster.network.bytes, end, cluster.streams)
     };
     let mut idle_bytes = vec![];

@@ -15,18 +15,14 @@
 mod cluster;
 #[path = "goals.rs"]
 mod goals;
-#[path = "../membership/network.rs"]
-#[allow(dead_code, reason = "shared with a bench that has streams")]
-mod network;
 #[path = "membership/peer.rs"]
 mod peer;
 
 use cluster::Cluster;
 use fizz::{model::NodeState, swim::Config};
+use fizz_testing::{Micros, SECOND, VirtualCluster};
 use goals::{cpu_micros, memory_mib, verdict};
-use network::Micros;
 
-const SECOND: Micros = 1_000_000;
 const SIZES: [usize; 4] = [8, 64, 256, 1024];
 
 fn main() {
@@ -75,7 +71,7 @@ fn crash(seeds: u64) {
             (vec![], vec![], vec![], vec![]);
         for seed in 0..seeds {
             let mut cluster = fizz(count, seed);
-            let crash_time = cluster.network.now;
+            let crash_time = cluster.network.now();
             cluster.crash(0);
             cluster
                 .advance_until(60 * SECOND, |cluster| cluster.all_see(0, NodeState::Dead))
@@ -90,7 +86,7 @@ fn crash(seeds: u64) {
             );
             dead_times.extend(cluster.detection_times(0, NodeState::Dead, crash_time).last());
             let mut cluster = foca(count, seed, true);
-            let crash_time = cluster.network.now;
+            let crash_time = cluster.network.now();
             cluster.crash(0);
             cluster.advance(40 * SECOND);
             let detection_times =
@@ -213,10 +209,10 @@ fn partition(seeds: u64) {
         let mut foca_results = [(vec![], 0), (vec![], 0)];
         for seed in 0..seeds.min(if count < 1024 { seeds } else { 3 }) {
             let mut cluster = fizz(count, seed);
-            cluster.partition(count / 2);
+            cluster.network.partition(count / 2);
             cluster.advance(60 * SECOND);
-            cluster.heal();
-            let healed_at = cluster.network.now;
+            cluster.network.partitions.heal();
+            let healed_at = cluster.network.now();
             fizz_times.extend(
                 cluster
                     .advance_until(300 * SECOND, Cluster::is_converged)
@@ -227,10 +223,10 @@ fn partition(seeds: u64) {
             }
             for ((times, failures), notifies) in foca_results.iter_mut().zip([true, false]) {
                 let mut cluster = foca(count, seed, notifies);
-                cluster.network.sides = (0..count / 2).map(|node| (node, 1)).collect();
+                cluster.network.partition(count / 2);
                 cluster.advance(60 * SECOND);
-                cluster.network.sides.clear();
-                let healed_at = cluster.network.now;
+                cluster.network.partitions.heal();
+                let healed_at = cluster.network.now();
                 match cluster.advance_until(600 * SECOND, peer::Cluster::is_converged) {
                     Some(time) => times.push(time - healed_at),
                     None => *failures += 1,

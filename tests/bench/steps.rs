@@ -15,8 +15,6 @@
 mod cluster;
 #[path = "goals.rs"]
 mod goals;
-#[path = "../membership/network.rs"]
-mod network;
 #[path = "../sim/runtime.rs"]
 mod runtime;
 #[path = "gossip/stream.rs"]
@@ -27,11 +25,11 @@ use std::sync::Arc;
 use cluster::Cluster;
 use fizz::{
     model::ContainerState,
-    node::{DeployRequest, DownRequest, Event, ParsedCompose, Request},
+    node::{self, DeployRequest, DownRequest, Event, ParsedCompose, Request},
     topology::AddressLayout,
 };
+use fizz_testing::{Micros, SECOND, VirtualCluster};
 use goals::{percentiles, verdict};
-use network::Micros;
 use serde_json::{Map, Value, json};
 
 const MEMBERS: usize = 3;
@@ -41,7 +39,6 @@ const COORDINATOR: usize = 0;
 
 /// The number of steps that `longest` lists.
 const LISTED_STEPS: usize = 12;
-const SECOND: Micros = 1_000_000;
 
 /// The longest step that a daemon may take, in milliseconds.
 const STEP_MAX: f64 = 20.0;
@@ -122,7 +119,7 @@ fn measure_operation(
     request: Request,
     is_done: impl Fn(&Cluster) -> bool,
 ) {
-    let start = cluster.network.now;
+    let start = cluster.network.now();
     cluster.step_times = Some(vec![]);
     cluster.send_request(COORDINATOR, request);
     let deadline = start + DEPLOYMENT_TIMEOUT;
@@ -131,9 +128,12 @@ fn measure_operation(
         if is_done(cluster) {
             break;
         }
-        assert!(cluster.network.now < deadline, "{operation} of {services} services does not end");
+        assert!(
+            cluster.network.now() < deadline,
+            "{operation} of {services} services does not end"
+        );
     }
-    let virtual_seconds = (cluster.network.now - start) as f64 / SECOND as f64;
+    let virtual_seconds = (cluster.network.now() - start) as f64 / SECOND as f64;
     // The steps that follow the operation count, too.
     cluster.advance(5 * SECOND);
     let step_times = cluster.step_times.take().unwrap();

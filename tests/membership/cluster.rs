@@ -7,11 +7,10 @@ use fizz::{
         AckPayload, BroadcastPayload, Clock, Packet, REDUNDANCY, RelayRange, SEAL_BYTES, fragment,
         relay_targets,
     },
-    model::{MonotonicTime, NodeId, NodeState, Now, Random, WallTime},
+    model::{NodeId, NodeState, Random},
     swim::{Config, Incarnation, Input, Message, MessageKind, Output, Swim},
 };
-
-use crate::network::{Micros, Network, NetworkEvent};
+use fizz_testing::{MILLI, Micros, Network, NetworkEvent, SECOND, VirtualCluster};
 
 /// The time at which all wall clocks start: a time in 2026, in milliseconds.
 const WALL_CLOCK_START: u64 = 1_780_000_000_000;
@@ -84,10 +83,10 @@ impl Cluster {
     /// Starts a node, which knows the members from its disk.
     pub(crate) fn boot(&mut self, node: usize) {
         self.boots += 1;
-        let seconds = WALL_CLOCK_START / 1000 + self.network.now / 1_000_000;
+        let seconds = WALL_CLOCK_START / 1000 + self.network.now() / SECOND;
         let incarnation = Incarnation(u32::try_from(seconds).unwrap());
         let seed = self.seed.wrapping_mul(31).wrapping_add(u64::from(self.boots));
-        let (id, now) = (self.ids[node], self.now_at(0));
+        let (id, now) = (self.ids[node], self.network.clocks(WALL_CLOCK_START));
         let swim = Swim::new(id, incarnation, self.config.clone(), seed, now);
         self.machines[node] = Some(Machine {
             id,
@@ -130,24 +129,9 @@ impl Cluster {
 
     /// Pauses a node. Packets to it wait until the end of the pause.
     pub(crate) fn pause(&mut self, node: usize, duration: Micros) {
-        let until = self.network.now + duration;
+        let until = self.network.now() + duration;
         self.machines[node].as_mut().unwrap().paused_until = until;
         self.network.schedule_wake(node, until);
-    }
-
-    /// Partitions the network into the first nodes, of this number, and the others.
-    pub(crate) fn partition(&mut self, count: usize) {
-        self.network.sides = (0..count).map(|node| (node, 1)).collect();
-    }
-
-    pub(crate) fn heal(&mut self) {
-        self.network.sides.clear();
-    }
-
-    /// Advances the virtual time.
-    pub(crate) fn advance(&mut self, micros: Micros) {
-        let until = self.network.now + micros;
-        while self.step(until) {}
     }
 
     /// Advances the virtual time until a condition holds. Returns the time, or `None` after `micros`.
@@ -156,20 +140,16 @@ impl Cluster {
         micros: Micros,
         condition: impl Fn(&Self) -> bool,
     ) -> Option<Micros> {
-        let until = self.network.now + micros;
-        let (mut checked_changes, mut checked_at) = (usize::MAX, 0);
-        loop {
-            // The condition is expensive, so it is checked once a millisecond at most.
-            if checked_changes != self.changes.len() && checked_at + 1_000 <= self.network.now {
-                (checked_changes, checked_at) = (self.changes.len(), self.network.now);
-                if condition(self) {
-                    return Some(self.network.now);
-                }
+        let mut checked = (usize::MAX, 0);
+        self.step_until(micros, |cluster| {
+            // The condition is expensive, so it is checked only after a change, and once a millisecond at most.
+            let (changes, now) = (cluster.changes.len(), cluster.network.now());
+            if checked.0 == changes || now < checked.1 + MILLI {
+                return false;
             }
-            if !self.step(until) {
-                return None;
-            }
-        }
+            checked = (changes, now);
+            condition(cluster)
+        })
     }
 
     /// Whether every running node considers a node to be in this state.
@@ -213,17 +193,8 @@ impl Cluster {
         times
     }
 
-    fn step(&mut self, until: Micros) -> bool {
-        let Some(event) = self.network.next(until) else { return false };
-        match event {
-            NetworkEvent::Wake(node) => self.wake(node),
-            NetworkEvent::Packet { from, to, packet } => self.deliver(from, to, packet),
-        }
-        true
-    }
-
     fn wake(&mut self, node: usize) {
-        let now = self.network.now;
+        let now = self.network.now();
         let Some(machine) = self.machines[node].as_mut() else { return };
         if now < machine.paused_until {
             let until = machine.paused_until;
@@ -237,7 +208,7 @@ impl Cluster {
     }
 
     fn deliver(&mut self, from: usize, to: usize, packet: Packet) {
-        let now = self.network.now;
+        let now = self.network.now();
         let sender = self.ids[from];
         let Some(machine) = self.machines[to].as_mut() else { return };
         if now < machine.paused_until {
@@ -257,9 +228,8 @@ impl Cluster {
     }
 
     fn input(&mut self, node: usize, input: Input) {
-        let Some(skew) = self.machines[node].as_ref().map(|machine| machine.skew) else { return };
-        let now = self.now_at(skew);
         let Some(machine) = self.machines[node].as_mut() else { return };
+        let now = self.network.clocks(WALL_CLOCK_START.saturating_add_signed(machine.skew));
         let outputs = machine.swim.handle(input, now);
         let wake = machine.swim.next_wake();
         for output in outputs {
@@ -278,12 +248,12 @@ impl Cluster {
                     }
                 }
                 Output::StateChanged(subject, state) => {
-                    let (time, subject) = (self.network.now, self.indices[&subject]);
+                    let (time, subject) = (self.network.now(), self.indices[&subject]);
                     self.changes.push(Change { time, observer: node, subject, state });
                 }
             }
         }
-        self.network.schedule_wake(node, wake.0 * 1000);
+        self.network.schedule_wake(node, wake.0 * MILLI);
     }
 
     fn send(&mut self, from: usize, to: usize, message: Message) {
@@ -303,10 +273,19 @@ impl Cluster {
             self.network.send(node, self.indices[&to], packet, bytes as u64);
         }
     }
+}
 
-    fn now_at(&self, skew: i64) -> Now {
-        let millis = self.network.now / 1000;
-        let wall = WallTime((WALL_CLOCK_START + millis).saturating_add_signed(skew));
-        Now { monotonic: MonotonicTime(millis), wall }
+impl VirtualCluster for Cluster {
+    type Packet = Packet;
+
+    fn network(&mut self) -> &mut Network<Packet> {
+        &mut self.network
+    }
+
+    fn dispatch(&mut self, event: NetworkEvent<Packet>) {
+        match event {
+            NetworkEvent::Wake(node) => self.wake(node),
+            NetworkEvent::Packet { from, to, packet } => self.deliver(from, to, packet),
+        }
     }
 }

@@ -9,13 +9,13 @@ use fizz::{
     secrets,
     state::{ClusterState, SecretPath, VersionVector},
 };
+use fizz_testing::{MILLI, SECOND};
 
 use crate::{
     events::SimEvent,
     locks::check_locks,
     machine::{Machine, Membership, NEWEST_ENCODING},
     network::Network,
-    queue::{MILLI, SECOND},
     simulation::Simulation,
     write_history::key_of,
 };

@@ -7,12 +7,12 @@ use fizz::{
     scheduler::is_path,
     state::{Availability, ClusterState, EncodingVersion},
 };
+use fizz_testing::{MILLI, Micros, SECOND};
 use serde_json::json;
 
 use crate::{
     data_disks::Places,
     machine::{Disk, Membership, NEWEST_ENCODING},
-    queue::{MILLI, Micros, SECOND},
     simulation::Simulation,
     users::Purpose,
     volume_disks::is_writing,

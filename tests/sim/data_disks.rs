@@ -13,14 +13,9 @@ use fizz::{
     scheduler::{is_path, mounted_data},
     state::{DataFinding, DataIdentity},
 };
+use fizz_testing::{MILLI, Micros, SECOND};
 
-use crate::{
-    events::SimEvent,
-    queue::{MILLI, Micros, SECOND},
-    runtime,
-    simulation::Simulation,
-    users::Purpose,
-};
+use crate::{events::SimEvent, runtime, simulation::Simulation, users::Purpose};
 
 /// The disk of the path, and the root file system that is there while it is not mounted.
 const DISK: &str = "/srv";

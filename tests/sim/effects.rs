@@ -7,11 +7,11 @@ use fizz::{
     node::{Effect, Event, Request},
     state::{Change, SealedSecret, SecretPath, Write},
 };
+use fizz_testing::{MILLI, Micros};
 
 use crate::{
     events::{DatagramKind, SimEvent},
     machine::DeferredOutput,
-    queue::{MILLI, Micros},
     runtime,
     simulation::Simulation,
     users::{self, Purpose},

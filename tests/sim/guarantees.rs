@@ -10,13 +10,9 @@ use fizz::{
     node::Effect,
     state::ContainerRecord,
 };
+use fizz_testing::{Micros, SECOND};
 
-use crate::{
-    queue::{Micros, SECOND},
-    simulation::Simulation,
-    slow_runtime::TASK,
-    stacks::ServiceKind,
-};
+use crate::{simulation::Simulation, slow_runtime::TASK, stacks::ServiceKind};
 
 /// How long after its tick a scheduled run must have completed, unless there are faults.
 const RUN_MAX: Micros = 20 * SECOND;

@@ -9,11 +9,11 @@ use fizz::{
     secrets::{self, WrappingKeys},
     state::{Change, ClusterState, Dot, SecretPath, Write, WriterId},
 };
+use fizz_testing::SECOND;
 
 use crate::{
     events::SimEvent,
     machine::NEWEST_ENCODING,
-    queue::SECOND,
     simulation::Simulation,
     users::{self, Purpose},
 };
@@ -36,10 +36,9 @@ impl Simulation {
     /// Records that a member has created an epoch.
     pub(crate) fn record_rotation(&mut self, index: usize, epoch: Epoch) {
         self.counters.count("rotations");
-        let mut unreachable = self
-            .machines
-            .iter()
-            .filter(|other| other.is_member() && !self.network.connects(index, other.index));
+        let mut unreachable = self.machines.iter().filter(|other| {
+            other.is_member() && !self.network.partitions.connects(index, other.index)
+        });
         if unreachable.any(|other| other.disk.keys.newest().number() == epoch.number()) {
             self.counters.count(CONCURRENT_ROTATIONS);
         }
@@ -110,11 +109,7 @@ impl Simulation {
         self.queue.schedule(self.queue.now, SimEvent::CheckMembers);
         self.put_secret(0, "before");
         self.await_convergence();
-        for (left, right) in
-            [0, 1].into_iter().flat_map(|left| (2..5).map(move |right| (left, right)))
-        {
-            self.network.blocked.extend([(left, right), (right, left)]);
-        }
+        self.network.partitions.split(5, |index| index < 2);
         self.rotate_key(2);
         self.advance(SECOND);
         self.request_removal(0, 4, false);

@@ -1,8 +1,9 @@
 //! A large cluster: hundreds of nodes, a thousand services, and a few faults.
 
+use fizz_testing::{MILLI, Micros, SECOND};
+
 use crate::{
     events::SimEvent,
-    queue::{MILLI, Micros, SECOND},
     simulation::Simulation,
     stacks::{ServiceKind, Stack},
     workload::Workload,
@@ -64,12 +65,7 @@ impl Simulation {
         self.cut_machine_power(count / 4);
         self.queue.schedule(self.queue.now + 20 * SECOND, SimEvent::Boot(count / 4));
         self.advance(SECOND);
-        let is_in_minority = |index: usize| index.is_multiple_of(3);
-        for from in 0..count {
-            for to in (0..count).filter(|to| is_in_minority(from) != is_in_minority(*to)) {
-                self.network.blocked.insert((from, to));
-            }
-        }
+        self.network.partitions.split(count, |index| index.is_multiple_of(3));
         self.counters.count("partitions");
         for stack_index in UPDATED_COUNT..(2 * UPDATED_COUNT).min(self.workload().stacks.len()) {
             self.change_image(stack_index, true);

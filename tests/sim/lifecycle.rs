@@ -6,11 +6,11 @@ use fizz::{
     node::{Event, Refusal, Request, RequestId, Response},
     state::{WriterId, encode_write},
 };
+use fizz_testing::SECOND;
 
 use crate::{
     events::SimEvent,
     machine::{Disk, Membership, NEWEST_ENCODING},
-    queue::SECOND,
     simulation::Simulation,
     users::{PendingRequest, Purpose},
     write_history::AcknowledgedWrite,

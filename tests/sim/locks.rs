@@ -8,9 +8,10 @@ use fizz::{
     secrets::{current_lock, next_lock_id, secrets_lock_records, wrapping_of},
     state::SecretPath,
 };
+use fizz_testing::MILLI;
 use zeroize::Zeroizing;
 
-use crate::{events::SimEvent, queue::MILLI, simulation::Simulation, users::Purpose};
+use crate::{events::SimEvent, simulation::Simulation, users::Purpose};
 
 /// How long a node waits before it asks the others again.
 const RETRY_INTERVAL: u64 = 500 * MILLI;
@@ -44,7 +45,8 @@ impl Simulation {
             run.node.view().lock_keys.get(lock).map(|key| (holder, key.clone()))
         });
         let holders: Vec<(usize, Key)> = holders.collect();
-        let reachable = holders.iter().find(|(holder, _)| self.network.connects(index, *holder));
+        let reachable =
+            holders.iter().find(|(holder, _)| self.network.partitions.connects(index, *holder));
         if let Some((_, key)) = reachable {
             self.counters.count("lock keys fetched");
             let event = Event::SecretsLockKeyReceived(lock, key.clone());

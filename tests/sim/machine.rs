@@ -21,11 +21,9 @@ use fizz::{
     swim::Config,
     topology::AddressLayout,
 };
+use fizz_testing::{MILLI, Micros, SECOND};
 
-use crate::{
-    events::SimEvent,
-    queue::{MILLI, Micros, SECOND},
-};
+use crate::events::SimEvent;
 
 /// The time at which all wall clocks start: a time in 2026, in milliseconds.
 const WALL_CLOCK_START: u64 = 1_780_000_000_000;

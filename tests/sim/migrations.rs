@@ -2,9 +2,10 @@
 //! stop, start and restart it, while machines lose power.
 
 use fizz::node::{DeployRequest, Request, ServiceVerb};
+use fizz_testing::SECOND;
 use serde_json::json;
 
-use crate::{queue::SECOND, simulation::Simulation, slow_runtime::TASK, users::Purpose};
+use crate::{simulation::Simulation, slow_runtime::TASK, users::Purpose};
 
 /// The events that must happen in at least one of the seeds.
 pub(crate) const REQUIRED: &[&str] = &["versions deployed after a completed job", "power losses"];

@@ -1,13 +1,9 @@
 //! The simulated network: datagrams are delayed, lost, duplicated, corrupted, or blocked by a partition.
 
-use std::collections::BTreeSet;
-
 use fizz::model::Random;
+use fizz_testing::{MILLI, Micros, Partitions, latency};
 
-use crate::{
-    counters::Counters,
-    queue::{MILLI, Micros},
-};
+use crate::counters::Counters;
 
 /// The faults of the network. Probabilities are in thousandths.
 #[derive(Clone, Debug, Default)]
@@ -18,8 +14,7 @@ pub(crate) struct Network {
     pub(crate) delayed: usize,
     /// Streams that break.
     pub(crate) broken_streams: usize,
-    /// The blocked directions between machines, as sender and receiver.
-    pub(crate) blocked: BTreeSet<(usize, usize)>,
+    pub(crate) partitions: Partitions,
 }
 
 /// A copy of a datagram that arrives.
@@ -30,16 +25,6 @@ pub(crate) struct DatagramCopy {
 }
 
 impl Network {
-    /// Whether datagrams from one machine reach another.
-    pub(crate) fn reaches(&self, from: usize, to: usize) -> bool {
-        !self.blocked.contains(&(from, to))
-    }
-
-    /// Whether streams between two machines work. They need both directions.
-    pub(crate) fn connects(&self, a: usize, b: usize) -> bool {
-        self.reaches(a, b) && self.reaches(b, a)
-    }
-
     /// The copies of a datagram that arrive.
     pub(crate) fn transmit(
         &self,
@@ -49,7 +34,7 @@ impl Network {
         random: &mut Random,
         counters: &mut Counters,
     ) -> Vec<DatagramCopy> {
-        if !self.reaches(from, to) {
+        if !self.partitions.reaches(from, to) {
             counters.count("datagrams lost to a partition");
             return vec![];
         }
@@ -72,7 +57,7 @@ impl Network {
         random: &mut Random,
         counters: &mut Counters,
     ) -> DatagramCopy {
-        let mut delay = 200 + random.below(800) as Micros;
+        let mut delay = latency(random);
         if random.below(1000) < self.delayed {
             counters.count("datagrams delayed");
             delay += random.below(2_000) as Micros * MILLI;

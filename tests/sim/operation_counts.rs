@@ -7,11 +7,9 @@
 use std::collections::BTreeMap;
 
 use fizz::model::ProjectName;
+use fizz_testing::{Micros, SECOND};
 
-use crate::{
-    queue::{Micros, SECOND},
-    simulation::Simulation,
-};
+use crate::simulation::Simulation;
 
 /// The operations since all services were last healthy, and the reasons for them.
 #[derive(Default)]

@@ -1,24 +1,19 @@
 //! A container runtime that completes every operation at once.
+//!
+//! The unit tests of `fizz-node` include this file, too, so each parent module imports that crate as `node`.
 
 use std::collections::BTreeMap;
 
-use fizz::{
-    model::{ContainerId, ImageId, ObservedContainer, RuntimeId, RuntimeState, WallTime},
-    node::{Effect, Event, HealthCheckResult, Launch, Observation},
-};
+use fizz_model::{ContainerId, ImageId, ObservedContainer, RuntimeId, RuntimeState, WallTime};
+
+use super::node::{Effect, Event, HealthCheckResult, Launch, Observation};
 
 type Containers = BTreeMap<RuntimeId, ObservedContainer>;
 
 /// Applies an effect to the containers of a machine. Returns the event with the result, if the node expects one.
 pub(crate) fn apply(containers: &mut Containers, effect: Effect, now: WallTime) -> Option<Event> {
     let finished_event = |container, containers: &Containers| {
-        let observed = containers
-            .values()
-            .find(|observed| observed.container == container)
-            .cloned()
-            .map(Box::new);
-        let observation = Observation { container: observed, image_health: None };
-        Some(Event::OperationFinished(container, Ok(()), Some(observation)))
+        Some(Event::OperationFinished(container, Ok(()), Some(observe(containers, container))))
     };
     match effect {
         Effect::Launch(launch) if launch.no_start => {
@@ -40,15 +35,7 @@ pub(crate) fn apply(containers: &mut Containers, effect: Effect, now: WallTime) 
             finished_event(container, containers)
         }
         Effect::Signal { container, .. } | Effect::Inspect(container, _) => {
-            let observed = containers
-                .values()
-                .find(|observed| observed.container == container)
-                .cloned()
-                .map(Box::new);
-            Some(Event::ContainerObserved(
-                container,
-                Observation { container: observed, image_health: None },
-            ))
+            Some(Event::ContainerObserved(container, observe(containers, container)))
         }
         Effect::Remove { container, .. } => {
             containers.retain(|_, observed| observed.container != container);
@@ -74,7 +61,14 @@ pub(crate) fn apply(containers: &mut Containers, effect: Effect, now: WallTime) 
     }
 }
 
-fn stop(containers: &mut Containers, id: ContainerId, finished_at: WallTime) {
+/// A container as the runtime reports it.
+pub(crate) fn observe(containers: &Containers, id: ContainerId) -> Observation {
+    let observed = containers.values().find(|observed| observed.container == id);
+    Observation { container: observed.cloned().map(Box::new), image_health: None }
+}
+
+/// Ends a container's process, as SIGTERM does.
+pub(crate) fn stop(containers: &mut Containers, id: ContainerId, finished_at: WallTime) {
     for container in containers.values_mut().filter(|container| container.container == id) {
         container.state = RuntimeState::Exited { code: 143, oom_killed: false, finished_at };
     }

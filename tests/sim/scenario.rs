@@ -8,12 +8,12 @@ use fizz::{
     node::{KeyRotation, Request},
     state::{ClusterState, SealedSecret},
 };
+use fizz_testing::{MILLI, Micros, SECOND};
 
 use crate::{
     events::{DatagramKind, SimEvent},
     machine::{Disk, Membership},
     network::Network,
-    queue::{MILLI, Micros, SECOND},
     simulation::Simulation,
     users::{self, Purpose},
 };
@@ -273,11 +273,7 @@ impl Simulation {
     fn partition(&mut self) {
         self.counters.count("partitions");
         let sides: Vec<bool> = self.machines.iter().map(|_| self.random.below(2) == 0).collect();
-        for from in 0..sides.len() {
-            for to in (0..sides.len()).filter(|to| sides[from] != sides[*to]) {
-                self.network.blocked.insert((from, to));
-            }
-        }
+        self.network.partitions.split(sides.len(), |index| sides[index]);
         self.schedule_heal();
     }
 
@@ -286,7 +282,7 @@ impl Simulation {
         self.counters.count("one-way partitions");
         for to in 0..self.machines.len() {
             if self.random.below(2) == 0 {
-                self.network.blocked.insert((from, to));
+                self.network.partitions.block(from, to);
             }
         }
         self.schedule_heal();
@@ -298,7 +294,7 @@ impl Simulation {
     }
 
     pub(crate) fn heal_partitions(&mut self) {
-        self.network.blocked.clear();
+        self.network.partitions.heal();
     }
 
     fn change_network_quality(&mut self) {
@@ -325,8 +321,8 @@ impl Simulation {
         let remover = self.random_machine(|machine| {
             machine.is_member() && machine.is_running() && machine.index != node
         });
-        let Some(remover) =
-            remover.filter(|remover| 2 < members && self.network.connects(node, *remover))
+        let Some(remover) = remover
+            .filter(|remover| 2 < members && self.network.partitions.connects(node, *remover))
         else {
             return;
         };

@@ -7,6 +7,7 @@ use fizz::{
     model::{NodeId, Random, mix},
     node::{Event, RequestId},
 };
+use fizz_testing::{MILLI, Micros, Queue};
 
 use crate::{
     address_checks,
@@ -17,7 +18,6 @@ use crate::{
     key_rotations::RemovedNode,
     machine::{Machine, Membership},
     network::Network,
-    queue::{MILLI, Micros, Queue},
     scenario::ActionPlan,
     users::PendingRequest,
     volume_disks::Volumes,
@@ -74,7 +74,7 @@ impl Simulation {
         let machines = (0..machines).map(|index| Machine::new(index, address_plan, &mut random));
         let machines: Vec<Machine> = machines.collect();
         Self {
-            queue: Queue::new(),
+            queue: Queue::starting_at(0),
             machines,
             network: Network::default(),
             random,

@@ -3,13 +3,13 @@
 
 use fizz::{
     model::{ContainerId, RuntimeId, RuntimeState, WallTime, spec::PublishedPorts},
-    node::{Effect, Event, Failure, HealthCheckResult, Launch, Observation},
+    node::{Effect, Event, Failure, HealthCheckResult, Launch},
 };
+use fizz_testing::{MILLI, Micros, SECOND};
 
 use crate::{
     events::SimEvent,
-    queue::{MILLI, Micros, SECOND},
-    runtime::created_container,
+    runtime::{created_container, observe},
     simulation::Simulation,
 };
 
@@ -134,7 +134,7 @@ impl Simulation {
                 self.deliver_event(index, run_id, Event::HealthChecked(container, result));
             }
             RuntimeOperation::Inspect(container, run_id) => {
-                let observation = self.observe(index, container);
+                let observation = observe(&self.machines[index].containers, container);
                 self.deliver_event(index, run_id, Event::ContainerObserved(container, observation));
             }
             RuntimeOperation::Exit(id, started_at, code) => {
@@ -152,7 +152,7 @@ impl Simulation {
                 }
                 self.exit_processes(index, code, |observed| observed.runtime_id == id);
                 let run_id = self.machines[index].run.as_ref().map(|run| run.id);
-                let observation = self.observe(index, container);
+                let observation = observe(&self.machines[index].containers, container);
                 if let Some(run_id) = run_id {
                     self.deliver_event(
                         index,
@@ -280,13 +280,6 @@ impl Simulation {
         Some(HealthCheckResult { passed, output: "checked".into() })
     }
 
-    /// A container as the runtime reports it.
-    fn observe(&self, index: usize, container: ContainerId) -> Observation {
-        let containers = self.machines[index].containers.values();
-        let found = containers.into_iter().find(|observed| observed.container == container);
-        Observation { container: found.cloned().map(Box::new), image_health: None }
-    }
-
     /// Reports the result of an operation to the run of the node that requested it. If that run has ended, the current
     /// one gets the container's new state instead.
     fn report_result(
@@ -296,7 +289,7 @@ impl Simulation {
         container: ContainerId,
         failure: Option<Failure>,
     ) {
-        let observation = self.observe(index, container);
+        let observation = observe(&self.machines[index].containers, container);
         let current_run = self.machines[index].run.as_ref().map(|run| run.id);
         if let Some(current) = current_run.filter(|current| *current != run_id) {
             return self.deliver_event(

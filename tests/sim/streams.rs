@@ -12,11 +12,11 @@ use fizz::{
         encode_write_in,
     },
 };
+use fizz_testing::{MILLI, SECOND};
 
 use crate::{
     events::SimEvent,
     machine::{Disk, Membership},
-    queue::{MILLI, SECOND},
     simulation::Simulation,
     users::Purpose,
 };
@@ -81,7 +81,9 @@ impl Simulation {
         let epoch = client_cluster.epoch_with(self.machines[server].id);
         let (client_id, view) = (self.machines[client].id, &server_run.view);
         let is_known = view.nodes().get(&client_id).is_some() && !view.has_left(client_id);
-        self.network.connects(client, server) && server_cluster.keys.contains(epoch) && is_known
+        self.network.partitions.connects(client, server)
+            && server_cluster.keys.contains(epoch)
+            && is_known
     }
 
     /// A server answers a fetch. If the client rejoins, it is readmitted first.
@@ -173,8 +175,8 @@ impl Simulation {
         if !self.open_streams.contains_key(&stream) || !self.is_current_run(client, run_id) {
             return;
         }
-        let is_connected =
-            self.is_current_run(server.0, server.1) && self.network.connects(client, server.0);
+        let is_connected = self.is_current_run(server.0, server.1)
+            && self.network.partitions.connects(client, server.0);
         if !is_connected {
             return self.break_stream(client, run_id, stream);
         }
@@ -207,7 +209,8 @@ impl Simulation {
         let is_available = machine.is_running() && machine.is_member();
         let (joining, by) = (&self.machines[newcomer], machine.id);
         let (writer, node) = (joining.disk.writer, joining.id);
-        if !clocks_agree || !is_available || !self.network.connects(newcomer, introducer) {
+        if !clocks_agree || !is_available || !self.network.partitions.connects(newcomer, introducer)
+        {
             self.machines[newcomer].membership = Membership::Outside;
             return;
         }

@@ -7,13 +7,9 @@ use fizz::{
     model::{NodeId, RuntimeState, WallTime},
     node::{Event, NodeInventory, Request, VolumeAction, VolumeRequest, VolumeTask},
 };
+use fizz_testing::{MILLI, Micros, SECOND};
 
-use crate::{
-    machine::Machine,
-    queue::{MILLI, Micros, SECOND},
-    simulation::Simulation,
-    users::Purpose,
-};
+use crate::{machine::Machine, simulation::Simulation, users::Purpose};
 
 /// The project's data. It must always change its node together.
 pub(crate) const PATH: &str = "/srv/logs";
@@ -199,7 +195,7 @@ impl Simulation {
                 && record.standby.get(&to) == senders.standby.get(&to)
         });
         let (record, _) =
-            records.filter(|_| self.network.connects(from, index)).ok_or("no stream")?;
+            records.filter(|_| self.network.partitions.connects(from, index)).ok_or("no stream")?;
         if self.volumes().disks[index].live.get(volume).is_some_and(|content| !content.is_empty()) {
             return Err("it has data".to_owned());
         }

@@ -5,12 +5,12 @@ use fizz::{
     node::{DeployRequest, Request, VolumeRequest},
     state::MovePhase,
 };
+use fizz_testing::{MILLI, Micros, SECOND};
 use serde_json::json;
 
 use crate::{
     events::SimEvent,
     machine::NEWEST_ENCODING,
-    queue::{MILLI, Micros, SECOND},
     simulation::Simulation,
     users::Purpose,
     volume_disks::{DataDisk, PATH, VOLUME, is_writing},
@@ -129,11 +129,7 @@ impl Simulation {
             1 => {
                 self.log_message(|| format!("n{index} is on the small side of a partition"));
                 let side = [index, random];
-                for other in (0..self.machines.len()).filter(|other| !side.contains(other)) {
-                    self.network
-                        .blocked
-                        .extend(side.iter().flat_map(|one| [(*one, other), (other, *one)]));
-                }
+                self.network.partitions.split(self.machines.len(), |other| side.contains(&other));
                 self.queue.schedule(end, SimEvent::HealPartitions);
             }
             2 => self.network.lost = [0, 50, 250][self.random.below(3)],

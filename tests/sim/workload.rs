@@ -8,12 +8,12 @@ use fizz::{
     node::{DownRequest, Request, RollbackRequest, ServiceVerb},
     state::Availability,
 };
+use fizz_testing::{Micros, SECOND};
 
 use crate::{
     events::SimEvent,
     guarantees::Guarantees,
     operation_counts::OperationCounts,
-    queue::{Micros, SECOND},
     simulation::Simulation,
     slow_runtime::RuntimeOperation,
     stacks::{FIRST_KINDS, ServiceKind, Stack},

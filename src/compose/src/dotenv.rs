@@ -369,7 +369,7 @@ mod tests {
 
     #[test]
     fn a_file_can_be_utf16_and_comments_can_have_any_encoding() {
-        assert_eq!(read(text::tests::utf16("A=1\r\nB=ü\r\n")).0["B"], "ü");
+        assert_eq!(read(fizz_testing::utf16("A=1\r\nB=ü\r\n")).0["B"], "ü");
         let comments = b"# K\xfcche\nA=1 # K\xfcche\nB='2' # K\xfcche\n";
         let (variables, problems) = read(comments);
         assert_eq!((variables["A"].as_str(), variables["B"].as_str()), ("1", "2"));
@@ -390,7 +390,7 @@ mod tests {
             let mut variables = Environment::new();
             parse_raw(bytes, &|_| None, &mut variables).map(|()| variables)
         };
-        assert_eq!(read(&text::tests::utf16("A='1'\r\n")).unwrap()["A"], "'1'");
+        assert_eq!(read(&fizz_testing::utf16("A='1'\r\n")).unwrap()["A"], "'1'");
         assert_eq!(read(b"# K\xfcche\nA=1\n").unwrap()["A"], "1");
         assert_eq!(read(b"A=1\nB=K\xfcche\n"), Err(format!("line 2: {NOT_TEXT}")));
     }

@@ -67,13 +67,10 @@ fn decode_utf8(bytes: &[u8]) -> Cow<'_, str> {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
-    use super::*;
+mod tests {
+    use fizz_testing::utf16;
 
-    /// Encodes a text as PowerShell's `>` saves it.
-    pub(crate) fn utf16(text: &str) -> Vec<u8> {
-        "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect()
-    }
+    use super::*;
 
     #[test]
     fn a_text_is_the_same_in_every_encoding() {

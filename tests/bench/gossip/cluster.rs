@@ -13,9 +13,7 @@ use std::{
 
 use fizz::{
     gossip::{Epoch, Key, Keyring},
-    model::{
-        MonotonicTime, NodeId, NodeState, ObservedContainer, PublicKey, Random, RuntimeId, WallTime,
-    },
+    model::{NodeId, NodeState, ObservedContainer, PublicKey, Random, RuntimeId},
     node::{
         AdmitNodeRequest, ClusterConfig, Effect, Event, EventSubject, MeshConfig, Node, NodeView,
         Now, Request, RequestId,
@@ -26,13 +24,10 @@ use fizz::{
     swim::Config,
     topology::AddressLayout,
 };
+use fizz_testing::{MILLI, Micros, Network, NetworkEvent, VirtualCluster};
 
 use super::stream::{self, StreamMessage};
-use crate::{
-    goals::cpu_micros,
-    network::{Micros, Network, NetworkEvent},
-    runtime,
-};
+use crate::{goals::cpu_micros, runtime};
 
 /// The wall clock at the start, in milliseconds.
 const WALL_CLOCK_START: u64 = 1_790_000_000_000;
@@ -228,42 +223,6 @@ impl Cluster {
         Some(self.state(node)?.digest())
     }
 
-    /// Advances the virtual time.
-    pub(crate) fn advance(&mut self, micros: Micros) {
-        let until = self.network.now + micros;
-        while self.step(until) {}
-    }
-
-    /// Advances the virtual time until a condition holds. Returns the time, or `None` after `micros`.
-    pub(crate) fn advance_until(
-        &mut self,
-        micros: Micros,
-        condition: impl Fn(&Self) -> bool,
-    ) -> Option<Micros> {
-        let until = self.network.now + micros;
-        while !condition(self) {
-            if !self.step(until) {
-                return None;
-            }
-        }
-        Some(self.network.now)
-    }
-
-    /// Handles the next event. Returns whether there was one.
-    pub(crate) fn step(&mut self, until: Micros) -> bool {
-        let Some(event) = self.network.next(until) else { return false };
-        match event {
-            NetworkEvent::Wake(node) => self.handle(node, Event::Tick),
-            NetworkEvent::Packet { from, to, packet } => match packet {
-                Delivery::Datagram(bytes) => self.handle(to, Event::Datagram(address(from), bytes)),
-                Delivery::Committed => self.finish_commit(to),
-                Delivery::RuntimeEvent(event) => self.handle(to, event),
-                Delivery::Stream(message) => stream::receive(self, from, to, message),
-            },
-        }
-        true
-    }
-
     pub(crate) fn handle(&mut self, node: usize, event: Event) {
         let now = self.now();
         let Some(machine) = self.machines[node].as_mut() else { return };
@@ -283,7 +242,7 @@ impl Cluster {
         }
         self.start_commit(node);
         if let Some(wake_at) = next_wake {
-            self.network.schedule_wake(node, (wake_at.0 * 1_000).max(self.network.now));
+            self.network.schedule_wake(node, (wake_at.0 * MILLI).max(self.network.now()));
         }
     }
 
@@ -320,7 +279,7 @@ impl Cluster {
         } else if let Effect::Fetch(fetch) = effect {
             stream::fetch(self, node, fetch);
         } else if let Some(machine) = self.machines[node].as_mut() {
-            let wall = WallTime(WALL_CLOCK_START + self.network.now / 1_000);
+            let wall = self.network.clocks(WALL_CLOCK_START).wall;
             if let Some(event) = runtime::apply(&mut machine.containers, effect, wall) {
                 self.network.set_timer(node, Delivery::RuntimeEvent(event), OPERATION_TIME);
             }
@@ -330,7 +289,7 @@ impl Cluster {
     fn record_secrets(&mut self, node: usize, steps: &[StateUpdate]) {
         for write in steps.iter().flat_map(StateUpdate::writes) {
             if let Change::Secret(SecretPath::Registry(name), Some(_)) = &write.change {
-                self.secrets.entry((node, name.clone())).or_insert(self.network.now);
+                self.secrets.entry((node, name.clone())).or_insert(self.network.now());
             }
         }
     }
@@ -360,8 +319,7 @@ impl Cluster {
     }
 
     pub(crate) fn now(&self) -> Now {
-        let millis = self.network.now / 1_000;
-        Now { monotonic: MonotonicTime(millis), wall: WallTime(WALL_CLOCK_START + millis) }
+        self.network.clocks(WALL_CLOCK_START)
     }
 
     pub(crate) fn index_of(&self, id: NodeId) -> usize {
@@ -374,8 +332,7 @@ impl Cluster {
 
     /// Whether a node runs and can be reached from another.
     pub(crate) fn reaches(&self, from: usize, to: usize) -> bool {
-        let side = |node: usize| self.network.sides.get(&node).copied().unwrap_or(0);
-        self.machines[to].is_some() && side(from) == side(to)
+        self.machines[to].is_some() && self.network.partitions.connects(from, to)
     }
 
     fn node_record(&self, node: usize) -> NodeRecord {
@@ -392,6 +349,26 @@ impl Cluster {
             architecture: "x86_64".into(),
             kernel: "6.12.0-generic".into(),
             ..NodeRecord::without_machine_facts(name, NodeState::Alive, self.now().wall)
+        }
+    }
+}
+
+impl VirtualCluster for Cluster {
+    type Packet = Delivery;
+
+    fn network(&mut self) -> &mut Network<Delivery> {
+        &mut self.network
+    }
+
+    fn dispatch(&mut self, event: NetworkEvent<Delivery>) {
+        match event {
+            NetworkEvent::Wake(node) => self.handle(node, Event::Tick),
+            NetworkEvent::Packet { from, to, packet } => match packet {
+                Delivery::Datagram(bytes) => self.handle(to, Event::Datagram(address(from), bytes)),
+                Delivery::Committed => self.finish_commit(to),
+                Delivery::RuntimeEvent(event) => self.handle(to, event),
+                Delivery::Stream(message) => stream::receive(self, from, to, message),
+            },
         }
     }
 }

@@ -11,9 +11,9 @@ use fizz::{
         ClusterState, VersionVector, decode_write, encode_inventory, encode_vector, encode_write,
     },
 };
+use fizz_testing::Micros;
 
 use super::cluster::{Cluster, Delivery, writer_id};
-use crate::network::Micros;
 
 /// The size of a chunk of writes.
 const CHUNK_BYTES: usize = 64 << 10;

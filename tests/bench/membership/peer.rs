@@ -3,11 +3,10 @@
 
 use std::{num::NonZeroU32, time::Duration};
 
+use fizz_testing::{MILLI, Micros, Network, NetworkEvent, VirtualCluster};
 use foca::{Config, Foca, Identity, Member, Notification, PostcardCodec, Runtime, Timer};
 use rand::{SeedableRng, rngs::StdRng};
 use serde::{Deserialize, Serialize};
-
-use crate::network::{Micros, Network, NetworkEvent};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Id {
@@ -108,30 +107,20 @@ impl Cluster {
         self.focas[node] = None;
     }
 
-    pub(crate) fn advance(&mut self, micros: Micros) {
-        let until = self.network.now + micros;
-        while self.step(until) {}
-    }
-
     pub(crate) fn advance_until(
         &mut self,
         micros: Micros,
         condition: impl Fn(&Self) -> bool,
     ) -> Option<Micros> {
-        let until = self.network.now + micros;
         let mut last_check = 0;
-        loop {
+        self.step_until(micros, |cluster| {
             // The condition reads all members, which takes longer than a step.
-            if last_check + 10_000 < self.network.now {
-                last_check = self.network.now;
-                if condition(self) {
-                    return Some(self.network.now);
-                }
+            if cluster.network.now() <= last_check + 10 * MILLI {
+                return false;
             }
-            if !self.step(until) {
-                return None;
-            }
-        }
+            last_check = cluster.network.now();
+            condition(cluster)
+        })
     }
 
     /// Whether each running member knows all running members, and no others.
@@ -140,8 +129,28 @@ impl Cluster {
         self.focas.iter().flatten().all(|foca| foca.num_members() + 1 == running)
     }
 
-    fn step(&mut self, until: Micros) -> bool {
-        let Some(event) = self.network.next(until) else { return false };
+    fn apply_effects(&mut self, node: usize, effects: Effects) {
+        for (to, data) in effects.sends {
+            let bytes = data.len() as u64;
+            self.network.send(node, to.node as usize, Delivery::Packet(data), bytes);
+        }
+        for (timer, delay) in effects.timers {
+            self.network.set_timer(node, Delivery::Timer(timer), delay.as_micros() as u64);
+        }
+        let now = self.network.now();
+        self.downs.extend(effects.downs.iter().map(|down| (now, node, down.node as usize)));
+        self.rejoins += usize::from(effects.rejoins);
+    }
+}
+
+impl VirtualCluster for Cluster {
+    type Packet = Delivery;
+
+    fn network(&mut self) -> &mut Network<Delivery> {
+        &mut self.network
+    }
+
+    fn dispatch(&mut self, event: NetworkEvent<Delivery>) {
         if let NetworkEvent::Packet { to, packet, .. } = event
             && let Some(foca) = self.focas[to].as_mut()
         {
@@ -153,19 +162,5 @@ impl Cluster {
             };
             self.apply_effects(to, effects);
         }
-        true
-    }
-
-    fn apply_effects(&mut self, node: usize, effects: Effects) {
-        for (to, data) in effects.sends {
-            let bytes = data.len() as u64;
-            self.network.send(node, to.node as usize, Delivery::Packet(data), bytes);
-        }
-        for (timer, delay) in effects.timers {
-            self.network.set_timer(node, Delivery::Timer(timer), delay.as_micros() as u64);
-        }
-        let now = self.network.now;
-        self.downs.extend(effects.downs.iter().map(|down| (now, node, down.node as usize)));
-        self.rejoins += usize::from(effects.rejoins);
     }
 }

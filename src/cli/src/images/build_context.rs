@@ -430,8 +430,7 @@ mod tests {
     fn an_ignore_file_may_be_utf_16_and_only_its_comments_may_be_invalid_utf_8() {
         let root = directory("encodings");
         let path = root.join(DOCKERIGNORE);
-        let utf16 = "\u{feff}**.env\r\n".encode_utf16().flat_map(u16::to_le_bytes);
-        fs::write(&path, utf16.collect::<Vec<u8>>()).unwrap();
+        fs::write(&path, fizz_testing::utf16("**.env\r\n")).unwrap();
         assert!(read_ignore(&path).unwrap().excludes("config/prod.env"));
         fs::write(&path, b"# K\xfcche\n**.env\n").unwrap();
         assert!(read_ignore(&path).unwrap().excludes("config/prod.env"));

@@ -50,7 +50,7 @@ fn a_byte_order_mark_and_carriage_returns_are_no_content() {
     let root = &parse_valid("\u{feff}a: x\r\nb:\r\n  - y\r\n")[0];
     assert_eq!(text_at(root, &["a"]), Some("x"));
     let mut problems = Problems::default();
-    let utf16 = text::tests::utf16("a: ü\n");
+    let utf16 = fizz_testing::utf16("a: ü\n");
     let documents = parse(&utf16, SourceId(0), &mut problems).unwrap();
     assert_eq!(text_at(&documents[0], &["a"]), Some("ü"));
 }

@@ -190,8 +190,8 @@ fn a_key_without_a_value_sets_nothing() {
 
 #[test]
 fn common_text_encodings_are_accepted() {
-    let utf16 = "\u{feff}node:\r\n  name: cellar\r\n".encode_utf16().flat_map(u16::to_le_bytes);
-    let file = parse_file(utf16.collect::<Vec<u8>>(), "config.yaml").unwrap();
+    let utf16 = fizz_testing::utf16("node:\r\n  name: cellar\r\n");
+    let file = parse_file(utf16, "config.yaml").unwrap();
     assert_eq!(file.node.name.unwrap().as_str(), "cellar");
     let error = parse_file(b"node:\n# B\xfcro\n", "config.yaml").unwrap_err().to_string();
     assert!(error.starts_with("config.yaml:2:4: this is not valid UTF-8"), "{error}");

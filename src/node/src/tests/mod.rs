@@ -25,8 +25,12 @@ mod volumes;
 mod dependencies;
 mod health_checks;
 mod harness;
+#[path = "../../../../tests/sim/runtime.rs"]
+mod runtime;
 
 use proptest::prelude::ProptestConfig;
+
+use crate as node;
 
 /// The configuration for a test whose cases are long scenarios: the usual number of cases, divided by `divisor`.
 /// `PROPTEST_CASES` sets the usual number. The macro of proptest would not divide that.

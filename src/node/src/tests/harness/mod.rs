@@ -300,25 +300,12 @@ impl Harness {
         );
         let pinned_image =
             launch.image.clone().filter(|image| !self.removed_images.contains(image));
-        let image = ImageId(format!("sha256:{}", launch.spec.image).into());
-        let image = pinned_image.unwrap_or(image);
+        let created = super::runtime::created_container(id.clone(), launch, self.now.wall);
         let observed = ObservedContainer {
-            command: String::new(),
-            runtime_id: id.clone(),
             name,
-            container: launch.container,
-            project: launch.service.project.clone(),
-            service: launch.service.service.clone(),
-            slot: launch.slot,
-            template_hash: launch.template_hash,
-            one_off: launch.one_off,
-            image,
-            state: RuntimeState::Created,
-            created: self.now.wall,
-            addresses: BTreeMap::new(),
-            networks: None,
-            ports: vec![],
+            image: pinned_image.unwrap_or(created.image),
             namespace_owners: launch.namespace_owners.iter().map(|(_, id)| id.clone()).collect(),
+            ..created
         };
         self.containers.insert(id.clone(), observed);
         self.images.insert(id.clone(), launch.spec.image.clone());

@@ -13,14 +13,15 @@ use fizz_cluster::{
     swim::Config,
 };
 use fizz_model::{
-    ContainerId, ContainerState, ImageId, MonotonicTime, NodeId, NodeState, ObservedContainer,
-    Random, RuntimeId, RuntimeState, WallTime, spec::HealthTest,
+    ContainerState, NodeId, NodeState, ObservedContainer, Random, RuntimeId, RuntimeState,
+    WallTime, spec::HealthTest,
 };
+use fizz_testing::{MILLI, Partitions, Queue, SECOND};
 use serde_json::{Value, json};
 
 use crate::{
-    ClusterConfig, DeployRequest, Effect, Event, Fetch, HealthCheckResult, Launch, Node,
-    NodeInventory, NodeView, Now, Observation, Request, RequestId,
+    ClusterConfig, DeployRequest, Effect, Event, Fetch, HealthCheckResult, Node, NodeInventory,
+    NodeView, Now, Request, RequestId, tests::runtime,
 };
 
 /// The latency of a datagram, in milliseconds.
@@ -33,12 +34,12 @@ const REFUSED_REQUEST: RequestId = RequestId(2);
 
 pub(super) struct Cluster {
     last_refusal: Option<String>,
-    now: Now,
+    /// The wall clock at the virtual time zero, in milliseconds.
+    wall_start_ms: u64,
     machines: Vec<Machine>,
-    /// The events to deliver: by time and number, with the machine's index and the id of its run.
-    pending_events: BTreeMap<(u64, u64), (usize, u32, Event)>,
-    event_count: u64,
-    partition: BTreeSet<usize>,
+    /// The events to deliver, each with the machine's index and the id of its run.
+    queue: Queue<(usize, u32, Event)>,
+    partitions: Partitions,
     stops_hang: bool,
     start_count: u32,
     kill_count: u32,
@@ -87,7 +88,8 @@ fn record(index: usize) -> NodeRecord {
 impl Cluster {
     /// A cluster of this many nodes.
     pub(super) fn new(nodes: usize) -> Self {
-        let now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
+        let (queue, wall_start_ms) = (Queue::starting_at(SECOND), 999_000);
+        let now = queue.clocks(wall_start_ms);
         let id = |index: usize| NodeId((index as u128 + 1) << 96 | 7 << (index * 3));
         let mut states = vec![];
         let mut writes = vec![];
@@ -115,11 +117,10 @@ impl Cluster {
             }
         };
         let mut cluster = Self {
-            now,
+            wall_start_ms,
             machines: states.into_iter().enumerate().map(machine).collect(),
-            pending_events: BTreeMap::new(),
-            event_count: 0,
-            partition: BTreeSet::new(),
+            queue,
+            partitions: Partitions::default(),
             stops_hang: false,
             start_count: 0,
             kill_count: 0,
@@ -163,7 +164,8 @@ impl Cluster {
 
     /// Partitions these nodes from the others. Replaces an earlier partition.
     pub(super) fn partition(&mut self, nodes: &[usize]) {
-        self.partition = nodes.iter().copied().collect();
+        self.heal();
+        self.partitions.split(self.machines.len(), |index| nodes.contains(&index));
     }
 
     /// From now on, datagrams have an additional random delay of less than `delay` milliseconds, and one in 20 is lost.
@@ -172,13 +174,13 @@ impl Cluster {
     }
 
     pub(super) fn heal(&mut self) {
-        self.partition.clear();
+        self.partitions.heal();
     }
 
     /// Turns off a machine, which ends all its containers.
     pub(super) fn power_off(&mut self, index: usize) {
         self.stop_daemon(index);
-        let finished_at = self.now.wall;
+        let finished_at = self.wall();
         for container in self.machines[index].containers.values_mut() {
             container.state = RuntimeState::Exited { code: 255, oom_killed: false, finished_at };
         }
@@ -234,7 +236,7 @@ impl Cluster {
 
     /// Advances the wall clocks of all machines.
     pub(super) fn advance_days(&mut self, days: u64) {
-        self.now.wall.0 += days * 24 * 3_600_000;
+        self.wall_start_ms += days * 24 * 3_600_000;
     }
 
     /// Sets how many containers may run at once. The default is 1.
@@ -265,14 +267,14 @@ impl Cluster {
 
     /// Ends the containers of a machine with exit code 0.
     pub(super) fn complete_containers(&mut self, index: usize) {
-        let finished_at = self.now.wall;
+        let finished_at = self.wall();
         let mut completed = vec![];
         for container in self.machines[index].containers.values_mut() {
             container.state = RuntimeState::Exited { code: 0, oom_killed: false, finished_at };
             completed.push(container.container);
         }
         for container in completed {
-            let observation = self.observation(index, container);
+            let observation = runtime::observe(&self.machines[index].containers, container);
             self.handle_event(index, Event::ContainerObserved(container, observation));
         }
     }
@@ -280,13 +282,10 @@ impl Cluster {
     /// Adds the record of a node that has not joined yet, as the restore of a backup does.
     pub(super) fn add_expected_node(&mut self, index: usize, name: &str) {
         self.stop_daemon(index);
-        let saved = NodeRecord::without_machine_facts(
-            name.parse().unwrap(),
-            NodeState::Left,
-            self.now.wall,
-        );
+        let now = self.wall();
+        let saved = NodeRecord::without_machine_facts(name.parse().unwrap(), NodeState::Left, now);
         let change = Change::Node(NodeId(u128::MAX), Some(Arc::new(saved)));
-        drop(self.machines[index].state.write(change, self.now.wall));
+        drop(self.machines[index].state.write(change, now));
         self.boot(index);
     }
 
@@ -321,7 +320,7 @@ impl Cluster {
     }
 
     pub(super) fn wall(&self) -> WallTime {
-        self.now.wall
+        self.now().wall
     }
 
     /// The encoding version that each running node writes.
@@ -421,41 +420,32 @@ impl Cluster {
 
     /// Advances the time, and handles all events until then. Checks that not too many containers run at any time.
     pub(super) fn advance(&mut self, millis: u64) {
-        let end = self.now.monotonic.0 + millis;
+        let end = self.queue.now + millis * MILLI;
         loop {
             let wakes = self.machines.iter().enumerate().filter_map(|(index, machine)| {
-                let due = machine.node.as_ref()?.next_wake()?;
-                Some((due.0.max(self.now.monotonic.0 + 1), index))
+                let due = machine.node.as_ref()?.next_wake()?.0.saturating_mul(MILLI);
+                Some((due.max(self.queue.now + MILLI), index))
             });
-            let wake = wakes.min();
-            let next_event = self.pending_events.keys().next().copied();
-            let due = next_event.map(|(due, _)| due).into_iter().chain(wake.map(|(due, _)| due));
-            let Some(due) = due.min().filter(|due| *due <= end) else { break };
-            self.set_moment(due);
-            let due_event = next_event.filter(|key| key.0 <= due);
-            match due_event.and_then(|key| self.pending_events.remove(&key)) {
-                Some((index, run_id, event)) if self.machines[index].run_id == run_id => {
+            let wake = wakes.min().filter(|(due, _)| *due <= end);
+            match (self.queue.next(wake.map_or(end, |(due, _)| due)), wake) {
+                (Some((index, run_id, event)), _) if self.machines[index].run_id == run_id => {
                     self.handle_event(index, event);
                 }
-                Some(_) => {}
-                None => {
-                    if let Some((_, index)) = wake {
-                        self.handle_event(index, Event::Tick);
-                    }
-                }
+                (Some(_), _) => {}
+                (None, Some((_, index))) => self.handle_event(index, Event::Tick),
+                (None, None) => return,
             }
-            let running = self.running();
-            assert!(running.len() <= self.running_max, "too many run at {due}: {running:?}");
+            let (running, time) = (self.running(), self.queue.now / MILLI);
+            assert!(running.len() <= self.running_max, "too many run at {time}: {running:?}");
         }
-        self.set_moment(end);
     }
 
-    fn set_moment(&mut self, millis: u64) {
-        self.now.wall.0 += millis - self.now.monotonic.0;
-        self.now.monotonic.0 = millis;
+    fn now(&self) -> Now {
+        self.queue.clocks(self.wall_start_ms)
     }
 
     fn boot_daemon(&mut self, index: usize, runtime_delay: u64) {
+        let now = self.now();
         let machine = &mut self.machines[index];
         let keys = machine.keys.clone();
         let config =
@@ -466,7 +456,7 @@ impl Cluster {
         let startup_record = NodeRecord { labels, version, ..record(index) };
         let state = machine.state.clone().with_encoding_version_max(machine.encoding_version_max);
         let node = Node::new(machine.id, startup_record, state, seed);
-        machine.node = Some(node.with_cluster(config, self.now));
+        machine.node = Some(node.with_cluster(config, now));
         machine.persisted_groups = 0;
         let containers = machine.containers.values().cloned().collect();
         let runtime_found = Event::RuntimeFound("docker 1".into());
@@ -488,14 +478,14 @@ impl Cluster {
     }
 
     fn schedule(&mut self, delay: u64, index: usize, event: Event) {
-        self.event_count += 1;
-        let key = (self.now.monotonic.0 + delay, self.event_count);
-        self.pending_events.insert(key, (index, self.machines[index].run_id, event));
+        let run_id = self.machines[index].run_id;
+        self.queue.schedule(self.queue.now + delay * MILLI, (index, run_id, event));
     }
 
     fn handle_event(&mut self, index: usize, event: Event) {
+        let now = self.now();
         let Some(node) = &mut self.machines[index].node else { return };
-        for effect in node.handle(event, self.now) {
+        for effect in node.handle(event, now) {
             self.carry_out(index, effect);
         }
     }
@@ -521,7 +511,7 @@ impl Cluster {
             Effect::Send { to, datagram, once_durable } => {
                 let receiver =
                     (0..self.machines.len()).find(|other| address(*other) == to).unwrap();
-                if self.partition.contains(&index) == self.partition.contains(&receiver) {
+                if self.partitions.reaches(index, receiver) {
                     let commit_delay = if once_durable { self.commit_delay } else { 0 };
                     let Some(delay) = self.datagram_delay() else { return };
                     let event = Event::Datagram(address(index), datagram);
@@ -536,35 +526,27 @@ impl Cluster {
             | Effect::RotateKey
             | Effect::FetchLockKey(_)
             | Effect::SetSecretsKey(_) => unreachable!(),
-            Effect::Launch(launch) | Effect::Start(launch) | Effect::ReconnectNetworks(launch) => {
-                self.launch(index, &launch);
+            Effect::Launch(ref launch)
+            | Effect::Start(ref launch)
+            | Effect::ReconnectNetworks(ref launch) => {
+                self.start_count += u32::from(!launch.no_start);
+                self.run_operation(index, effect);
             }
             Effect::Stop { .. } if self.stops_hang => {}
-            Effect::Stop { container, .. } => {
-                self.exit_container(index, container);
-                self.finish_operation(index, container);
-            }
             Effect::Signal { container, .. } => {
                 self.kill_count += 1;
-                self.exit_container(index, container);
-                let observation = self.observation(index, container);
-                self.schedule(1, index, Event::ContainerObserved(container, observation));
+                let now = self.wall();
+                runtime::stop(&mut self.machines[index].containers, container, now);
+                self.run_operation(index, effect);
             }
-            Effect::Remove { container, .. } => {
-                self.machines[index].containers.retain(|_, other| other.container != container);
-                self.finish_operation(index, container);
-            }
-            Effect::TearDown { project, .. } => {
-                self.schedule(1, index, Event::TornDown(project, Ok(())));
-            }
+            Effect::Stop { .. }
+            | Effect::Remove { .. }
+            | Effect::TearDown { .. }
+            | Effect::Inspect(..) => self.run_operation(index, effect),
             Effect::Probe { container, test, .. } => {
                 let passed = test == HealthTest::Shell("true".into());
                 let result = HealthCheckResult { passed, output: "checked".into() };
                 self.schedule(CHECK_DURATION, index, Event::HealthChecked(container, Some(result)));
-            }
-            Effect::Inspect(container, _) => {
-                let observation = self.observation(index, container);
-                self.schedule(1, index, Event::ContainerObserved(container, observation));
             }
         }
     }
@@ -577,11 +559,11 @@ impl Cluster {
 
     fn fetch(&mut self, index: usize, fetch: Fetch) {
         let sender = self.machines.iter().position(|machine| machine.id == fetch.from).unwrap();
-        let is_partitioned = self.partition.contains(&index) != self.partition.contains(&sender);
+        let is_connected = self.partitions.connects(index, sender);
         let state = self.machines[sender]
             .node
             .as_ref()
-            .filter(|_| !is_partitioned)
+            .filter(|_| is_connected)
             .map(|node| node.state().clone());
         let fetched = state.map(|state| {
             let writes = state.delta_since(&fetch.version_vector).collect();
@@ -591,60 +573,10 @@ impl Cluster {
         self.schedule(LATENCY, index, Event::FetchEnded(fetch.from, fetched));
     }
 
-    fn launch(&mut self, index: usize, launch: &Launch) {
-        let id = RuntimeId(launch.container.to_string().into());
-        let now = self.now.wall;
-        let containers = &mut self.machines[index].containers;
-        let container =
-            containers.entry(id.clone()).or_insert_with(|| created_container(id, launch, now));
-        if !launch.no_start {
-            container.state = RuntimeState::Running { started_at: now, paused: false };
-            self.start_count += 1;
-        }
-        self.finish_operation(index, launch.container);
-    }
-
-    fn exit_container(&mut self, index: usize, container: ContainerId) {
-        let finished_at = self.now.wall;
-        for container in self.machines[index]
-            .containers
-            .values_mut()
-            .filter(|observed| observed.container == container)
-        {
-            container.state = RuntimeState::Exited { code: 143, oom_killed: false, finished_at };
-        }
-    }
-
-    fn finish_operation(&mut self, index: usize, container: ContainerId) {
-        let observation = self.observation(index, container);
-        self.schedule(1, index, Event::OperationFinished(container, Ok(()), Some(observation)));
-    }
-
-    fn observation(&self, index: usize, container: ContainerId) -> Observation {
-        let mut containers = self.machines[index].containers.values();
-        let container =
-            containers.find(|observed| observed.container == container).cloned().map(Box::new);
-        Observation { container, image_health: None }
-    }
-}
-
-fn created_container(id: RuntimeId, launch: &Launch, now: WallTime) -> ObservedContainer {
-    ObservedContainer {
-        command: String::new(),
-        runtime_id: id,
-        name: launch.name.to_string(),
-        container: launch.container,
-        project: launch.service.project.clone(),
-        service: launch.service.service.clone(),
-        slot: launch.slot,
-        template_hash: launch.template_hash,
-        one_off: launch.one_off,
-        image: ImageId(format!("sha256:{}", launch.spec.image).into()),
-        state: RuntimeState::Created,
-        created: now,
-        addresses: BTreeMap::new(),
-        networks: None,
-        ports: vec![],
-        namespace_owners: vec![],
+    /// Lets a machine's runtime carry out an effect. The node gets the result a millisecond later.
+    fn run_operation(&mut self, index: usize, effect: Effect) {
+        let now = self.wall();
+        let result = runtime::apply(&mut self.machines[index].containers, effect, now).unwrap();
+        self.schedule(1, index, result);
     }
 }

@@ -1,12 +1,16 @@
-//! The event queue of the simulation, sorted by time.
+//! Virtual time: a queue of events, sorted by time, and the clock that follows it.
 
 use std::{cmp::Reverse, collections::BinaryHeap};
 
-/// Microseconds of virtual time.
-pub(crate) type Micros = u64;
+use fizz_model::{MonotonicTime, Now, WallTime};
 
-pub(crate) const MILLI: Micros = 1_000;
-pub(crate) const SECOND: Micros = 1_000_000;
+/// Microseconds of virtual time.
+pub type Micros = u64;
+
+/// One millisecond.
+pub const MILLI: Micros = 1_000;
+/// One second.
+pub const SECOND: Micros = 1_000_000;
 
 struct QueuedEvent<T> {
     time: Micros,
@@ -16,8 +20,9 @@ struct QueuedEvent<T> {
 }
 
 /// The scheduled events, and the virtual time.
-pub(crate) struct Queue<T> {
-    pub(crate) now: Micros,
+pub struct Queue<T> {
+    /// The virtual time.
+    pub now: Micros,
     heap: BinaryHeap<Reverse<QueuedEvent<T>>>,
     order: u64,
 }
@@ -43,18 +48,25 @@ impl<T> Ord for QueuedEvent<T> {
 }
 
 impl<T> Queue<T> {
-    pub(crate) fn new() -> Self {
-        Self { now: 0, heap: BinaryHeap::new(), order: 0 }
+    /// An empty queue whose clock shows this time.
+    pub fn starting_at(now: Micros) -> Self {
+        Self { now, heap: BinaryHeap::new(), order: 0 }
+    }
+
+    /// The time as a node reads it, if its wall clock showed `wall_start_ms` at the virtual time zero.
+    pub fn clocks(&self, wall_start_ms: u64) -> Now {
+        let millis = self.now / MILLI;
+        Now { monotonic: MonotonicTime(millis), wall: WallTime(wall_start_ms + millis) }
     }
 
     /// Schedules an event. If its time has passed, it is due now.
-    pub(crate) fn schedule(&mut self, time: Micros, event: T) {
+    pub fn schedule(&mut self, time: Micros, event: T) {
         self.order += 1;
         self.heap.push(Reverse(QueuedEvent { time: time.max(self.now), order: self.order, event }));
     }
 
     /// The next event up to a time. The clock advances to the event, or to that time.
-    pub(crate) fn next(&mut self, until: Micros) -> Option<T> {
+    pub fn next(&mut self, until: Micros) -> Option<T> {
         if self.heap.peek().is_none_or(|first| until < first.0.time) {
             self.now = until;
             return None;
