@@ -6,6 +6,7 @@
 //! the whole `Cluster`. `Common` routes need no project, and `Filtered` ones show only the token's projects. `wire` has
 //! the JSON types.
 
+mod admission;
 mod archive;
 mod certificates;
 mod cluster;

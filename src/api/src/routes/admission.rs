@@ -1,0 +1,152 @@
+//! Admits a deployment: checks it against the client's rights and this machine, and passes it to the node.
+//!
+//! A client whose access token was not created with `--trusted` is *confined*: its containers must not reach beyond
+//! their project, to the node or to other projects. Each place where they would is a *violation*.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use fizz_model::{
+    ProjectName,
+    spec::{ProjectSpec, is_node_local_volume},
+};
+use fizz_node::{
+    DeployRequest, FieldError, ParsedCompose, Request, Response as NodeResponse,
+    pin_secret_versions, standby_copy_warning,
+};
+use fizz_wire as wire;
+use serde_json::Value;
+use tokio::time::timeout;
+
+use super::{
+    compose_checks, existing_volumes::ExistingVolumes, http_checks, networks, preflight, volumes,
+};
+use crate::{
+    app::App,
+    confinement::{self, Trust},
+    problem::{ApiError, ApiResult},
+    render,
+};
+
+/// How long the runtime may take to list its resources. After that a deployment continues without them, as its
+/// containers may run on other nodes.
+const RUNTIME_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Checks a deployment, and has the node plan it and, unless it is a dry run, apply it. With `adopt`, which the caller
+/// allows only to trusted clients, it replaces containers of Docker Compose.
+pub(super) async fn deploy(
+    app: &App,
+    trust: Trust,
+    project: &ProjectName,
+    mut request: DeployRequest,
+    adopt: bool,
+) -> ApiResult<wire::Deployed> {
+    let dry_run = request.dry_run;
+    let state = &app.backend.view().state;
+    pin_secret_versions(state, project, &mut request.model, &request.secrets);
+    let routes_warning = http_checks::leave_out_derived_routes(state, &mut request.model);
+    // If the model cannot be parsed, the node reports that together with all other errors.
+    let parsed_compose = ParsedCompose::parse(&request.model).ok().map(Arc::new);
+    let spec = parsed_compose.as_ref().map(|parsed_compose| &parsed_compose.project);
+    let violations = match trust {
+        Trust::Trusted => Vec::new(),
+        Trust::Confined => find_violations(app, project, &request, spec).await?,
+    };
+    if parsed_compose.is_some() {
+        request.model = Value::Null;
+    }
+    request.parsed_compose = parsed_compose.clone();
+    let (mut warnings, mut existing) = (vec![], ExistingVolumes::default());
+    if let Some(spec) = spec {
+        existing = add_what_nodes_have(app, spec, &mut request).await;
+        warnings = compose_checks::check(app, spec, &mut request, adopt).await?;
+    }
+    let has_runtime = request.taken_ports_and_names.is_some();
+    let event = app.backend.events.last();
+    let new_networks = if dry_run { vec![] } else { networks::create(app, &request).await? };
+    let response = app.send_request(Request::Deploy(Box::new(request))).await;
+    if let Err(ApiError::Refused(_)) = response {
+        // The networks belong to no deployment yet, so `fizz down` would not remove them.
+        networks::remove(app, &new_networks).await;
+    }
+    let NodeResponse::Planned(mut planned) = response? else {
+        return Err(ApiError::Internal("the node did not return a plan".into()));
+    };
+    // The preflight checks that this machine has what the project needs. After violations it is skipped: its errors
+    // would reveal resources outside the project.
+    if let Some(spec) = spec.filter(|_| dry_run && has_runtime && violations.is_empty()) {
+        let errors = preflight::check(app, spec, &planned).await;
+        planned.errors.extend(errors);
+    }
+    if let Some(spec) = spec.filter(|_| violations.is_empty()) {
+        warnings.extend(http_checks::warnings(app, spec).await);
+    }
+    // About standby copies, which volumes can have on other nodes for failover.
+    warnings.extend(spec.and_then(|spec| standby_copy_warning(state, spec)));
+    // After violations, the data may be that of other projects.
+    let other_options =
+        spec.filter(|_| violations.is_empty()).map(|spec| existing.with_other_options(spec));
+    planned.data.retain(|_| violations.is_empty());
+    planned.errors.extend(violations);
+    let version = planned.version;
+    let mut plan = render::plan(&app.backend.view(), project.to_string(), *planned);
+    plan.data.extend(other_options.into_iter().flatten());
+    plan.warnings = routes_warning.into_iter().chain(warnings).map(render::plan_error).collect();
+    Ok(wire::Deployed { version, plan, event })
+}
+
+/// Adds to a request the volumes that exist already, and the host ports and container names that programs other than
+/// Fizz use on this machine.
+async fn add_what_nodes_have(
+    app: &App,
+    spec: &ProjectSpec,
+    request: &mut DeployRequest,
+) -> ExistingVolumes {
+    let (taken, external, existing) = tokio::join!(
+        timeout(RUNTIME_TIMEOUT, (app.backend.taken_ports_and_names)(spec.clone())),
+        timeout(RUNTIME_TIMEOUT, external_volumes(app, spec)),
+        ExistingVolumes::find(app, spec),
+    );
+    request.taken_ports_and_names = taken.ok().and_then(Result::ok);
+    request.external_volumes = external.unwrap_or_default();
+    request.existing_volumes = existing.nodes_by_name();
+    request.sees_other_projects = app.projects.is_all();
+    existing
+}
+
+/// Finds the places where a deployment reaches beyond its project. Unless it is only planned, it is refused if there
+/// are any.
+async fn find_violations(
+    app: &App,
+    project: &ProjectName,
+    request: &DeployRequest,
+    spec: Option<&Arc<ProjectSpec>>,
+) -> ApiResult<Vec<FieldError>> {
+    let existing = volumes::existing_names(app, project).await;
+    let mut problems =
+        confinement::check_deploy(project, request, spec.map(AsRef::as_ref), &existing);
+    if let Some(spec) = spec.filter(|_| !problems.has_errors()) {
+        problems = http_checks::port_violations(app, spec);
+    }
+    if !problems.has_errors() {
+        confinement::require_confined_project(&app.backend.view().state, project)?;
+    } else if !request.dry_run {
+        confinement::refuse_violations("the model", &problems)?;
+    }
+    Ok(problems.sorted().into_iter().map(confinement::field_error).collect())
+}
+
+/// The project's external volumes whose data is only on this machine. The runtime is asked, as volumes may have been
+/// created since the daemon last listed them.
+async fn external_volumes(app: &App, project: &ProjectSpec) -> BTreeSet<String> {
+    let external = project.volumes.values().filter(|volume| volume.external);
+    let external: BTreeSet<&str> = external.map(|volume| volume.name.as_str()).collect();
+    if external.is_empty() {
+        return BTreeSet::new();
+    }
+    let volumes = app.backend.runtime.volumes(None).await.unwrap_or_default();
+    let local = volumes.into_iter().filter(|volume| {
+        external.contains(volume.name.as_str())
+            && is_node_local_volume(Some(&volume.driver), &volume.options)
+    });
+    local.map(|volume| volume.name).collect()
+}
