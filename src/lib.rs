@@ -18,6 +18,7 @@ pub use fizz_scheduler as scheduler;
 pub use fizz_api as api;
 pub use fizz_certificates as certificates;
 pub use fizz_cli as cli;
+pub use fizz_client as client;
 pub use fizz_daemon as daemon;
 pub use fizz_io::early_response;
 pub use fizz_network as network;

@@ -26,11 +26,11 @@ const PURE_CRATES: &[&str] =
 /// Files of the other crates that only decide and leave input and output to other files. The rules of pure crates apply
 /// to them.
 const PURE_FILES: &[&str] = &[
-    "src/cli/src/context/address.rs",
-    "src/cli/src/context/certificate.rs",
-    "src/cli/src/context/choice.rs",
-    "src/cli/src/context/file.rs",
-    "src/cli/src/context/ssh.rs",
+    "src/client/src/context/address.rs",
+    "src/client/src/context/certificate.rs",
+    "src/client/src/context/choice.rs",
+    "src/client/src/context/file.rs",
+    "src/client/src/context/ssh.rs",
     "src/daemon/src/backup/collect.rs",
     "src/daemon/src/backup/data.rs",
     "src/daemon/src/backup/restore.rs",

@@ -5,17 +5,19 @@ use std::{collections::BTreeSet, time::Duration};
 
 use clap::{Arg, ArgMatches, Args};
 use clap_complete::Shell;
+use fizz_client::{
+    Client, Route,
+    context::{file::DEFAULT_CONTEXT, store::ContextStore},
+    project::{self, LocalFiles},
+};
 use fizz_compose::{LoadOptions, init, load, tree};
 use fizz_wire::{Deployment, Node};
 
 use super::{
-    client::{Client, Route},
-    context::{file::DEFAULT_CONTEXT, store::ContextStore},
     error::CliError,
     globals::{Globals, globals_after_command},
     invocation::Invocation,
 };
-use crate::projects::{deployments, local_files::LocalFiles, project};
 
 /// How long the collection of names may take, as the user waits for it.
 const NAMES_TIMEOUT: Duration = Duration::from_secs(1);
@@ -95,7 +97,7 @@ fn script(clap_command: &clap::Command, shell: Shell) -> String {
 /// `fizz complete-names`: the candidates for the last word, one per line. After any error there are none.
 pub(super) async fn names(invocation: &Invocation, args: NamesArgs) -> Result<(), CliError> {
     let Some(cursor) = Cursor::find(&invocation.clap_command, args.words) else { return Ok(()) };
-    let client = Client::non_interactive(&cursor.globals);
+    let client = cursor.globals.client(None);
     let names = tokio::time::timeout(NAMES_TIMEOUT, cursor.names(&client)).await;
     let names = names.unwrap_or_default();
     names
@@ -199,24 +201,24 @@ impl Cursor {
     /// those of the files.
     async fn services(&self, client: &Client) -> BTreeSet<String> {
         if !COMPOSE_FILE_COMMANDS.contains(&self.command.as_str())
-            && let Ok(project) = project::name(&self.globals)
+            && let Ok(project) = project::name(&self.globals.project_options())
+            && let Ok(Some(deployment)) = client.deployment(&project).await
         {
-            let route = Route::new(&["deployments", &project]);
-            if let Ok(Some(deployment)) = deployments::get_optional(client, &route).await {
-                let names = deployment.services.into_iter().map(|service| service.name);
-                let is_offered = |name: &String| {
-                    INIT_CONTAINER_COMMANDS.contains(&self.command.as_str())
-                        || init::service_of(name).is_none()
-                };
-                return names.filter(is_offered).collect();
-            }
+            let names = deployment.services.into_iter().map(|service| service.name);
+            let is_offered = |name: &String| {
+                INIT_CONTAINER_COMMANDS.contains(&self.command.as_str())
+                    || init::service_of(name).is_none()
+            };
+            return names.filter(is_offered).collect();
         }
         self.names_in_files(|name, _| vec![name.to_owned()])
     }
 
     /// The names that a function returns for the services of the Compose files, in all profiles.
     fn names_in_files(&self, names: impl Fn(&str, &tree::Node) -> Vec<String>) -> BTreeSet<String> {
-        let Ok(mut request) = project::load_request(&self.globals) else { return BTreeSet::new() };
+        let Ok(mut request) = project::load_request(&self.globals.project_options()) else {
+            return BTreeSet::new();
+        };
         request.options = LoadOptions {
             check_consistency: false,
             resolve_environment: false,

@@ -1,11 +1,14 @@
 //! The global options, which every command accepts. They may stand before or after the command.
 
 use clap::{ArgMatches, Args};
-
-use super::{
+use fizz_client::{
+    Client, Notifier, ProjectOptions,
     context::choice::{
         CONTEXT_VARIABLE, DaemonChoice, DaemonOptions, HOST_VARIABLE, choose_daemon,
     },
+};
+
+use super::{
     error::CliError,
     output::{Ansi, ProgressMode},
 };
@@ -60,6 +63,24 @@ impl Globals {
         self.strict |= later.strict;
         self.ansi = later.ansi.or(self.ansi);
         self.progress = later.progress.or(self.progress);
+    }
+
+    /// The options that select the project.
+    pub(super) fn project_options(&self) -> ProjectOptions {
+        ProjectOptions {
+            files: self.file.clone(),
+            env_files: self.env_file.clone(),
+            profiles: self.profile.clone(),
+            project_name: self.project_name.clone(),
+            project_directory: self.project_directory.clone(),
+            strict: self.strict,
+        }
+    }
+
+    /// The client of the selected daemon. Many commands need no daemon, so only a request reports an invalid selection.
+    pub(super) fn client(&self, notifier: Option<Notifier>) -> Client {
+        let client = self.daemon_choice().and_then(|choice| Client::new(&choice, notifier.clone()));
+        client.unwrap_or_else(|error| Client::unavailable(&error, notifier))
     }
 
     /// The daemon that these options select, or else the environment.

@@ -1,7 +1,10 @@
 //! What each command gets from the command line.
 
-use super::{client::Client, error::CliError, globals::Globals, output::Output};
-use crate::projects::project;
+use fizz_client::{Client, Project, error::problem_lines, project};
+
+use std::collections::BTreeMap;
+
+use super::{error::CliError, globals::Globals, output::Output};
 
 /// One run of `fizz`: its global options, its output and its client.
 #[derive(Debug)]
@@ -19,6 +22,25 @@ pub(super) struct Invocation {
 impl Invocation {
     /// The name of the project to which the command applies.
     pub(super) fn project_name(&self) -> Result<String, CliError> {
-        project::name(&self.globals)
+        project::name(&self.globals.project_options())
+    }
+
+    /// Loads the project's files, and prints their warnings. `services` activate their own profiles.
+    pub(super) fn load_project(&self, services: &[String]) -> Result<Project, CliError> {
+        self.load_scaled_project(services, BTreeMap::new())
+    }
+
+    /// The same with other numbers of replicas, by service.
+    pub(super) fn load_scaled_project(
+        &self,
+        services: &[String],
+        scale: BTreeMap<String, u32>,
+    ) -> Result<Project, CliError> {
+        let project = Project::load(&self.globals.project_options(), services, scale)?;
+        let warnings = problem_lines(&project.warnings);
+        if !warnings.is_empty() {
+            self.output.note(&warnings);
+        }
+        Ok(project)
     }
 }

@@ -1,9 +1,6 @@
-//! The command line. It is a client of the daemon's HTTP API. Of the rest of Fizz it uses only the shared types in
-//! `model` and the loader of Compose files.
+//! The command line. It adds options, prompts and printing to `fizz_client`, the client of the daemon's HTTP API.
 
 mod args;
-mod atomic_file;
-mod client;
 mod cluster;
 mod completion;
 mod containers;
@@ -28,7 +25,6 @@ use std::{ffi::OsString, path::PathBuf, process::ExitCode};
 use args::Command;
 pub use args::command;
 use clap::error::ErrorKind;
-use client::Client;
 pub use cluster::doctor::Examine;
 use error::CliError;
 use futures_util::future::LocalBoxFuture;
@@ -95,7 +91,7 @@ pub fn invoke<D: clap::Args>(
         Ok(()) => 0,
         Err(error) => {
             output.error(&error);
-            error.status()
+            error::exit_status(&error)
         }
     };
     MainAction::Done(ExitCode::from(status))
@@ -109,7 +105,7 @@ fn run_command<D: clap::Args>(
     command: Command<D>,
     examine: Examine<D>,
 ) -> Result<(), CliError> {
-    let client = Client::from_globals(&globals, output);
+    let client = globals.client(Some(output.notifier()));
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.map_err(CliError::io("can't start"))?;

@@ -1,11 +1,11 @@
 //! `fizz version`: the versions of this command and of the daemon.
 
 use clap::Args;
+use fizz_client::Route;
 use fizz_wire::Version;
 use serde_json::json;
 
 use super::{
-    client::Route,
     error::CliError,
     invocation::Invocation,
     output::{ListFormat, Listing},

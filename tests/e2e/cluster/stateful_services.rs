@@ -121,7 +121,8 @@ fn a_service_stays_on_the_node_with_the_path_that_it_writes_to() {
     let (exit_code, output) = drain(&[]);
     assert_eq!(exit_code, Some(3), "{output}");
     assert!(
-        output.contains("its data /run/written is on a") && output.contains("remain: written-one-1"),
+        output.contains("its data /run/written is on a")
+            && output.contains("remain: written-one-1"),
         "{output}"
     );
     assert_eq!(only_node(&nodes, "written"), "a");

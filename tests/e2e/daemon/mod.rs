@@ -3,6 +3,7 @@
 
 mod core_dump;
 mod disk;
+mod library;
 pub(crate) mod machine;
 
 use std::{fs, process::Command, thread::sleep, time::Duration};

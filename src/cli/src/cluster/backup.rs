@@ -12,12 +12,11 @@ use std::{
 
 use age::{Decryptor, Encryptor, Identity, Recipient, scrypt, secrecy::SecretString, x25519};
 use clap::Args;
+use fizz_client::{Route, atomic_file::write_atomically};
 use fizz_wire::MakeBackup;
 use zeroize::Zeroizing;
 
 use crate::{
-    atomic_file::write_atomically,
-    client::Route,
     error::CliError,
     invocation::Invocation,
     output::{Output, terminal},

@@ -6,11 +6,11 @@
 use std::fmt::Write;
 
 use clap::Args;
+use fizz_client::Route;
 use fizz_wire::{Check, CheckState, Examination, Examiner, Finding, Node};
 use futures_util::future::{BoxFuture, join_all};
 
 use crate::{
-    client::Route,
     error::CliError,
     invocation::Invocation,
     output::{BOLD, FAINT, GREEN, ListFormat, Listing, RED, Style, YELLOW, styled, terminal},

@@ -7,6 +7,7 @@ use std::{
 };
 
 use clap::Args;
+use fizz_client::Route;
 use fizz_wire::{
     Availability, Container, ContainerState, Node, NodeAvailability, NodeState, ServiceAction,
     ServiceVerb,
@@ -14,7 +15,6 @@ use fizz_wire::{
 use tokio::time::Instant;
 
 use crate::{
-    client::Route,
     containers::{self, attached::ShutdownSignals, operation},
     deployment::data_plan,
     error::CliError,

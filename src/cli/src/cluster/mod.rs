@@ -23,13 +23,16 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
+use fizz_client::{
+    Client, Route,
+    token_file::{read_token, read_token_file},
+};
 use fizz_model::Millis;
 use fizz_wire::{Cluster, Founded, Join, Joined, Node, Rotated};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    client::{Client, Route},
     error::CliError,
     invocation::Invocation,
     output::{ListFormat, Listing},
@@ -39,7 +42,6 @@ use crate::{
         backup::BackupArgs, restore::RestoreArgs, tokens::parse_lifetime, upgrade::UpgradeArgs,
     },
     deployment::data_plan,
-    security::token_file::{read_token, read_token_file},
 };
 
 /// The port on which nodes listen for each other, for an address without a port.

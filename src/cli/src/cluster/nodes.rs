@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
+use fizz_client::Route;
 use fizz_model::{Millis, WallTime};
 use fizz_wire::{Labels, Node, NodeAvailability};
 use serde_json::Value;
 
 use crate::{
-    client::Route,
     deployment::data_plan,
     error::CliError,
     invocation::Invocation,

@@ -1,10 +1,10 @@
 //! `fizz rebalance`: moves replicas to nodes that joined later, until each node has its fair share of them.
 
 use clap::Args;
+use fizz_client::Route;
 use fizz_wire::{Move, Rebalance};
 
 use crate::{
-    client::Route,
     error::CliError,
     invocation::Invocation,
     output::{ListFormat, Listing},

@@ -1,12 +1,12 @@
 //! `fizz token create`, `ls` and `revoke`: tokens with which nodes join the cluster.
 
 use clap::{Args, Subcommand};
+use fizz_client::Route;
 use fizz_model::{Millis, WallTime};
 use fizz_wire::{CreateToken, NewToken, Token};
 use serde_json::Value;
 
 use crate::{
-    client::Route,
     error::CliError,
     invocation::Invocation,
     output::{

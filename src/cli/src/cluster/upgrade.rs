@@ -6,10 +6,10 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
+use fizz_client::{Route, full_body};
 use fizz_wire::{Node, NodeState, StartUpgrade, Upgrade, UpgradeAction, UpgradeState, UpgradeVerb};
 
 use crate::{
-    client::{Route, full_body},
     error::CliError,
     invocation::Invocation,
     output::{ListFormat, Listing, table::columns},

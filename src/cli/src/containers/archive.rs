@@ -8,13 +8,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use tokio::sync::mpsc;
-
-use crate::{
-    client::{HttpResponse, RequestBody},
-    error::CliError,
+use fizz_client::{
+    HttpResponse, RequestBody,
     images::build_context::{append_owned, tar_stream},
 };
+use tokio::sync::mpsc;
+
+use crate::error::CliError;
 
 /// How many chunks of a download may wait to be unpacked.
 pub(crate) const CHUNKS_QUEUED_MAX: usize = 8;

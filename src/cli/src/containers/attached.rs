@@ -2,13 +2,13 @@
 
 use std::pin::pin;
 
+use fizz_client::{Frame, Session, SessionWriter};
 use tokio::{
     io::{AsyncReadExt, Stdin},
     signal::unix::{Signal, SignalKind, signal},
 };
 
 use crate::{
-    client::{Frame, Session, SessionWriter},
     error::{CliError, EXIT_INTERRUPTED},
     output::{
         Output,

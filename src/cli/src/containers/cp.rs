@@ -8,6 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use clap::Args;
+use fizz_client::{Client, Route};
 use fizz_wire::{Container, NodeState};
 use futures_util::{StreamExt, future::join_all};
 use http_body_util::{BodyExt, StreamBody};
@@ -20,11 +21,7 @@ use super::{
     self as containers,
     archive::{CHUNKS_QUEUED_MAX, pack, unpack},
 };
-use crate::{
-    client::{Client, Route},
-    error::CliError,
-    invocation::Invocation,
-};
+use crate::{error::CliError, invocation::Invocation};
 
 /// How much of a tar stream is read to find out the type of its first entry. Long names add headers before it.
 const HEADER_BYTES: usize = 10 << 10;

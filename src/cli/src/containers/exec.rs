@@ -1,6 +1,7 @@
 //! `fizz exec`: runs a process in a running container.
 
 use clap::Args;
+use fizz_client::Route;
 use fizz_wire::Exec;
 use serde_json::Value;
 
@@ -9,7 +10,6 @@ use super::{
     attached::{AttachedStreams, SessionEnd, run_session},
 };
 use crate::{
-    client::Route,
     error::{CliError, exit_with},
     invocation::Invocation,
     output::terminal,

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use fizz_client::Lines;
 use fizz_wire::{LogLine, LogStream};
 
 use crate::{
-    client::Lines,
     error::CliError,
     output::{Output, Style, format::rfc3339_ns, styled},
 };

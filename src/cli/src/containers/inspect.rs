@@ -1,11 +1,12 @@
 //! `fizz inspect`: all details of containers.
 
 use clap::Args;
+use fizz_client::Route;
 use fizz_wire::Container;
 use serde_json::Value;
 
 use super::{engine_id, list_of_services};
-use crate::{client::Route, error::CliError, invocation::Invocation};
+use crate::{error::CliError, invocation::Invocation};
 
 /// `fizz inspect`.
 #[derive(Args, Debug)]

@@ -1,6 +1,7 @@
 //! `fizz logs`: the output of containers.
 
 use clap::Args;
+use fizz_client::Route;
 use fizz_model::WallTime;
 use fizz_wire::LogLine;
 
@@ -10,7 +11,6 @@ use super::{
     follow::{LineStyle, LineWriter, print_lines},
 };
 use crate::{
-    client::Route,
     error::{CliError, EXIT_INTERRUPTED},
     invocation::Invocation,
     output::format::{now, parse_time},
@@ -55,8 +55,7 @@ pub(crate) async fn logs(invocation: &Invocation, mut args: LogsArgs) -> Result<
         return Err(CliError::Usage("--index needs exactly one service".into()));
     }
     if args.index.is_none() && !args.services.is_empty() {
-        let route = Route::new(&["deployments", &project]);
-        let deployment = deployments::get_optional(&invocation.client, &route).await?;
+        let deployment = invocation.client.deployment(&project).await?;
         let init_containers = deployment
             .map(|deployment| deployments::init_containers_of(&deployment, &args.services));
         args.services.extend(init_containers.unwrap_or_default());

@@ -17,15 +17,12 @@ pub(crate) mod stats;
 pub(crate) mod top;
 pub(crate) mod wait;
 
+use fizz_client::{Client, Route};
 use fizz_model::spec::INIT_SERVICE_LABEL;
 use fizz_wire::{Container, Deployment, NodeState};
 
-use super::{
-    client::{Client, Route},
-    error::CliError,
-    invocation::Invocation,
-};
-use crate::projects::{deployments, project::Project};
+use super::{error::CliError, invocation::Invocation};
+use crate::projects::deployments;
 
 /// The containers of a project. `all` includes ended and one-off containers. Empty if the project is not deployed.
 pub(super) async fn list(
@@ -61,8 +58,7 @@ pub(super) async fn find_or_empty(
     all: bool,
 ) -> Result<Vec<Container>, CliError> {
     let client = &invocation.client;
-    let route = Route::new(&["deployments", project]);
-    if let Some(deployment) = deployments::get_optional(client, &route).await? {
+    if let Some(deployment) = client.deployment(project).await? {
         return list_of_deployment(client, &deployment, services, all).await;
     }
     if invocation.globals.project_name.is_some() {
@@ -72,7 +68,7 @@ pub(super) async fn find_or_empty(
         }
     }
     if !services.is_empty() {
-        match Project::load(&invocation.globals, services, &invocation.output) {
+        match invocation.load_project(services) {
             Ok(project) => drop(project.services(services)?),
             Err(CliError::NoComposeFile(_)) => {}
             Err(error) => return Err(error),

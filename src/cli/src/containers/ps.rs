@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use fizz_client::Route;
 use fizz_wire::{
     Container, ContainerState, Data, DataState, Node, NodeState, OperationKind, Service,
     ServiceIntent,
@@ -16,7 +17,6 @@ use super::{
     engine_id, find_or_empty, init_container_service, is_running, operation,
 };
 use crate::{
-    client::Route,
     deployment::data_plan,
     error::CliError,
     invocation::Invocation,
@@ -24,7 +24,6 @@ use crate::{
         format::{now, rfc3339},
         rows::{self, RowFormat, Rows},
     },
-    projects::{deployments, project::Project},
 };
 
 /// The values of `ps --status`: first Fizz's own states, then Docker's.
@@ -155,8 +154,7 @@ async fn warn_of_missing_replicas(
     selected: &[String],
     listed: &[Container],
 ) -> Result<(), CliError> {
-    let route = Route::new(&["deployments", project]);
-    let deployment = deployments::get_optional(&invocation.client, &route).await?;
+    let deployment = invocation.client.deployment(project).await?;
     for service in deployment.into_iter().flat_map(|deployment| deployment.services) {
         let Some(reason) = &service.stuck else { continue };
         let rows = listed.iter().filter(|container| container.service == service.name).count();
@@ -182,8 +180,7 @@ async fn find_lost_ids(
     if !containers.iter().any(|container| container.node_state == Some(NodeState::Dead)) {
         return Ok(BTreeSet::new());
     }
-    let route = Route::new(&["deployments", project]);
-    let deployment = deployments::get_optional(&invocation.client, &route).await?;
+    let deployment = invocation.client.deployment(project).await?;
     let services = deployment.map(|deployment| deployment.services).unwrap_or_default();
     let lost = containers.iter().filter(|container| {
         let mut services = services.iter().filter(|service| service.name == container.service);
@@ -215,7 +212,7 @@ fn remove_orphans(
     invocation: &Invocation,
     mut containers: Vec<Container>,
 ) -> Result<Vec<Container>, CliError> {
-    match Project::load(&invocation.globals, &[], &invocation.output) {
+    match invocation.load_project(&[]) {
         Ok(project) => containers.retain(|container| project.service(&container.service).is_ok()),
         Err(CliError::NoComposeFile(_)) => {}
         Err(error) => return Err(error),

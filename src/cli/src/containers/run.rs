@@ -3,9 +3,17 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use fizz_client::{
+    DeployOptions, Events, Project, Route, Session, deploy,
+    images::{
+        image_catalog::ImageCatalog,
+        pull::{self, ImageOptions},
+    },
+    project,
+};
 use fizz_compose::{LoadRequest, files::MemoryFiles, json as tree_json, load};
 use fizz_wire::{
-    Container, ContainerState, Created, Deployed, Event, EventKind, RunOneOff, ServiceIntent,
+    Container, ContainerState, Created, Deploy, Event, EventKind, RunOneOff, ServiceIntent,
 };
 use serde_json::{Value, json};
 
@@ -14,24 +22,18 @@ use super::{
     exec::resolve_variables,
 };
 use crate::{
-    client::{Events, Route, Session},
     deployment::{
-        deploy::{self, DeployFlags, UpOptions},
         pending_reasons,
         readiness::{self, ConditionStatus, ServiceFilter, Snapshot},
         watch::{self, ProjectWatcher},
     },
     error::{CliError, exit_with},
     images::{
-        image_catalog::ImageCatalog,
-        pull::{self, ImageFlags, PullWhen},
+        image_progress::{self, Quiet},
+        pull::PullWhen,
     },
     invocation::Invocation,
     output::terminal,
-    projects::{
-        deployments,
-        project::{self, Project},
-    },
 };
 
 /// `fizz run`.
@@ -104,7 +106,7 @@ pub(crate) struct RunArgs {
 /// `fizz run`.
 pub(crate) async fn run(invocation: &Invocation, args: RunArgs) -> Result<(), CliError> {
     let service_names = [args.service.clone()];
-    let project = Project::load(&invocation.globals, &service_names, &invocation.output)?;
+    let project = invocation.load_project(&service_names)?;
     project.service(&args.service)?;
     let tty = !args.no_tty && !args.detach && terminal::is_interactive();
     let request = run_request(&args, &project, tty)?;
@@ -258,8 +260,7 @@ async fn deploy_missing(
     args: &RunArgs,
 ) -> Result<(), CliError> {
     let service_names = [args.service.clone()];
-    let route = Route::new(&["deployments", &project.name]);
-    let deployment = deployments::get_optional(&invocation.client, &route).await?;
+    let deployment = invocation.client.deployment(&project.name).await?;
     // `intent` is a service's desired state: running, stopped or removed.
     let is_deployed = |name: &str| {
         deployment
@@ -273,34 +274,33 @@ async fn deploy_missing(
         true => vec![project.service(&args.service)?],
         false => project.with_dependencies(&service_names)?,
     };
-    let credentials = pull::credentials_for(invocation, &needed).await?;
-    let flags = ImageFlags {
-        pull: args.pull,
-        build: args.build,
-        no_build: false,
-        quiet_pull: args.quiet_pull,
-    };
-    let catalog = ImageCatalog::read(invocation, &needed).await?;
+    let client = &invocation.client;
+    let credentials = pull::credentials_for(client, &needed).await?;
+    let options =
+        ImageOptions { pull: args.pull.map(Into::into), build: args.build, no_build: false };
+    let catalog = ImageCatalog::read(client, &needed).await?;
     let sources = pull::ImageSources { credentials: &credentials, catalog: &catalog };
-    let images =
-        pull::prepare(invocation, project, &needed, &flags, sources, &watch.display).await?;
+    let images = {
+        let quiet = Quiet::transfers(args.quiet_pull);
+        let on_event = image_progress::show(&watch.display, invocation.output, quiet);
+        pull::prepare(client, project, &needed, &options, sources, &on_event).await?
+    };
+    watch.display.finish();
     // Services that are deployed already keep their definitions and numbers of replicas.
     let names = needed.iter().map(|service| service.name.to_string());
     let services: Vec<String> = names.filter(|name| !is_deployed(name)).collect();
     if services.is_empty() {
         return Ok(());
     }
-    let options = UpOptions { no_deps: true, ..UpOptions::default() };
-    let flags = DeployFlags { no_recreate: true, ..DeployFlags::default() };
-    let mut request = deploy::deploy_request(project, &services, &flags, &options)?;
+    let options = DeployOptions { no_deps: true, no_recreate: true, ..DeployOptions::default() };
+    let mut request = Deploy { services: services.clone(), ..options.request(project) };
     if services.contains(&args.service) {
         request.scale.insert(args.service.clone(), 0);
     }
     (request.images, request.credentials) = (images, credentials);
-    let plan = deploy::plan_with_files(invocation, project, &mut request).await?;
-    deploy::check_errors(project, &plan.errors)?;
-    let deployed: Deployed =
-        invocation.client.post(&Route::new(&["deployments"]), &request).await?;
+    let plan = deploy::plan_with_files(client, project, &mut request).await?;
+    project.check_errors(&plan.errors)?;
+    let deployed = deploy::submit(client, &request).await?;
     let filter: ServiceFilter =
         services.into_iter().filter(|service| *service != args.service).collect();
     if filter.is_empty() {

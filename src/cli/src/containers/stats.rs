@@ -3,13 +3,13 @@
 use std::io::IsTerminal;
 
 use clap::Args;
+use fizz_client::Route;
 use fizz_wire::Stats;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::{self as containers, attached::ShutdownSignals, container_row::short_id};
 use crate::{
-    client::Route,
     error::{CliError, EXIT_INTERRUPTED},
     invocation::Invocation,
     output::{

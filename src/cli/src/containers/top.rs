@@ -1,11 +1,11 @@
 //! `fizz top`: the processes of containers.
 
 use clap::Args;
+use fizz_client::Route;
 use fizz_wire::Top;
 
 use super::{find_or_empty, is_running};
 use crate::{
-    client::Route,
     error::CliError,
     invocation::Invocation,
     output::{ListFormat, Listing, table::table},

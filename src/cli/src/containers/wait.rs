@@ -1,11 +1,11 @@
 //! `fizz wait`: waits until containers end.
 
 use clap::Args;
+use fizz_client::Route;
 use fizz_wire::{Container, Ended};
 
 use super::{is_lost, list_of_services};
 use crate::{
-    client::Route,
     error::{CliError, exit_with},
     invocation::Invocation,
     projects::down::{DownArgs, down},

@@ -1,11 +1,11 @@
 //! `fizz volume restore --all`: restores all lost data from its configured repositories, as after
 //! `fizz init --restore`. Data that a node still has is never replaced.
 
+use fizz_client::Route;
 use fizz_wire::{LostCopy, VolumeBackupRequest, VolumeProtection, VolumeRestored, VolumeSnapshot};
 
 use super::backup_text::note_restored;
 use crate::{
-    client::Route,
     error::CliError,
     invocation::Invocation,
     output::{ListFormat, Listing},

@@ -9,6 +9,7 @@ use std::{
 };
 
 use clap::Args;
+use fizz_client::Route;
 use fizz_compose::decode::CONTENT_BYTES_MAX;
 use fizz_model::spec::S3Options;
 use fizz_wire::{SecretValue, VolumeBackedUp, VolumeBackupRequest, VolumeRestored, VolumeSnapshot};
@@ -18,7 +19,6 @@ use super::{
     restore_all::restore_all,
 };
 use crate::{
-    client::Route,
     error::CliError,
     invocation::Invocation,
     output::{

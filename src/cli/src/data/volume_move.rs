@@ -7,12 +7,11 @@
 use std::time::Duration;
 
 use clap::Args;
+use fizz_client::Route;
 use fizz_wire::{MoveState, MoveVolume, VolumeLocation, VolumeMove};
 use tokio::time::{Instant, sleep};
 
-use crate::{
-    client::Route, error::CliError, invocation::Invocation, output::format::decimal_bytes,
-};
+use crate::{error::CliError, invocation::Invocation, output::format::decimal_bytes};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 

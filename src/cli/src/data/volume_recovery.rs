@@ -1,10 +1,11 @@
 //! `fizz volume adopt` and `fizz volume reset`: two of the ways out if data is lost. The third is `fizz volume restore`.
 
 use clap::Args;
+use fizz_client::Route;
 use fizz_wire::{AdoptVolume, DataEffect, DataState, ResetVolume};
 use serde_json::Value;
 
-use crate::{client::Route, deployment::data_plan, error::CliError, invocation::Invocation};
+use crate::{deployment::data_plan, error::CliError, invocation::Invocation};
 
 /// `fizz volume adopt`.
 #[derive(Args, Debug)]

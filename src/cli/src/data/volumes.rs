@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
+use fizz_client::Route;
 use fizz_wire::{Data, DataKind, DataState, Service, Standby, Volume};
 use serde_json::{Value, json};
 
 use super::{volume_backups, volume_move, volume_recovery};
 use crate::{
-    client::Route,
     containers::container_row::labels_text,
     deployment::data_plan,
     error::CliError,
@@ -111,8 +111,7 @@ pub(crate) async fn volumes(invocation: &Invocation, args: VolumesArgs) -> Resul
     let project = invocation.project_name()?;
     let mut volumes = list_volumes(invocation, Some(&project)).await?;
     if !args.services.is_empty() {
-        let route = Route::new(&["deployments", &project]);
-        let deployment = deployments::get_optional(&invocation.client, &route).await?;
+        let deployment = invocation.client.deployment(&project).await?;
         if let Some(deployment) = &deployment {
             deployments::check_services(deployment, &args.services)?;
         }

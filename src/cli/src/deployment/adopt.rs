@@ -4,6 +4,7 @@
 //! removed once the new ones are ready, and restored if those fail. The daemon finds in the containers' names how far
 //! an adoption has come, so the same command continues one that was interrupted.
 
+use fizz_client::{Project, Route};
 use fizz_model::spec::DependencyCondition;
 use fizz_wire::{Accepted, ComposeContainer, ProblemKind, RestoreComposeContainer};
 use serde_json::Value;
@@ -13,15 +14,13 @@ use super::{
     watch::ProjectWatcher,
 };
 use crate::{
-    client::Route,
-    error::CliError,
+    error::{CliError, message},
     invocation::Invocation,
     output::{
         ProgressMode,
         progress_display::ProgressDisplay,
         progress_row::{Row, Severity},
     },
-    projects::{deployments, project::Project},
 };
 
 /// The adoption of a project.
@@ -57,8 +56,7 @@ impl<'a> Adoption<'a> {
             let services = project.with_dependencies(std::slice::from_ref(&container.service));
             services.map_or(0, |services| services.len())
         });
-        let route = Route::new(&["deployments", &project.name]);
-        let is_deployed = deployments::get_optional(client, &route).await?.is_some();
+        let is_deployed = client.deployment(&project.name).await?.is_some();
         let is_complete = project.spec.services.values().all(|service| {
             service.init_container_of().is_some()
                 || containers.iter().any(|container| container.service == service.name.as_str())
@@ -116,7 +114,7 @@ impl<'a> Adoption<'a> {
         };
         watch.display.finish();
         // An interrupt has no message.
-        if !self.can_roll_back || error.message().is_none() {
+        if !self.can_roll_back || message(&error).is_none() {
             return Err(self.unfinished(error));
         }
         // Its hints are about containers that are removed now.

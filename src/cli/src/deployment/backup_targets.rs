@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
+use fizz_client::{Project, Route};
 use fizz_wire::{VolumeBackupChecked, VolumeBackupRequest, VolumeProtection};
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
-use crate::{
-    client::Route, data::backup_text::new_repository_text, error::CliError, invocation::Invocation,
-    projects::project::Project,
-};
+use crate::{data::backup_text::new_repository_text, error::CliError, invocation::Invocation};
 
 /// How often and how long `fizz up` in the foreground asks whether the data has a node.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

@@ -2,10 +2,10 @@
 
 use std::io::{self, IsTerminal};
 
+use fizz_client::Route;
 use fizz_wire::{Data, DataChange, DataEffect, DataKind, DataState, Node};
 
 use crate::{
-    client::Route,
     error::CliError,
     invocation::Invocation,
     output::{

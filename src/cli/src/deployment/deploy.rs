@@ -1,8 +1,6 @@
-//! Deploys a project: builds the request, shows the plan, asks for confirmation, and prepares the images.
+//! Deploys a project with the client library: shows the plan and the progress of images, and asks for confirmation.
 //!
-//! The *plan* is the daemon's list of what a deployment would change, from a dry run. Its `overlay` says whether the
-//! project's networks span the nodes. To *pin* an image is to replace its name by a digest or an id, so that all nodes
-//! run the same image.
+//! The *plan* is the daemon's list of what a deployment would change, from a dry run.
 
 use std::{
     io::{self, IsTerminal},
@@ -10,21 +8,22 @@ use std::{
 };
 
 use clap::Args;
+use fizz_client::{
+    DeployOptions, PlannedDeployment, Project, error::problem_lines, images::pull::ImageOptions,
+};
 use fizz_compose::problem::Problems;
-use fizz_model::spec::ServiceSpec;
 use fizz_wire::{Deploy, Deployed, Plan, PlanError, PlannedAction, ProblemKind};
 
-use super::{data_plan, pins, plan, plan_reasons, watch::ProjectWatcher};
+use super::{data_plan, plan, plan_reasons};
 use crate::{
-    client::Route,
-    error::{CliError, problem_lines},
+    error::CliError,
     images::{
-        credentials,
-        image_catalog::ImageCatalog,
-        pull::{self, ImageFlags, ImageSources, PullWhen},
+        image_progress::{self, Quiet},
+        pull::PullWhen,
     },
     invocation::Invocation,
-    projects::{deployments, history, project::Project, replica_counts::parse_scale},
+    output::progress_display::ProgressDisplay,
+    projects::{history, replica_counts::parse_scale},
 };
 
 /// Options of `up` and `create`.
@@ -62,173 +61,106 @@ pub(crate) struct DeployFlags {
     pub(crate) dry_run: bool,
 }
 
-/// The options of `up` that `create` does not have.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct UpOptions {
-    /// Do not deploy dependencies.
-    pub(crate) no_deps: bool,
-    /// Recreate dependencies even if nothing changed.
-    pub(crate) always_recreate_deps: bool,
-    /// Create the containers, but start none.
-    pub(crate) no_start: bool,
-    /// How long replaced containers may take to stop.
-    pub(crate) timeout_ms: Option<u64>,
-    /// Replace anonymous volumes by new ones.
-    pub(crate) renew_anon_volumes: bool,
-}
-
-/// Loads the project to deploy.
-pub(crate) fn load_project(
-    invocation: &Invocation,
-    services: &[String],
-    flags: &DeployFlags,
-) -> Result<Project, CliError> {
-    let scale = parse_scale(&flags.scale)?;
-    Project::load_scaled(&invocation.globals, services, scale, &invocation.output)
-}
-
-/// The request for a deployment, without credentials and images, which are added later.
-pub(crate) fn deploy_request(
-    project: &Project,
-    services: &[String],
-    flags: &DeployFlags,
-    options: &UpOptions,
-) -> Result<Deploy, CliError> {
-    let scale = parse_scale(&flags.scale)?;
-    for name in scale.keys() {
-        project.service(name)?;
+impl DeployFlags {
+    /// Loads the project to deploy.
+    pub(crate) fn load_project(
+        &self,
+        invocation: &Invocation,
+        services: &[String],
+    ) -> Result<Project, CliError> {
+        invocation.load_scaled_project(services, parse_scale(&self.scale)?)
     }
-    Ok(Deploy {
-        model: project.model.clone(),
-        secrets: project.secrets.clone(),
-        working_dir: project.folder.display().to_string(),
-        files: project.files.iter().map(|path| path.display().to_string()).collect(),
-        services: services.to_vec(),
-        no_deps: options.no_deps,
-        force_recreate: flags.force_recreate,
-        always_recreate_deps: options.always_recreate_deps,
-        no_recreate: flags.no_recreate,
-        remove_orphans: flags.remove_orphans,
-        no_start: options.no_start,
-        scale,
-        timeout_ms: options.timeout_ms,
-        renew_anon_volumes: options.renew_anon_volumes,
-        ..Deploy::default()
-    })
+
+    /// The options for a deployment of these services.
+    pub(crate) fn options(
+        &self,
+        project: &Project,
+        services: &[String],
+    ) -> Result<DeployOptions, CliError> {
+        let scale = parse_scale(&self.scale)?;
+        for name in scale.keys() {
+            project.service(name)?;
+        }
+        Ok(DeployOptions {
+            services: services.to_vec(),
+            force_recreate: self.force_recreate,
+            no_recreate: self.no_recreate,
+            remove_orphans: self.remove_orphans,
+            scale,
+            images: ImageOptions {
+                pull: self.pull.map(Into::into),
+                build: self.build,
+                no_build: self.no_build,
+            },
+            ..DeployOptions::default()
+        })
+    }
 }
 
-/// The services that a deployment changes.
-pub(crate) fn affected_services<'a>(
-    project: &'a Project,
-    services: &[String],
-    no_deps: bool,
-) -> Result<Vec<&'a ServiceSpec>, CliError> {
-    if no_deps { project.services(services) } else { project.with_dependencies(services) }
-}
-
-/// Shows the plan, asks for confirmation if it removes services, prepares the images, and deploys. `None` in a dry run,
-/// which only shows the plan.
+/// Shows the plan, asks for confirmation if it removes services, and deploys. `None` in a dry run, which only shows the
+/// plan.
 pub(crate) async fn deploy(
     invocation: &Invocation,
     project: &Project,
-    request: Deploy,
+    options: &DeployOptions,
     flags: &DeployFlags,
-    watch: &mut ProjectWatcher<'_>,
+    display: &ProgressDisplay,
 ) -> Result<Option<Deployed>, CliError> {
-    match prepare(invocation, project, request, flags, watch).await? {
-        Some((request, plan)) => submit(invocation, &request, &plan).await.map(Some),
-        None => Ok(None),
-    }
+    let Some(planned) = confirmed_plan(invocation, project, options, flags).await? else {
+        return Ok(None);
+    };
+    let plan = planned.plan.clone();
+    let on_event =
+        image_progress::show(display, invocation.output, Quiet::transfers(flags.quiet_pull));
+    let result = fizz_client::deploy(&invocation.client, planned, &on_event).await;
+    display.finish();
+    report(invocation, &plan, result).await.map(Some)
 }
 
 /// Does all of [`deploy`] that changes no container. Returns the complete request and its plan.
 pub(crate) async fn prepare(
     invocation: &Invocation,
     project: &Project,
-    mut request: Deploy,
+    options: &DeployOptions,
     flags: &DeployFlags,
-    watch: &mut ProjectWatcher<'_>,
+    display: &ProgressDisplay,
 ) -> Result<Option<(Deploy, Plan)>, CliError> {
-    let affected = affected_services(project, &request.services, request.no_deps)?;
-    request.credentials = pull::credentials_for(invocation, &affected).await?;
-    credentials::warn_of_expiry(invocation, &request.credentials).await?;
-    let local_images = pull::find_images(invocation, &affected).await?;
-    request.images = pins::pin_images(&affected, &local_images);
-    let catalog = ImageCatalog::read(invocation, &affected).await?;
-    catalog.pin_for_plan(&affected, &local_images, &mut request.images);
-    request.inactive = deployed_inactive(invocation, project).await?;
-    let mut plan_result = plan_with_files(invocation, project, &mut request).await;
-    // A daemon of an earlier version rejects `inactive`. Without it, the daemon treats these services as orphans.
-    if !request.inactive.is_empty()
-        && plan_result.as_ref().is_err_and(|error| error.is_kind(&ProblemKind::Body))
-    {
-        request.inactive.clear();
-        if std::mem::take(&mut request.remove_orphans) {
-            invocation.output.warn(
-                "the daemon is too old to tell orphans from services with inactive profiles; orphans are kept",
-            );
-        }
-        plan_result = plan_with_files(invocation, project, &mut request).await;
-    }
-    let mut plan = plan_result?;
-    let has_build = |name: &str| project.service(name).is_ok_and(|service| service.has_build);
-    plan_reasons::forget_images(&mut plan, |name| flags.build && has_build(name));
-    note_other_folder(invocation, &request, &plan).await?;
-    let ignored =
-        if plan.overlay { &project.ignored_with_overlay } else { &project.ignored_without_overlay };
-    note_ignored(invocation, ignored)?;
-    note_ignored(invocation, &project.locate_warnings(&plan.warnings))?;
-    check_plan(invocation, project, &plan, flags)?;
-    if !confirm_plan(invocation, &plan, flags)? {
+    let Some(planned) = confirmed_plan(invocation, project, options, flags).await? else {
         return Ok(None);
-    }
-    let image_flags = ImageFlags {
-        pull: flags.pull,
-        build: flags.build,
-        no_build: flags.no_build,
-        quiet_pull: flags.quiet_pull,
     };
-    let sources = ImageSources { credentials: &request.credentials, catalog: &catalog };
-    request.images =
-        pull::prepare(invocation, project, &affected, &image_flags, sources, &watch.display)
-            .await?;
-    request.if_version = Some(plan.version);
+    let plan = planned.plan.clone();
+    let on_event =
+        image_progress::show(display, invocation.output, Quiet::transfers(flags.quiet_pull));
+    let request = fizz_client::deploy::prepare(&invocation.client, planned, &on_event).await?;
+    display.finish();
     Ok(Some((request, plan)))
 }
 
-/// Deploys a prepared request.
-pub(crate) async fn submit(
+/// Plans a deployment, prints the plan with its warnings, and asks for confirmation. `None` in a dry run.
+async fn confirmed_plan<'a>(
     invocation: &Invocation,
-    request: &Deploy,
+    project: &'a Project,
+    options: &DeployOptions,
+    flags: &DeployFlags,
+) -> Result<Option<PlannedDeployment<'a>>, CliError> {
+    let planned = fizz_client::plan(&invocation.client, project, options).await?;
+    let plan = &planned.plan;
+    note_other_folder(invocation, &planned.request, plan).await?;
+    note_ignored(invocation, planned.ignored_keys())?;
+    note_ignored(invocation, &project.locate_warnings(&plan.warnings))?;
+    check_plan(invocation, project, plan, flags)?;
+    Ok(confirm_plan(invocation, plan, flags)?.then_some(planned))
+}
+
+/// Returns the result of a deployment, and prints how it differs from the plan.
+pub(crate) async fn report(
+    invocation: &Invocation,
     plan: &Plan,
+    result: Result<Deployed, CliError>,
 ) -> Result<Deployed, CliError> {
-    let deployed = invocation.client.post(&Route::new(&["deployments"]), request).await;
-    let deployed: Deployed = explain_conflict(invocation, &plan.project, plan, deployed).await?;
+    let deployed = explain_conflict(invocation, &plan.project, plan, result).await?;
     note_differences(invocation, plan, &deployed.plan);
     Ok(deployed)
-}
-
-/// The deployed services whose profiles are now inactive.
-async fn deployed_inactive(
-    invocation: &Invocation,
-    project: &Project,
-) -> Result<Vec<String>, CliError> {
-    if project.inactive.is_empty() {
-        return Ok(Vec::new());
-    }
-    let route = Route::new(&["deployments", &project.name]);
-    let deployment = deployments::get_optional(&invocation.client, &route).await?;
-    let names = deployment
-        .into_iter()
-        .flat_map(|deployment| deployment.services)
-        .map(|service| service.name);
-    Ok(names.filter(|name| project.inactive.contains(name)).collect())
-}
-
-/// Fails if a plan has errors, so that nothing is created of a project that could not run.
-pub(crate) fn check_errors(project: &Project, errors: &[PlanError]) -> Result<(), CliError> {
-    let problems = project.locate_errors(errors);
-    if problems.has_errors() { Err(CliError::Compose(Box::new(problems))) } else { Ok(()) }
 }
 
 /// Fails if the plan has errors. A dry run prints the plan first, and also fails if a service cannot be placed: `up`
@@ -240,13 +172,13 @@ fn check_plan(
     flags: &DeployFlags,
 ) -> Result<(), CliError> {
     if !flags.dry_run {
-        return check_errors(project, &plan.errors);
+        return project.check_errors(&plan.errors);
     }
     let errors: Vec<PlanError> = plan.errors.iter().chain(&plan.unplaced).cloned().collect();
     if !errors.is_empty() {
         invocation.output.line(&plan::text(plan, invocation.output.colour))?;
     }
-    check_errors(project, &errors)
+    project.check_errors(&errors)
 }
 
 /// Warns if the project was deployed from another folder. Two folders of the same name may share a project by mistake.
@@ -258,8 +190,7 @@ async fn note_other_folder(
     if plan.version == 0 {
         return Ok(());
     }
-    let route = Route::new(&["deployments", &plan.project]);
-    let deployment = deployments::get_optional(&invocation.client, &route).await?;
+    let deployment = invocation.client.deployment(&plan.project).await?;
     let warning = deployment.and_then(|deployment| {
         other_folder_warning(&deployment.working_dir, &deployment.files, request, plan)
     });
@@ -336,32 +267,6 @@ async fn note_conflict(invocation: &Invocation, project: &str, version: u64) {
     if !lines.is_empty() {
         output.note(&format!("Project {project} has changed since:\n{}", lines.join("\n")));
     }
-}
-
-/// Plans a deployment. If the project's networks span several nodes, the content of its small files is added to the
-/// request.
-pub(crate) async fn plan_with_files(
-    invocation: &Invocation,
-    project: &Project,
-    request: &mut Deploy,
-) -> Result<Plan, CliError> {
-    let plan = request_plan(invocation, request).await?;
-    if !plan.overlay {
-        return Ok(plan);
-    }
-    match project.project_files.attach_to(&project.model, &project.folder)? {
-        Some(model) => {
-            request.model = model;
-            request_plan(invocation, request).await
-        }
-        None => Ok(plan),
-    }
-}
-
-async fn request_plan(invocation: &Invocation, request: &Deploy) -> Result<Plan, CliError> {
-    let request = Deploy { dry_run: true, ..request.clone() };
-    let result = invocation.client.post(&Route::new(&["deployments"]), &request).await;
-    result.map(|plan| plan::relative_to_client(&invocation.client, plan))
 }
 
 /// Prints the plan, and returns whether to deploy it. The user must confirm the removal of services.

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use fizz_client::{Lines, Route};
 use fizz_model::WallTime;
 use fizz_wire::{
     Container, ContainerState, Deployed, Event, LogLine, PlannedAction, ServiceAction,
@@ -14,7 +15,6 @@ use super::{
     watch::{self, ProjectWatcher, read_snapshot},
 };
 use crate::{
-    client::{Lines, Route},
     containers::{
         self,
         attached::ShutdownSignals,

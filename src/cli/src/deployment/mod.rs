@@ -7,7 +7,6 @@ pub(crate) mod deploy;
 pub(crate) mod foreground;
 pub(crate) mod lost_containers;
 pub(crate) mod pending_reasons;
-pub(crate) mod pins;
 pub(crate) mod placement_notes;
 pub(crate) mod plan;
 pub(crate) mod plan_reasons;

@@ -4,10 +4,7 @@ use fizz_wire::{FieldChange, Plan, PlannedAction, ServicePlan};
 use serde_json::Value;
 
 use super::{data_plan, placement_notes, plan_reasons};
-use crate::{
-    client::Client,
-    output::{BOLD, FAINT, GREEN, Output, ProgressMode, RED, Style, YELLOW, styled},
-};
+use crate::output::{BOLD, FAINT, GREEN, Output, ProgressMode, RED, Style, YELLOW, styled};
 
 /// Variables whose names contain one of these words are hidden.
 const SECRET_WORDS: [&str; 11] = [
@@ -39,16 +36,6 @@ pub(crate) fn has_changes(plan: &Plan) -> bool {
 pub(crate) fn removed_services(plan: &Plan) -> Vec<&str> {
     let removed = plan.services.iter().filter(|plan| plan.action == PlannedAction::Remove);
     removed.map(|plan| plan.service.as_str()).collect()
-}
-
-/// Corrects `here` of the services that can run on only one node (`tied`). The daemon sets it if that node is its own.
-/// After this call it means this command's machine, which may be another one.
-#[must_use]
-pub(crate) fn relative_to_client(client: &Client, mut plan: Plan) -> Plan {
-    if !client.is_local() {
-        plan.tied.iter_mut().for_each(|service| service.here = false);
-    }
-    plan
 }
 
 /// The plan as text.

@@ -1,7 +1,7 @@
 //! The text of a plan's reasons for replacing containers.
 
 use fizz_model::ClusterImage;
-use fizz_wire::{Plan, ReplaceCause, ReplaceReason, ServicePlan};
+use fizz_wire::{ReplaceCause, ReplaceReason, ServicePlan};
 
 /// The number of digits by which Docker abbreviates an image's id.
 const SHORT_ID_DIGITS: usize = 12;
@@ -63,20 +63,12 @@ pub(crate) fn rollback_warning(service: &ServicePlan) -> Option<String> {
     Some(format!("this is the {subject} of version {}, which {outcome}", rolled_back.version))
 }
 
-/// Removes what a plan says about the images of services that are built before it is applied. It was made with the
-/// images of the last build.
-pub(crate) fn forget_images(plan: &mut Plan, is_built: impl Fn(&str) -> bool) {
-    for service in plan.services.iter_mut().filter(|service| is_built(&service.service)) {
-        service.rolled_back = None;
-        service.reasons.iter_mut().for_each(|reason| reason.after = None);
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use fizz_wire::Plan;
     use serde_json::json;
 
-    use super::{super::plan::text, *};
+    use super::super::plan::text;
 
     #[test]
     fn a_plan_names_each_reason_and_warns_of_a_version_that_was_rolled_back() {
@@ -104,7 +96,7 @@ Plan for shop, now at version 3:
       secret token    its value changed
       ! this is the image of version 2, which failed and was rolled back: shop-web-1: ended with status 1";
         assert_eq!(text(&plan, false), expected);
-        forget_images(&mut plan, |service| service == "web");
+        fizz_client::deploy::forget_images(&mut plan, |service| service == "web");
         let text = text(&plan, false);
         assert!(text.contains("aaaaaaaaaaaa -> a new build") && !text.contains('!'), "{text}");
     }

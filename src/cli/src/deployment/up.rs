@@ -3,25 +3,19 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use clap::Args;
-use fizz_wire::{Deploy, Deployed};
+use fizz_client::{DeployOptions, Project, deploy::submit};
+use fizz_wire::Deployed;
 
 use super::{
     adopt::Adoption,
     backup_targets,
-    deploy::{self, DeployFlags, UpOptions},
+    deploy::{self, DeployFlags},
     foreground::{self, Foreground},
     progress::{self, RolloutWait},
     readiness::{self, ServiceFilter, Snapshot},
     watch::ProjectWatcher,
 };
-use crate::{
-    client::Route,
-    error::CliError,
-    invocation::Invocation,
-    networking::ingress,
-    output::format::now,
-    projects::{deployments, project::Project},
-};
+use crate::{error::CliError, invocation::Invocation, networking::ingress, output::format::now};
 
 /// `fizz up`.
 #[derive(Args, Debug)]
@@ -99,13 +93,13 @@ pub(crate) struct CreateArgs {
 
 /// `fizz create`.
 pub(crate) async fn create(invocation: &Invocation, args: CreateArgs) -> Result<(), CliError> {
-    let project = deploy::load_project(invocation, &args.services, &args.flags)?;
-    let options = UpOptions { no_start: true, ..UpOptions::default() };
-    let request = deploy::deploy_request(&project, &args.services, &args.flags, &options)?;
+    let project = args.flags.load_project(invocation, &args.services)?;
+    let options = DeployOptions { no_start: true, ..args.flags.options(&project, &args.services)? };
     let mut watch = ProjectWatcher::begin(invocation, &project.name).await?;
-    let deployed = deploy::deploy(invocation, &project, request, &args.flags, &mut watch).await?;
+    let deployed =
+        deploy::deploy(invocation, &project, &options, &args.flags, &watch.display).await?;
     let Some(deployed) = deployed else { return Ok(()) };
-    let filter = services_to_wait_for(&project, &args.services, false)?;
+    let filter = services_to_wait_for(&project, &options)?;
     watch.filter.clone_from(&filter);
     watch
         .wait_until(deployed.event, None, |snapshot| readiness::created(snapshot, &filter))
@@ -116,25 +110,26 @@ pub(crate) async fn create(invocation: &Invocation, args: CreateArgs) -> Result<
 /// `fizz up`.
 pub(crate) async fn up(invocation: &Invocation, mut args: UpArgs) -> Result<(), CliError> {
     args.wait |= args.adopt;
-    let project = deploy::load_project(invocation, &args.services, &args.flags)?;
+    let project = args.flags.load_project(invocation, &args.services)?;
     for name in args.exit_code_from.iter().chain(&args.attach).chain(&args.no_attach) {
         project.service(name)?;
     }
-    let request = up_request(&project, &args)?;
+    let options = up_options(&project, &args)?;
     let mut watch = ProjectWatcher::begin(invocation, &project.name).await?;
     let start_time = now();
-    let route = Route::new(&["deployments", &project.name]);
-    let before = deployments::get_optional(&invocation.client, &route).await?;
+    let before = invocation.client.deployment(&project.name).await?;
     let mut rollout_wait =
         RolloutWait::from(&before.map(|deployment| deployment.services).unwrap_or_default());
     rollout_wait.until_complete = args.wait;
     let deployed = match args.adopt {
-        true => adopt(invocation, &project, request, &args, &mut watch, &mut rollout_wait).await?,
-        false => deploy::deploy(invocation, &project, request, &args.flags, &mut watch).await?,
+        true => adopt(invocation, &project, &options, &args, &mut watch, &mut rollout_wait).await?,
+        false => {
+            deploy::deploy(invocation, &project, &options, &args.flags, &watch.display).await?
+        }
     };
     let Some(deployed) = deployed else { return Ok(()) };
     rollout_wait.expect_changes(&deployed.plan);
-    let filter = services_to_wait_for(&project, &args.services, args.no_deps)?;
+    let filter = services_to_wait_for(&project, &options)?;
     watch.filter.clone_from(&filter);
     let is_detached = args.detach || args.wait || args.no_start;
     if is_detached {
@@ -175,19 +170,20 @@ pub(crate) async fn up(invocation: &Invocation, mut args: UpArgs) -> Result<(), 
 async fn adopt(
     invocation: &Invocation,
     project: &Project,
-    request: Deploy,
+    options: &DeployOptions,
     args: &UpArgs,
     watch: &mut ProjectWatcher<'_>,
     rollout_wait: &mut RolloutWait,
 ) -> Result<Option<Deployed>, CliError> {
     let adoption = Adoption::read(invocation, project).await?;
-    let request = Deploy { adopt: true, ..request };
-    let prepared = deploy::prepare(invocation, project, request, &args.flags, watch).await?;
+    let prepared =
+        deploy::prepare(invocation, project, options, &args.flags, &watch.display).await?;
     adoption.print_plan(args.flags.dry_run)?;
     let Some((request, plan)) = prepared else { return Ok(None) };
     let replace = async {
         adoption.set_aside(&watch.display).await?;
-        let deployed = deploy::submit(invocation, &request, &plan).await?;
+        let result = submit(&invocation.client, &request).await;
+        let deployed = deploy::report(invocation, &plan, result).await?;
         rollout_wait.expect_changes(&deployed.plan);
         wait_until_up(watch, args, &deployed, &ServiceFilter::new(), rollout_wait).await?;
         Ok(deployed)
@@ -196,25 +192,25 @@ async fn adopt(
     adoption.conclude(result, watch).await.map(Some)
 }
 
-/// The request for the deployment that the options describe.
-fn up_request(project: &Project, args: &UpArgs) -> Result<Deploy, CliError> {
-    let options = UpOptions {
+/// The options of the deployment.
+fn up_options(project: &Project, args: &UpArgs) -> Result<DeployOptions, CliError> {
+    Ok(DeployOptions {
         no_deps: args.no_deps,
         always_recreate_deps: args.always_recreate_deps,
         no_start: args.no_start,
         timeout_ms: args.timeout.map(|number| number.saturating_mul(1000)),
         renew_anon_volumes: args.renew_anon_volumes,
-    };
-    deploy::deploy_request(project, &args.services, &args.flags, &options)
+        adopt: args.adopt,
+        ..args.flags.options(project, &args.services)?
+    })
 }
 
 /// The services for which the command waits.
 fn services_to_wait_for(
     project: &Project,
-    services: &[String],
-    no_deps: bool,
+    options: &DeployOptions,
 ) -> Result<ServiceFilter, CliError> {
-    let affected = deploy::affected_services(project, services, no_deps)?;
+    let affected = options.affected_services(project)?;
     Ok(affected.iter().map(|service| service.name.to_string()).collect())
 }
 

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use fizz_client::{Events, Route};
 use fizz_wire::{Container, EventKind, LogLine};
 use tokio::time::Instant;
 
@@ -15,7 +16,6 @@ use super::{
     readiness::{ConditionStatus, ServiceFilter, Snapshot},
 };
 use crate::{
-    client::{Events, Route},
     containers::{self, attached::ShutdownSignals, follow::PartialLines},
     error::CliError,
     invocation::Invocation,
@@ -25,7 +25,6 @@ use crate::{
         progress_row::{Row, Severity},
         styled,
     },
-    projects::deployments,
 };
 
 /// The interval of reading the project again while no events arrive.
@@ -273,8 +272,7 @@ pub(crate) async fn read_snapshot(
     project: &str,
 ) -> Result<Snapshot, CliError> {
     let client = &invocation.client;
-    let deployment =
-        deployments::get_optional(client, &Route::new(&["deployments", project])).await?;
+    let deployment = client.deployment(project).await?;
     // The containers are read after the services, so that they include everything that the services report.
     let containers = containers::list(client, project, true).await?;
     let (lost, containers) = containers.into_iter().partition(containers::is_lost);

@@ -4,11 +4,14 @@
 use std::{io::IsTerminal, path::PathBuf};
 
 use clap::{Args, Subcommand};
+use fizz_client::{
+    Route,
+    images::{image_archive, image_catalog, image_transfer::ImageTransfers},
+};
 use fizz_wire::{self as wire, ClusterImage, PrunedImages};
 
-use super::{image_archive, image_catalog, image_transfer::ImageTransfers};
+use super::image_progress::{self, Quiet};
 use crate::{
-    client::Route,
     containers::container_row::short_id,
     error::CliError,
     invocation::Invocation,
@@ -131,7 +134,8 @@ fn short_digest(digest: &str) -> String {
 
 async fn push(invocation: &Invocation, names: &[String]) -> Result<(), CliError> {
     let display = ProgressDisplay::new(invocation.output);
-    let transfers = ImageTransfers { invocation, display: &display, quiet: false };
+    let on_event = image_progress::show(&display, invocation.output, Quiet::default());
+    let transfers = ImageTransfers { client: &invocation.client, on_event: &on_event };
     for name in names {
         if let Some(node) = local_node_with(invocation, name).await? {
             image_catalog::share(&transfers, &node, name, None).await?;
@@ -144,7 +148,7 @@ async fn push(invocation: &Invocation, names: &[String]) -> Result<(), CliError>
             severity,
         };
         display.show(&row("Sharing", Severity::Working));
-        let uploaded = image_archive::upload_saved(invocation, name).await;
+        let uploaded = image_archive::upload_saved(&invocation.client, name).await;
         uploaded.inspect_err(|_| display.show(&row("Failed", Severity::Failed)))?;
         display.show(&row("Shared", Severity::Done));
     }
@@ -176,12 +180,12 @@ async fn load(invocation: &Invocation, args: &LoadArgs) -> Result<(), CliError> 
             return Err(cannot_read()(std::io::ErrorKind::IsADirectory.into()));
         }
         let file = tokio::fs::File::open(&args.archive).await.map_err(cannot_read())?;
-        image_archive::upload(invocation, file, name).await?
+        image_archive::upload(&invocation.client, file, name).await?
     } else if std::io::stdin().is_terminal() {
         let message = "specify an archive, or pipe one in: `docker save app:7 | fizz image load`";
         return Err(CliError::Usage(message.into()));
     } else {
-        image_archive::upload(invocation, tokio::io::stdin(), name).await?
+        image_archive::upload(&invocation.client, tokio::io::stdin(), name).await?
     };
     for image in &images {
         for name in names(image) {

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use fizz_client::Route;
 use fizz_model::{WallTime, registry};
 use fizz_wire::Image;
 
 use crate::{
-    client::Route,
     containers::container_row::{created_at, short_id},
     error::CliError,
     invocation::Invocation,
@@ -155,14 +155,14 @@ fn repository_and_tag(image: &Image) -> (&str, &str) {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::pull::tests::image, *};
+    use super::*;
 
     #[test]
     fn images_have_one_entry_for_each_container_as_in_docker_compose() {
         let image = |id: &str, containers: &[&str]| Image {
             id: id.into(),
             containers: containers.iter().map(|name| (*name).to_owned()).collect(),
-            ..image(&[])
+            ..Image::default()
         };
         let images = [image("b", &["web-2", "db-1"]), image("a", &["web-1"]), image("c", &[])];
         let entries = |includes_unused| -> Vec<String> {
@@ -184,7 +184,7 @@ mod tests {
             size_bytes: 4_310_000,
             platform: "linux/amd64".into(),
             containers: vec!["shop-web-2".into(), "shop-web-1".into()],
-            ..image(&[])
+            ..Image::default()
         };
         let expected = "\
 CONTAINER    REPOSITORY           TAG   PLATFORM      IMAGE ID       SIZE     CREATED

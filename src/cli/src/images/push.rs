@@ -3,18 +3,16 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use fizz_client::{
+    Project,
+    images::{build_request, credentials, event::Direction, image_transfer::ImageTransfers},
+};
 use fizz_model::spec::ServiceSpec;
 use fizz_wire::Push;
 use futures_util::{StreamExt, stream};
 
-use super::{
-    build_request, credentials,
-    image_transfer::{Direction, ImageTransfers},
-};
-use crate::{
-    error::CliError, invocation::Invocation, output::progress_display::ProgressDisplay,
-    projects::project::Project,
-};
+use super::image_progress::{self, Quiet};
+use crate::{error::CliError, invocation::Invocation, output::progress_display::ProgressDisplay};
 
 /// How many images are pushed at once.
 const PUSHES_MAX: usize = 4;
@@ -44,7 +42,7 @@ pub(crate) struct PushFlags {
 
 /// `fizz push`.
 pub(crate) async fn push(invocation: &Invocation, args: PushArgs) -> Result<(), CliError> {
-    let project = Project::load(&invocation.globals, &args.services, &invocation.output)?;
+    let project = invocation.load_project(&args.services)?;
     let services = match args.include_deps {
         true => project.with_dependencies(&args.services)?,
         false => project.services(&args.services)?,
@@ -75,7 +73,8 @@ pub(crate) async fn push_all(
     let (credentials, warnings) = credentials::collect(&references).await?;
     warnings.iter().for_each(|warning| invocation.output.warn(warning));
     let display = ProgressDisplay::new(invocation.output);
-    let transfers = ImageTransfers { invocation, display: &display, quiet: flags.quiet };
+    let on_event = image_progress::show(&display, invocation.output, Quiet::transfers(flags.quiet));
+    let transfers = ImageTransfers { client: &invocation.client, on_event: &on_event };
     let pushes = images.iter().map(|image| {
         let request = Push { image: image.clone(), credentials: credentials.clone() };
         let transfers = &transfers;
@@ -103,13 +102,16 @@ fn skip_message(service: &ServiceSpec, has_build: bool) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use fizz_compose::{decode, json, problem::Problems};
     use fizz_model::spec::INIT_SERVICE_LABEL;
 
-    use super::{super::pull::tests::service, *};
+    use super::*;
 
     #[test]
     fn only_services_of_the_compose_file_have_a_skip_message() {
-        let mut web = service("web", "nginx", false);
+        let model = serde_json::json!({"name": "shop", "services": {"web": {"image": "nginx"}}});
+        let project = decode::project(&json::to_tree(&model), &mut Problems::default()).unwrap();
+        let mut web = ServiceSpec::clone(project.services.values().next().unwrap());
         let message =
             |service: &ServiceSpec, has_build| skip_message(service, has_build).unwrap_or_default();
         assert_eq!(message(&web, false), " Service web  Skipped: it has no `build`");

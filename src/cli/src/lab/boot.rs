@@ -15,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use fizz_client::{Client, Route};
 use fizz_wire::{ProblemKind, Version};
 use nix::sys::signal::Signal;
 use tokio::time::Instant;
@@ -30,10 +31,7 @@ use super::{
     spawn::spawn_namespace_holder,
     switch,
 };
-use crate::{
-    client::{Client, Route},
-    error::CliError,
-};
+use crate::error::CliError;
 
 /// How many nodes boot at the same time.
 const THREADS_MAX: usize = 8;

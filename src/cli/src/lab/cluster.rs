@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use fizz_client::{Client, Route};
 use fizz_wire::{Node, NodeState};
 use tokio::{process::Command, time::Instant};
 
@@ -11,10 +12,7 @@ use super::{
     record::{LabPaths, LabRecord},
     spawn::own_binary,
 };
-use crate::{
-    client::{Client, Route},
-    error::CliError,
-};
+use crate::error::CliError;
 
 /// How long it may take until every node sees all nodes alive, and the interval of checking.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);

@@ -8,6 +8,7 @@ use std::{
 };
 
 use clap::Args;
+use fizz_client::context::choice::{CONTEXT_VARIABLE, HOST_VARIABLE};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -23,11 +24,7 @@ use super::{
     spawn::search_path,
 };
 use crate::{
-    containers::attached::ShutdownSignals,
-    context::choice::{CONTEXT_VARIABLE, HOST_VARIABLE},
-    error::CliError,
-    invocation::Invocation,
-    output::Output,
+    containers::attached::ShutdownSignals, error::CliError, invocation::Invocation, output::Output,
 };
 
 /// `fizz lab exec`.

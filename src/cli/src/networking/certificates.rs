@@ -11,6 +11,7 @@ use std::{
 };
 
 use clap::{Args, Subcommand, builder::PossibleValuesParser};
+use fizz_client::{Route, token_file::read_credential_file};
 use fizz_model::{HostName, WallTime};
 use fizz_wire::{
     AcmeAccount, AddCertificate, Certificate, CertificateKind, CertificateState, SecretValue,
@@ -20,7 +21,6 @@ use serde_json::Value;
 use zeroize::Zeroizing;
 
 use crate::{
-    client::Route,
     error::CliError,
     invocation::Invocation,
     output::{
@@ -28,7 +28,6 @@ use crate::{
         format::{now, relative_time, rfc3339},
         table::columns,
     },
-    security::token_file::read_credential_file,
 };
 
 /// The maximum size of a file in PEM.

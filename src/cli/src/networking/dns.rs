@@ -1,10 +1,10 @@
 //! `fizz dns query`: resolves a name as a container or a node does. That DNS client is the `asker`.
 
 use clap::{Args, Subcommand};
+use fizz_client::Route;
 use fizz_wire::{NameAnswer, NameOutcome};
 
 use crate::{
-    client::Route,
     containers,
     error::CliError,
     invocation::Invocation,

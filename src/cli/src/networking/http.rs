@@ -5,13 +5,13 @@
 //! unrelated: it is a path of the daemon's API.
 
 use clap::{Args, Subcommand};
+use fizz_client::Route;
 use fizz_model::HostName;
 use fizz_wire::{
     HttpListenerState, HttpLogEntry, HttpProxy, HttpRequest, HttpRoute, PathMatch, RouteTls,
 };
 
 use crate::{
-    client::Route,
     error::CliError,
     invocation::Invocation,
     output::{ListFormat, Listing, format::rfc3339_ms, table::columns},

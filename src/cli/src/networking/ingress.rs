@@ -10,11 +10,11 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
+use fizz_client::Route;
 use fizz_wire::{IngressPort, IngressReplica, IngressReplicaState, NodeIngress, Plan};
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
-    client::Route,
     containers::attached::ShutdownSignals,
     error::{CliError, EXIT_INTERRUPTED},
     invocation::Invocation,

@@ -2,10 +2,10 @@
 //! overlay networks, which span all nodes.
 
 use clap::{Args, Subcommand};
+use fizz_client::Route;
 use fizz_wire::Migrate;
 
 use crate::{
-    client::Route,
     error::CliError,
     invocation::Invocation,
     projects::rollout::{PlanOptions, plan_and_apply},

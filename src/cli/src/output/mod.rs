@@ -14,7 +14,9 @@ pub(crate) mod terminal;
 
 use std::io::{self, IsTerminal, Write};
 
-use super::error::CliError;
+use fizz_client::{Notice, Notifier};
+
+use super::error::{CliError, message};
 
 /// When to colour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -161,9 +163,17 @@ impl Output {
         self.note(&format!("{} {text}", styled(self.colour_err, YELLOW, "warning:")));
     }
 
+    /// Prints the notices of a client.
+    pub(super) fn notifier(self) -> Notifier {
+        Notifier::new(move |notice| match notice {
+            Notice::Warning(text) => self.warn(text),
+            Notice::Waiting(text) => self.note(text),
+        })
+    }
+
     /// Prints an error, if it has a message.
     pub(super) fn error(&self, error: &CliError) {
-        if let Some(message) = error.message() {
+        if let Some(message) = message(error) {
             self.note(&format!("{} {message}", styled(self.colour_err, RED, "error:")));
         }
     }
@@ -202,6 +212,6 @@ mod tests {
     #[test]
     fn a_broken_pipe_has_no_message_but_a_full_disk_has() {
         assert!(matches!(stdout_error(io::ErrorKind::BrokenPipe.into()), CliError::BrokenPipe));
-        assert!(stdout_error(io::ErrorKind::StorageFull.into()).message().is_some());
+        assert!(message(&stdout_error(io::ErrorKind::StorageFull.into())).is_some());
     }
 }

@@ -6,13 +6,13 @@ use std::{
 };
 
 use clap::Args;
+use fizz_client::Route;
 use fizz_wire::{
     Accepted, Container, ContainerState, Service, ServiceAction, ServiceIntent, ServiceVerb,
 };
 
 use super::{deployments, edited_files, replica_counts::parse_scale};
 use crate::{
-    client::Route,
     containers::{self, operation},
     deployment::{
         lost_containers,

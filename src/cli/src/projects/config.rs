@@ -4,6 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, ValueEnum};
+use fizz_client::{
+    error::problem_lines,
+    project::{self, LocalFiles},
+};
 use fizz_compose::{
     LoadOptions, LoadedProject, check, decode,
     interpolate::{self, template::VariableReference},
@@ -14,11 +18,7 @@ use fizz_compose::{
 };
 use sha2::{Digest as _, Sha256};
 
-use super::{local_files::LocalFiles, project};
-use crate::{
-    error::{CliError, problem_lines},
-    invocation::Invocation,
-};
+use crate::{error::CliError, invocation::Invocation};
 
 /// `fizz config`.
 #[derive(Debug, Args)]
@@ -123,7 +123,7 @@ pub(crate) fn config(invocation: &Invocation, args: &ConfigArgs) -> Result<(), C
 
 /// Loads the project with the options of the command, and prints its warnings.
 fn load_project(args: &ConfigArgs, invocation: &Invocation) -> Result<LoadedProject, CliError> {
-    let mut request = project::load_request(&invocation.globals)?;
+    let mut request = project::load_request(&invocation.globals.project_options())?;
     // Lists of names and hashes concern the whole project, even if services are named.
     let is_whole_project =
         args.services || args.volumes || args.networks || args.models || args.hash.is_some();

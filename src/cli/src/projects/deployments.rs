@@ -4,12 +4,11 @@
 //! or removed. A service is `stuck` if it cannot reach that state without the user's help.
 
 use clap::Args;
+use fizz_client::{Client, Route, project::no_such_service};
 use fizz_compose::{init, suggest};
 use fizz_wire::{Deployment, Service, ServiceIntent};
 
-use super::project::no_such_service;
 use crate::{
-    client::{Client, Route},
     error::CliError,
     invocation::Invocation,
     output::rows::{Field, Rows, columns},
@@ -40,8 +39,7 @@ pub(crate) struct LsArgs {
 
 /// A deployed project. It is an error if it is not deployed.
 pub(crate) async fn get(client: &Client, project: &str) -> Result<Deployment, CliError> {
-    let route = Route::new(&["deployments", project]);
-    if let Some(deployment) = get_optional(client, &route).await? {
+    if let Some(deployment) = client.deployment(project).await? {
         return Ok(deployment);
     }
     let suggestion = did_you_mean(client, project).await;
@@ -89,18 +87,6 @@ pub(crate) fn init_containers_of(deployment: &Deployment, services: &[String]) -
             && owner.is_some_and(|owner| services.iter().any(|service| service == owner))
     });
     init_containers.cloned().collect()
-}
-
-/// A deployed project. `None` if it is not deployed.
-pub(crate) async fn get_optional(
-    client: &Client,
-    route: &Route,
-) -> Result<Option<Deployment>, CliError> {
-    match client.get(route).await {
-        Ok(deployment) => Ok(Some(deployment)),
-        Err(error) if error.is_not_found() => Ok(None),
-        Err(error) => Err(error),
-    }
 }
 
 /// `fizz ls`.

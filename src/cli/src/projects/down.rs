@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use fizz_client::Route;
 use fizz_wire::{
     Accepted, Data, DataChange, DataEffect, DataKind, DataState, Deployment, Node, ProblemKind,
     RemoveDeployment, RemovedImages, Service, Volume,
@@ -11,7 +12,6 @@ use serde_json::Value;
 
 use super::deployments;
 use crate::{
-    client::Route,
     deployment::{
         data_plan,
         readiness::{self, ServiceFilter},
@@ -64,8 +64,7 @@ pub(crate) async fn down(invocation: &Invocation, args: DownArgs) -> Result<(), 
     let mut watch = ProjectWatcher::begin(invocation, &project).await?;
     let images = match args.rmi {
         Some(selection) if !args.services.is_empty() => {
-            let route = Route::new(&["deployments", &project]);
-            let deployment = deployments::get_optional(&invocation.client, &route).await?;
+            let deployment = invocation.client.deployment(&project).await?;
             deployment
                 .map(|deployment| images_of(&deployment, &args.services, selection))
                 .unwrap_or_default()

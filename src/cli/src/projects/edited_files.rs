@@ -2,15 +2,11 @@
 //! in a cluster, of small files of the project's folder. So a restart does not show them an edit, as it does with the
 //! bind mounts of `docker compose`.
 
+use fizz_client::{DeployOptions, deploy};
 use fizz_compose::files::STDIN;
 use fizz_wire::{Deployment, Plan, ReplaceCause, Service, ServicePlan};
 
-use super::project::Project;
-use crate::{
-    deployment::deploy::{self, DeployFlags, UpOptions},
-    error::CliError,
-    invocation::Invocation,
-};
+use crate::{error::CliError, invocation::Invocation};
 
 /// Warns if the files of these services (none means all) differ from the copies that their containers have. It says
 /// nothing if the project's files are not here or cannot be compared: the command works without them.
@@ -35,15 +31,15 @@ async fn plan(
     deployment: &Deployment,
     services: &[String],
 ) -> Result<Plan, CliError> {
-    let project = Project::load(&invocation.globals, services, &invocation.output)?;
-    let options = UpOptions { no_deps: true, ..UpOptions::default() };
-    let mut request =
-        deploy::deploy_request(&project, services, &DeployFlags::default(), &options)?;
+    let project = invocation.load_project(services)?;
+    let options =
+        DeployOptions { services: services.to_vec(), no_deps: true, ..DeployOptions::default() };
+    let mut request = options.request(&project);
     // With `-p`, this folder may have another project, whose secrets are not meant for this cluster.
     if request.working_dir != deployment.working_dir {
         request.secrets.clear();
     }
-    deploy::plan_with_files(invocation, &project, &mut request).await
+    deploy::plan_with_files(&invocation.client, &project, &mut request).await
 }
 
 fn warning(service: &ServicePlan) -> Option<String> {

@@ -4,13 +4,13 @@
 //! cannot run one more replica.
 
 use clap::Args;
+use fizz_client::Route;
 use fizz_compose::init;
 use fizz_model::{Millis, TimeZone, WallTime};
 use fizz_wire::{Cron, Explanation, NodeVerdict, ReplicaPlace};
 
 use super::deployments;
 use crate::{
-    client::Route,
     error::CliError,
     invocation::Invocation,
     networking::ingress,

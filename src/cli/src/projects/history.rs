@@ -5,12 +5,12 @@
 //! the other side of a network partition.
 
 use clap::Args;
+use fizz_client::Route;
 use fizz_model::WallTime;
 use fizz_wire::{ChangeKind, Revision, RevisionChange};
 
 use super::target::Target;
 use crate::{
-    client::Route,
     error::CliError,
     invocation::Invocation,
     output::{

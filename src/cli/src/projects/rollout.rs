@@ -3,6 +3,7 @@
 //! A *plan* is the daemon's list of what a request would change, from a dry run.
 
 use clap::{Args, Subcommand};
+use fizz_client::Route;
 use fizz_wire::{
     Accepted, Container, Deployed, Plan, Rollback, RolloutAction, RolloutStage, RolloutVerb,
     Service, ServiceIntent,
@@ -11,7 +12,6 @@ use serde::Serialize;
 
 use super::{deployments, target::Target};
 use crate::{
-    client::Route,
     containers,
     deployment::{
         data_plan, deploy, pending_reasons, plan,
@@ -234,7 +234,7 @@ pub(crate) async fn plan_and_apply<R: Serialize>(
 ) -> Result<(), CliError> {
     let before = deployments::get(&invocation.client, project).await?.services;
     let plan: Plan = invocation.client.post(route, &request(true, None)).await?;
-    let plan = plan::relative_to_client(&invocation.client, plan);
+    let plan = fizz_client::deploy::relative_to_client(&invocation.client, plan);
     let output = &invocation.output;
     if options.dry_run {
         return output.line(&plan::text(&plan, output.colour));

@@ -1,10 +1,13 @@
 //! The target of commands that apply to either a project or a service.
 
+use fizz_client::{
+    Route,
+    project::{self, no_such_service},
+};
 use fizz_compose::suggest;
 use fizz_wire::Deployment;
 
-use super::project::{self, no_such_service};
-use crate::{client::Route, error::CliError, invocation::Invocation};
+use crate::{error::CliError, invocation::Invocation};
 
 /// A project, or one service of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +30,7 @@ impl Target {
         };
         let deployments: Vec<Deployment> =
             invocation.client.get(&Route::new(&["deployments"])).await?;
-        let current = project::name(&invocation.globals).ok();
+        let current = project::name(&invocation.globals.project_options()).ok();
         let has_project_option = invocation.globals.project_name.is_some();
         select(&deployments, current.as_deref(), has_project_option, name)
     }

@@ -2,12 +2,12 @@
 //! `access revoke`, `access authority`. The API calls the stored permissions of a token a *grant*.
 
 use clap::{Args, Subcommand, ValueEnum};
+use fizz_client::Route;
 use fizz_model::{Millis, ProjectPattern, WallTime};
 use fizz_wire::{AccessRole, CreateGrant, Grant, NewGrant};
 use serde_json::Value;
 
 use crate::{
-    client::Route,
     cluster::tokens::parse_lifetime,
     error::CliError,
     invocation::Invocation,

@@ -3,4 +3,3 @@
 pub(crate) mod access;
 pub(crate) mod secrets;
 pub(crate) mod secrets_lock;
-pub(crate) mod token_file;

@@ -6,6 +6,7 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
+use fizz_client::Route;
 use fizz_compose::decode::CONTENT_BYTES_MAX;
 use fizz_model::WallTime;
 use fizz_wire::{CreateSecret, RotateSecret, Secret, SecretRotated, SecretValue};
@@ -14,7 +15,6 @@ use zeroize::Zeroizing;
 
 use super::secrets_lock::{self, LockArgs, SharesArgs, UnlockArgs};
 use crate::{
-    client::Route,
     deployment::{plan, progress::RolloutWait, watch::ProjectWatcher},
     error::CliError,
     invocation::Invocation,
@@ -305,7 +305,7 @@ key    shop/web       2 minutes ago   -";
         let scope = |service: &str| Scope { project: None, service: Some(service.into()) }.text();
         assert_eq!(scope("shop/db").unwrap().as_deref(), Some("shop/db"));
         let error = scope("db").unwrap_err();
-        assert!(error.message().unwrap().contains("--service PROJECT/db"));
+        assert!(crate::error::message(&error).unwrap().contains("--service PROJECT/db"));
     }
 
     #[test]

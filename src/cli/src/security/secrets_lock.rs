@@ -9,12 +9,15 @@ use std::{
 };
 
 use clap::Args;
+use fizz_client::{
+    Route,
+    token_file::{read_credential, read_credential_file},
+};
 use fizz_wire::{GiveShare, LockSecrets, LockShares, SecretsLock};
 use serde_json::Value;
 use zeroize::Zeroizing;
 
-use super::token_file::{read_credential, read_credential_file};
-use crate::{client::Route, error::CliError, invocation::Invocation, output::terminal};
+use crate::{error::CliError, invocation::Invocation, output::terminal};
 
 /// `fizz secret lock`.
 #[derive(Args, Debug)]

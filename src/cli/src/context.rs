@@ -1,0 +1,310 @@
+//! `fizz context`. As in Docker, a context names a daemon and says how to reach it: by a socket, by SSH or by TLS.
+
+use std::{fs, path::PathBuf};
+
+use clap::{ArgGroup, Args, Subcommand};
+use fizz_client::{
+    atomic_file::write_atomically,
+    context::{
+        address::NodeAddress,
+        choice::{DaemonChoice, tls_nodes},
+        file::{
+            Context, Contexts, DEFAULT_CONTEXT, DEFAULT_SOCKET, check_address, check_destination,
+            check_name, check_socket,
+        },
+        forward::SshEndpoint,
+        store::ContextStore,
+        tls::read_access_token,
+    },
+};
+use serde_json::{Value as Json, json};
+
+use super::{
+    error::CliError,
+    invocation::Invocation,
+    output::{ListFormat, Listing},
+};
+use crate::output::table::columns;
+
+/// `fizz context`.
+#[derive(Debug, Subcommand)]
+pub(super) enum ContextCommand {
+    /// Create a context
+    Create(CreateArgs),
+    /// Set the current context; `default` is the local daemon
+    Use(UseArgs),
+    /// List contexts
+    #[command(visible_alias = "list")]
+    Ls(LsArgs),
+    /// Print the name of the context in use
+    Show(ShowArgs),
+    /// Display detailed information on contexts
+    Inspect(InspectArgs),
+    /// Remove contexts and their access tokens, and close their SSH connections
+    #[command(visible_alias = "remove")]
+    Rm(RmArgs),
+}
+
+/// `fizz context create`.
+#[derive(Args, Debug)]
+#[command(group(ArgGroup::new("daemon").args(["ssh", "at", "socket"]).required(true).multiple(true)))]
+pub(super) struct CreateArgs {
+    /// Name of the new context
+    #[arg(value_parser = parser_from(check_name))]
+    name: String,
+    /// Nodes to connect to over SSH, as you would pass them to `ssh`; the first that responds is used
+    #[arg(long, value_name = "USER@HOST,...", value_delimiter = ',', value_parser = parser_from(check_destination))]
+    ssh: Vec<String>,
+    /// Nodes to connect to over TLS (the default port is 7782); the first that responds is used
+    #[arg(long, value_name = "HOST[:PORT],...", value_delimiter = ',', requires = "token_file",
+          conflicts_with_all = ["ssh", "socket"], value_parser = parser_from(check_address))]
+    at: Vec<String>,
+    /// File with the access token for `--at`, from `fizz access create`; the context keeps a copy
+    #[arg(long, value_name = "FILE", requires = "at", value_hint = clap::ValueHint::FilePath)]
+    token_file: Option<PathBuf>,
+    /// Path of the daemon's socket [default: /run/fizz/fizz.sock]
+    #[arg(long, value_name = "PATH", value_parser = parser_from(check_socket))]
+    socket: Option<String>,
+    /// SSH configuration file to use instead of your own
+    #[arg(long, value_name = "FILE", requires = "ssh", value_hint = clap::ValueHint::FilePath)]
+    ssh_config: Option<PathBuf>,
+}
+
+/// `fizz context use`.
+#[derive(Args, Debug)]
+pub(super) struct UseArgs {
+    /// Context name
+    #[arg(value_name = "CONTEXT")]
+    name: String,
+}
+
+/// `fizz context ls`.
+#[derive(Args, Debug)]
+pub(super) struct LsArgs {
+    /// Only display names
+    #[arg(short, long)]
+    quiet: bool,
+    #[command(flatten)]
+    listing: Listing,
+}
+
+/// `fizz context show`.
+#[derive(Args, Debug)]
+pub(super) struct ShowArgs {}
+
+/// `fizz context inspect`.
+#[derive(Args, Debug)]
+pub(super) struct InspectArgs {
+    /// Contexts to inspect [default: the one in use]
+    #[arg(value_name = "CONTEXT")]
+    names: Vec<String>,
+}
+
+/// `fizz context rm`.
+#[derive(Args, Debug)]
+pub(super) struct RmArgs {
+    /// Allow removing the current context
+    #[arg(short, long)]
+    force: bool,
+    /// Contexts to remove
+    #[arg(value_name = "CONTEXT", required = true)]
+    names: Vec<String>,
+}
+
+/// Makes a value parser for clap from a check.
+fn parser_from(
+    check: fn(&str) -> Result<(), String>,
+) -> impl Fn(&str) -> Result<String, String> + Clone {
+    move |text| check(text).map(|()| text.to_owned())
+}
+
+/// `fizz context`. It sends no request to a daemon.
+pub(super) async fn context(
+    invocation: &Invocation,
+    command: ContextCommand,
+) -> Result<(), CliError> {
+    let store = ContextStore::for_user();
+    match command {
+        ContextCommand::Create(args) => create(invocation, &store, args),
+        ContextCommand::Use(args) => use_context(invocation, &store, &args.name),
+        ContextCommand::Ls(args) => ls(invocation, &store.read()?, &args),
+        ContextCommand::Show(ShowArgs {}) => {
+            let (choice, contexts) = (invocation.globals.daemon_choice()?, store.read()?);
+            invocation.output.line(choice.context_name(contexts.current()))
+        }
+        ContextCommand::Inspect(args) => inspect(invocation, &store.read()?, args.names),
+        ContextCommand::Rm(args) => rm(invocation, &store, &args).await,
+    }
+}
+
+fn create(invocation: &Invocation, store: &ContextStore, args: CreateArgs) -> Result<(), CliError> {
+    let CreateArgs { name, ssh, at, token_file, socket, ssh_config } = args;
+    let absolute = |path: PathBuf| {
+        let io_error = CliError::io(format!("can't find {}", path.display()));
+        path.canonicalize().map(|path| path.display().to_string()).map_err(io_error)
+    };
+    let token = token_file.as_deref().map(read_access_token).transpose()?;
+    let saved_token = token.and_then(|token| Some((store.token_file(&name)?, token)));
+    let context = Context {
+        ssh_nodes: ssh,
+        tls_nodes: at,
+        token_file: saved_token.as_ref().map(|(file, _)| file.display().to_string()),
+        socket,
+        ssh_config: ssh_config.map(absolute).transpose()?,
+    };
+    store.update(|contexts| {
+        contexts.add(&name, &context)?;
+        saved_token.iter().try_for_each(|(file, token)| {
+            let text = token.text();
+            write_atomically(file, text.as_bytes())
+                .map_err(|error| format!("can't write {}: {error}", file.display()))
+        })
+    })?;
+    invocation.output.line(&name)?;
+    if let Some((file, _)) = saved_token {
+        let file = file.display();
+        invocation.output.note(&format!("Saved the token to {file}, readable only by you"));
+    }
+    invocation.output.note(&format!("Run `fizz context use {name}` to switch to this context"));
+    Ok(())
+}
+
+fn use_context(invocation: &Invocation, store: &ContextStore, name: &str) -> Result<(), CliError> {
+    store.update(|contexts| contexts.set_current(name))?;
+    invocation.output.line(name)?;
+    if !matches!(invocation.globals.daemon_choice(), Ok(DaemonChoice::Current)) {
+        invocation.output.warn(
+            "FIZZ_HOST or FIZZ_CONTEXT is set, and overrides the current context until you unset it",
+        );
+    }
+    Ok(())
+}
+
+fn ls(invocation: &Invocation, contexts: &Contexts, args: &LsArgs) -> Result<(), CliError> {
+    let (choice, output) = (invocation.globals.daemon_choice()?, &invocation.output);
+    let current = choice.context_name(contexts.current());
+    let mut names = [DEFAULT_CONTEXT].into_iter().chain(contexts.names());
+    if args.quiet {
+        return names.try_for_each(|name| output.line(name));
+    }
+    match args.listing.format {
+        ListFormat::Json => {
+            let describe_one = |name| {
+                let mut description = describe(contexts, &choice, name);
+                description["current"] = json!(name == current);
+                description
+            };
+            output.json(&names.map(describe_one).collect::<Vec<_>>())
+        }
+        ListFormat::Table => {
+            let row = |name: &str| {
+                let marker = if name == current { " *" } else { "" };
+                [format!("{name}{marker}"), endpoint(&describe(contexts, &choice, name))]
+            };
+            output.line(&columns(["NAME", "ENDPOINT"], names.map(row)))
+        }
+    }
+}
+
+fn inspect(
+    invocation: &Invocation,
+    contexts: &Contexts,
+    mut names: Vec<String>,
+) -> Result<(), CliError> {
+    let choice = invocation.globals.daemon_choice()?;
+    if names.is_empty() {
+        names.push(choice.context_name(contexts.current()).to_owned());
+    }
+    let mut descriptions = vec![];
+    for name in names {
+        if name != DEFAULT_CONTEXT {
+            contexts.find(&name).map_err(CliError::Usage)?;
+        }
+        descriptions.push(describe(contexts, &choice, &name));
+    }
+    invocation.output.json(&descriptions)
+}
+
+async fn rm(invocation: &Invocation, store: &ContextStore, args: &RmArgs) -> Result<(), CliError> {
+    let removed = store.update(|contexts| {
+        let mut removed = vec![];
+        for name in &args.names {
+            if contexts.current() == name && !args.force {
+                return Err(format!(
+                    "`{name}` is the current context; switch to another with `fizz context use`, or pass --force"
+                ));
+            }
+            removed.push((name, contexts.find(name)?));
+            contexts.remove(name)?;
+        }
+        let remaining: Vec<Context> =
+            contexts.names().filter_map(|name| contexts.find(name).ok()).collect();
+        removed.retain(|(_, context)| !context.ssh_nodes.is_empty() && !remaining.contains(context));
+        Ok(removed)
+    })?;
+    for file in args.names.iter().filter_map(|name| store.token_file(name)) {
+        // Only a context with a token has this file.
+        drop(fs::remove_file(file));
+    }
+    for (name, context) in removed {
+        SshEndpoint::new(name, context, None)?.close(&invocation.output.notifier()).await?;
+    }
+    args.names.iter().try_for_each(|name| invocation.output.line(name))
+}
+
+/// The description of a context as JSON. `--host` may have replaced the default context's socket.
+fn describe(contexts: &Contexts, choice: &DaemonChoice, name: &str) -> Json {
+    if name != DEFAULT_CONTEXT {
+        return contexts.describe(name);
+    }
+    let socket = match choice {
+        DaemonChoice::Host(host) => match tls_nodes(host) {
+            Some(nodes) => return json!({"name": DEFAULT_CONTEXT, "at": nodes}),
+            None => host.strip_prefix("unix://").unwrap_or(host),
+        },
+        DaemonChoice::Context(_) | DaemonChoice::Current => DEFAULT_SOCKET,
+    };
+    json!({"name": DEFAULT_CONTEXT, "socket": socket})
+}
+
+/// The addresses of a context's daemon: `ssh://ops@node1`, followed by the socket's path unless it is the default one,
+/// or `https://node1:7782`.
+fn endpoint(description: &Json) -> String {
+    let socket = description["socket"].as_str();
+    let list = |key: &str| -> Vec<&str> {
+        let nodes = &description[key];
+        let nodes = nodes.as_array().map_or(std::slice::from_ref(nodes), Vec::as_slice);
+        nodes.iter().filter_map(Json::as_str).collect()
+    };
+    let path = socket.filter(|socket| *socket != DEFAULT_SOCKET).unwrap_or_default();
+    let ssh_url = |node: &str| format!("ssh://{}{path}", node.trim_start_matches("ssh://"));
+    let tls_url = |node: &str| match node.parse::<NodeAddress>() {
+        Ok(address) => format!("https://{address}"),
+        Err(_) => node.to_owned(),
+    };
+    let addresses = list("ssh").into_iter().map(ssh_url).chain(list("at").into_iter().map(tls_url));
+    let addresses: Vec<String> = addresses.collect();
+    match addresses.is_empty() {
+        true => socket.map(|socket| format!("unix://{socket}")).unwrap_or_default(),
+        false => addresses.join(", "),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_endpoint_is_shown_as_addresses() {
+        for (description, expected) in [
+            (json!({"socket": "/run/x"}), "unix:///run/x"),
+            (json!({"ssh": ["a@b", "ssh://c:5"]}), "ssh://a@b, ssh://c:5"),
+            (json!({"ssh": "b", "socket": "/run/x"}), "ssh://b/run/x"),
+            (json!({"ssh": "b", "socket": DEFAULT_SOCKET}), "ssh://b"),
+            (json!({"at": ["b", "[fd00::5]:1"]}), "https://b:7782, https://[fd00::5]:1"),
+            (json!({"by": ["b"]}), ""),
+        ] {
+            assert_eq!(endpoint(&description), expected);
+        }
+    }
+}

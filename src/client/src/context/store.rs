@@ -1,0 +1,116 @@
+//! The file that stores a user's contexts, with a lock for commands that change it at the same time. As in Docker, a
+//! context is a named way to reach a daemon.
+
+use std::{
+    ffi::OsString,
+    fs::{self, OpenOptions},
+    io,
+    path::{Path, PathBuf},
+};
+
+use super::file::Contexts;
+use crate::{atomic_file::write_atomically, error::Error};
+
+/// The file with a user's contexts.
+#[derive(Debug)]
+pub struct ContextStore {
+    /// The path of the file. `None` for a user without a home directory.
+    path: Option<PathBuf>,
+}
+
+impl ContextStore {
+    /// The file of the current user, by the XDG Base Directory Specification.
+    pub fn for_user() -> Self {
+        Self { path: contexts_path(|name| std::env::var_os(name)) }
+    }
+
+    /// Reads the contexts. A missing file counts as empty.
+    pub fn read(&self) -> Result<Contexts, Error> {
+        let Some(path) = &self.path else { return parse(Path::new(""), b"") };
+        match fs::read(path) {
+            Ok(text) => parse(path, &text),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => parse(path, b""),
+            Err(error) => Err(Error::io(format!("can't read {}", path.display()))(error)),
+        }
+    }
+
+    /// The file with the access token of a context, in the same directory.
+    pub fn token_file(&self, name: &str) -> Option<PathBuf> {
+        self.path.as_ref().map(|path| path.with_file_name(format!("{name}.token")))
+    }
+
+    /// Changes the contexts under a lock, so that concurrent commands lose no change.
+    pub fn update<T>(
+        &self,
+        change: impl FnOnce(&mut Contexts) -> Result<T, String>,
+    ) -> Result<T, Error> {
+        let Some(path) = &self.path else {
+            return Err(Error::Usage(
+                "no directory to store contexts in; set HOME or XDG_CONFIG_HOME".to_owned(),
+            ));
+        };
+        let write_error = || Error::io(format!("can't write {}", path.display()));
+        fs::create_dir_all(path.parent().unwrap_or(path)).map_err(write_error())?;
+        // A change replaces the file, so the lock is on another one.
+        let lock = OpenOptions::new().create(true).append(true).open(path.with_extension("lock"));
+        let lock = lock.map_err(write_error())?;
+        lock.lock().map_err(write_error())?;
+        let mut contexts = self.read()?;
+        let result = change(&mut contexts).map_err(Error::Usage)?;
+        write_atomically(path, contexts.to_yaml().as_bytes()).map_err(write_error())?;
+        Ok(result)
+    }
+}
+
+fn parse(path: &Path, text: &[u8]) -> Result<Contexts, Error> {
+    Contexts::parse(&path.display().to_string(), text)
+        .map_err(|problems| Error::Compose(Box::new(problems)))
+}
+
+fn contexts_path(variable: impl Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
+    // The specification says to ignore relative paths.
+    let directory =
+        |name: &str| variable(name).map(PathBuf::from).filter(|path| path.is_absolute());
+    let config = directory("XDG_CONFIG_HOME")
+        .or_else(|| directory("HOME").map(|home| home.join(".config")))?;
+    Some(config.join("fizz/contexts.yaml"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::context::file::Context;
+
+    #[test]
+    fn the_file_is_in_the_users_configuration_directory() {
+        let path_for = |config: &str, home: &str| {
+            let value = |name: &str| if name == "HOME" { home } else { config };
+            contexts_path(|name| {
+                Some(OsString::from(value(name))).filter(|value| !value.is_empty())
+            })
+        };
+        assert_eq!(path_for("/c", "/home/a"), Some("/c/fizz/contexts.yaml".into()));
+        assert_eq!(path_for("", "/home/a"), Some("/home/a/.config/fizz/contexts.yaml".into()));
+        assert_eq!(path_for("c", "/home/a"), path_for("", "/home/a"));
+        assert_eq!(path_for("", ""), None);
+    }
+
+    #[test]
+    fn concurrent_changes_are_all_kept() {
+        let directory = std::env::temp_dir().join(format!("fizz-contexts-{}", std::process::id()));
+        let store = ContextStore { path: Some(directory.join("fizz/contexts.yaml")) };
+        assert_eq!(store.read().unwrap().names().count(), 0);
+        let names: Vec<String> = (0..20).map(|number| format!("c{number:02}")).collect();
+        let context = Context { ssh_nodes: vec!["node1".into()], ..Context::default() };
+        let add = |name: &str| store.update(|contexts| contexts.add(name, &context)).unwrap();
+        std::thread::scope(|scope| {
+            for name in &names {
+                scope.spawn(move || add(name));
+            }
+        });
+        assert_eq!(store.read().unwrap().names().collect::<Vec<_>>(), names);
+        let error = store.update(|contexts| contexts.set_current("gone")).unwrap_err().to_string();
+        assert!(error.contains("context `gone` does not exist"), "{error}");
+        fs::remove_dir_all(directory).unwrap();
+    }
+}

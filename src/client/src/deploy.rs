@@ -1,0 +1,244 @@
+//! Plans and deploys a project.
+//!
+//! [`plan`] changes nothing. Its result says what a deployment would change, so that the caller can show it, ask for
+//! confirmation, or stop. [`deploy`] carries out that plan, and fails if the project has changed in the meantime. To
+//! *pin* an image is to replace its name by a digest or an id, so that all nodes run the same image.
+
+use std::collections::BTreeMap;
+
+use fizz_compose::problem::Problems;
+use fizz_model::spec::ServiceSpec;
+use fizz_wire::{Deploy, Deployed, Plan, ProblemKind};
+
+use crate::{
+    api::{Client, Route},
+    error::Error,
+    images::{
+        credentials,
+        event::OnImageEvent,
+        image_catalog::ImageCatalog,
+        pins,
+        pull::{self, ImageOptions, ImageSources},
+    },
+    project::Project,
+};
+
+/// The options of a deployment, which are those of `fizz up`.
+#[derive(Clone, Debug, Default)]
+pub struct DeployOptions {
+    /// The services to deploy. If empty, all services.
+    pub services: Vec<String>,
+    /// Do not deploy the dependencies of these services.
+    pub no_deps: bool,
+    /// Recreate containers even if nothing changed.
+    pub force_recreate: bool,
+    /// Recreate dependencies even if nothing changed.
+    pub always_recreate_deps: bool,
+    /// Keep the containers that exist.
+    pub no_recreate: bool,
+    /// Remove the deployed services that the project no longer has.
+    pub remove_orphans: bool,
+    /// Create the containers, but start none.
+    pub no_start: bool,
+    /// The numbers of replicas that replace those of the files, by service.
+    pub scale: BTreeMap<String, u32>,
+    /// How long replaced containers may take to stop.
+    pub timeout_ms: Option<u64>,
+    /// Replace anonymous volumes by new ones.
+    pub renew_anon_volumes: bool,
+    /// Take over the data of the project's Docker Compose containers. The caller must set those containers aside
+    /// between [`prepare`] and [`submit`].
+    pub adopt: bool,
+    /// When images are pulled and built.
+    pub images: ImageOptions,
+}
+
+impl DeployOptions {
+    /// The request for a deployment with the project's secrets, but without credentials and pinned images.
+    #[must_use]
+    pub fn request(&self, project: &Project) -> Deploy {
+        Deploy {
+            model: project.model.clone(),
+            secrets: project.secrets.clone(),
+            working_dir: project.folder.display().to_string(),
+            files: project.files.iter().map(|path| path.display().to_string()).collect(),
+            services: self.services.clone(),
+            no_deps: self.no_deps,
+            force_recreate: self.force_recreate,
+            always_recreate_deps: self.always_recreate_deps,
+            no_recreate: self.no_recreate,
+            remove_orphans: self.remove_orphans,
+            no_start: self.no_start,
+            scale: self.scale.clone(),
+            timeout_ms: self.timeout_ms,
+            renew_anon_volumes: self.renew_anon_volumes,
+            adopt: self.adopt,
+            ..Deploy::default()
+        }
+    }
+
+    /// The services that the deployment changes.
+    pub fn affected_services<'a>(
+        &self,
+        project: &'a Project,
+    ) -> Result<Vec<&'a ServiceSpec>, Error> {
+        match self.no_deps {
+            true => project.services(&self.services),
+            false => project.with_dependencies(&self.services),
+        }
+    }
+}
+
+/// A deployment that is planned, but not carried out yet.
+#[derive(Debug)]
+pub struct PlannedDeployment<'a> {
+    /// What the deployment would change, from the daemon's dry run.
+    pub plan: Plan,
+    /// The request that was planned.
+    pub request: Deploy,
+    project: &'a Project,
+    services: Vec<&'a ServiceSpec>,
+    images: ImageOptions,
+    catalog: ImageCatalog,
+}
+
+impl PlannedDeployment<'_> {
+    /// The Compose keys that this deployment ignores. They are warnings, or errors in a strict project.
+    #[must_use]
+    pub fn ignored_keys(&self) -> &Problems {
+        match self.plan.overlay {
+            true => &self.project.ignored_with_overlay,
+            false => &self.project.ignored_without_overlay,
+        }
+    }
+}
+
+/// Collects the registry credentials, pins the images that exist, and has the daemon plan the deployment.
+///
+/// A project that cannot run still has a plan, whose `errors` say why.
+pub async fn plan<'a>(
+    client: &Client,
+    project: &'a Project,
+    options: &DeployOptions,
+) -> Result<PlannedDeployment<'a>, Error> {
+    let services = options.affected_services(project)?;
+    let mut request = options.request(project);
+    request.credentials = pull::credentials_for(client, &services).await?;
+    credentials::warn_of_expiry(client, &request.credentials).await?;
+    let local_images = pull::find_images(client, &services).await?;
+    request.images = pins::pin_images(&services, &local_images);
+    let catalog = ImageCatalog::read(client, &services).await?;
+    catalog.pin_for_plan(&services, &local_images, &mut request.images);
+    request.inactive = deployed_inactive(client, project).await?;
+    let mut plan_result = plan_with_files(client, project, &mut request).await;
+    // A daemon of an earlier version rejects `inactive`. Without it, the daemon treats these services as orphans.
+    if !request.inactive.is_empty()
+        && plan_result.as_ref().is_err_and(|error| error.is_kind(&ProblemKind::Body))
+    {
+        request.inactive.clear();
+        if std::mem::take(&mut request.remove_orphans) {
+            client.warn(
+                "the daemon is too old to tell orphans from services with inactive profiles; orphans are kept",
+            );
+        }
+        plan_result = plan_with_files(client, project, &mut request).await;
+    }
+    let mut plan = plan_result?;
+    let has_build = |name: &str| project.service(name).is_ok_and(|service| service.has_build);
+    forget_images(&mut plan, |name| options.images.build && has_build(name));
+    Ok(PlannedDeployment { plan, request, project, services, images: options.images, catalog })
+}
+
+/// Pulls and builds the images, and deploys. It returns once the daemon has stored the deployment, before the
+/// containers run; [`Client::events`] follows them from `Deployed::event`.
+///
+/// It asks for no confirmation, as `fizz up --yes`. So check first whether the plan removes services, and whether its
+/// `data` says that a service loses access to its data.
+pub async fn deploy(
+    client: &Client,
+    planned: PlannedDeployment<'_>,
+    on_event: OnImageEvent<'_>,
+) -> Result<Deployed, Error> {
+    submit(client, &prepare(client, planned, on_event).await?).await
+}
+
+/// The first half of [`deploy`], which changes no container: pulls, builds and pins the images. Returns the complete
+/// request. It fails if the plan has errors, so that nothing is created of a project that could not run.
+pub async fn prepare(
+    client: &Client,
+    planned: PlannedDeployment<'_>,
+    on_event: OnImageEvent<'_>,
+) -> Result<Deploy, Error> {
+    if planned.ignored_keys().has_errors() {
+        return Err(Error::Compose(Box::new(planned.ignored_keys().clone())));
+    }
+    let PlannedDeployment { plan, mut request, project, services, images, catalog } = planned;
+    project.check_errors(&plan.errors)?;
+    let sources = ImageSources { credentials: &request.credentials, catalog: &catalog };
+    request.images = pull::prepare(client, project, &services, &images, sources, on_event).await?;
+    request.if_version = Some(plan.version);
+    Ok(request)
+}
+
+/// The second half of [`deploy`]: sends a complete request.
+pub async fn submit(client: &Client, request: &Deploy) -> Result<Deployed, Error> {
+    client.post(&Route::new(&["deployments"]), request).await
+}
+
+/// Plans a request as it is, without pinning images. If the project's networks span several nodes, the content of its
+/// small files is added to the request.
+pub async fn plan_with_files(
+    client: &Client,
+    project: &Project,
+    request: &mut Deploy,
+) -> Result<Plan, Error> {
+    let plan = request_plan(client, request).await?;
+    if !plan.overlay {
+        return Ok(plan);
+    }
+    match project.project_files.attach_to(&project.model, &project.folder)? {
+        Some(model) => {
+            request.model = model;
+            request_plan(client, request).await
+        }
+        None => Ok(plan),
+    }
+}
+
+async fn request_plan(client: &Client, request: &Deploy) -> Result<Plan, Error> {
+    let request = Deploy { dry_run: true, ..request.clone() };
+    let result = client.post(&Route::new(&["deployments"]), &request).await;
+    result.map(|plan| relative_to_client(client, plan))
+}
+
+/// The deployed services whose profiles are now inactive.
+async fn deployed_inactive(client: &Client, project: &Project) -> Result<Vec<String>, Error> {
+    if project.inactive.is_empty() {
+        return Ok(Vec::new());
+    }
+    let deployment = client.deployment(&project.name).await?;
+    let services = deployment.into_iter().flat_map(|deployment| deployment.services);
+    Ok(services
+        .map(|service| service.name)
+        .filter(|name| project.inactive.contains(name))
+        .collect())
+}
+
+/// Corrects `here` of the services that can run on only one node (`tied`). The daemon sets it if that node is its own.
+/// After this call it means the client's machine, which may be another one.
+#[must_use]
+pub fn relative_to_client(client: &Client, mut plan: Plan) -> Plan {
+    if !client.is_local() {
+        plan.tied.iter_mut().for_each(|service| service.here = false);
+    }
+    plan
+}
+
+/// Removes what a plan says about the images of services that are built before it is applied. It was made with the
+/// images of the last build.
+pub fn forget_images(plan: &mut Plan, is_built: impl Fn(&str) -> bool) {
+    for service in plan.services.iter_mut().filter(|service| is_built(&service.service)) {
+        service.rolled_back = None;
+        service.reasons.iter_mut().for_each(|reason| reason.after = None);
+    }
+}

@@ -1,0 +1,254 @@
+//! Builds that only `docker buildx` can do: with secrets, SSH, further contexts, exported caches or several platforms.
+//!
+//! They run on this machine, which has the secrets and keys. The result is uploaded to the cluster's own image store as
+//! an archive.
+
+use std::{
+    ffi::OsString,
+    os::unix::ffi::OsStringExt,
+    path::Path,
+    process::{Command, Stdio},
+};
+
+use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+use fizz_wire as wire;
+use serde_json::Value;
+use tokio::io::AsyncWriteExt;
+
+use super::{
+    build_context::Dockerfile,
+    build_request::{BuildPlan, is_set, string_list},
+    image_archive,
+};
+use crate::{
+    api::{Client, Route},
+    error::Error,
+    project::Project,
+};
+
+/// The keys of `build:` without which the image would differ, and that only buildx supports.
+const BUILDX_ONLY_KEYS: [&str; 5] =
+    ["additional_contexts", "entitlements", "privileged", "secrets", "ssh"];
+
+/// The key for which buildx is used if it is installed. The image is the same without it.
+pub(crate) const CACHE_KEY: &str = "cache_to";
+
+/// The key of a build that needs buildx, if it has one. `has_platform`: the service selects one of the platforms.
+#[must_use]
+pub(crate) fn key_requiring_buildx(build: &Value, has_platform: bool) -> Option<&'static str> {
+    let is_multi_platform = !has_platform && 1 < string_list(build, "platforms").len();
+    let keys = BUILDX_ONLY_KEYS.into_iter().filter(|key| is_set(build.get(*key)));
+    let cache = is_set(build.get(CACHE_KEY)).then_some(CACHE_KEY);
+    keys.chain(is_multi_platform.then_some("platforms")).chain(cache).next()
+}
+
+/// The builder that `docker buildx` has selected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Builder {
+    /// The builder inside Docker's engine. With the classic image store it writes no archives.
+    Engine,
+    /// A builder that runs separately, such as in a container.
+    Standalone,
+}
+
+impl Builder {
+    /// The selected builder. `None` if buildx is not installed or does not work.
+    pub(crate) async fn find() -> Option<Self> {
+        let mut inspect = tokio::process::Command::new("docker");
+        let output =
+            inspect.args(["buildx", "inspect"]).stdin(Stdio::null()).output().await.ok()?;
+        let text = String::from_utf8_lossy(&output.stdout);
+        let driver = text.lines().find_map(|line| line.strip_prefix("Driver:"))?;
+        Some(if driver.trim() == "docker" { Self::Engine } else { Self::Standalone })
+    }
+
+    /// Builds an image and uploads it to the cluster. Returns the image reference that services use for it.
+    pub(crate) async fn build(
+        self,
+        client: &Client,
+        project: &Project,
+        build: &Value,
+        plan: &BuildPlan,
+        quiet: bool,
+    ) -> Result<String, Error> {
+        let name = plan.request.tags.first().map_or("", String::as_str);
+        let platforms = platforms(client, plan).await?;
+        let mut command = command(build, plan, &platforms)?;
+        add_secrets(&mut command, build, project)?;
+        let writes_archive = self == Self::Standalone || 1 < platforms.len();
+        command.arg(if writes_archive { "--output=type=oci,dest=-" } else { "--load" });
+        command.arg(if quiet { "--progress=quiet" } else { "--progress=plain" });
+        command.arg("--").arg(&plan.context);
+        let cannot_run = || Error::io("can't run docker buildx");
+        let mut command = tokio::process::Command::from(command);
+        command.stdin(Stdio::piped()).stdout(if writes_archive {
+            Stdio::piped()
+        } else {
+            Stdio::null()
+        });
+        let mut child = command.kill_on_drop(true).spawn().map_err(cannot_run())?;
+        if let (Some(mut input), Dockerfile::Inline(text)) = (child.stdin.take(), &plan.dockerfile)
+        {
+            // If buildx has ended already, its status is the better error.
+            drop(input.write_all(text.as_bytes()).await);
+        }
+        let images = if writes_archive {
+            image_archive::upload_output(client, child, "docker buildx", name).await?
+        } else {
+            let status = child.wait().await.map_err(cannot_run())?;
+            if !status.success() {
+                return Err(image_archive::program_failed("docker buildx", name, status));
+            }
+            image_archive::upload_saved(client, name).await?
+        };
+        let reference = images.into_iter().next().map(|image| image.reference);
+        reference
+            .ok_or_else(|| Error::Failed(format!("docker buildx produced no image for {name}")))
+    }
+}
+
+/// The platforms to build for. The default is that of the node, which may differ from this machine's.
+async fn platforms(client: &Client, plan: &BuildPlan) -> Result<Vec<String>, Error> {
+    if !plan.platforms.is_empty() {
+        return Ok(plan.platforms.clone());
+    }
+    let version: wire::Version = client.get(&Route::new(&["version"])).await?;
+    // BuildKit understands the kernel's names of architectures.
+    Ok(vec![format!("linux/{}", version.architecture)])
+}
+
+/// The command for a build, without its secrets, its output and its context.
+fn command(build: &Value, plan: &BuildPlan, platforms: &[String]) -> Result<Command, Error> {
+    let request = &plan.request;
+    let mut command = Command::new("docker");
+    command.args(["buildx", "build"]);
+    let mut option = |name: &str, value: &str| {
+        command.arg(format!("--{name}={value}"));
+    };
+    match &plan.dockerfile {
+        Dockerfile::Path(path) => {
+            option("file", &Path::new(&plan.context).join(path).to_string_lossy())
+        }
+        Dockerfile::Inline(_) => option("file", "-"),
+    }
+    option("platform", &platforms.join(","));
+    request.tags.iter().for_each(|tag| option("tag", tag));
+    for (name, value) in &request.args {
+        value.iter().for_each(|value| option("build-arg", &format!("{name}={value}")));
+    }
+    request.labels.iter().for_each(|(name, value)| option("label", &format!("{name}={value}")));
+    request.target.iter().for_each(|target| option("target", target));
+    request.network.iter().for_each(|network| option("network", network));
+    request.shm_bytes.iter().for_each(|bytes| option("shm-size", &bytes.to_string()));
+    request.extra_hosts.iter().for_each(|(name, ip)| option("add-host", &format!("{name}:{ip}")));
+    request
+        .ulimits
+        .iter()
+        .for_each(|(name, (soft, hard))| option("ulimit", &format!("{name}={soft}:{hard}")));
+    request.privileged.then(|| option("allow", "security.insecure"));
+    request.no_cache.then(|| option("no-cache", "true"));
+    request.pull.then(|| option("pull", "true"));
+    for (key, name) in [
+        ("cache_from", "cache-from"),
+        (CACHE_KEY, "cache-to"),
+        ("entitlements", "allow"),
+        ("ssh", "ssh"),
+    ] {
+        string_list(build, key).iter().for_each(|value| option(name, value));
+    }
+    for (name, context) in
+        build.get("additional_contexts").and_then(Value::as_object).into_iter().flatten()
+    {
+        let context = context.as_str().unwrap_or_default();
+        if context.starts_with("service:") {
+            return Err(Error::Failed(format!(
+                "build.additional_contexts.{name}: `{context}` is not supported; refer to that service's image as \
+                 `docker-image://IMAGE`, and build it first"
+            )));
+        }
+        option("build-context", &format!("{name}={context}"));
+    }
+    Ok(command)
+}
+
+/// Passes the secrets of a build: files by their paths, others in variables. No value is in an argument.
+fn add_secrets(command: &mut Command, build: &Value, project: &Project) -> Result<(), Error> {
+    let secrets = build.get("secrets").and_then(Value::as_array).into_iter().flatten();
+    for (index, secret) in secrets.enumerate() {
+        let key = secret["source"].as_str().unwrap_or_default();
+        let id = csv_field("id", secret["target"].as_str().unwrap_or(key));
+        if let Some(file) = project.model["secrets"][key]["file"].as_str() {
+            command.arg(format!("--secret={id},{}", csv_field("src", file)));
+            continue;
+        }
+        let Some(value) = project.secrets.get(key).and_then(|text| BASE64.decode(text).ok()) else {
+            return Err(Error::Failed(format!(
+                "build.secrets: `{key}` is external, and cluster secrets are never sent to this machine; define it \
+                 with `file` or `environment`"
+            )));
+        };
+        let variable = format!("FIZZ_BUILD_SECRET_{index}");
+        command
+            .arg(format!("--secret={id},env={variable}"))
+            .env(variable, OsString::from_vec(value));
+    }
+    Ok(())
+}
+
+/// A field of one of buildx's options, which are CSV (RFC 4180).
+fn csv_field(name: &str, value: &str) -> String {
+    format!("\"{name}={}\"", value.replace('"', "\"\""))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::images::{
+        build_request::{BuildFlags, plan_build},
+        pull::tests::service,
+    };
+
+    #[test]
+    fn only_keys_that_the_engine_lacks_need_buildx() {
+        let two_platforms = json!({"platforms": ["linux/amd64", "linux/arm64"]});
+        for (build, has_platform, expected) in [
+            (
+                &json!({"secrets": [], "platforms": ["linux/arm64"], "privileged": false}),
+                false,
+                None,
+            ),
+            (&json!({"cache_to": ["type=inline"], "ssh": ["default"]}), false, Some("ssh")),
+            (&json!({"cache_to": ["type=inline"]}), false, Some(CACHE_KEY)),
+            (&two_platforms, false, Some("platforms")),
+            (&two_platforms, true, None),
+        ] {
+            assert_eq!(key_requiring_buildx(build, has_platform), expected, "{build}");
+        }
+    }
+
+    #[test]
+    fn each_value_is_one_argument() {
+        let build = json!({
+            "context": "/src", "args": {"A": "1 --push", "B": null}, "ssh": ["default"], "no_cache": true,
+            "platforms": ["linux/amd64", "linux/arm64"], "additional_contexts": {"docs": "/a b"},
+        });
+        let plan =
+            plan_build(&service("web", "app", true), &build, &BuildFlags::default()).unwrap();
+        let command = command(&build, &plan, &plan.platforms).unwrap();
+        let expected = [
+            "buildx",
+            "build",
+            "--file=/src/Dockerfile",
+            "--platform=linux/amd64,linux/arm64",
+            "--tag=app",
+            "--build-arg=A=1 --push",
+            "--no-cache=true",
+            "--ssh=default",
+            "--build-context=docs=/a b",
+        ];
+        assert_eq!(command.get_args().collect::<Vec<_>>(), expected);
+        assert_eq!(csv_field("src", "/a,\"b"), "\"src=/a,\"\"b\"");
+    }
+}

@@ -1,0 +1,56 @@
+//! Image transfers: the daemon pulls, pushes or shares an image, and reports the progress.
+
+use fizz_wire::Progress;
+use serde::Serialize;
+
+use super::event::{Direction, ImageEvent, OnImageEvent};
+use crate::{
+    api::{Client, Route},
+    error::{Error, problem_text},
+};
+
+/// Runs transfers, and reports their progress.
+#[derive(Clone, Copy)]
+pub struct ImageTransfers<'a> {
+    /// The client of the daemon that transfers the images.
+    pub client: &'a Client,
+    /// Gets the progress.
+    pub on_event: OnImageEvent<'a>,
+}
+
+impl ImageTransfers<'_> {
+    /// Has the daemon transfer an image, and returns the image's id. With `has_fallback`, the caller has another way
+    /// to get the image, which the event of a failure says.
+    pub async fn run(
+        &self,
+        direction: Direction<'_>,
+        image: &str,
+        request: &impl Serialize,
+        has_fallback: bool,
+    ) -> Result<String, Error> {
+        let (verb, route) = match direction {
+            Direction::Pull => ("pull", Route::new(&["images", "pull"])),
+            Direction::Push => ("push", Route::new(&["images", "push"])),
+            Direction::Share { node } => ("share", Route::new(&["nodes", node, "images", "share"])),
+        };
+        (self.on_event)(image, ImageEvent::TransferStarted(direction));
+        let mut lines = self.client.post_lines::<Progress>(&route, request).await?;
+        while let Some(progress) = lines.next().await? {
+            if let Some(error) = &progress.error {
+                let reason = &problem_text(error);
+                (self.on_event)(
+                    image,
+                    ImageEvent::TransferFailed { direction, reason, has_fallback },
+                );
+                return Err(Error::Failed(format!("can't {verb} {image}: {reason}")));
+            }
+            if let Some(id) = progress.image {
+                (self.on_event)(image, ImageEvent::TransferDone(direction));
+                return Ok(id);
+            }
+            (self.on_event)(image, ImageEvent::TransferProgress(&progress));
+        }
+        let message = format!("the {verb} of {image} was interrupted; check the daemon's log");
+        Err(Error::Failed(message))
+    }
+}

@@ -1,0 +1,15 @@
+//! Pulls, builds, shares and pins the images of services.
+
+pub mod build;
+pub mod build_context;
+pub mod build_request;
+mod buildx;
+pub mod credentials;
+mod dockerfile;
+mod dockerignore;
+pub mod event;
+pub mod image_archive;
+pub mod image_catalog;
+pub mod image_transfer;
+pub(crate) mod pins;
+pub mod pull;

@@ -1,0 +1,28 @@
+//! The client of a Fizz daemon: typed requests to its API, and deployments as plain functions.
+//!
+//! [`Project::load`] reads the Compose files. [`plan()`] says what a deployment would change, and [`deploy()`] carries it
+//! out. `examples/deploy.rs` is a complete program.
+//!
+//! This crate never prints or prompts. Warnings go to the client's [`Notifier`], and the progress of images to a
+//! function of the caller. Only the programs that it runs may use the terminal: `ssh`, `docker` and `podman`.
+
+mod api;
+pub mod atomic_file;
+pub mod context;
+pub mod deploy;
+pub mod error;
+pub mod images;
+mod notice;
+pub mod project;
+pub mod time;
+pub mod token_file;
+
+pub use api::{
+    Client, Events, Frame, HttpResponse, Lines, RequestBody, Route, Session, SessionWriter,
+    full_body,
+};
+pub use deploy::{DeployOptions, PlannedDeployment, deploy, plan};
+pub use error::Error;
+pub use fizz_wire as wire;
+pub use notice::{Notice, Notifier};
+pub use project::{Project, ProjectOptions};

@@ -1,0 +1,44 @@
+//! Gives the Compose loader access to the files of this machine.
+
+use std::{
+    cell::OnceCell,
+    fs::{self, File},
+    io::{self, Read as _},
+    path::Path,
+};
+
+use fizz_compose::files::{FILE_BYTES_MAX, Files, STDIN};
+
+/// The local files. The path `-` is standard input, whose content is kept so that it can be read several times.
+#[derive(Debug, Default)]
+pub struct LocalFiles {
+    stdin: OnceCell<Vec<u8>>,
+}
+
+impl Files for LocalFiles {
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        if path.as_os_str() != STDIN {
+            return read_limited(File::open(path)?);
+        }
+        if let Some(text) = self.stdin.get() {
+            return Ok(text.clone());
+        }
+        let text = read_limited(io::stdin().lock())?;
+        Ok(self.stdin.get_or_init(|| text).clone())
+    }
+
+    fn exists(&self, path: &Path) -> bool {
+        path.exists()
+    }
+
+    fn is_dir(&self, path: &Path) -> bool {
+        fs::metadata(path).is_ok_and(|metadata| metadata.is_dir())
+    }
+}
+
+/// Reads at most one byte more than [`FILE_BYTES_MAX`], by which the loader recognizes a file that is too long.
+fn read_limited(reader: impl io::Read) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    reader.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}

@@ -1,0 +1,442 @@
+//! A project that is loaded from its Compose files, or only its name.
+
+mod local_files;
+mod project_files;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+};
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use fizz_compose::{
+    LoadRequest, LoadedProject, check_scaled, decode, init, json, load_to_check,
+    problem::Problems,
+    suggest, support,
+    tree::{self, Map, Node, Position},
+};
+use fizz_model::{
+    ServiceName,
+    spec::{ProjectSpec, ServiceSpec},
+};
+use fizz_wire::PlanError;
+use serde_json::Value;
+
+use crate::error::Error;
+pub use local_files::LocalFiles;
+use project_files::ProjectFiles;
+
+/// The default names of a Compose file, which is searched for in the folder and its parents.
+const FILE_NAMES: [&str; 4] =
+    ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
+
+/// Selects a project, as the global options of `docker compose` do. By default it is the project in the working
+/// directory. The environment variables of this process apply, too.
+#[derive(Clone, Debug, Default)]
+pub struct ProjectOptions {
+    /// The Compose files, in the order in which they are merged; `-` is standard input.
+    pub files: Vec<String>,
+    /// The files to use instead of `.env`.
+    pub env_files: Vec<String>,
+    /// The profiles to enable.
+    pub profiles: Vec<String>,
+    /// The project's name.
+    pub project_name: Option<String>,
+    /// The project's directory.
+    pub project_directory: Option<String>,
+    /// Whether warnings about the Compose files are errors.
+    pub strict: bool,
+}
+
+/// A project that was loaded and checked.
+#[derive(Debug)]
+pub struct Project {
+    /// The project's name.
+    pub name: String,
+    /// The project's folder.
+    pub folder: PathBuf,
+    /// The project's Compose files.
+    pub files: Vec<PathBuf>,
+    /// The canonical model: the Compose files merged, interpolated and in the long syntax. It includes the contents of
+    /// configs, and each init container (a step of `pre_start`) as a service that runs once.
+    pub model: Value,
+    /// The model with the positions of its values in the files.
+    tree: Node,
+    /// The model as typed values.
+    pub spec: ProjectSpec,
+    /// The secrets by key, in base64.
+    pub secrets: BTreeMap<String, String>,
+    /// The mounted files that are sent to other nodes if the project's networks span the nodes.
+    pub(crate) project_files: ProjectFiles,
+    /// The warnings about the files.
+    pub warnings: Problems,
+    /// Warnings about the Compose keys that Fizz ignores if the project has overlay networks, which span the nodes.
+    /// Only the daemon knows whether it has.
+    pub(crate) ignored_with_overlay: Problems,
+    /// The same warnings if the project's networks do not span the nodes.
+    pub(crate) ignored_without_overlay: Problems,
+    /// The services whose profiles are inactive.
+    pub(crate) inactive: Vec<String>,
+}
+
+impl Project {
+    /// Loads the project's files, or fails with all their problems. `services` activate their own profiles. `scale`
+    /// has other numbers of replicas than the files, by service.
+    pub fn load(
+        options: &ProjectOptions,
+        services: &[String],
+        scale: BTreeMap<String, u32>,
+    ) -> Result<Self, Error> {
+        let mut request = LoadRequest { scale, ..load_request(options)? };
+        let mut loaded = read(&request, options)?;
+        let inactive = inactive_services(&loaded.model, services);
+        if !inactive.is_empty() {
+            request.profiles = loaded.profiles.clone();
+            request.profiles.extend(profiles_of(&request, &inactive, options)?);
+            loaded = read(&request, options)?;
+        }
+        Self::from_loaded(loaded, &request.scale, options)
+    }
+
+    /// Attaches the contents of configs and secrets, checks the model and decodes it.
+    fn from_loaded(
+        loaded: LoadedProject,
+        scale: &BTreeMap<String, u32>,
+        options: &ProjectOptions,
+    ) -> Result<Self, Error> {
+        let LoadedProject {
+            mut model,
+            name,
+            folder,
+            files,
+            content_variables,
+            inactive_services,
+            mut problems,
+            ..
+        } = loaded;
+        let local_files = LocalFiles::default();
+        let mut ignored_with_overlay = problems.empty_for_same_files();
+        let mut ignored_without_overlay = problems.empty_for_same_files();
+        support::check_engine_socket(&model, &mut ignored_with_overlay);
+        support::check_with_overlay(&model, &mut ignored_with_overlay);
+        support::check_without_overlay(&model, &mut ignored_without_overlay);
+        decode::inline_config_contents(&mut model, &local_files, &content_variables, &mut problems);
+        decode::inline_seccomp_profiles(&mut model, &local_files, &mut problems);
+        let secrets =
+            decode::secret_values(&model, &local_files, &content_variables, &mut problems);
+        let spec = check_scaled(&model, scale, &mut problems);
+        let project_files =
+            spec.as_ref().map(|project| ProjectFiles::select(project, &folder)).unwrap_or_default();
+        let why_not_sent = |path: &str| project_files.why_not_sent(path);
+        support::check_project_files(&model, &folder, &why_not_sent, &mut ignored_with_overlay);
+        if options.strict {
+            problems.make_strict();
+            ignored_with_overlay.make_strict();
+            ignored_without_overlay.make_strict();
+        }
+        let spec = match spec {
+            Some(spec) if !problems.has_errors() => spec,
+            Some(_) | None => return Err(Error::Compose(Box::new(problems))),
+        };
+        let warnings = problems.clone();
+        let secrets = secrets.into_iter().map(|(key, bytes)| (key, STANDARD.encode(bytes)));
+        let secrets = secrets.collect();
+        let tree = model;
+        let model = json::from_tree(&tree);
+        let (model, spec) = match init::with_jobs(&model) {
+            Some(with_jobs) => {
+                let spec = decode::project(&json::to_tree(&with_jobs), &mut problems);
+                (with_jobs, spec.ok_or_else(|| Error::Compose(Box::new(problems)))?)
+            }
+            None => (model, spec),
+        };
+        Ok(Self {
+            name,
+            folder,
+            files,
+            model,
+            tree,
+            spec,
+            secrets,
+            project_files,
+            warnings,
+            ignored_with_overlay,
+            ignored_without_overlay,
+            inactive: inactive_services,
+        })
+    }
+
+    /// Fails if the daemon has found errors in the project. They get their positions in the files.
+    pub fn check_errors(&self, errors: &[PlanError]) -> Result<(), Error> {
+        let problems = self.locate_errors(errors);
+        if problems.has_errors() { Err(Error::Compose(Box::new(problems))) } else { Ok(()) }
+    }
+
+    /// The daemon's errors about the project, with their positions in the files.
+    fn locate_errors(&self, errors: &[PlanError]) -> Problems {
+        let mut problems = self.ignored_without_overlay.empty_for_same_files();
+        for PlanError { path, message } in errors {
+            problems.error(position(&self.tree, path), to_path(path), message);
+        }
+        problems
+    }
+
+    /// The daemon's warnings, with their positions in the files.
+    pub fn locate_warnings(&self, warnings: &[PlanError]) -> Problems {
+        let mut problems = self.ignored_without_overlay.empty_for_same_files();
+        problems.add_as_warnings(&self.locate_errors(warnings));
+        problems
+    }
+
+    /// The service with a name, or an error.
+    pub fn service(&self, name: &str) -> Result<&ServiceSpec, Error> {
+        let entry = self.spec.services.iter().find(|(key, _)| key.as_str() == name);
+        let known = self.spec.services.keys().map(ServiceName::as_str);
+        entry.map(|(_, spec)| &**spec).ok_or_else(|| no_such_service(name, known))
+    }
+
+    /// The named services with their init containers, or all.
+    pub fn services<'a>(&'a self, names: &[String]) -> Result<Vec<&'a ServiceSpec>, Error> {
+        if names.is_empty() {
+            return Ok(self.spec.services.values().map(AsRef::as_ref).collect());
+        }
+        let mut services =
+            names.iter().map(|name| self.service(name)).collect::<Result<Vec<_>, _>>()?;
+        let init_containers = services.iter().flat_map(|service| &service.init_containers);
+        let init_containers =
+            init_containers.filter(|init| !names.iter().any(|name| name == init.as_str()));
+        let init_containers: Vec<&ServiceSpec> =
+            init_containers.filter_map(|name| Some(&**self.spec.services.get(name)?)).collect();
+        services.extend(init_containers);
+        Ok(services)
+    }
+
+    /// The named services and all their dependencies. Without names, all services.
+    pub fn with_dependencies<'a>(
+        &'a self,
+        names: &[String],
+    ) -> Result<Vec<&'a ServiceSpec>, Error> {
+        let mut queue = self.services(names)?;
+        let mut found = BTreeMap::new();
+        while let Some(service) = queue.pop() {
+            if found.insert(service.name.clone(), service).is_none() {
+                let dependencies = service.depends_on.keys();
+                queue.extend(
+                    dependencies.filter_map(|service| Some(&**self.spec.services.get(service)?)),
+                );
+            }
+        }
+        Ok(found.into_values().collect())
+    }
+
+    /// Whether a service has the key `image`. The image of a service with only `build` is named after the project.
+    #[must_use]
+    pub fn has_image_key(&self, service: &str) -> bool {
+        let service = self.model.get("services").and_then(|services| services.get(service));
+        service.and_then(|service| service.get("image")).is_some_and(Value::is_string)
+    }
+
+    /// The key `build` of a service, in the long syntax.
+    #[must_use]
+    pub fn build_of(&self, service: &str) -> Option<&Value> {
+        self.model.get("services")?.get(service)?.get("build").filter(|build| build.is_object())
+    }
+}
+
+fn to_path(path: &[String]) -> tree::Path {
+    path.iter().fold(tree::Path::default(), |path, key| path.key(key))
+}
+
+/// The position of a value in the files, or of the nearest parent that has a position.
+fn position(root: &Node, path: &[String]) -> Position {
+    let (mut node, mut position) = (root, root.position);
+    for key in path {
+        let Some(entry) = node.as_map().and_then(|map| map.get(key)) else { break };
+        node = &entry.node;
+        let positions = [entry.key_position, node.position];
+        position = positions.into_iter().find(|position| position.line != 0).unwrap_or(position);
+    }
+    position
+}
+
+/// The error that no service has a name. It suggests a similar one of the `known` names.
+#[must_use]
+pub fn no_such_service<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Error {
+    Error::Failed(format!("no such service: {name}{}", suggest::did_you_mean(name, known)))
+}
+
+/// The request to load the project that the options and the environment variables select.
+pub fn load_request(options: &ProjectOptions) -> Result<LoadRequest, Error> {
+    let working_dir = working_dir().map_err(Error::io("can't find the working directory"))?;
+    let environment = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    Ok(LoadRequest {
+        files: options.files.clone(),
+        env_files: options.env_files.clone(),
+        profiles: options.profiles.clone(),
+        project_name: options.project_name.clone(),
+        project_directory: options.project_directory.clone(),
+        working_dir,
+        environment: environment.collect(),
+        ..LoadRequest::default()
+    })
+}
+
+/// The working directory. If `PWD` names the same directory, possibly by a symbolic link, the result is that path.
+pub fn working_dir() -> std::io::Result<PathBuf> {
+    let working_dir = std::env::current_dir()?;
+    let shell_path = std::env::var_os("PWD").map(PathBuf::from).filter(|path| path.is_absolute());
+    let is_same = |path: &PathBuf| {
+        path.canonicalize()
+            .is_ok_and(|canonical| Ok(canonical) == working_dir.canonicalize().map_err(drop))
+    };
+    Ok(shell_path.filter(is_same).unwrap_or(working_dir))
+}
+
+/// Loads the project's files. Fails early if there is no Compose file at all.
+fn read(request: &LoadRequest, options: &ProjectOptions) -> Result<LoadedProject, Error> {
+    if !may_name_files(options) && !has_file_in_parents(&request.working_dir, options) {
+        return Err(Error::NoComposeFile(format!(
+            "no configuration file provided: neither {} nor any parent directory has a {}\n  hint: specify a file with \
+             -f, or a deployed project with -p",
+            request.working_dir.display(),
+            FILE_NAMES[0],
+        )));
+    }
+    load_to_check(request, &LocalFiles::default()).map_err(|mut problems| {
+        if options.strict {
+            problems.make_strict();
+        }
+        Error::Compose(Box::new(problems))
+    })
+}
+
+/// Whether an option, a variable or a `.env` file may name the Compose files.
+fn may_name_files(options: &ProjectOptions) -> bool {
+    let has_variable = std::env::var_os("COMPOSE_FILE").is_some_and(|value| !value.is_empty());
+    // `.env` may name the files too.
+    !options.files.is_empty()
+        || !options.env_files.is_empty()
+        || has_variable
+        || Path::new(".env").exists()
+}
+
+/// Whether the project's folder or one of its parents has a Compose file.
+fn has_file_in_parents(working_dir: &Path, options: &ProjectOptions) -> bool {
+    let folder = options
+        .project_directory
+        .as_ref()
+        .map_or(working_dir.into(), |text| working_dir.join(text));
+    folder.ancestors().any(|folder| FILE_NAMES.iter().any(|name| folder.join(name).exists()))
+}
+
+/// The services that are not in the model, as their profiles are inactive or they do not exist.
+fn inactive_services<'a>(model: &Node, services: &'a [String]) -> BTreeSet<&'a str> {
+    let known = model.get("services");
+    let is_known = |name: &str| known.is_some_and(|node| node.get(name).is_some());
+    services.iter().map(String::as_str).filter(|name| !is_known(name)).collect()
+}
+
+/// The profiles of inactive services. Fails if one of the services does not exist.
+fn profiles_of(
+    request: &LoadRequest,
+    services: &BTreeSet<&str>,
+    options: &ProjectOptions,
+) -> Result<Vec<String>, Error> {
+    let mut request = request.clone();
+    request.options.all_services = true;
+    let loaded = read(&request, options)?;
+    let mut profiles = Vec::new();
+    for name in services {
+        let services = loaded.model.get("services").and_then(Node::as_map);
+        let service = services.and_then(|service| service.get(*name)).map(|entry| &entry.node);
+        let known = services.into_iter().flat_map(Map::keys).map(String::as_str);
+        let service = service.ok_or_else(|| no_such_service(name, known))?;
+        let listed = service.get("profiles").and_then(Node::as_list).unwrap_or_default();
+        profiles.extend(listed.iter().filter_map(Node::as_text).map(str::to_owned));
+    }
+    Ok(profiles)
+}
+
+/// The name of the selected project: from an option or a
+/// variable, else from the Compose files, else from the folder's name.
+pub fn name(options: &ProjectOptions) -> Result<String, Error> {
+    let variable = || std::env::var("COMPOSE_PROJECT_NAME").ok().filter(|name| !name.is_empty());
+    if let Some(name) = options.project_name.clone().or_else(variable) {
+        return Ok(name);
+    }
+    let request = load_request(options)?;
+    match read(&request, options) {
+        Ok(loaded) => Ok(loaded.name),
+        Err(Error::NoComposeFile(message)) => {
+            let folder = request.working_dir.file_name().and_then(|name| name.to_str());
+            folder
+                .map(normalize)
+                .filter(|name| !name.is_empty())
+                .ok_or(Error::NoComposeFile(message))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Makes a project's name of a folder's name: in lower case, and without characters that are not allowed.
+fn normalize(folder: &str) -> String {
+    let lower = folder.to_lowercase();
+    let allowed = |c: &char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_');
+    let name: String = lower.chars().filter(allowed).collect();
+    name.trim_start_matches(['-', '_']).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use fizz_compose::files::MemoryFiles;
+
+    use super::*;
+
+    #[test]
+    fn the_daemons_errors_have_positions_in_the_files() {
+        let text = "services:\n  web:\n    image: web\n    ports: ['80:80']\n";
+        let files = MemoryFiles([("/p/compose.yaml".into(), text.into())].into());
+        let request = LoadRequest { working_dir: "/p".into(), ..LoadRequest::default() };
+        let loaded = load_to_check(&request, &files).unwrap();
+        for (path, line, column) in [
+            (&["services", "web", "ports"][..], 4, 5),
+            (&["services", "web", "container_name"], 2, 3),
+            (&["services", "web"], 2, 3),
+        ] {
+            let path: Vec<String> = path.iter().map(|text| (*text).to_owned()).collect();
+            let position = position(&loaded.model, &path);
+            assert_eq!((position.line, position.column), (line, column), "{path:?}");
+        }
+    }
+
+    /// The names of `docker compose` variables that a text has between two marks.
+    fn variables(text: &str, mark: char) -> BTreeSet<&str> {
+        let is_name = |text: &&str| {
+            text.strip_prefix("COMPOSE_").is_some_and(|rest| {
+                !rest.is_empty() && rest.chars().all(|c| matches!(c, 'A'..='Z' | '_'))
+            })
+        };
+        text.split(mark).filter(is_name).collect()
+    }
+
+    #[test]
+    fn the_guide_lists_the_variables_that_are_read() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        let read = |path: &str| std::fs::read_to_string(root.join(path)).unwrap();
+        let sources = [
+            "src/compose/src/project.rs",
+            "src/compose/src/load.rs",
+            "src/client/src/project/mod.rs",
+        ];
+        let sources = sources.map(read).concat();
+        assert_eq!(variables(&read("docs/guide/cli.md"), '`'), variables(&sources, '"'));
+    }
+
+    #[test]
+    fn a_folders_name_becomes_a_projects_name() {
+        assert_eq!(normalize("My Shop.2"), "myshop2");
+        assert_eq!(normalize("__x-Y_"), "x-y_");
+        assert_eq!(normalize("..."), "");
+    }
+}
