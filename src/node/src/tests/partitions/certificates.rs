@@ -94,6 +94,26 @@ fn nodes_take_turns_and_the_next_follows_one_that_died() {
     cluster.first_of(super::others(NODES, first));
 }
 
+/// Nodes with different releases must agree on this order.
+#[test]
+fn the_order_of_turns_for_a_certificate_is_unchanged() {
+    let mut cluster = Cluster::with_routes(json!([host().as_str()]));
+    let minutes = |cluster: &Cluster| [0, 1, 2].map(|node| cluster.delay(node).unwrap().0 / 60_000);
+    let maintains = [0, 1, 2].map(|node| cluster.view(node).maintains_certificate(&host()));
+    assert_eq!(maintains, [false, true, false]);
+    for after_each_failure in [[5, 0, 10], [0, 10, 5], [10, 5, 0], [5, 0, 10]] {
+        assert_eq!(minutes(&cluster), after_each_failure);
+        cluster.send(0, CertificateRequest::Claim(host()));
+        cluster.send(0, CertificateRequest::Failed(host(), OrderError::other("no")));
+        cluster.advance(1_000);
+        cluster.advance_days(2);
+    }
+    // The other two pass over a node whose claim has expired. After four failures, they are in their first order.
+    cluster.send(1, CertificateRequest::Claim(host()));
+    cluster.advance(ORDER_TIME_MAX.0 + 1_000);
+    assert_eq!(minutes(&cluster), [0, 0, 5]);
+}
+
 #[test]
 fn of_concurrent_claims_all_nodes_keep_the_same() {
     let mut cluster = Cluster::with_routes(json!([host().as_str()]));
