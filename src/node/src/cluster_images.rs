@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use fizz_cluster::state::{ClusterState, EncodingVersion, Feature, Template};
 use fizz_model::{BlobDigest, ClusterImage, NodeId};
-use fizz_scheduler as scheduler;
+use fizz_scheduler::Turn;
 
 use super::{DeployRequest, FieldError, NodeView, store::Store};
 
@@ -57,12 +57,9 @@ pub fn images_to_replicate(view: &NodeView, copies: usize) -> BTreeSet<BlobDiges
     images
 }
 
-/// How many of the other nodes come before a node in an image's order, by rendezvous hashing.
+/// How many of the other nodes come before a node in an image's order.
 fn rank(image: BlobDigest, node: NodeId, others: &[NodeId]) -> usize {
-    let key = image.to_string();
-    let score = |node: NodeId| (scheduler::score(&key, node), node);
-    let own_score = score(node);
-    others.iter().filter(|other| own_score < score(**other)).count()
+    Turn::of(&image.to_string(), node, others, 0).0
 }
 
 fn digests<'a>(templates: impl Iterator<Item = &'a Template>) -> BTreeSet<BlobDigest> {

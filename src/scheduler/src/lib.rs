@@ -19,6 +19,7 @@ mod devices;
 mod local_resources;
 mod colocation;
 mod request;
+mod turns;
 mod usage;
 
 pub use devices::{
@@ -37,29 +38,9 @@ pub use request::{
 };
 pub use rules::{PlacementRules, ServiceRelations, placement_order};
 pub use taken_ports_and_names::TakenPortOrName;
+pub use turns::{Turn, coordinator, score};
 pub use usage::addresses_overlap;
 pub use usage::{HostPort, PlacedContainer, ResourceClaim, Usage};
-
-use fizz_model::{NodeId, ProjectName};
-use sha2::{Digest, Sha256};
-
-/// The coordinator of a project: the one of these nodes that writes what exactly one node must write, such as the end
-/// of a rollout.
-#[must_use]
-pub fn coordinator(
-    project: &ProjectName,
-    nodes: impl IntoIterator<Item = NodeId>,
-) -> Option<NodeId> {
-    nodes.into_iter().max_by_key(|node| (score(project.as_str(), *node), *node))
-}
-
-/// A node's score for a key, for rendezvous hashing. The function must never change: nodes with different Fizz releases
-/// must agree.
-#[must_use]
-pub fn score(key: &str, node: NodeId) -> u64 {
-    let hash = Sha256::new().chain_update(node.0.to_be_bytes()).chain_update(key).finalize();
-    hash.iter().take(8).fold(0, |score, byte| score << 8 | u64::from(*byte))
-}
 
 #[cfg(test)]
 mod tests;

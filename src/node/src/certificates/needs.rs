@@ -1,7 +1,7 @@
 //! Which hosts need a certificate, where each gets it from, and which node orders (requests) it from the certificate
 //! authority.
 //!
-//! There is no leader. For each host, the nodes that are alive are ranked by a hash. When an order is due, the first
+//! There is no leader. For each host, the nodes that are alive take [turns](Turn). When an order is due, the first
 //! node claims it, and each further node waits [`ORDER_TIME_MAX`] longer than the previous one. So a node that dies, or
 //! cannot order, only delays the certificate.
 //!
@@ -20,8 +20,8 @@ use fizz_cluster::{
     state::{CertificateId, CertificateKind, CertificateRecord, ClusterState, SecretPath},
     topology::deployed_routes,
 };
-use fizz_model::{HostName, Millis, NodeId, NodeState, ServiceKey, WallTime};
-use fizz_scheduler as scheduler;
+use fizz_model::{HostName, Millis, NodeId, ServiceKey, WallTime};
+use fizz_scheduler::Turn;
 
 use crate::{ClusterView, NodeView};
 
@@ -57,7 +57,7 @@ pub enum CertificateSource {
 }
 
 /// The issuer of a managed certificate.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Issuer {
     /// An authority that a user has added.
     Authority(CertificateId),
@@ -245,32 +245,18 @@ impl NodeView {
         if claimant == Some(self.me) {
             return Some(Millis(0));
         }
-        let mut queue = self.order_queue(host);
+        let mut others = self.alive_peers();
         // A node whose claim has expired does not try again.
-        queue.retain(|node| Some(*node) != claimant);
-        // After a failure the next node goes first, as the cause may be on the node that tried.
+        others.retain(|node| Some(*node) != claimant);
         let failures =
             record.and_then(|record| record.failure.as_ref()).map_or(0, |failure| failure.count);
-        let first = failures as usize % queue.len();
-        queue.rotate_left(first);
-        let position = queue.iter().position(|node| *node == self.me)?;
-        Some(Millis(ORDER_TIME_MAX.0.saturating_mul(position as u64)))
+        Some(Turn::of(host.as_str(), self.me, &others, failures as usize).delay(ORDER_TIME_MAX))
     }
 
     /// Whether this node maintains a host's certificate between orders: it asks the authority when to renew it, and
     /// removes it once it is unused and expired.
     #[must_use]
     pub fn maintains_certificate(&self, host: &HostName) -> bool {
-        self.order_queue(host).first() == Some(&self.me)
-    }
-
-    /// This node and the other nodes that are alive, in the order in which they try to get a host's certificate.
-    fn order_queue(&self, host: &HostName) -> Vec<NodeId> {
-        let members = self.cluster.iter().flat_map(|cluster| &cluster.members);
-        let living =
-            members.filter(|(id, member)| **id != self.me && member.state == NodeState::Alive);
-        let mut queue: Vec<NodeId> = living.map(|(id, _)| *id).chain([self.me]).collect();
-        queue.sort_by_cached_key(|node| Reverse((scheduler::score(host.as_str(), *node), *node)));
-        queue
+        Turn::of(host.as_str(), self.me, &self.alive_peers(), 0) == Turn(0)
     }
 }
