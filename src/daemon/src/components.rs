@@ -18,10 +18,11 @@ use super::{
     clock::Clock,
     config::Config,
     doctor::{DaemonContext, Doctor},
+    duty,
     error::DaemonError,
     event_loop::EventLoop,
     http::{HttpController, HttpLoop},
-    images::{self, ImageCollector},
+    images::{self, ImageCollector, ImageCopies},
     members::{self, ClusterHandle, MemberClient, MemberContext, MemberListener, StartCheck},
     mesh::{self, MeshController},
     shared_vault::SharedVault,
@@ -58,7 +59,6 @@ pub(super) struct Components {
     pub(super) context: MemberContext,
     pub(super) listener: Option<MemberListener>,
     pub(super) http_loop: HttpLoop,
-    pub(super) certificate_manager: CertificateManager,
 }
 
 /// Creates the components and connects them.
@@ -102,7 +102,7 @@ pub(super) async fn assemble(
     };
     let certificates = certificate_context(&executor_context);
     let backend = api_backend(config, data, &executor_context, requests, &certificates, tasks);
-    start_background_tasks(config, &executor_context, tasks);
+    start_background_tasks(config, &executor_context, certificates, tasks);
     let (members, listener) =
         open_members(config, data, context.clone(), datagrams, tasks).await?.unzip();
     let executor = Executor::new(executor_context, tasks);
@@ -123,17 +123,8 @@ pub(super) async fn assemble(
         datagrams: datagram_receiver,
         watchdog: systemd::watchdog_interval(),
     };
-    let certificate_manager = CertificateManager::new(certificates);
     let observer = Observer { node: me, runtime, inspector, events };
-    Ok(Components {
-        event_loop,
-        backend,
-        observer,
-        context,
-        listener,
-        http_loop,
-        certificate_manager,
-    })
+    Ok(Components { event_loop, backend, observer, context, listener, http_loop })
 }
 
 /// The context of requests between members, and the queue of the checks that it asks the executor for.
@@ -163,19 +154,24 @@ fn certificate_context(shared: &ExecutorContext) -> Arc<CertificateContext> {
     })
 }
 
-/// Starts to watch this node's data, to keep copies of images, and to remove unused ones. A new binary that an upgrade
-/// runs as a test (a trial) does none of that.
-fn start_background_tasks(config: &Config, shared: &ExecutorContext, tasks: &Tasks) {
+/// Starts to watch this node's data, to order certificates, to keep copies of images, and to remove unused ones. A new
+/// binary that an upgrade runs as a test (a trial) does none of that.
+fn start_background_tasks(
+    config: &Config,
+    shared: &ExecutorContext,
+    certificates: Arc<CertificateContext>,
+    tasks: &Tasks,
+) {
     if upgrade::is_trial() {
         return;
     }
     tasks.spawn("data", Arc::clone(&shared.member_context.data).run());
     let (images, views) = (shared.member_context.images.clone(), shared.view.clone());
-    let copies = usize::from(config.images.copies);
-    tasks.spawn(
-        "image copies",
-        images::keep_copies(images.registry().clone(), views.clone(), copies),
-    );
+    let manager = CertificateManager { context: certificates, due_since: <_>::default() };
+    duty::spawn("certificates", Arc::new(manager), views.clone(), tasks);
+    let (registry, copies) = (images.registry().clone(), usize::from(config.images.copies));
+    let copies = ImageCopies { registry, copies, fetching: <_>::default() };
+    duty::spawn("image copies", Arc::new(copies), views.clone(), tasks);
     let (runtime, pull_times) = (Arc::clone(&shared.runtime), Arc::clone(&shared.pull_times));
     let collector = ImageCollector { images, runtime, pull_times, views, keep: config.images.keep };
     tasks.spawn("image gc", collector.run());

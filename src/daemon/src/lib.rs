@@ -17,6 +17,7 @@ pub mod config;
 mod containers;
 mod data;
 pub mod doctor;
+mod duty;
 mod error;
 mod event_log;
 mod event_loop;
@@ -237,23 +238,16 @@ async fn run_incarnation(
 ) -> Result<StopReason, DaemonError> {
     let me = data.identity.id();
     let tasks = Tasks::new(LASTING_TASKS_MAX);
-    let Components {
-        mut event_loop,
-        backend,
-        observer,
-        context,
-        listener,
-        http_loop,
-        certificate_manager,
-    } = assemble(config, &data, state, clock, &tasks).await?;
+    let Components { mut event_loop, backend, observer, context, listener, http_loop } =
+        assemble(config, &data, state, clock, &tasks).await?;
     let (MemberContext { admin, events, mesh, .. }, view) = (context.clone(), backend.view.clone());
     event_loop.commits.set_outage(outage);
     tasks.spawn("observer", observer.run());
     if !upgrade::is_trial() {
         let (binaries, candidate) = (BinaryStore::at(&config.data_dir), pending_candidate.clone());
-        VolumeManager::new(context.clone(), &backend, &config.data_dir, clock).start(&tasks);
+        let volumes = VolumeManager::new(context.clone(), &backend, &config.data_dir, clock);
+        duty::spawn("volumes", Arc::new(volumes), view.clone(), &tasks);
         tasks.spawn("upgrade", Upgrader { context, view: view.clone(), binaries, candidate }.run());
-        tasks.spawn("certificates", certificate_manager.run());
         tasks.spawn("duplicates", members::duplicate::watch(config.clone(), Arc::clone(&admin)));
     }
     tasks.spawn("http", http_loop.run(view.clone()));

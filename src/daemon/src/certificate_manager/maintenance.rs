@@ -1,26 +1,25 @@
 //! Maintains a managed certificate (one that the cluster orders) between orders: follows the authority's suggested
 //! renewal time (ARI, RFC 9773), and removes the certificate once it is unused and expired.
 
-use std::sync::Arc;
-
 use fizz_cluster::state::{CertificateId, CertificateInfo, CertificateRecord};
-use fizz_model::WallTime;
+use fizz_model::{HostName, WallTime};
 use fizz_node::{CertificateRequest, CertificateSource, Issuer, ORDER_TIME_MAX};
 use rand_core::{OsRng, RngCore};
 use tracing::debug;
 
 use super::context::CertificateContext;
 
-/// Checks a certificate once. `source`: where its host gets a certificate from, if any route has that host.
-pub(super) async fn run(
-    context: Arc<CertificateContext>,
-    key: CertificateId,
-    record: Arc<CertificateRecord>,
-    source: Option<CertificateSource>,
-) {
+/// Checks a host's certificate once, if that is this node's turn.
+pub(super) async fn run(context: &CertificateContext, host: &HostName) {
+    let (view, key) = (context.view(), CertificateId::managed(host));
+    let record = view.state.certificates().get(&key).filter(|_| view.maintains_certificate(host));
+    let Some(record) = record.cloned() else { return };
+    let source =
+        view.certificate_needs(context.clock.now().wall).remove(host).map(|need| need.source);
+    drop(view);
     let request = match (source, &record.issued) {
         (Some(CertificateSource::Ordered(Issuer::Acme { .. })), Some(issued)) => {
-            suggested_renewal(&context, &key, issued).await
+            suggested_renewal(context, &key, issued).await
         }
         (Some(CertificateSource::Ordered(_)), _) => None,
         (_, _) => is_removable(&record, context.clock.now().wall)

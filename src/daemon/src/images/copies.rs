@@ -1,58 +1,48 @@
 //! Fetches the deployed images of which this node must keep a copy, so that they survive the node that built them.
 //! These are images that the cluster stores itself, without a registry server.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::time::Duration;
 
+use fizz_model::BlobDigest;
 use fizz_node::{NodeView, images_to_replicate};
 use fizz_registry::Registry;
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep, timeout_at},
-};
+use tokio::sync::Mutex;
+use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-/// The shortest time between two checks of the replicated state.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+use crate::duty::Duty;
 
 /// The time before an image that could not be fetched is tried again.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// The time after which complete copies are checked again: the store drops blobs that it finds damaged.
+/// The time after which a complete copy is checked again: the store drops blobs that it finds damaged.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// Fetches the images that are assigned to this node, until it stops. Each image is assigned to `copies` nodes.
-pub(crate) async fn keep_copies(
-    registry: Registry,
-    mut views: watch::Receiver<Arc<NodeView>>,
-    copies: usize,
-) {
-    let mut complete = BTreeSet::new();
-    let mut next_audit = Instant::now() + AUDIT_INTERVAL;
-    loop {
-        let view = Arc::clone(&views.borrow_and_update());
-        let assigned = images_to_replicate(&view, copies);
-        drop(view);
-        complete.retain(|image| assigned.contains(image));
-        for image in &assigned - &complete {
-            match registry.fetch_image(&image.into()).await {
-                Ok(()) => {
-                    debug!(image = image.short(), "stored a copy of an image");
-                    complete.insert(image);
-                }
-                Err(error) => debug!(image = image.short(), %error, "can't copy an image"),
-            }
+/// The duty to fetch the images that are assigned to this node.
+pub(crate) struct ImageCopies {
+    pub(crate) registry: Registry,
+    /// The number of nodes to which each image is assigned.
+    pub(crate) copies: usize,
+    /// Held during a fetch. The lock is fair, so images that keep failing do not hold back the others.
+    pub(crate) fetching: Mutex<()>,
+}
+
+impl Duty for ImageCopies {
+    type Item = BlobDigest;
+
+    const DEBOUNCE: Duration = Duration::from_secs(1);
+
+    fn list(&self, view: &NodeView) -> Option<Vec<BlobDigest>> {
+        Some(images_to_replicate(view, self.copies).into_iter().collect())
+    }
+
+    async fn run(&self, &image: &BlobDigest, unlisted: &CancellationToken) -> Option<Duration> {
+        let _fetching = unlisted.run_until_cancelled(self.fetching.lock()).await?;
+        if let Err(error) = self.registry.fetch_image(&image.into()).await {
+            debug!(image = image.short(), %error, "can't copy an image");
+            return Some(RETRY_DELAY);
         }
-        if complete != assigned {
-            sleep(RETRY_DELAY).await;
-            continue;
-        }
-        sleep(CHECK_INTERVAL).await;
-        if let Ok(Err(_)) = timeout_at(next_audit, views.changed()).await {
-            return;
-        }
-        if next_audit <= Instant::now() {
-            complete.clear();
-            next_audit = Instant::now() + AUDIT_INTERVAL;
-        }
+        debug!(image = image.short(), "stored a copy of an image");
+        Some(AUDIT_INTERVAL)
     }
 }

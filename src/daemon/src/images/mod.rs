@@ -11,7 +11,7 @@ use fizz_registry::{PeerStream, Peers, Registry, Store};
 use futures_util::future::BoxFuture;
 
 use super::{config::Config, error::DaemonError, members::ClusterHandle, stream::Purpose};
-pub(super) use copies::keep_copies;
+pub(super) use copies::ImageCopies;
 pub(super) use gc::ImageCollector;
 
 /// The store's directory in the data directory.

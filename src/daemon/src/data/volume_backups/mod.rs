@@ -17,18 +17,20 @@ use std::{sync::Arc, time::Duration};
 
 use fizz_api::{BackupAction, BackupJob, BackupOptions, EventLog, Metrics};
 use fizz_model::spec::BackupRepository;
-use fizz_node::{BackupSource, Request, RuntimeStatus, VolumeRequest};
+use fizz_node::{BackupSource, NodeView, Request, RuntimeStatus, VolumeRequest};
 use fizz_storage::restic::Credentials;
 use fizz_wire::{self as wire, EventKind};
 use tokio::{
     sync::{Mutex, mpsc},
-    time::{sleep, timeout},
+    time::timeout,
 };
+use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use crate::{
     config::Config,
     containers::{executor::ExecutorContext, pauses::Pauses},
+    duty::{self, Duty},
     tasks::Tasks,
     upgrade,
 };
@@ -86,39 +88,27 @@ pub(crate) fn start(
     // A killed daemon may have left an SSH key. Usually there is no such directory.
     drop(std::fs::remove_dir_all(&backups.context.run_dir));
     let (sender, mut jobs) = mpsc::channel(JOBS_MAX);
-    let (stopping, workers) = (tasks.stopping(), tasks.group(JOBS_MAX));
-    tasks.group(1).spawn_graceful("volume backups", async move {
-        let accept = async {
-            while let Some(job) = jobs.recv().await {
-                let backups = Arc::clone(&backups);
-                workers.spawn("volume backup", async move { backups.run_job(job).await });
-            }
-        };
-        let work = async { tokio::join!(accept, backups.follow_schedules()) };
-        stopping.run_until_cancelled(work).await;
-        // Once the lock is free, restic has been killed. A pause call may still be in flight, so the ids stay on disk
-        // and the next daemon unpauses them again.
-        let _history = backups.history.lock().await;
-        if let Err(error) = backups.context.pauses.unpause().await {
-            warn!(%error, "containers stay paused until the daemon starts again");
+    duty::spawn("backup schedules", Arc::clone(&backups), shared.view.clone(), tasks);
+    let workers = tasks.group(JOBS_MAX);
+    tasks.group(1).spawn("volume backups", async move {
+        while let Some(job) = jobs.recv().await {
+            let backups = Arc::clone(&backups);
+            workers.spawn("volume backup", async move { backups.run_job(job).await });
         }
     });
     sender
 }
 
-impl VolumeBackups {
-    async fn follow_schedules(&self) {
-        // A killed daemon may have left the files of a verification.
-        let history = self.history.lock().await;
-        restore::remove_staging(&self.context.verification_dir).await;
-        drop(history);
-        loop {
-            self.check_schedules().await;
-            sleep(CHECK_INTERVAL).await;
-        }
+impl Duty for VolumeBackups {
+    /// All schedules are one item, because a backup must be chosen and made under one lock of the history.
+    type Item = ();
+
+    fn list(&self, _: &NodeView) -> Option<Vec<()>> {
+        Some(vec![()])
     }
 
-    async fn check_schedules(&self) {
+    /// Makes the backup that has been due for longest, if there is one.
+    async fn run(&self, (): &(), _: &CancellationToken) -> Option<Duration> {
         let mut history = self.history.lock().await;
         if let Err(error) = self.context.pauses.release().await {
             debug!(%error, "containers are still paused for a backup");
@@ -137,8 +127,26 @@ impl VolumeBackups {
             // `create` publishes the result as an event.
             drop(self.create(&mut history, &source, None, BackupOptions::default(), true).await);
         }
+        Some(CHECK_INTERVAL)
     }
 
+    async fn recover(&self) {
+        // A killed daemon may have left the files of a verification.
+        let _history = self.history.lock().await;
+        restore::remove_staging(&self.context.verification_dir).await;
+    }
+
+    async fn shut_down(&self) {
+        // Once the lock is free, restic has been killed. A pause call may still be in flight, so the ids stay on disk
+        // and the next daemon unpauses them again.
+        let _history = self.history.lock().await;
+        if let Err(error) = self.context.pauses.unpause().await {
+            warn!(%error, "containers stay paused until the daemon starts again");
+        }
+    }
+}
+
+impl VolumeBackups {
     /// Carries out a request. A reply can't be sent if the client has left, which is no error.
     async fn run_job(&self, BackupJob { source, repository, options, action }: BackupJob) {
         match action {

@@ -19,15 +19,14 @@ use fizz_model::{Millis, NodeId, ServiceKey, WallTime};
 use fizz_node::{NodeView, Request, VolumeAction, VolumeRequest, VolumeTask, leftover_data_name};
 use fizz_runtime::Runtime;
 use fizz_storage::LockedVolume;
-use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::{
     sync::{Semaphore, watch},
-    time::{Instant, sleep},
+    time::Instant,
 };
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::{clock::Clock, containers::pauses::Pauses, members::MemberContext, tasks::Tasks};
+use crate::{clock::Clock, containers::pauses::Pauses, duty::Duty, members::MemberContext};
 
 /// The limits on concurrent pre-copies (rsync runs while the services still write) and on concurrent cleanups. Two
 /// steps of a move have no limit, as stopped services wait for them: the last rsync pass, and the installation, which
@@ -42,7 +41,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// An attempt may pause containers, so it is retried only after its refresh interval, `every`.
 const REFRESH_RETRY_DELAY_MAX: Duration = Duration::from_secs(10 * 60);
 
-/// Runs the tasks that the node lists.
+/// The duty to run the tasks that the node lists.
 pub(crate) struct VolumeManager {
     /// The volumes of this node, and requests to its state machine and to other nodes.
     daemon: MemberContext,
@@ -66,6 +65,51 @@ struct Refresh<'a> {
     services: &'a [ServiceKey],
 }
 
+impl Duty for VolumeManager {
+    type Item = VolumeTask;
+
+    fn list(&self, view: &NodeView) -> Option<Vec<VolumeTask>> {
+        Some(view.volume_tasks.clone())
+    }
+
+    /// A task is repeated until it is unlisted. `DiscardCopies` stays listed after its success, and so ends by itself.
+    async fn run(&self, task: &VolumeTask, unlisted: &CancellationToken) -> Option<Duration> {
+        let result = match self.attempt(task, unlisted).await {
+            Some(Ok(_)) if matches!(task.action, VolumeAction::DiscardCopies { .. }) => {
+                return None;
+            }
+            Some(Ok(time)) => self.report_success(task, time).await,
+            Some(Err(why)) => Err(why),
+            None => Ok(()),
+        };
+        if let Err(why) = result {
+            warn!(volumes = ?task.group, action = ?task.action, why, "a volume task failed");
+            drop(self.report(VolumeRequest::Finished(task.clone(), Err(why))).await);
+        }
+        Some(match &task.action {
+            VolumeAction::Refresh { every, .. } => {
+                Duration::from_millis(every.0).min(REFRESH_RETRY_DELAY_MAX)
+            }
+            VolumeAction::Precopy { .. }
+            | VolumeAction::LastPass { .. }
+            | VolumeAction::Install { .. }
+            | VolumeAction::SetAside { .. }
+            | VolumeAction::DiscardCopies { .. } => RETRY_DELAY,
+        })
+    }
+
+    async fn recover(&self) {
+        self.unpause().await;
+    }
+
+    async fn shut_down(&self) {
+        // A pause call may still be in flight, so the ids stay on disk and the next daemon unpauses them again.
+        if let Err(error) = self.pauses.unpause().await {
+            warn!(%error, "containers are still paused for a standby copy");
+        }
+    }
+}
+
 impl VolumeManager {
     pub(crate) fn new(
         daemon: MemberContext,
@@ -86,75 +130,6 @@ impl VolumeManager {
             },
             runtime,
             holder_checks: Mutex::default(),
-        }
-    }
-
-    /// Runs until the daemon stops, and leaves no container paused.
-    pub(crate) fn start(self, tasks: &Tasks) {
-        tasks.spawn_graceful("volumes", self.run(tasks.stopping()));
-    }
-
-    async fn run(self, stopping: CancellationToken) {
-        stopping.run_until_cancelled(self.run_tasks()).await;
-        // A pause call may still be in flight, so the ids stay on disk and the next daemon unpauses them again.
-        if let Err(error) = self.pauses.unpause().await {
-            warn!(%error, "containers are still paused for a standby copy");
-        }
-    }
-
-    async fn run_tasks(&self) {
-        self.unpause().await;
-        let mut views = self.views.clone();
-        // The listed tasks that run or have succeeded.
-        let mut known: BTreeMap<VolumeTask, CancellationToken> = BTreeMap::new();
-        let mut jobs = FuturesUnordered::new();
-        loop {
-            let listed = views.borrow_and_update().volume_tasks.clone();
-            known.retain(|task, unlisted| {
-                if !listed.contains(task) {
-                    unlisted.cancel();
-                }
-                !unlisted.is_cancelled()
-            });
-            for task in listed {
-                if !known.contains_key(&task) {
-                    let unlisted = known.entry(task.clone()).or_default().clone();
-                    jobs.push(self.run_task(task, unlisted).boxed());
-                }
-            }
-            tokio::select! {
-                changed = views.changed() => if changed.is_err() {
-                    return;
-                },
-                Some(()) = jobs.next() => {}
-            }
-        }
-    }
-
-    /// Runs a task until it is unlisted. `DiscardCopies` stays listed after its success, and so ends by itself.
-    async fn run_task(&self, task: VolumeTask, unlisted: CancellationToken) {
-        let delay = match &task.action {
-            VolumeAction::Refresh { every, .. } => {
-                Duration::from_millis(every.0).min(REFRESH_RETRY_DELAY_MAX)
-            }
-            VolumeAction::Precopy { .. }
-            | VolumeAction::LastPass { .. }
-            | VolumeAction::Install { .. }
-            | VolumeAction::SetAside { .. }
-            | VolumeAction::DiscardCopies { .. } => RETRY_DELAY,
-        };
-        while !unlisted.is_cancelled() {
-            let result = match self.attempt(&task, &unlisted).await {
-                Some(Ok(_)) if matches!(task.action, VolumeAction::DiscardCopies { .. }) => return,
-                Some(Ok(time)) => self.report_success(&task, time).await,
-                Some(Err(why)) => Err(why),
-                None => Ok(()),
-            };
-            if let Err(why) = result {
-                warn!(volumes = ?task.group, action = ?task.action, why, "a volume task failed");
-                drop(self.report(VolumeRequest::Finished(task.clone(), Err(why))).await);
-            }
-            unlisted.run_until_cancelled(sleep(delay)).await;
         }
     }
 
