@@ -13,6 +13,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/../tests/machine.sh"
 DISK_GIB=4
 PACKAGES=(
     cc:gcc clang:clang ld:binutils /usr/include/stdio.h:libc6-dev curl:curl nft:nftables
+    protoc:protobuf-compiler /usr/include/google/protobuf/any.proto:libprotobuf-dev
     dockerd:docker.io docker:docker.io busybox:busybox-static iptables:iptables openssl:openssl pebble:pebble
 )
 export FIZZ_LAB=demo

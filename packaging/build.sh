@@ -20,6 +20,7 @@ GLIBC=2.28
 
 PACKAGES=(
     cc:gcc clang:clang strip:binutils /usr/include/stdio.h:libc6-dev dpkg-shlibdeps:dpkg-dev python3:python3
+    protoc:protobuf-compiler /usr/include/google/protobuf/any.proto:libprotobuf-dev
 )
 OUT=target/packages
 

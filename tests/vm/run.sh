@@ -26,6 +26,9 @@ CLUSTER_PACKAGES=(
 FILE_SERVER_PACKAGES=(
     ganesha.nfsd:nfs-ganesha /usr/lib/x86_64-linux-gnu/ganesha/libfsalvfs.so:nfs-ganesha-vfs smbd:samba
 )
+BUILD_PACKAGES=(
+    cc:gcc clang:clang protoc:protobuf-compiler /usr/include/google/protobuf/any.proto:libprotobuf-dev
+)
 DISK_GIB=6
 MODULES=(
     wireguard veth bridge sch_ingress cls_bpf
@@ -65,6 +68,7 @@ main() {
 }
 
 build() {
+    need_packages "${BUILD_PACKAGES[@]}" >&2
     as_user cargo test --locked --test "$1" --no-run 2>&1 |
         tee >(cat >&2) | sed -n 's/^ *Executable .*(\(.*\))$/\1/p'
 }

@@ -12,23 +12,24 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
-use futures_util::{Stream, StreamExt, stream::BoxStream};
-use hyper::http::uri::PathAndQuery;
+use containerd_client::services::v1::{
+    CreateNamespaceRequest, Namespace, WriteContentRequest, WriteContentResponse,
+    content_client::ContentClient,
+};
+use futures_util::{FutureExt, stream::BoxStream};
 use hyper_util::rt::TokioIo;
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use tokio::net::UnixStream;
 use tonic::{
-    Request,
-    client::Grpc,
+    Request, Streaming,
     metadata::MetadataValue,
     transport::{Channel, Endpoint},
 };
+use tower::ServiceExt;
 
 use super::{
-    codec::{BytesCodec, decode},
+    calls::{Call, MESSAGE_BYTES_MAX},
     errors::{self, CallError, ErrorContext, error_context},
-    messages::{Call, CreateNamespace, GetVersion, Namespace},
 };
 use crate::RuntimeError;
 
@@ -49,9 +50,6 @@ pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The timeout of unpacking a layer.
 pub(super) const LAYER_TIMEOUT: Duration = Duration::from_secs(1800);
-
-/// The longest message that is accepted.
-const MESSAGE_BYTES_MAX: usize = 16 << 20;
 
 /// The oldest version that is supported: Debian 12's.
 const VERSION_MIN: (u32, u32) = (1, 6);
@@ -106,11 +104,12 @@ impl Connection {
             return Ok(version);
         }
         let context = error_context("connect to", "containerd at", self.address());
-        let response = self.send(GetVersion {}, QUERY_TIMEOUT, None).await;
+        let response = self.send((), QUERY_TIMEOUT, None).await;
         let version = response.map_err(|error| self.error(error, &context))?.version;
         check_version(&version, &self.address())?;
         let namespace = Namespace { name: NAMESPACE.to_owned(), ..Namespace::default() };
-        match self.send(CreateNamespace { namespace: Some(namespace) }, QUERY_TIMEOUT, None).await {
+        let create = CreateNamespaceRequest { namespace: Some(namespace) };
+        match self.send(create, QUERY_TIMEOUT, None).await {
             Ok(_) | Err(CallError::AlreadyExists(_)) => {}
             Err(error) => {
                 return Err(self.error(error, &error_context("make", "namespace", NAMESPACE)));
@@ -165,22 +164,7 @@ impl Connection {
         limit: Duration,
         lease: Option<&str>,
     ) -> Result<C::Response, CallError> {
-        Ok(decode(self.send_bytes(C::PATH, call.encode_to_vec(), limit, lease).await?)?)
-    }
-
-    async fn send_bytes(
-        &self,
-        path: &'static str,
-        call: Vec<u8>,
-        limit: Duration,
-        lease: Option<&str>,
-    ) -> Result<Bytes, CallError> {
-        let exchange = async {
-            let mut client = self.client().await?;
-            let path = PathAndQuery::from_static(path);
-            let response = client.unary(request(call, lease), path, BytesCodec).await?;
-            Ok(response.into_inner())
-        };
+        let exchange = async { Ok(C::send(request(call, lease), self.channel().await?).await?) };
         let response = tokio::time::timeout(limit, exchange).await;
         let response = response.unwrap_or_else(|_| Err(timeout_error(limit)));
         response.inspect_err(|error| self.note_unavailable(error))
@@ -190,37 +174,28 @@ impl Connection {
     pub(super) async fn call_server_stream<C: Call>(
         &self,
         call: C,
-    ) -> Result<impl Stream<Item = Result<C::Response, CallError>> + Send + use<C>, CallError> {
-        let exchange = async {
-            let mut client = self.client().await?;
-            let (call, path) = (call.encode_to_vec(), PathAndQuery::from_static(C::PATH));
-            let response = client.server_streaming(request(call, None), path, BytesCodec).await?;
-            Ok(response.into_inner().map(|message| Ok(decode(message?)?)))
-        };
-        let response = tokio::time::timeout(QUERY_TIMEOUT, exchange).await;
-        let response = response.unwrap_or_else(|_| Err(timeout_error(QUERY_TIMEOUT)));
-        response.inspect_err(|error| self.note_unavailable(error))
+    ) -> Result<C::Response, CallError> {
+        self.send(call, QUERY_TIMEOUT, None).await
     }
 
-    /// Sends a stream of messages. The response is a stream, too.
-    pub(super) async fn call_bidirectional<C: Call>(
+    /// Sends the steps of writing a blob. The response is a stream, too.
+    pub(super) async fn write_content(
         &self,
-        calls: BoxStream<'static, C>,
-        lease: Option<&str>,
-    ) -> Result<impl Stream<Item = Result<C::Response, CallError>> + Send + use<C>, CallError> {
-        let mut client = self.client().await?;
-        let calls = calls.map(|call| call.encode_to_vec()).boxed();
-        let path = PathAndQuery::from_static(C::PATH);
-        let response = client.streaming(request(calls, lease), path, BytesCodec).await?;
-        Ok(response.into_inner().map(|message| Ok(decode(message?)?)))
+        steps: BoxStream<'static, WriteContentRequest>,
+        lease: &str,
+    ) -> Result<Streaming<WriteContentResponse>, CallError> {
+        let client = ContentClient::new(self.channel().await?);
+        let mut client = client.max_decoding_message_size(MESSAGE_BYTES_MAX);
+        // The box hides the bounds on the stream, with which the compiler may fail to prove that callers are `Send`.
+        Ok(client.write(request(steps, Some(lease))).boxed().await?.into_inner())
     }
 
-    async fn client(&self) -> Result<Grpc<Channel>, CallError> {
+    /// The channel, once it is ready. The generated clients would wait for that too, but their error has no cause, so
+    /// it could not be told from an error of containerd.
+    async fn channel(&self) -> Result<Channel, CallError> {
         let channel = self.channel.get_or_init(|| channel(&self.socket)).clone();
-        let mut client = Grpc::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        let ready = client.ready().await;
-        ready.map_err(|error| CallError::from(tonic::Status::from_error(Box::new(error))))?;
-        Ok(client)
+        let ready = channel.ready_oneshot().await;
+        ready.map_err(|error| CallError::from(tonic::Status::from_error(Box::new(error))))
     }
 
     /// If a request failed because containerd did not answer, marks its version as unknown.

@@ -3,28 +3,30 @@
 use std::{
     collections::BTreeMap,
     io,
-    pin::pin,
     sync::{Arc, Mutex, PoisonError},
 };
 
 use bytes::Bytes;
+use containerd_client::services::v1::{
+    Info, InfoRequest, ReadContentRequest, UpdateRequest, WriteAction, WriteContentRequest,
+};
 use futures_util::{
     StreamExt,
     stream::{self, BoxStream, Fuse},
 };
+use prost_types::FieldMask;
 
 use super::{
     connect::{Connection, LAYER_TIMEOUT},
     errors::CallError,
     ids::random_id,
-    messages::{BlobInfo, FieldMask, GetBlob, ReadBlob, UpdateBlob, WriteAction, WriteBlob},
     oci::DOCUMENT_BYTES_MAX,
 };
 
 /// Reads a blob of at most [`DOCUMENT_BYTES_MAX`] bytes.
 pub(super) async fn read(connection: &Connection, digest: &str) -> Result<Vec<u8>, CallError> {
-    let call = ReadBlob { digest: digest.to_owned(), offset: 0, size: 0 };
-    let mut chunks = pin!(connection.call_server_stream(call).await?);
+    let call = ReadContentRequest { digest: digest.to_owned(), offset: 0, size: 0 };
+    let mut chunks = connection.call_server_stream(call).await?;
     let mut bytes = Vec::new();
     while let Some(chunk) = chunks.next().await {
         bytes.extend(chunk?.data);
@@ -48,7 +50,7 @@ pub(super) async fn read_json<T: serde::de::DeserializeOwned>(
 
 /// Whether a blob exists.
 pub(super) async fn exists(connection: &Connection, digest: &str) -> Result<bool, CallError> {
-    match connection.call(GetBlob { digest: digest.to_owned() }).await {
+    match connection.call(InfoRequest { digest: digest.to_owned() }).await {
         Ok(_) => Ok(true),
         Err(CallError::NotFound(_)) => Ok(false),
         Err(error) => Err(error),
@@ -63,9 +65,9 @@ pub(super) async fn add_label(
     value: &str,
 ) -> Result<(), CallError> {
     let labels = [(name.to_owned(), value.to_owned())].into();
-    let info = BlobInfo { digest: digest.to_owned(), size: 0, labels };
+    let info = Info { digest: digest.to_owned(), labels, ..Info::default() };
     let update_mask = Some(FieldMask { paths: vec![format!("labels.{name}")] });
-    connection.call(UpdateBlob { info: Some(info), update_mask }).await.map(drop)
+    connection.call(UpdateRequest { info: Some(info), update_mask }).await.map(drop)
 }
 
 /// Writes a blob to the store as it arrives. containerd checks its digest.
@@ -93,14 +95,14 @@ pub(super) async fn write(
         let (step, has_next) = writer.next().await?;
         Some((step, has_next.then_some(writer)))
     });
-    let steps = steps.map(move |step| WriteBlob {
+    let steps = steps.map(move |step| WriteContentRequest {
         total,
         expected: expected.clone(),
-        labels: labels.clone(),
+        labels: labels.clone().into_iter().collect(),
         ..step
     });
     let result = async {
-        let mut responses = pin!(connection.call_bidirectional(steps.boxed(), Some(lease)).await?);
+        let mut responses = connection.write_content(steps.boxed(), lease).await?;
         while let Some(response) = responses.next().await {
             response?;
         }
@@ -131,7 +133,7 @@ struct BlobWriter {
 
 impl BlobWriter {
     /// The next step, and whether another one follows. `None` aborts the writing.
-    async fn next(&mut self) -> Option<(WriteBlob, bool)> {
+    async fn next(&mut self) -> Option<(WriteContentRequest, bool)> {
         let why = match self.chunks.next().await {
             Some(Ok(bytes)) => {
                 let step = step(WriteAction::Write, &self.name, self.offset, bytes.to_vec());
@@ -150,14 +152,7 @@ impl BlobWriter {
 }
 
 /// One step of writing a blob.
-fn step(action: WriteAction, name: &str, offset: i64, data: Vec<u8>) -> WriteBlob {
-    WriteBlob {
-        action: action.into(),
-        name: name.to_owned(),
-        total: 0,
-        expected: String::new(),
-        offset,
-        data,
-        labels: BTreeMap::new(),
-    }
+fn step(action: WriteAction, name: &str, offset: i64, data: Vec<u8>) -> WriteContentRequest {
+    let (action, r#ref) = (action.into(), name.to_owned());
+    WriteContentRequest { action, r#ref, offset, data, ..Default::default() }
 }

@@ -2,7 +2,17 @@
 
 use std::{collections::BTreeMap, fs::DirEntry, time::Duration};
 
+use containerd_client::{
+    services::v1::{
+        Container, CreateContainerRequest,
+        container::Runtime as OciRuntime,
+        snapshots::{PrepareSnapshotRequest, RemoveSnapshotRequest},
+    },
+    types::Mount,
+};
 use fizz_model::spec::{MountKind, NamespaceMode, NetworkMode};
+use prost::Message;
+use prost_types::Any;
 use serde_json::{Value, json};
 
 use super::{
@@ -12,9 +22,6 @@ use super::{
     ids::random_id,
     images::{self, ResolvedImage},
     log,
-    messages::{
-        Any, Container, NewContainer, OciRuntime, PrepareSnapshot, RemoveSnapshot, RuncOptions,
-    },
     metadata::{self, ContainerMetadata, ContainerMount, JoinedNamespaces},
     mounts,
     oci::ContainerDefaults,
@@ -25,7 +32,6 @@ use super::{
     volumes,
 };
 use crate::{CreateContainer, MountedFile, RuntimeError, RuntimeId, labels};
-use prost::Message;
 
 /// containerd's shim, the process that runs and monitors a container.
 pub(super) const SHIM: &str = "io.containerd.runc.v2";
@@ -95,7 +101,7 @@ async fn remove_interrupted_attempts(connection: &Connection) {
     for directory in directories {
         let id = directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let (snapshotter, key) = (SNAPSHOTTER.to_owned(), id);
-        let _ = connection.call_with_long_timeout(RemoveSnapshot { snapshotter, key }).await;
+        let _ = connection.call_with_long_timeout(RemoveSnapshotRequest { snapshotter, key }).await;
         if let Err(error) = mounts::remove(&directory).await {
             tracing::debug!(%error, "can't remove the files left by an interrupted container creation");
         }
@@ -112,7 +118,8 @@ impl CreateAttempt<'_> {
         context: &ErrorContext,
     ) -> Result<RuntimeId, RuntimeError> {
         let (snapshotter, key) = (SNAPSHOTTER.to_owned(), self.id.clone());
-        let prepare = PrepareSnapshot { snapshotter, key, parent, labels: BTreeMap::new() };
+        let prepare =
+            PrepareSnapshotRequest { snapshotter, key, parent, labels: Default::default() };
         let prepared = connection.call_with_timeout(prepare, CHANGE_TIMEOUT, Some(&lease.id)).await;
         let mounts = prepared.map_err(|error| connection.error(error, context))?.mounts;
         let result = match prepare_container(connection, &mut self, image, mounts, context).await {
@@ -139,7 +146,8 @@ impl CreateAttempt<'_> {
         {
             return check_existing(&existing, self.request);
         }
-        match connection.call_with_long_timeout(NewContainer { container: Some(container) }).await {
+        let create = CreateContainerRequest { container: Some(container) };
+        match connection.call_with_long_timeout(create).await {
             Ok(_) => Ok(RuntimeId(self.id.as_str().into())),
             Err(CallError::Other(why)) => Err(context.failed(why)),
             Err(error) => Err(connection.error(error, context)),
@@ -150,7 +158,7 @@ impl CreateAttempt<'_> {
     /// failed.
     async fn clean_up(&self, connection: &Connection) {
         let (snapshotter, key) = (SNAPSHOTTER.to_owned(), self.id.clone());
-        let _ = connection.call_with_long_timeout(RemoveSnapshot { snapshotter, key }).await;
+        let _ = connection.call_with_long_timeout(RemoveSnapshotRequest { snapshotter, key }).await;
         let _ = mounts::remove(&connection.container_directory(&self.id)).await;
         for volume in &self.volumes {
             let _ = volumes::remove(connection, volume).await;
@@ -182,7 +190,7 @@ async fn prepare_container(
     connection: &Connection,
     attempt: &mut CreateAttempt<'_>,
     image: &ResolvedImage,
-    rootfs_mounts: Vec<super::messages::MountPoint>,
+    rootfs_mounts: Vec<Mount>,
     context: &ErrorContext,
 ) -> Result<Container, RuntimeError> {
     let (request, id) = (attempt.request, attempt.id.clone());
@@ -229,7 +237,7 @@ async fn prepare_container(
     log::create_files(&directory, &metadata).map_err(|error| context.failed(error))?;
     Ok(Container {
         id: id.clone(),
-        labels: metadata::fizz_labels(request),
+        labels: metadata::fizz_labels(request).into_iter().collect(),
         image: image.name.clone(),
         runtime: Some(oci_runtime(request.spec.oci_runtime.as_deref())),
         spec: Some(Any {
@@ -238,9 +246,16 @@ async fn prepare_container(
         }),
         snapshotter: SNAPSHOTTER.to_owned(),
         snapshot_key: id,
-        created_at: None,
-        extensions: metadata.extensions(),
+        extensions: [metadata.extension()].into(),
+        ..Container::default()
     })
+}
+
+/// `containerd.runc.v1.Options`, which `containerd-client` lacks.
+#[derive(Clone, PartialEq, Message)]
+struct RuncOptions {
+    #[prost(string, tag = "6")]
+    binary_name: String,
 }
 
 /// Converts the name of an OCI runtime for containerd. It is the full name of a shim, or a program that replaces runc.

@@ -1,18 +1,25 @@
 //! containerd's events about the containers of this node.
 
-use std::{collections::BTreeMap, pin::Pin, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
+use containerd_client::{
+    events::{
+        ContainerCreate, ContainerDelete, TaskExit, TaskOom, TaskPaused, TaskResumed, TaskStart,
+    },
+    services::v1::{Container, ListContainersRequest, SubscribeRequest},
+    types::Envelope,
+};
 use fizz_model::{ContainerId, NodeId};
 use futures_util::{
-    Stream, StreamExt,
+    StreamExt,
     stream::{self, BoxStream},
 };
 use prost::Message;
+use tonic::Streaming;
 
 use super::{
     connect::{Connection, NAMESPACE},
     errors::{CallError, error_context, unreachable},
-    messages::{Container, Envelope, ListContainers, Subscribe, TaskEvent, TaskExit},
     metadata,
     reap::reap,
 };
@@ -22,7 +29,7 @@ use crate::{RuntimeError, RuntimeEvent, RuntimeEventKind, RuntimeId, labels};
 struct Subscription {
     connection: Arc<Connection>,
     node: NodeId,
-    events: Pin<Box<dyn Stream<Item = Result<Envelope, CallError>> + Send>>,
+    events: Streaming<Envelope>,
     /// The node's containers, by their id in containerd. The labels of a removed container can no longer be queried.
     containers: BTreeMap<String, ContainerId>,
 }
@@ -56,10 +63,10 @@ async fn subscribe(
     let filters = ["/tasks/", "/containers/"]
         .map(|text| format!("namespace=={NAMESPACE},topic~=\"^{text}\""))
         .to_vec();
-    let events = connection.call_server_stream(Subscribe { filters }).await;
-    let events = Box::pin(events.map_err(|error| connection.error(error, &context))?);
+    let events = connection.call_server_stream(SubscribeRequest { filters }).await;
+    let events = events.map_err(|error| connection.error(error, &context))?;
     let label = format!("labels.\"{}\"==\"{node}\"", labels::NODE);
-    let existing = connection.call(ListContainers { filters: vec![label] }).await;
+    let existing = connection.call(ListContainersRequest { filters: vec![label] }).await;
     let existing = existing.map_err(|error| connection.error(error, &context))?.containers;
     let containers = existing
         .iter()
@@ -82,7 +89,7 @@ impl Subscription {
                 Some(Ok(envelope)) => envelope,
                 Some(Err(error)) => {
                     let context = error_context("listen to", "events of node", self.node.short());
-                    return Err(self.connection.error(error, &context));
+                    return Err(self.connection.error(error.into(), &context));
                 }
                 // containerd ends this stream only when it stops.
                 None => {
@@ -125,31 +132,36 @@ impl Subscription {
 
 /// The id of an event's container, and the kind of the event. `None` if the event is not needed.
 fn parse_event(envelope: &Envelope) -> Option<(String, RuntimeEventKind)> {
-    let event = envelope.event.as_ref()?;
-    let kind = match envelope.topic.as_str() {
-        "/tasks/start" | "/tasks/resumed" => RuntimeEventKind::Started,
-        "/tasks/paused" | "/tasks/oom" | "/containers/create" => RuntimeEventKind::Changed,
-        "/containers/delete" => RuntimeEventKind::Removed,
+    use RuntimeEventKind::{Changed, Ended, Removed, Started};
+    let event = &*envelope.event.as_ref()?.value;
+    Some(match envelope.topic.as_str() {
+        "/tasks/start" => (TaskStart::decode(event).ok()?.container_id, Started),
+        "/tasks/resumed" => (TaskResumed::decode(event).ok()?.container_id, Started),
+        "/tasks/paused" => (TaskPaused::decode(event).ok()?.container_id, Changed),
+        "/tasks/oom" => (TaskOom::decode(event).ok()?.container_id, Changed),
+        "/containers/create" => (ContainerCreate::decode(event).ok()?.id, Changed),
+        "/containers/delete" => (ContainerDelete::decode(event).ok()?.id, Removed),
         "/tasks/exit" => {
-            let exit = TaskExit::decode(&*event.value).ok()?;
             // The exit of an exec process is ignored.
-            return (exit.id == exit.container_id)
-                .then_some((exit.container_id, RuntimeEventKind::Ended));
+            let exit = TaskExit::decode(event).ok().filter(|exit| exit.id == exit.container_id)?;
+            (exit.container_id, Ended)
         }
         // Fizz itself causes container updates. Task create and delete events add nothing to start and exit.
         _ => return None,
-    };
-    Some((TaskEvent::decode(&*event.value).ok()?.container_id, kind))
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{super::messages::Any, *};
+    use prost_types::Any;
+
+    use super::*;
 
     #[test]
     fn the_exit_of_an_exec_process_is_no_event() {
         let event = |topic: &str, id: &str| {
-            let exit = TaskExit { container_id: "c".to_owned(), id: id.to_owned() };
+            let exit =
+                TaskExit { container_id: "c".to_owned(), id: id.to_owned(), ..TaskExit::default() };
             let event = Some(Any { type_url: String::new(), value: exit.encode_to_vec() });
             parse_event(&Envelope { topic: topic.to_owned(), event, ..Envelope::default() })
         };

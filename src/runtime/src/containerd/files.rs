@@ -14,6 +14,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use containerd_client::services::v1::snapshots::MountsRequest;
 use fizz_model::with_causes;
 use futures_util::{
     StreamExt,
@@ -28,7 +29,6 @@ use super::{
     connect::{Connection, SNAPSHOTTER},
     errors::{ErrorContext, error_context, unsupported},
     ids::random_id,
-    messages::GetMounts,
     metadata,
     rootfs::Rootfs,
 };
@@ -150,7 +150,7 @@ impl Root {
         if let Some(pid) = metadata::pid(connection, id).await? {
             return Ok(Self::Running(PathBuf::from(format!("/proc/{pid}/root"))));
         }
-        let call = GetMounts { snapshotter: SNAPSHOTTER.to_owned(), key: id.to_owned() };
+        let call = MountsRequest { snapshotter: SNAPSHOTTER.to_owned(), key: id.to_owned() };
         let mounts =
             connection.call(call).await.map_err(|error| connection.error(error, context))?.mounts;
         let path = connection.temporary_directory().join(format!("files-{}", random_id()));

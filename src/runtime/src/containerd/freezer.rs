@@ -1,11 +1,11 @@
 //! Pauses and unpauses containers.
 
-use super::{
-    connect::Connection,
-    errors::error_context,
-    messages::{PauseTask, ResumeTask, Status},
-    metadata,
+use containerd_client::{
+    services::v1::{PauseTaskRequest, ResumeTaskRequest},
+    types::v1::Status,
 };
+
+use super::{connect::Connection, errors::error_context, metadata};
 use crate::{RuntimeError, freezer::with_retries};
 
 pub(super) async fn set_paused(
@@ -23,9 +23,9 @@ async fn try_set_paused(
 ) -> Result<(), RuntimeError> {
     let container_id = id.to_owned();
     let (verb, result) = if is_paused {
-        ("pause", connection.call_with_long_timeout(PauseTask { container_id }).await)
+        ("pause", connection.call_with_long_timeout(PauseTaskRequest { container_id }).await)
     } else {
-        ("unpause", connection.call_with_long_timeout(ResumeTask { container_id }).await)
+        ("unpause", connection.call_with_long_timeout(ResumeTaskRequest { container_id }).await)
     };
     let Err(error) = result else { return Ok(()) };
     // containerd refuses if there is nothing to do.

@@ -6,5 +6,5 @@ use rand_core::{OsRng, RngCore};
 pub(super) fn random_id() -> String {
     let mut bytes = [0; 16];
     OsRng.fill_bytes(&mut bytes);
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(bytes)
 }

@@ -2,18 +2,23 @@
 
 use std::collections::BTreeSet;
 
+use containerd_client::{
+    services::v1::{
+        CreateImageRequest, DeleteImageRequest, GetImageRequest, Image, ListImagesRequest,
+        UpdateImageRequest,
+    },
+    types::Descriptor,
+};
 use fizz_model::{
     ImageId, Millis, WallTime,
     spec::{HealthSpec, HealthTest},
 };
+use prost_types::FieldMask;
 
 use super::{
     connect::Connection,
     content,
     errors::{CallError, error_context},
-    messages::{
-        DeleteImage, Descriptor, FieldMask, GetImage, Image, ListImages, NewImage, UpdateImage,
-    },
     metadata,
     oci::{self, BlobDescriptor, Healthcheck, ImageConfig, ImageDocument, Platform},
     reference::Reference,
@@ -53,7 +58,7 @@ pub(super) async fn resolve(
     let requested = platform.map(Platform::parse);
     let requested = requested.as_ref();
     if let Ok(reference) = Reference::parse(text) {
-        match connection.call(GetImage { name: reference.full() }).await {
+        match connection.call(GetImageRequest { name: reference.full() }).await {
             Ok(response) => {
                 let image = response.image.unwrap_or_default();
                 return read_image(connection, &image, requested)
@@ -122,11 +127,17 @@ pub(super) async fn set_name(
 ) -> Result<(), CallError> {
     let digest = target.digest.clone();
     let image = Some(Image { name: name.to_owned(), target: Some(target), ..Image::default() });
-    match connection.call(NewImage { image: image.clone() }).await {
+    match connection
+        .call(CreateImageRequest { image: image.clone(), source_date_epoch: None })
+        .await
+    {
         Err(CallError::AlreadyExists(_)) => {
             keep_previous(connection, name, &digest).await?;
             let update_mask = Some(FieldMask { paths: vec!["target".to_owned()] });
-            connection.call(UpdateImage { image, update_mask }).await.map(drop)
+            connection
+                .call(UpdateImageRequest { image, update_mask, source_date_epoch: None })
+                .await
+                .map(drop)
         }
         result => result.map(drop),
     }
@@ -139,14 +150,15 @@ async fn keep_previous(
     name: &str,
     new_digest: &str,
 ) -> Result<(), CallError> {
-    let previous = connection.call(GetImage { name: name.to_owned() }).await?.image;
+    let previous = connection.call(GetImageRequest { name: name.to_owned() }).await?.image;
     let previous =
         previous.and_then(|image| image.target).filter(|target| target.digest != new_digest);
     let (Some(target), Ok(reference)) = (previous, Reference::parse(name)) else { return Ok(()) };
     let by_digest = reference.with_digest(&target.digest).full();
     let labels = [(PREVIOUS_NAME_LABEL.to_owned(), name.to_owned())].into();
-    let image = Image { name: by_digest.clone(), labels, target: Some(target), created_at: None };
-    match connection.call(NewImage { image: Some(image) }).await {
+    let image = Image { name: by_digest.clone(), labels, target: Some(target), ..Image::default() };
+    match connection.call(CreateImageRequest { image: Some(image), source_date_epoch: None }).await
+    {
         Ok(_) | Err(CallError::AlreadyExists(_)) => {}
         Err(error) => return Err(error),
     }
@@ -157,14 +169,16 @@ async fn keep_previous(
         if old_image.name != by_digest
             && matches!(metadata::user_of_image(connection, &found.id).await, Ok(None))
         {
-            connection.call(DeleteImage { name: old_image.name, sync: false }).await?;
+            connection
+                .call(DeleteImageRequest { name: old_image.name, sync: false, target: None })
+                .await?;
         }
     }
     Ok(())
 }
 
 async fn list(connection: &Connection, filters: Vec<String>) -> Result<Vec<Image>, CallError> {
-    Ok(connection.call(ListImages { filters }).await?.images)
+    Ok(connection.call(ListImagesRequest { filters }).await?.images)
 }
 
 /// Reads the manifest and the configuration of an image for a platform.
@@ -314,7 +328,7 @@ pub(super) async fn remove(connection: &Connection, text: &str) -> Result<(), Ru
         return Err(error_context.conflict(format!("in use by container {user}; remove it first")));
     }
     for name in removed {
-        let call = DeleteImage { name: name.clone(), sync: true };
+        let call = DeleteImageRequest { name: name.clone(), sync: true, target: None };
         match connection.call_with_long_timeout(call).await {
             Ok(_) | Err(CallError::NotFound(_)) => {}
             Err(error) => return Err(connection.error(error, &error_context)),

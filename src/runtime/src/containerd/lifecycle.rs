@@ -4,21 +4,26 @@ use std::{
     collections::BTreeMap, net::IpAddr, path::Path, process::Stdio, str::FromStr, time::Duration,
 };
 
+use containerd_client::{
+    services::v1::{
+        Container, CreateTaskRequest, DeleteContainerRequest, DeleteTaskRequest, KillRequest,
+        ListPidsRequest, ResumeTaskRequest, StartRequest, UpdateContainerRequest, WaitRequest,
+        snapshots::{MountsRequest, RemoveSnapshotRequest},
+    },
+    types::v1::Status,
+};
 use fizz_model::{ContainerName, Millis};
 use nix::{
     mount::{MntFlags, MsFlags},
     sys::signal::Signal,
 };
+use prost_types::{Any, FieldMask};
 use serde_json::{Value, json};
 
 use super::{
     connect::{CHANGE_TIMEOUT, Connection, SNAPSHOTTER},
     errors::{CallError, ErrorContext, error_context},
     log,
-    messages::{
-        Any, Container, CreateTask, DeleteContainer, DeleteTask, FieldMask, GetMounts, KillTask,
-        ListPids, RemoveSnapshot, ResumeTask, StartTask, Status, UpdateContainer, WaitTask,
-    },
     metadata::{self, ContainerMetadata, ContainerMount, ExitStatus},
     mounts,
     reap::delete_task,
@@ -92,7 +97,7 @@ async fn start_task(
         | CallError::AlreadyExists(_)
         | CallError::FailedPrecondition(_) => connection.error(error, context),
     };
-    let mounts = GetMounts { snapshotter: SNAPSHOTTER.to_owned(), key: id.to_owned() };
+    let mounts = MountsRequest { snapshotter: SNAPSHOTTER.to_owned(), key: id.to_owned() };
     let rootfs = connection.call(mounts).await.map_err(to_runtime_error)?.mounts;
     let directory = connection.container_directory(id);
     let stdio_addresses = if metadata.log.is_kept || metadata.stdin {
@@ -100,24 +105,25 @@ async fn start_task(
     } else {
         log::StdioAddresses { stdin: String::new(), stdout: String::new(), stderr: String::new() }
     };
-    let create = CreateTask {
+    let create = CreateTaskRequest {
         container_id: id.to_owned(),
         rootfs,
         stdin: stdio_addresses.stdin,
         stdout: stdio_addresses.stdout,
         stderr: stdio_addresses.stderr,
         terminal: metadata.terminal,
-        options: None,
+        ..Default::default()
     };
     connection.call_with_long_timeout(create).await.map_err(to_runtime_error)?;
     let started = async {
         metadata::record_start(connection, id, metadata::current_time()).await?;
-        let start = StartTask { container_id: id.to_owned(), exec_id: String::new() };
+        let start = StartRequest { container_id: id.to_owned(), exec_id: String::new() };
         connection.call_with_long_timeout(start).await
     };
     if let Err(error) = started.await {
         // Errors of the cleanup are ignored, so that the caller sees why the start failed.
-        let _ = connection.call_with_long_timeout(DeleteTask { container_id: id.to_owned() }).await;
+        let delete = DeleteTaskRequest { container_id: id.to_owned() };
+        let _ = connection.call_with_long_timeout(delete).await;
         let status = ExitStatus { code: 127, oom_killed: false, at: metadata::current_time() };
         let _ = metadata::record_exit(connection, id, status).await;
         return Err(to_runtime_error(error));
@@ -196,7 +202,7 @@ async fn write_spec(
     let spec = Any { type_url: spec::TYPE_URL.to_owned(), value: spec.to_string().into_bytes() };
     let changed = Container { id: id.to_owned(), spec: Some(spec.clone()), ..Container::default() };
     let update_mask = Some(FieldMask { paths: vec!["spec".to_owned()] });
-    let update = UpdateContainer { container: Some(changed), update_mask };
+    let update = UpdateContainerRequest { container: Some(changed), update_mask };
     connection.call(update).await.map(|_| spec).map_err(|error| connection.error(error, context))
 }
 
@@ -240,7 +246,7 @@ async fn send_signal(
     all: bool,
 ) -> Result<(), CallError> {
     let container_id = id.to_owned();
-    let call = KillTask { container_id, exec_id: String::new(), signal: number, all };
+    let call = KillRequest { container_id, exec_id: String::new(), signal: number, all };
     connection.call_with_long_timeout(call).await.map(drop)
 }
 
@@ -276,7 +282,7 @@ pub(super) async fn stop(
         Status::Stopped => return Ok(()),
         // A paused process would not handle the signal.
         Status::Paused | Status::Pausing => {
-            let resume = ResumeTask { container_id: id.to_owned() };
+            let resume = ResumeTaskRequest { container_id: id.to_owned() };
             connection
                 .call_with_long_timeout(resume)
                 .await
@@ -304,7 +310,7 @@ async fn wait_for_exit(
     timeout: Duration,
     context: &ErrorContext,
 ) -> Result<bool, RuntimeError> {
-    let exit = WaitTask { container_id: id.to_owned(), exec_id: String::new() };
+    let exit = WaitRequest { container_id: id.to_owned(), exec_id: String::new() };
     let exit = connection.call_with_timeout(exit, timeout + CHANGE_TIMEOUT, None);
     match tokio::time::timeout(timeout, exit).await {
         Ok(Ok(_) | Err(CallError::NotFound(_))) => Ok(true),
@@ -344,7 +350,7 @@ pub(super) async fn remove(
             Status::Stopped => {}
             Status::Paused | Status::Pausing => {
                 let _ = connection
-                    .call_with_long_timeout(ResumeTask { container_id: id.to_owned() })
+                    .call_with_long_timeout(ResumeTaskRequest { container_id: id.to_owned() })
                     .await;
                 kill_task(connection, id, &context).await?;
             }
@@ -352,20 +358,17 @@ pub(super) async fn remove(
                 kill_task(connection, id, &context).await?;
             }
         }
-        match connection.call_with_long_timeout(DeleteTask { container_id: id.to_owned() }).await {
+        let delete = DeleteTaskRequest { container_id: id.to_owned() };
+        match connection.call_with_long_timeout(delete).await {
             Ok(_) | Err(CallError::NotFound(_)) => {}
             Err(error) => return Err(connection.error(error, &context)),
         }
     }
+    let snapshot =
+        RemoveSnapshotRequest { snapshotter: SNAPSHOTTER.to_owned(), key: id.to_owned() };
     let results = [
-        connection.call_with_long_timeout(DeleteContainer { id: id.to_owned() }).await.map(drop),
-        connection
-            .call_with_long_timeout(RemoveSnapshot {
-                snapshotter: SNAPSHOTTER.to_owned(),
-                key: id.to_owned(),
-            })
-            .await
-            .map(drop),
+        connection.call_with_long_timeout(DeleteContainerRequest { id: id.to_owned() }).await,
+        connection.call_with_long_timeout(snapshot).await,
     ];
     for result in results {
         match result {
@@ -414,7 +417,7 @@ pub(super) async fn inspect(connection: &Connection, id: &str) -> Result<Value, 
     Ok(json!({
         "id": container.id,
         "image": container.image,
-        "labels": container.labels,
+        "labels": BTreeMap::from_iter(container.labels),
         "runtime": runtime,
         "snapshotter": container.snapshotter,
         "snapshotKey": container.snapshot_key,
@@ -440,7 +443,7 @@ pub(super) async fn top(
 ) -> Result<ProcessList, RuntimeError> {
     let context = error_context("list processes of", "container", id);
     metadata::must_find(connection, id, "list processes of").await?;
-    let listed = connection.call(ListPids { container_id: id.to_owned() }).await;
+    let listed = connection.call(ListPidsRequest { container_id: id.to_owned() }).await;
     let pids = match listed {
         Ok(pids) => pids.processes,
         Err(CallError::NotFound(_)) => return Err(context.conflict("it is not running")),

@@ -6,16 +6,20 @@
 
 use std::collections::BTreeMap;
 
+use containerd_client::{
+    services::v1::{
+        Container, GetContainerRequest, GetRequest, ListContainersRequest, ListContainersResponse,
+        UpdateContainerRequest,
+    },
+    types::v1::{Process, Status},
+};
 use fizz_model::WallTime;
+use prost_types::{Any, FieldMask, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{
     connect::Connection,
     errors::{CallError, error_context},
-    messages::{
-        Any, Container, FieldMask, GetContainer, GetTask, ListContainers, ListContainersResponse,
-        Process, Status, Timestamp, UpdateContainer,
-    },
 };
 use crate::{CreateContainer, RuntimeError, RuntimeId};
 
@@ -127,10 +131,10 @@ impl ContainerMetadata {
         serde_json::from_slice(&container.extensions.get(EXTENSION)?.value).ok()
     }
 
-    /// Converts the metadata into a container's extensions.
-    pub(super) fn extensions(&self) -> BTreeMap<String, Any> {
+    /// Converts the metadata into an extension of a container, with its name.
+    pub(super) fn extension(&self) -> (String, Any) {
         let value = serde_json::to_vec(self).unwrap_or_default();
-        [(EXTENSION.to_owned(), Any { type_url: EXTENSION_TYPE.to_owned(), value })].into()
+        (EXTENSION.to_owned(), Any { type_url: EXTENSION_TYPE.to_owned(), value })
     }
 
     /// The containers whose namespaces it joins.
@@ -156,7 +160,7 @@ pub(super) async fn find(
     connection: &Connection,
     id: &str,
 ) -> Result<Option<Container>, CallError> {
-    match connection.call(GetContainer { id: id.to_owned() }).await {
+    match connection.call(GetContainerRequest { id: id.to_owned() }).await {
         Ok(response) => Ok(response.container),
         Err(CallError::NotFound(_)) => Ok(None),
         Err(error) => Err(error),
@@ -184,7 +188,7 @@ pub(super) async fn find_by_name(
     name: &str,
 ) -> Result<Option<Container>, RuntimeError> {
     let filters = vec![format!("labels.\"{NAME_LABEL}\"==\"{name}\""), format!("id==\"{name}\"")];
-    let found = connection.call(ListContainers { filters }).await;
+    let found = connection.call(ListContainersRequest { filters }).await;
     let found = found
         .map_err(|error| connection.error(error, &error_context("look for", "container", name)))?;
     Ok(found.containers.into_iter().next())
@@ -195,7 +199,7 @@ pub(super) async fn list(
     connection: &Connection,
     filter: String,
 ) -> Result<ListContainersResponse, RuntimeError> {
-    let found = connection.call(ListContainers { filters: vec![filter] }).await;
+    let found = connection.call(ListContainersRequest { filters: vec![filter] }).await;
     found.map_err(|error| {
         connection.error(error, &error_context("list", "containers of", "this node"))
     })
@@ -231,7 +235,7 @@ pub(super) async fn task(
     connection: &Connection,
     id: &str,
 ) -> Result<Option<Process>, RuntimeError> {
-    let call = GetTask { container_id: id.to_owned(), exec_id: String::new() };
+    let call = GetRequest { container_id: id.to_owned(), exec_id: String::new() };
     match connection.call(call).await {
         Ok(response) => Ok(response.process),
         Err(CallError::NotFound(_)) => Ok(None),
@@ -299,7 +303,10 @@ pub(super) async fn set_labels(
     let labels = labels.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
     let container = Container { id: id.to_owned(), labels, ..Container::default() };
     let update_mask = Some(FieldMask { paths });
-    connection.call(UpdateContainer { container: Some(container), update_mask }).await.map(drop)
+    connection
+        .call(UpdateContainerRequest { container: Some(container), update_mask })
+        .await
+        .map(drop)
 }
 
 /// Converts a timestamp of containerd.

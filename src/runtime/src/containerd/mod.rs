@@ -8,8 +8,9 @@
 //! Fizz and containerd must run on the same machine, and see the same files and processes, because both open the same
 //! volumes, logs and pipes.
 
+mod calls;
+mod cgroup_metrics;
 mod cifs;
-mod codec;
 mod connect;
 mod content;
 mod create;
@@ -23,7 +24,6 @@ mod images;
 mod lifecycle;
 mod log;
 mod logs;
-mod messages;
 mod modes;
 mod mounts;
 mod observe;

@@ -1,11 +1,11 @@
 //! Converts a container's metadata and the state of its process (containerd's *task*) into an [`ObservedContainer`].
 
+use containerd_client::{services::v1::Container, types::v1::Status};
 use fizz_model::{ImageId, NodeId, WallTime};
 
 use super::{
     connect::Connection,
     errors::error_context,
-    messages::{Container, Status},
     metadata::{
         self, ContainerMetadata, EXIT_STATUS_LABEL, ExitStatus, STARTED_LABEL, find, name, task,
         wall_time,

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
+use containerd_client::types::Descriptor;
 use serde::Deserialize;
 
-use super::messages::Descriptor;
 use crate::digest::sha256;
 
 /// The longest document that is read, in bytes.
@@ -158,19 +158,7 @@ impl BlobDescriptor {
             media_type: self.media_type.clone(),
             digest: self.digest.clone(),
             size: self.size,
-            annotations: BTreeMap::new(),
-        }
-    }
-}
-
-impl From<&Descriptor> for BlobDescriptor {
-    fn from(descriptor: &Descriptor) -> Self {
-        Self {
-            media_type: descriptor.media_type.clone(),
-            digest: descriptor.digest.clone(),
-            size: descriptor.size,
-            platform: None,
-            urls: Vec::new(),
+            ..Descriptor::default()
         }
     }
 }

@@ -9,6 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use containerd_client::types::Descriptor;
 use fizz_model::ImageId;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::mpsc;
@@ -18,7 +19,6 @@ use super::{
     content,
     errors::{CallError, error_context},
     images,
-    messages::Descriptor,
     oci::{self, BlobDescriptor, INDEX_TYPES, ImageDocument, MANIFEST_TYPES, Platform},
     reference::Reference,
     registry::{Manifest, RegistryClient, RegistryError},
@@ -106,7 +106,7 @@ impl Pull<'_> {
             media_type: child.media_type,
             digest: child.digest.clone(),
             size: i64::try_from(child.bytes.len()).unwrap_or(i64::MAX),
-            annotations: BTreeMap::new(),
+            ..Descriptor::default()
         };
         let name = self.reference.full();
         let named = images::set_name(self.connection, &name, target).await;

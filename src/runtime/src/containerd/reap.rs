@@ -5,11 +5,15 @@
 
 use std::time::Duration;
 
+use containerd_client::{
+    services::v1::DeleteTaskRequest,
+    types::v1::{Process, Status},
+};
+
 use super::{
     connect::Connection,
     errors::{CallError, ErrorContext, error_context},
     log,
-    messages::{DeleteTask, Process, Status},
     metadata::{self, ExitStatus},
     stats,
 };
@@ -45,7 +49,7 @@ pub(super) async fn delete_task(
             Err(error) => return Err(connection.error(error, context)),
         }
     }
-    match connection.call_with_long_timeout(DeleteTask { container_id: id.clone() }).await {
+    match connection.call_with_long_timeout(DeleteTaskRequest { container_id: id.clone() }).await {
         Ok(_) | Err(CallError::NotFound(_)) => {}
         Err(error) => return Err(connection.error(error, context)),
     }

@@ -9,13 +9,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use containerd_client::types::Mount;
 use nix::{
     fcntl::{OFlag, OpenHow, ResolveFlag, openat2},
     mount::{MntFlags, MsFlags, mount, umount2},
     sched::{CloneFlags, unshare},
 };
-
-use super::messages::MountPoint;
 
 /// A mounted file system. Dropping this unmounts it.
 #[derive(Debug)]
@@ -25,7 +24,7 @@ pub(super) struct Rootfs {
 
 impl Rootfs {
     /// Mounts a snapshot at a new directory.
-    pub(super) fn mount(mounts: &[MountPoint], path: PathBuf) -> io::Result<Self> {
+    pub(super) fn mount(mounts: &[Mount], path: PathBuf) -> io::Result<Self> {
         fs::create_dir_all(&path)?;
         let rootfs = Self { path };
         for point in mounts {
@@ -90,7 +89,7 @@ pub(super) fn open(root: &Path, path: &str, flags: OFlag) -> io::Result<OwnedFd>
     openat2(&root, path, how).map_err(io::Error::from)
 }
 
-fn mount_one(point: &MountPoint, target: &Path) -> io::Result<()> {
+fn mount_one(point: &Mount, target: &Path) -> io::Result<()> {
     let mut flags = MsFlags::empty();
     let mut data: Vec<&str> = Vec::new();
     for option in &point.options {
@@ -104,7 +103,7 @@ fn mount_one(point: &MountPoint, target: &Path) -> io::Result<()> {
     }
     let data = data.join(",");
     let (working_directory, data) = shorten_options(&data);
-    let (kind, source, target) = (point.kind.clone(), point.source.clone(), target.to_owned());
+    let (kind, source, target) = (point.r#type.clone(), point.source.clone(), target.to_owned());
     // Threads share their working directory by default. So a new thread is used, which gets its own.
     let thread = std::thread::spawn(move || -> nix::Result<()> {
         if let Some(working_directory) = &working_directory {

@@ -7,11 +7,19 @@
 use std::{future::ready, path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use containerd_client::{
+    services::v1::{
+        CloseIoRequest, DeleteProcessRequest, ExecProcessRequest, KillRequest, ResizePtyRequest,
+        StartRequest, WaitRequest,
+    },
+    types::v1::Status,
+};
 use futures_util::{
     FutureExt, StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
 use nix::sys::{signal::Signal, stat::Mode};
+use prost_types::Any;
 use serde_json::{Value, json};
 use tokio::{
     io::AsyncWriteExt,
@@ -27,9 +35,6 @@ use super::{
     ids::random_id,
     lifecycle,
     log::{self, EntryReader, EntryTag},
-    messages::{
-        Any, CloseIo, DeleteProcess, ExecProcess, KillTask, ResizePty, StartTask, Status, WaitTask,
-    },
     metadata, rootfs, spec, users,
 };
 use crate::{
@@ -125,7 +130,7 @@ pub(super) async fn exec(
     let pipes = Pipes::create(connection.temporary_directory().join(&process.exec_id));
     let pipes = pipes.map_err(|error| context.failed(error))?;
     let stdin = request.stdin && is_attached;
-    let call = ExecProcess {
+    let call = ExecProcessRequest {
         container_id: process.container_id.clone(),
         stdin: pipes.path(log::STDIN_PIPE, stdin),
         stdout: pipes.path(log::STDOUT_PIPE, is_attached),
@@ -148,8 +153,10 @@ pub(super) async fn exec(
         stdout.map_err(|error| context.failed(error))?,
         stderr.map_err(|error| context.failed(error))?,
     );
-    let start =
-        StartTask { container_id: process.container_id.clone(), exec_id: process.exec_id.clone() };
+    let start = StartRequest {
+        container_id: process.container_id.clone(),
+        exec_id: process.exec_id.clone(),
+    };
     let pid = match connection.call_with_long_timeout(start).await {
         Ok(started) => started.pid,
         Err(error) => {
@@ -284,7 +291,7 @@ async fn kill(process: Process, pid: u32, context: ErrorContext) -> Result<(), R
     if let Err(error) = kill_group(&process.container_id, pid.into()) {
         tracing::debug!(%error, "can't kill a command's child processes; they run until the container stops");
     }
-    let call = KillTask {
+    let call = KillRequest {
         container_id: process.container_id.clone(),
         exec_id: process.exec_id.clone(),
         signal: Signal::SIGKILL as u32,
@@ -298,8 +305,10 @@ async fn kill(process: Process, pid: u32, context: ErrorContext) -> Result<(), R
 
 /// Waits for the end of a command, and returns its exit code.
 async fn exit_code(process: Process, context: ErrorContext) -> Result<Option<i64>, RuntimeError> {
-    let call =
-        WaitTask { container_id: process.container_id.clone(), exec_id: process.exec_id.clone() };
+    let call = WaitRequest {
+        container_id: process.container_id.clone(),
+        exec_id: process.exec_id.clone(),
+    };
     let result = process.connection.call_with_timeout(call, COMMAND_TIMEOUT, None).await;
     let result = match result {
         Ok(result) => result,
@@ -318,7 +327,7 @@ async fn exit_code(process: Process, context: ErrorContext) -> Result<Option<i64
 impl Process {
     /// Deletes the process of a command that has ended. If that fails, it is deleted with its container.
     async fn delete(&self) {
-        let call = DeleteProcess {
+        let call = DeleteProcessRequest {
             container_id: self.container_id.clone(),
             exec_id: self.exec_id.clone(),
         };
@@ -329,7 +338,7 @@ impl Process {
 
     /// Sets the terminal's size. A process that has ended has no terminal any more, so errors are ignored.
     async fn resize(&self, columns: u16, rows: u16) {
-        let call = ResizePty {
+        let call = ResizePtyRequest {
             container_id: self.container_id.clone(),
             exec_id: self.exec_id.clone(),
             width: columns.into(),
@@ -341,7 +350,7 @@ impl Process {
     }
 
     async fn close_input(&self) {
-        let call = CloseIo {
+        let call = CloseIoRequest {
             container_id: self.container_id.clone(),
             exec_id: self.exec_id.clone(),
             stdin: true,

@@ -2,6 +2,7 @@
 
 use std::{fs, sync::Arc, time::Duration};
 
+use containerd_client::services::v1::MetricsRequest;
 use futures_util::{
     StreamExt,
     stream::{self, BoxStream},
@@ -9,9 +10,9 @@ use futures_util::{
 use prost::Message;
 
 use super::{
+    cgroup_metrics::{CgroupV1Metrics, CgroupV2Metrics},
     connect::Connection,
     errors::{CallError, error_context},
-    messages::{CgroupV1Metrics, CgroupV2Metrics, GetMetrics},
     metadata,
 };
 use crate::{ContainerStats, RuntimeError, RuntimeId, memory_bytes};
@@ -34,7 +35,7 @@ struct Reading {
 }
 
 async fn read_counters(connection: &Connection, id: &str) -> Result<Option<Reading>, CallError> {
-    let response = connection.call(GetMetrics { filters: vec![format!("id=={id}")] }).await?;
+    let response = connection.call(MetricsRequest { filters: vec![format!("id=={id}")] }).await?;
     let Some(data) =
         response.metrics.into_iter().find(|metric| metric.id == id).and_then(|metric| metric.data)
     else {

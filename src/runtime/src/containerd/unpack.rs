@@ -6,16 +6,19 @@
 
 use std::time::Duration;
 
+use containerd_client::services::v1::{
+    ApplyRequest, CreateRequest as CreateLeaseRequest, DeleteRequest as DeleteLeaseRequest,
+    snapshots::{
+        CommitSnapshotRequest, PrepareSnapshotRequest, RemoveSnapshotRequest, StatSnapshotRequest,
+    },
+};
+
 use super::{
     connect::{Connection, LAYER_TIMEOUT, QUERY_TIMEOUT, SNAPSHOTTER},
     content,
     errors::{CallError, ErrorContext, error_context},
     ids::random_id,
     images::ResolvedImage,
-    messages::{
-        ApplyLayer, CommitSnapshot, CreateLease, DeleteLease, PrepareSnapshot, RemoveSnapshot,
-        StatSnapshot,
-    },
     oci,
 };
 use crate::RuntimeError;
@@ -33,13 +36,13 @@ impl Lease {
         let id = format!("fizz-{}", random_id());
         let expires = jiff::Timestamp::now() + Duration::from_hours(LEASE_HOURS);
         let labels = [("containerd.io/gc.expire".to_owned(), expires.to_string())].into();
-        connection.call(CreateLease { id: id.clone(), labels }).await?;
+        connection.call(CreateLeaseRequest { id: id.clone(), labels }).await?;
         Ok(Self { id })
     }
 
     /// Releases the lease. If that fails, it expires later.
     pub(super) async fn release(self, connection: &Connection) {
-        if let Err(error) = connection.call(DeleteLease { id: self.id }).await {
+        if let Err(error) = connection.call(DeleteLeaseRequest { id: self.id, sync: false }).await {
             tracing::debug!(%error, "can't release a lease; it will expire");
         }
     }
@@ -73,7 +76,7 @@ pub(super) async fn unpack(
 }
 
 async fn snapshot_exists(connection: &Connection, name: &str) -> Result<bool, RuntimeError> {
-    let call = StatSnapshot { snapshotter: SNAPSHOTTER.to_owned(), key: name.to_owned() };
+    let call = StatSnapshotRequest { snapshotter: SNAPSHOTTER.to_owned(), key: name.to_owned() };
     match connection.call(call).await {
         Ok(_) => Ok(true),
         Err(CallError::NotFound(_)) => Ok(false),
@@ -96,7 +99,7 @@ async fn unpack_layers(
         let key = format!("fizz-{}", random_id());
         let result = unpack_layer(connection, image, index, (&key, &parent, name), lease).await;
         if let Err(error) = result {
-            let remove = RemoveSnapshot { snapshotter: SNAPSHOTTER.to_owned(), key };
+            let remove = RemoveSnapshotRequest { snapshotter: SNAPSHOTTER.to_owned(), key };
             // Errors of this removal are ignored, so that the caller sees why the unpacking failed.
             let _ = connection.call_with_long_timeout(remove).await;
             match error {
@@ -124,7 +127,7 @@ async fn unpack_layer(
     lease: &Lease,
 ) -> Result<(), CallError> {
     let (snapshotter, id) = (SNAPSHOTTER.to_owned(), Some(&*lease.id));
-    let prepare = PrepareSnapshot {
+    let prepare = PrepareSnapshotRequest {
         snapshotter: snapshotter.clone(),
         key: key.to_owned(),
         parent: parent.to_owned(),
@@ -132,14 +135,14 @@ async fn unpack_layer(
     };
     let mounts = connection.call_with_timeout(prepare, QUERY_TIMEOUT, id).await?.mounts;
     let diff = Some(image.layers[index].descriptor());
-    let applied =
-        connection.call_with_timeout(ApplyLayer { diff, mounts }, LAYER_TIMEOUT, id).await?;
+    let apply = ApplyRequest { diff, mounts, ..Default::default() };
+    let applied = connection.call_with_timeout(apply, LAYER_TIMEOUT, id).await?;
     let expected = &image.config.rootfs.diff_ids[index];
     let actual = applied.applied.unwrap_or_default().digest;
     if actual != *expected {
         return Err(CallError::Other(format!("layer {index} is {actual}, expected {expected}")));
     }
-    let commit = CommitSnapshot {
+    let commit = CommitSnapshotRequest {
         snapshotter,
         name: name.to_owned(),
         key: key.to_owned(),
