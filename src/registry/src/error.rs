@@ -8,7 +8,7 @@ use std::{
 
 use fizz_model::NodeId;
 
-use super::digest::Digest;
+use super::Digest;
 
 /// Why an image could not be stored, read or fetched.
 #[derive(Debug, thiserror::Error)]

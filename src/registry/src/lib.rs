@@ -5,12 +5,11 @@
 //! `engine`, the OCI distribution protocol, and `peer`, the exchange of blobs between members. [`NodeImages`] makes the
 //! node's *engine* (Docker, Podman or containerd) push to the store and pull from it.
 
-mod digest;
 mod engine;
 mod error;
+mod hasher;
 mod load;
 mod manifest;
-mod name;
 mod node_images;
 mod peer;
 mod service;
@@ -18,9 +17,8 @@ mod store;
 #[cfg(test)]
 mod testing;
 
-pub use digest::Digest;
 pub use error::RegistryError;
-pub use name::ImageName;
+pub use fizz_model::registry::{Digest, ImageName};
 pub use node_images::{CLUSTER_IMAGE_PREFIX, NodeImages, engine_name};
 pub use peer::{PeerStream, Peers, Stream, Transferred};
 pub use service::Registry;

@@ -1,15 +1,11 @@
 //! Manifests and indexes, of the OCI image specification and of Docker's schema 2.
 
-use std::{collections::BTreeMap, fmt};
+use std::collections::BTreeMap;
 
-use serde::Deserialize;
+use fizz_model::registry::oci::{INDEX_TYPES, MANIFEST_TYPES, Platform};
+use serde::{Deserialize, de::IgnoredAny};
 
-use super::{digest::Digest, error::RegistryError};
-
-pub(super) const OCI_MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
-pub(super) const OCI_INDEX: &str = "application/vnd.oci.image.index.v1+json";
-pub(super) const DOCKER_MANIFEST: &str = "application/vnd.docker.distribution.manifest.v2+json";
-pub(super) const DOCKER_INDEX: &str = "application/vnd.docker.distribution.manifest.list.v2+json";
+use super::{Digest, error::RegistryError};
 
 /// The maximum size of a manifest, as the distribution specification recommends it, and of an image's configuration.
 pub(super) const MANIFEST_BYTES_MAX: u64 = 4 << 20;
@@ -39,22 +35,6 @@ impl Descriptor {
     /// Whether this is BuildKit's statement about another manifest, which no engine runs.
     pub(super) fn is_attestation(&self) -> bool {
         self.annotation("vnd.docker.reference.type") == Some("attestation-manifest")
-    }
-}
-
-/// What an image runs on, as its configuration says.
-#[derive(Clone, Debug, Deserialize)]
-pub(super) struct Platform {
-    os: String,
-    architecture: String,
-    variant: Option<String>,
-}
-
-impl fmt::Display for Platform {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.os, self.architecture)?;
-        let variant = self.variant.as_ref().filter(|variant| !variant.is_empty());
-        variant.map_or(Ok(()), |variant| write!(f, "/{variant}"))
     }
 }
 
@@ -91,8 +71,8 @@ impl Manifest {
         }
         // A document with the keys of both kinds could mean another image to each engine (CVE-2021-41190).
         let media_types = match (&document.config, &document.layers, &document.manifests) {
-            (Some(_), _, None) => [OCI_MANIFEST, DOCKER_MANIFEST],
-            (None, None, Some(_)) => [OCI_INDEX, DOCKER_INDEX],
+            (Some(_), _, None) => MANIFEST_TYPES,
+            (None, None, Some(_)) => INDEX_TYPES,
             _ => return invalid("it must have either `config` and `layers`, or `manifests`"),
         };
         let declared = document.media_type.as_deref().unwrap_or(media_types[0]);
@@ -115,6 +95,13 @@ impl Manifest {
     }
 }
 
+/// The platform in an image's configuration, if that names an operating system and an architecture.
+pub(super) fn platform(config: &[u8]) -> Option<Platform> {
+    let keys: BTreeMap<String, IgnoredAny> = serde_json::from_slice(config).ok()?;
+    let is_named = keys.contains_key("os") && keys.contains_key("architecture");
+    serde_json::from_slice(config).ok().filter(|_| is_named)
+}
+
 pub(super) fn too_large(digest: &Digest) -> RegistryError {
     let mebibytes = MANIFEST_BYTES_MAX >> 20;
     RegistryError::InvalidManifest(format!("{digest} is larger than {mebibytes} MiB"))
@@ -126,6 +113,7 @@ pub(super) fn too_many_manifests() -> RegistryError {
 
 #[cfg(test)]
 mod tests {
+    use fizz_model::registry::oci::{OCI_INDEX, OCI_MANIFEST};
     use serde_json::{Value, json};
 
     use super::*;

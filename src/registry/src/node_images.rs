@@ -25,9 +25,8 @@ use tokio::{
 use tracing::debug;
 
 use super::{
-    digest::Digest,
+    Digest, ImageName,
     error::RegistryError,
-    name::ImageName,
     service::Registry,
     store::{Collected, StoredImage},
 };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 
 use super::{
-    digest::Digest,
+    Digest,
     engine::{self, PushedTags},
     error::RegistryError,
     peer::{Downloads, PeerStream, Peers, Transferred, Uploads},

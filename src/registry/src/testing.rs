@@ -9,13 +9,10 @@ use std::{
     sync::atomic::{AtomicU32, Ordering},
 };
 
+use fizz_model::registry::oci::{OCI_INDEX, OCI_MANIFEST};
 use serde_json::{Value, json};
 
-use super::{
-    digest::Digest,
-    manifest::{OCI_INDEX, OCI_MANIFEST},
-    store::Store,
-};
+use super::{Digest, store::Store};
 
 /// A store whose directory is removed with it.
 pub(super) struct TestStore {

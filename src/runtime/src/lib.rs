@@ -6,7 +6,6 @@
 pub mod cdi;
 mod containerd;
 mod contract;
-mod digest;
 mod docker;
 mod find;
 mod freezer;

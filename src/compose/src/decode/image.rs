@@ -1,28 +1,19 @@
 //! Validates image names by Docker's grammar (`distribution/reference`).
 
+use fizz_model::registry::{ReferenceParts, is_path_component, is_tag};
+
 /// The maximum length of a repository path, in bytes.
 const PATH_BYTES_MAX: usize = 255;
-
-/// The maximum length of a tag, in bytes.
-const TAG_BYTES_MAX: usize = 128;
 
 /// The digest algorithms, with the length of their digests in hexadecimal digits.
 const DIGESTS: [(&str, usize); 3] = [("sha256", 64), ("sha384", 96), ("sha512", 128)];
 
 /// Checks a name of the form `[REGISTRY/]REPOSITORY[:TAG][@DIGEST]`. The error says how to correct it.
 pub(super) fn check(text: &str) -> Result<(), &'static str> {
-    let (name, digest) = match text.split_once('@') {
-        Some((name, digest)) => (name, Some(digest)),
-        None => (text, None),
-    };
+    let ReferenceParts { name, tag, digest } = ReferenceParts::of(text);
     if digest.is_some_and(|digest| !is_digest(digest)) {
         return Err("invalid digest after `@`; write `sha256:` and 64 hexadecimal digits");
     }
-    let last_component = name.rfind('/').map_or(0, |slash| slash + 1);
-    let (name, tag) = match name[last_component..].find(':') {
-        Some(colon) => (&name[..last_component + colon], Some(&name[last_component + colon + 1..])),
-        None => (name, None),
-    };
     if tag.is_some_and(|tag| !is_tag(tag)) {
         return Err("invalid tag after `:`; use 1 to 128 letters, digits, `_`, `.` and `-`");
     }
@@ -33,7 +24,7 @@ pub(super) fn check(text: &str) -> Result<(), &'static str> {
     if path.contains(|c: char| c.is_ascii_uppercase()) {
         return Err("the repository name must be lowercase");
     }
-    if path.len() > PATH_BYTES_MAX || !path.split('/').all(is_component) {
+    if path.len() > PATH_BYTES_MAX || !path.split('/').all(is_path_component) {
         return Err(
             "write `registry/repository:tag`, where the repository is lowercase letters and digits separated by `.`, \
              `_`, `-` or `/`",
@@ -64,23 +55,6 @@ fn is_host_label(text: &str) -> bool {
     text.starts_with(is_edge)
         && text.ends_with(is_edge)
         && text.chars().all(|c| is_edge(c) || c == '-')
-}
-
-/// Whether a text is a component of a repository path: lower-case letters and digits, with separators between them.
-fn is_component(text: &str) -> bool {
-    let is_letter = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
-    let is_separator =
-        |text: &str| matches!(text, "." | "_" | "__") || text.bytes().all(|b| b == b'-');
-    text.starts_with(is_letter)
-        && text.ends_with(is_letter)
-        && text.split(is_letter).all(is_separator)
-}
-
-fn is_tag(text: &str) -> bool {
-    let is_letter = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    text.len() <= TAG_BYTES_MAX
-        && text.starts_with(is_letter)
-        && text.chars().all(|c| is_letter(c) || matches!(c, '.' | '-'))
 }
 
 fn is_digest(text: &str) -> bool {

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, sync::Mutex, time::Duration};
 
 use tokio::time::Instant;
 
-use crate::{digest::Digest, error::lock, store::Pin};
+use crate::{Digest, error::lock, store::Pin};
 
 /// The maximum number of tags. The oldest is forgotten first.
 const TAGS_MAX: usize = 256;

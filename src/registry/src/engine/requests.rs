@@ -10,6 +10,7 @@ use axum::{
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::{Bytes, BytesMut};
+use fizz_model::registry::is_tag;
 use futures_util::stream;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -23,10 +24,9 @@ use super::{
     sessions::{Session, Sessions},
 };
 use crate::{
-    digest::Digest,
+    Digest,
     error::RegistryError,
     manifest::{MANIFEST_BYTES_MAX, Manifest},
-    name::is_tag,
     store::{BlobReader, CHUNK_BYTES, Store},
 };
 

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use fizz_model::registry::oci::{DOCKER_MANIFEST, OCI_MANIFEST};
 use flate2::read::GzEncoder;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -11,10 +12,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::archive::{Archive, GZIP_MAGIC, ZSTD_MAGIC, invalid, other_compression, read_up_to};
 use crate::{
-    digest::Digest,
+    Digest, ImageName,
     error::RegistryError,
-    manifest::{DOCKER_MANIFEST, Descriptor, MANIFEST_BYTES_MAX, Manifest, OCI_MANIFEST},
-    name::ImageName,
+    manifest::{Descriptor, MANIFEST_BYTES_MAX, Manifest},
     store::{CHUNK_BYTES, Pin, Staged, Store},
 };
 

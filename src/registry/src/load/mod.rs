@@ -18,9 +18,8 @@ use tokio::{io::AsyncRead, sync::mpsc};
 use tokio_util::{io::ReaderStream, sync::CancellationToken};
 
 use super::{
-    digest::Digest,
+    Digest, ImageName,
     error::RegistryError,
-    name::ImageName,
     store::{CHUNK_BYTES, Store},
 };
 

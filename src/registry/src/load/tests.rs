@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeSet, io::Cursor, time::Duration};
 
+use fizz_model::registry::oci::{OCI_INDEX, OCI_MANIFEST};
 use serde_json::{Value, json};
 use tar::{Builder, EntryType, Header};
 use tokio::io::{AsyncWriteExt, duplex};
@@ -10,7 +11,6 @@ use tokio::io::{AsyncWriteExt, duplex};
 use super::import::Loaded;
 use crate::{
     Digest, RegistryError,
-    manifest::{OCI_INDEX, OCI_MANIFEST},
     testing::{TestStore, filter, noise},
 };
 

@@ -23,7 +23,7 @@ use super::{
     wire::{Peers, unless_stalled},
 };
 use crate::{
-    digest::Digest,
+    Digest,
     error::RegistryError,
     manifest::{MANIFEST_BYTES_MAX, MANIFESTS_MAX, Manifest, too_many_manifests},
     store::{BLOB_BYTES_MAX, CHUNK_BYTES, Partial, Store},

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::wire::{Method, PeerStream, Peers, Reply, Request};
 use crate::{
-    digest::Digest,
+    Digest,
     error::{RegistryError, lock},
 };
 

@@ -27,7 +27,7 @@ use super::{
     wire::{Method, PeerStream, Reply, Request, send, unless_stalled},
 };
 use crate::{
-    digest::Digest,
+    Digest,
     error::{RegistryError, lock},
     store::{BlobReader, Store},
 };

@@ -10,7 +10,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::digest::Digest;
+use crate::Digest;
 
 const VERSION: u8 = 1;
 

@@ -18,8 +18,9 @@ use tracing::warn;
 
 use super::pins::{Pin, Pins};
 use crate::{
-    digest::{Digest, Hasher},
+    Digest,
     error::RegistryError,
+    hasher::Hasher,
     manifest::{MANIFEST_BYTES_MAX, too_large},
 };
 

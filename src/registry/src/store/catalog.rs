@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize, de::IgnoredAny};
 use tracing::warn;
 
 use super::blobs::{Blobs, if_found};
-use crate::{digest::Digest, error::RegistryError};
+use crate::{Digest, error::RegistryError};
 
 const VERSION: u32 = 1;
 

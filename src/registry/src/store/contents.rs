@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::blobs::Blobs;
 use crate::{
-    digest::Digest,
+    Digest,
     error::RegistryError,
-    manifest::{Descriptor, MANIFESTS_MAX, Manifest, Platform, too_many_manifests},
+    manifest::{self, Descriptor, MANIFESTS_MAX, Manifest, too_many_manifests},
 };
 
 /// What an image consists of, as far as its manifests are present.
@@ -77,7 +77,7 @@ impl Contents {
     pub(super) fn platforms(&self, blobs: &Blobs) -> Vec<String> {
         let platform = |config| {
             let bytes = blobs.read_document(config).ok()??;
-            serde_json::from_slice::<Platform>(&bytes).ok().map(|platform| platform.to_string())
+            manifest::platform(&bytes).map(|platform| platform.to_string())
         };
         let platforms: BTreeSet<String> = self.configs.iter().filter_map(platform).collect();
         platforms.into_iter().collect()

@@ -24,9 +24,8 @@ pub(super) use streams::{BlobReader, Partial};
 use tracing::warn;
 
 use super::{
-    digest::Digest,
+    Digest, ImageName,
     error::{RegistryError, blocking, lock},
-    name::ImageName,
 };
 
 /// An image in a [`Store`].

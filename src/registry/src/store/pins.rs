@@ -12,7 +12,7 @@ use std::{
 
 use tokio::time::Instant;
 
-use crate::{digest::Digest, error::lock};
+use crate::{Digest, error::lock};
 
 /// How long a push may take from a blob to its manifest.
 const LEASE: Duration = Duration::from_secs(3600);

@@ -10,8 +10,9 @@ use super::{
     pins::Pin,
 };
 use crate::{
-    digest::{Digest, Hasher},
+    Digest,
     error::{RegistryError, blocking},
+    hasher::Hasher,
 };
 
 /// A blob that is arriving. Its file is removed when the last clone is dropped.

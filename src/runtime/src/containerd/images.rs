@@ -11,6 +11,7 @@ use containerd_client::{
 };
 use fizz_model::{
     ImageId, Millis, WallTime,
+    registry::{Reference, oci::Platform},
     spec::{HealthSpec, HealthTest},
 };
 use prost_types::FieldMask;
@@ -20,8 +21,7 @@ use super::{
     content,
     errors::{CallError, error_context},
     metadata,
-    oci::{self, BlobDescriptor, Healthcheck, ImageConfig, ImageDocument, Platform},
-    reference::Reference,
+    oci::{self, BlobDescriptor, Healthcheck, ImageConfig, ImageDocument},
 };
 use crate::{ImageInfo, RuntimeError};
 
@@ -229,7 +229,9 @@ async fn select_digest(
             CallError::Other(format!("{} has no image for {requested}", image.name))
         });
     }
-    for blob in oci::select_manifest(manifests, &Platform::current()).into_iter().chain(manifests) {
+    for blob in
+        oci::select_manifest(manifests, &oci::current_platform()).into_iter().chain(manifests)
+    {
         if content::exists(connection, &blob.digest).await? {
             return Ok(blob.digest.clone());
         }

@@ -31,7 +31,6 @@ mod oci;
 mod pull;
 mod reap;
 mod metadata;
-mod reference;
 mod registry;
 mod rootfs;
 mod sessions;

@@ -5,24 +5,11 @@
 use std::collections::BTreeMap;
 
 use containerd_client::types::Descriptor;
+use fizz_model::registry::{Digest, oci::Platform};
 use serde::Deserialize;
-
-use crate::digest::sha256;
 
 /// The longest document that is read, in bytes.
 pub(super) const DOCUMENT_BYTES_MAX: usize = 8 << 20;
-
-/// The media types of indexes, which are lists of manifests.
-pub(super) const INDEX_TYPES: [&str; 2] = [
-    "application/vnd.oci.image.index.v1+json",
-    "application/vnd.docker.distribution.manifest.list.v2+json",
-];
-
-/// The media types of manifests.
-pub(super) const MANIFEST_TYPES: [&str; 2] = [
-    "application/vnd.oci.image.manifest.v1+json",
-    "application/vnd.docker.distribution.manifest.v2+json",
-];
 
 /// An index, which has a manifest for each platform, or a manifest.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -48,15 +35,6 @@ pub(super) struct BlobDescriptor {
     pub(super) platform: Option<Platform>,
     /// Further URLs of the blob. Layers that may not be distributed are available only there.
     pub(super) urls: Vec<String>,
-}
-
-/// The platform of an image.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
-pub(super) struct Platform {
-    pub(super) os: String,
-    pub(super) architecture: String,
-    pub(super) variant: Option<String>,
 }
 
 /// An image's configuration.
@@ -104,51 +82,9 @@ pub(super) struct Healthcheck {
     pub(super) retries: u32,
 }
 
-impl Platform {
-    /// Parses a platform such as `linux/arm64/v8`. Alternative names of architectures are replaced by the usual ones.
-    pub(super) fn parse(text: &str) -> Self {
-        let mut parts = text.split('/');
-        let os = parts.next().unwrap_or_default().to_lowercase();
-        let mut architecture = parts.next().unwrap_or_default();
-        let mut variant = parts.next();
-        architecture = match architecture {
-            "x86_64" | "x86-64" => "amd64",
-            "aarch64" => "arm64",
-            "armhf" => {
-                variant = variant.or(Some("v7"));
-                "arm"
-            }
-            other => other,
-        };
-        Self { os, architecture: architecture.to_owned(), variant: variant.map(str::to_owned) }
-    }
-
-    /// The platform of this machine.
-    pub(super) fn current() -> Self {
-        Self::parse(&format!("linux/{}", std::env::consts::ARCH))
-    }
-
-    /// Whether an image for this platform can be used for the requested one.
-    pub(super) fn matches(&self, requested: &Self) -> bool {
-        let variant = |p: &Self| match (p.variant.as_deref(), p.architecture.as_str()) {
-            (None, "arm64") => Some("v8".to_owned()),
-            (None, "arm") => Some("v7".to_owned()),
-            (variant, _) => variant.map(str::to_owned),
-        };
-        self.os == requested.os
-            && self.architecture == requested.architecture
-            && (requested.variant.is_none() || variant(self) == variant(requested))
-    }
-}
-
-impl std::fmt::Display for Platform {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}/{}", self.os, self.architecture)?;
-        self.variant
-            .iter()
-            .filter(|text| !text.is_empty())
-            .try_for_each(|text| write!(f, "/{text}"))
-    }
+/// The platform of this machine.
+pub(super) fn current_platform() -> Platform {
+    Platform::parse(&format!("linux/{}", std::env::consts::ARCH))
 }
 
 impl BlobDescriptor {
@@ -186,7 +122,7 @@ pub(super) fn chain_ids(diff_ids: &[String]) -> Vec<String> {
     for id in diff_ids {
         chain_ids.push(match chain_ids.last() {
             None => id.clone(),
-            Some(parent) => sha256(format!("{parent} {id}").as_bytes()),
+            Some(parent) => Digest::of(format!("{parent} {id}").as_bytes()).to_string(),
         });
     }
     chain_ids
@@ -222,9 +158,9 @@ mod tests {
         let ids = ["sha256:a".to_owned(), "sha256:b".to_owned()];
         let chain_ids = chain_ids(&ids);
         assert_eq!(chain_ids[0], "sha256:a");
-        assert_eq!(chain_ids[1], sha256(b"sha256:a sha256:b"));
+        assert_eq!(chain_ids[1], Digest::of(b"sha256:a sha256:b").to_string());
         assert_eq!(
-            sha256(b""),
+            Digest::of(b"").to_string(),
             "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
         );
     }

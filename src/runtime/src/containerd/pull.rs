@@ -10,7 +10,13 @@ use std::{
 
 use bytes::Bytes;
 use containerd_client::types::Descriptor;
-use fizz_model::ImageId;
+use fizz_model::{
+    ImageId,
+    registry::{
+        Reference,
+        oci::{OCI_INDEX, OCI_MANIFEST, Platform},
+    },
+};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::mpsc;
 
@@ -19,8 +25,7 @@ use super::{
     content,
     errors::{CallError, error_context},
     images,
-    oci::{self, BlobDescriptor, INDEX_TYPES, ImageDocument, MANIFEST_TYPES, Platform},
-    reference::Reference,
+    oci::{self, BlobDescriptor, ImageDocument},
     registry::{Manifest, RegistryClient, RegistryError},
     unpack::{self, Lease},
 };
@@ -55,7 +60,7 @@ pub(super) async fn pull(
 ) -> Result<ImageId, RuntimeError> {
     let context = error_context("pull", "image", image);
     let reference = Reference::parse(image)?;
-    let requested = platform.map_or_else(Platform::current, Platform::parse);
+    let requested = platform.map_or_else(oci::current_platform, Platform::parse);
     connection.version().await?;
     let reporter = Arc::new(Mutex::new(Reporter::new(progress)));
     let lease =
@@ -143,7 +148,7 @@ impl Pull<'_> {
             } else if manifest.media_type.is_empty() {
                 // Only OCI documents may leave out their media type.
                 let media_type =
-                    if document.manifests.is_some() { INDEX_TYPES[0] } else { MANIFEST_TYPES[0] };
+                    if document.manifests.is_some() { OCI_INDEX } else { OCI_MANIFEST };
                 media_type.clone_into(&mut manifest.media_type);
             }
             let Some(manifests) = &document.manifests else {

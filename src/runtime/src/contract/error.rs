@@ -1,5 +1,6 @@
 //! The result of a call to a runtime, and its errors.
 
+use fizz_model::registry::InvalidReference;
 use futures_util::future::BoxFuture;
 
 /// The result of a call, as a future.
@@ -70,6 +71,15 @@ pub enum RuntimeError {
         /// The runtime's message.
         why: String,
     },
+}
+
+impl From<InvalidReference> for RuntimeError {
+    fn from(error: InvalidReference) -> Self {
+        Self::Failed {
+            operation: format!("parse image name {}", error.text),
+            why: error.to_string(),
+        }
+    }
 }
 
 impl RuntimeError {

@@ -4,9 +4,8 @@
 //! matched first, where they are known. All knowledge of these messages is in this file.
 
 use bollard::errors::Error;
-use fizz_model::with_causes;
+use fizz_model::{registry::split_domain, with_causes};
 
-use super::reference;
 use crate::RuntimeError;
 
 /// The error of a call to the engine.
@@ -96,7 +95,7 @@ impl CallError {
         let is_response = matches!(self, Self::Failed { .. });
         if is_response && (is_denied(&lower) || contains_any(&DENIED_MESSAGES)) {
             return RuntimeError::Unauthorized {
-                registry: reference::registry(image).to_owned(),
+                registry: split_domain(image).0.to_owned(),
                 image: image.to_owned(),
                 why: self.message().to_owned(),
             };

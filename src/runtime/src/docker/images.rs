@@ -12,6 +12,7 @@ use bollard::{
 };
 use fizz_model::{
     ImageId, Millis,
+    registry::ReferenceParts,
     spec::{HealthSpec, HealthTest},
 };
 use futures_util::{Stream, StreamExt, stream};
@@ -22,7 +23,6 @@ use super::{
     errors::{CallError, ErrorContext, error_context},
     flavour::Flavour,
     http_client, podman, podman_transfer,
-    reference::split,
     timestamps::parse_wall_time,
 };
 use crate::{
@@ -50,6 +50,13 @@ pub(super) fn server_address(registry: &str) -> &str {
         "docker.io" | "index.docker.io" | "registry-1.docker.io" => "https://index.docker.io/v1/",
         other => other,
     }
+}
+
+/// A reference's name, and its tag or digest. The default is `latest`, because the engine would pull all tags without
+/// one.
+fn split(reference: &str) -> (&str, &str) {
+    let parts = ReferenceParts::of(reference);
+    (parts.name, parts.version())
 }
 
 /// The value of the header `X-Registry-Auth`. The engine needs it even without credentials.

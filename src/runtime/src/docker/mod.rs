@@ -29,7 +29,6 @@ mod podman;
 mod podman_cdi;
 mod podman_limits;
 mod podman_transfer;
-mod reference;
 mod sandbox;
 mod sessions;
 mod stats;

@@ -10,7 +10,7 @@ use bollard::{
     query_parameters::{CreateContainerOptions, ImportImageOptions},
 };
 use bytes::Bytes;
-use fizz_model::ContainerId;
+use fizz_model::{ContainerId, registry::Digest};
 use futures_util::StreamExt;
 
 use super::{
@@ -18,7 +18,7 @@ use super::{
     containers,
     errors::{CallError, error_context},
 };
-use crate::{PauseContainer, RuntimeError, RuntimeId, SandboxRequest, digest::sha256, labels};
+use crate::{PauseContainer, RuntimeError, RuntimeId, SandboxRequest, labels};
 
 /// The name of the pause container's image. It is reserved for Fizz, and is never pulled from a registry.
 const IMAGE: &str = "fizz.internal/pause:1";
@@ -95,7 +95,7 @@ impl Program {
             "architecture": self.architecture,
             "os": "linux",
             "config": {"Entrypoint": ["/pause"]},
-            "rootfs": {"type": "layers", "diff_ids": [sha256(&layer)]},
+            "rootfs": {"type": "layers", "diff_ids": [Digest::of(&layer)]},
         });
         let manifest = serde_json::json!([
             {"Config": "config.json", "RepoTags": [IMAGE], "Layers": ["layer.tar"]}

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use super::super::reference::Reference;
+use fizz_model::registry::Reference;
+
 use crate::RuntimeError;
 
 /// The error of a request to a registry.

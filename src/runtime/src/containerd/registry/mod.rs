@@ -18,7 +18,13 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use fizz_model::url::percent_encode_path;
+use fizz_model::{
+    registry::{
+        Digest, Reference, is_loopback,
+        oci::{INDEX_TYPES, MANIFEST_TYPES},
+    },
+    url::percent_encode_path,
+};
 use hyper::{
     HeaderMap, Method, StatusCode, Uri,
     header::{
@@ -34,11 +40,8 @@ use self::{
     http_client::{HttpClient, HttpRequest, HttpResponse},
     retry::{INITIAL_DELAY, Retries, retry_after},
 };
-use super::{
-    oci::{DOCUMENT_BYTES_MAX, INDEX_TYPES, MANIFEST_TYPES},
-    reference::{Reference, is_digest, is_loopback},
-};
-use crate::{Credentials, digest::sha256};
+use super::oci::DOCUMENT_BYTES_MAX;
+use crate::Credentials;
 pub(super) use error::RegistryError;
 
 /// The header with the digest of a manifest.
@@ -87,6 +90,7 @@ impl RegistryClient {
                 Ok(response) => {
                     let digest =
                         response.headers.get(DIGEST_HEADER).and_then(|value| value.to_str().ok());
+                    let is_digest = |text: &str| text.parse::<Digest>().is_ok();
                     let is_valid =
                         |text: &&str| is_digest(text) && (!is_digest(version) || *text == version);
                     return Ok(digest.filter(is_valid).map(str::to_owned));
@@ -116,7 +120,7 @@ impl RegistryClient {
         let media_type =
             media_type.unwrap_or_default().split(';').next().unwrap_or_default().trim().to_owned();
         let bytes = response.read_body(DOCUMENT_BYTES_MAX).await?;
-        let digest = sha256(&bytes);
+        let digest = Digest::of(&bytes).to_string();
         if version.starts_with("sha256:") && version != digest {
             return Err(RegistryError::Failed(format!("received {digest} for {version}")));
         }

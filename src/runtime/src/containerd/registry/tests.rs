@@ -120,7 +120,7 @@ async fn an_interrupted_download_resumes_without_range_support() {
 
 #[tokio::test]
 async fn a_tag_is_resolved_without_a_download() {
-    let digest = sha256(b"{}");
+    let digest = Digest::of(b"{}").to_string();
     let with_digest =
         format!("HTTP/1.1 200 OK\r\nDocker-Content-Digest: {digest}\r\nContent-Length: 2\r\n\r\n");
     async fn query_digest(registry: Arc<RegistryClient>) -> Result<Option<String>, RegistryError> {
@@ -129,8 +129,9 @@ async fn a_tag_is_resolved_without_a_download() {
     let (result, requests) = run_client(&[with_digest.as_str()], query_digest).await;
     assert_eq!(result, Ok(Some(digest)));
     assert!(requests[0].starts_with("head /v2/a/manifests/1 "), "{requests:?}");
-    let query_other_digest =
-        async |registry: Arc<RegistryClient>| registry.digest(&sha256(b"other")).await;
+    let query_other_digest = async |registry: Arc<RegistryClient>| {
+        registry.digest(&Digest::of(b"other").to_string()).await
+    };
     assert_eq!(run_client(&[with_digest.as_str()], query_other_digest).await.0, Ok(None));
     let not_supported = "HTTP/1.1 405 Method Not Allowed\r\n\r\n";
     assert_eq!(run_client(&[not_supported], query_digest).await.0, Ok(None));

@@ -2,21 +2,20 @@
 
 use std::{fmt, str::FromStr};
 
-use fizz_model::{BlobDigest, InvalidName};
-use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use sha2::{Digest as _, Sha256};
+
+use crate::{BlobDigest, InvalidName};
 
 /// The SHA-256 of a blob, written as `sha256:` and 64 hexadecimal digits.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Digest(pub(super) BlobDigest);
+pub struct Digest(pub BlobDigest);
 
 impl Digest {
     /// The digest of these bytes.
     #[must_use]
     pub fn of(bytes: &[u8]) -> Self {
-        let mut hasher = Hasher::new();
-        hasher.update(bytes);
-        hasher.digest()
+        Self(BlobDigest(Sha256::digest(bytes).into()))
     }
 
     /// The 64 digits, without the algorithm.
@@ -26,7 +25,7 @@ impl Digest {
     }
 
     /// Parses 64 digits in lower case.
-    pub(super) fn from_hex(hex: &str) -> Option<Self> {
+    pub fn from_hex(hex: &str) -> Option<Self> {
         let is_lowercase = !hex.bytes().any(|digit| digit.is_ascii_uppercase());
         hex.parse().ok().filter(|_| is_lowercase).map(Self)
     }
@@ -77,26 +76,6 @@ impl Serialize for Digest {
 impl<'de> Deserialize<'de> for Digest {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
-    }
-}
-
-/// Computes the digest of bytes that arrive in parts.
-pub(super) struct Hasher(Context);
-
-impl Hasher {
-    pub(super) fn new() -> Self {
-        Self(Context::new(&SHA256))
-    }
-
-    pub(super) fn update(&mut self, bytes: &[u8]) {
-        self.0.update(bytes);
-    }
-
-    /// The digest of the bytes so far.
-    pub(super) fn digest(&self) -> Digest {
-        let mut bytes = [0; 32];
-        bytes.copy_from_slice(self.0.clone().finish().as_ref());
-        Digest(BlobDigest(bytes))
     }
 }
 

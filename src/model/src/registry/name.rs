@@ -2,10 +2,8 @@
 
 use std::{fmt, str::FromStr};
 
-use fizz_model::{
-    InvalidName,
-    registry::{familiar_name, split_tag},
-};
+use super::{familiar_name, split_tag};
+use crate::InvalidName;
 
 const REPOSITORY_BYTES_MAX: usize = 255;
 const TAG_BYTES_MAX: usize = 128;
@@ -52,9 +50,14 @@ impl fmt::Display for ImageName {
     }
 }
 
-pub(super) fn is_tag(text: &str) -> bool {
+/// Whether a text is a tag.
+pub fn is_tag(text: &str) -> bool {
+    has_tag_characters(text) && !text.starts_with(['.', '-'])
+}
+
+/// Whether a text has the length and the characters of a tag, whichever of them is first.
+pub(super) fn has_tag_characters(text: &str) -> bool {
     (1..=TAG_BYTES_MAX).contains(&text.len())
-        && !text.starts_with(['.', '-'])
         && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-'))
 }
 
@@ -64,7 +67,8 @@ fn is_host(text: &str) -> bool {
         && text.chars().all(|c| c.is_ascii_alphanumeric() || ".-:[]".contains(c))
 }
 
-fn is_path_component(text: &str) -> bool {
+/// Whether a text is a component of a repository path: lower-case letters and digits, with separators between them.
+pub fn is_path_component(text: &str) -> bool {
     let is_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let is_separator =
         |part: &str| matches!(part, "." | "_" | "__") || part.chars().all(|c| c == '-');

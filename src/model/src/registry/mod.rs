@@ -1,4 +1,17 @@
-//! The parts of image references, as the `reference` package of distribution names them.
+//! Image references, digests and platforms, for everything in Fizz that handles images.
+//!
+//! The parts of a reference have the names that the `reference` package of distribution gives them. The functions here
+//! split any text without checking it. [`Reference`] is a checked reference to an image in a registry, and
+//! [`ImageName`] is the name of an image that the cluster stores.
+
+mod digest;
+mod name;
+pub mod oci;
+mod reference;
+
+pub use digest::Digest;
+pub use name::{ImageName, is_path_component, is_tag};
+pub use reference::{InvalidReference, Reference, is_loopback};
 
 /// The domain of references that name none.
 const DOCKER_HUB: &str = "docker.io";
@@ -6,15 +19,52 @@ const DOCKER_HUB: &str = "docker.io";
 /// The key under which `docker login` stores the credentials of Docker Hub.
 const DOCKER_HUB_LOGIN_KEY: &str = "https://index.docker.io/v1/";
 
-/// The domain of a reference, which is the host of its registry: the part before the first slash, if that can be a
-/// host.
-pub fn domain(reference: &str) -> &str {
-    match reference.split_once('/') {
-        Some((host, _)) if host.contains(['.', ':']) || host == "localhost" => {
-            canonical_domain(host)
+/// The parts of `NAME[:TAG][@DIGEST]`, as they are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReferenceParts<'a> {
+    /// The repository, with its domain if it has one.
+    pub name: &'a str,
+    /// The text after the first colon of the name's last component.
+    pub tag: Option<&'a str>,
+    /// The text after the first `@`.
+    pub digest: Option<&'a str>,
+}
+
+impl<'a> ReferenceParts<'a> {
+    /// Splits a reference.
+    pub fn of(reference: &'a str) -> Self {
+        let (tagged, digest) = match reference.split_once('@') {
+            Some((tagged, digest)) => (tagged, Some(digest)),
+            None => (reference, None),
+        };
+        // A colon before the last slash belongs to the port of the registry.
+        let start = tagged.rfind('/').map_or(0, |slash| slash + 1);
+        match tagged[start..].split_once(':') {
+            Some((last, tag)) => {
+                Self { name: &tagged[..start + last.len()], tag: Some(tag), digest }
+            }
+            None => Self { name: tagged, tag: None, digest },
         }
-        Some(_) | None => DOCKER_HUB,
     }
+
+    /// The digest, or else the tag, or else `latest`.
+    pub fn version(&self) -> &'a str {
+        self.digest.or(self.tag).unwrap_or("latest")
+    }
+}
+
+/// The domain of a reference as it is written, and the rest. The domain is the part before the first slash if that can
+/// be a host, and `docker.io` otherwise.
+pub fn split_domain(reference: &str) -> (&str, &str) {
+    match reference.split_once('/') {
+        Some((host, rest)) if host.contains(['.', ':']) || host == "localhost" => (host, rest),
+        Some(_) | None => (DOCKER_HUB, reference),
+    }
+}
+
+/// The canonical domain of a reference, which is the host of its registry.
+pub fn domain(reference: &str) -> &str {
+    canonical_domain(split_domain(reference).0)
 }
 
 /// The domain of a registry, from its domain or from a URL such as `https://host/v1/`, as `docker login` stores it. All
@@ -92,6 +142,21 @@ mod tests {
         for reference in ["redis", "docker.io/library/redis:7@sha256:1", "index.docker.io/redis:7"]
         {
             assert_eq!(familiar_name(reference), "redis");
+        }
+    }
+
+    #[test]
+    fn references_are_split_into_registry_name_and_tag() {
+        for (reference, name, tag, host) in [
+            ("redis", "redis", "latest", "docker.io"),
+            ("redis:7", "redis", "7", "docker.io"),
+            ("library/redis:7", "library/redis", "7", "docker.io"),
+            ("localhost:5000/a/b", "localhost:5000/a/b", "latest", "localhost:5000"),
+            ("localhost/b:1", "localhost/b", "1", "localhost"),
+            ("r.io/b:1@sha256:00", "r.io/b", "sha256:00", "r.io"),
+        ] {
+            let (parts, (domain, _)) = (ReferenceParts::of(reference), split_domain(reference));
+            assert_eq!((parts.name, parts.version(), domain), (name, tag, host), "{reference}");
         }
     }
 }

@@ -3,57 +3,45 @@
 //! The rules are Docker's (the `distribution/reference` grammar): the default registry is Docker Hub, and the default
 //! tag is `latest`.
 
-use crate::RuntimeError;
+use super::{DOCKER_HUB, Digest, ReferenceParts, name::has_tag_characters, split_domain};
 
-/// Docker Hub's name, and the host of its API.
-const DOCKER_HUB: &str = "docker.io";
+/// The host of Docker Hub's API.
 const DOCKER_HUB_HOST: &str = "registry-1.docker.io";
 
 /// A reference to an image, with all defaults filled in.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Reference {
+pub struct Reference {
     /// The registry: `docker.io`, `127.0.0.1:5000`.
-    pub(super) registry: String,
+    pub registry: String,
     /// The repository in it: `library/redis`.
-    pub(super) repository: String,
+    pub repository: String,
     /// The tag: `7`; `latest` where neither a tag nor a digest is named.
-    pub(super) tag: Option<String>,
+    pub tag: Option<String>,
     /// The digest: `sha256:...`.
-    pub(super) digest: Option<String>,
+    pub digest: Option<String>,
+}
+
+/// Text that is not a reference to an image.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{why}; write it as `registry/name:tag` or `name@sha256:...`")]
+pub struct InvalidReference {
+    /// The invalid text.
+    pub text: String,
+    why: &'static str,
 }
 
 impl Reference {
-    pub(super) fn parse(text: &str) -> Result<Self, RuntimeError> {
-        let invalid = |why: &str| RuntimeError::Failed {
-            operation: format!("parse image name {text}"),
-            why: format!("{why}; write it as `registry/name:tag` or `name@sha256:...`"),
-        };
-        let (name, digest) = match text.split_once('@') {
-            Some((name, digest)) => (name, Some(digest)),
-            None => (text, None),
-        };
-        if digest.is_some_and(|digest| !is_digest(digest)) {
+    /// Parses a reference in any form.
+    pub fn parse(text: &str) -> Result<Self, InvalidReference> {
+        let invalid = |why| InvalidReference { text: text.to_owned(), why };
+        let ReferenceParts { name, tag, digest } = ReferenceParts::of(text);
+        if digest.is_some_and(|digest| digest.parse::<Digest>().is_err()) {
             return Err(invalid("the digest must be `sha256:` and 64 hexadecimal digits"));
         }
-        let last_component = name.rfind('/').map_or(0, |slash| slash + 1);
-        let (name, tag) = match name[last_component..].find(':') {
-            Some(colon) => {
-                (&name[..last_component + colon], Some(&name[last_component + colon + 1..]))
-            }
-            None => (name, None),
-        };
-        let is_tag_character = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
-        if tag.is_some_and(|tag| {
-            tag.is_empty() || tag.len() > 128 || !tag.chars().all(is_tag_character)
-        }) {
+        if tag.is_some_and(|tag| !has_tag_characters(tag)) {
             return Err(invalid("the tag may contain only letters, digits and `_.-`"));
         }
-        let (registry, repository) = match name.split_once('/') {
-            Some((first, rest)) if first.contains(['.', ':']) || first == "localhost" => {
-                (first, rest)
-            }
-            Some(_) | None => (DOCKER_HUB, name),
-        };
+        let (registry, repository) = split_domain(name);
         if !is_host(registry) {
             return Err(invalid("the registry is not a valid host"));
         }
@@ -80,7 +68,7 @@ impl Reference {
     }
 
     /// The full form, which is the name in containerd. It has the digest or else the tag.
-    pub(super) fn full(&self) -> String {
+    pub fn full(&self) -> String {
         let name = format!("{}/{}", self.registry, self.repository);
         match (&self.digest, &self.tag) {
             (Some(digest), _) => format!("{name}@{digest}"),
@@ -89,29 +77,29 @@ impl Reference {
     }
 
     /// The short form, without the registry and folder that Docker adds by default.
-    pub(super) fn familiar(&self) -> String {
+    pub fn familiar(&self) -> String {
         let full = self.full();
         let short = full.strip_prefix("docker.io/").unwrap_or(&full);
         short.strip_prefix("library/").unwrap_or(short).to_owned()
     }
 
     /// The same image by its digest.
-    pub(super) fn with_digest(&self, digest: &str) -> Self {
+    pub fn with_digest(&self, digest: &str) -> Self {
         Self { tag: None, digest: Some(digest.to_owned()), ..self.clone() }
     }
 
     /// The host of its registry's API.
-    pub(super) fn host(&self) -> &str {
+    pub fn host(&self) -> &str {
         if self.registry == DOCKER_HUB { DOCKER_HUB_HOST } else { &self.registry }
     }
 
     /// The digest or else the tag, by which a registry identifies a manifest.
-    pub(super) fn version(&self) -> &str {
+    pub fn version(&self) -> &str {
         self.digest.as_deref().or(self.tag.as_deref()).unwrap_or("latest")
     }
 
     /// Whether its registry is on this machine, so that no TLS is used, as by Docker.
-    pub(super) fn is_on_loopback(&self) -> bool {
+    pub fn is_on_loopback(&self) -> bool {
         let host = self.registry.rsplit_once(':').map_or(&*self.registry, |(host, _)| host);
         is_loopback(host)
     }
@@ -124,15 +112,9 @@ fn is_host(text: &str) -> bool {
 }
 
 /// Whether a host is on the loopback interface.
-pub(super) fn is_loopback(host: &str) -> bool {
+pub fn is_loopback(host: &str) -> bool {
     let host = host.trim_start_matches('[').trim_end_matches(']');
     host == "localhost" || host.parse().is_ok_and(|address: std::net::IpAddr| address.is_loopback())
-}
-
-/// Whether a text is a SHA-256 digest: `sha256:` and 64 hexadecimal digits. Other digests are not in use.
-pub(super) fn is_digest(text: &str) -> bool {
-    let hex = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
-    text.strip_prefix("sha256:").is_some_and(|rest| rest.len() == 64 && rest.bytes().all(hex))
 }
 
 #[cfg(test)]
