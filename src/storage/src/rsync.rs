@@ -28,6 +28,8 @@ use tokio::{
 
 use super::{copies::DATA, digest::LOCAL_ATTRIBUTES};
 
+const RSYNC: &str = "rsync";
+
 /// The first argument of this binary as rsync's remote shell, and the variable with the path of the daemon's socket.
 const SHELL_ARGUMENT: &str = "--rsync-shell";
 const SOCKET_VARIABLE: &str = "FIZZ_RSYNC_SOCKET";
@@ -84,7 +86,7 @@ impl Programs {
     /// The machine's rsync, and the running binary.
     #[must_use]
     pub fn installed(run_dir: &Path) -> Self {
-        Self { rsync: "rsync".into(), shell: own_binary(), run_dir: run_dir.to_owned() }
+        Self { rsync: RSYNC.into(), shell: own_binary(), run_dir: run_dir.to_owned() }
     }
 }
 
@@ -143,7 +145,7 @@ impl Drop for Process {
 
 /// Checks that rsync can be run.
 pub async fn check_installed() -> Result<(), String> {
-    let mut command = Command::new("rsync");
+    let mut command = Command::new(RSYNC);
     Process::spawn(command.arg("--version").stdin(Stdio::null()).stdout(Stdio::null()))?
         .wait()
         .await
@@ -159,8 +161,14 @@ pub struct Sender {
 }
 
 impl Sender {
-    /// Starts rsync for a directory or a file.
-    pub async fn start(
+    /// Starts the machine's rsync for a directory or a file. Its socket is created below `run_dir`.
+    pub async fn start(source: &Path, is_directory: bool, run_dir: &Path) -> Result<Self, String> {
+        let programs = Programs::installed(run_dir);
+        Self::start_with(&programs, source, is_directory, WriteMode::Sparse).await
+    }
+
+    /// Like [`Self::start`], with a choice of the programs and of how the receiver writes.
+    pub async fn start_with(
         programs: &Programs,
         source: &Path,
         is_directory: bool,
@@ -208,7 +216,16 @@ impl Sender {
 
 /// Receives files into the entry `data` of a directory. The outer error is one of the stream, the inner of rsync.
 pub async fn receive(
-    programs: &Programs,
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin + Send),
+    options: &[String],
+    directory: &Path,
+) -> io::Result<Result<Outcome, String>> {
+    receive_with(Path::new(RSYNC), stream, options, directory).await
+}
+
+/// Like [`receive`], with the rsync at this path.
+pub async fn receive_with(
+    rsync: &Path,
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin + Send),
     options: &[String],
     directory: &Path,
@@ -220,7 +237,7 @@ pub async fn receive(
             "invalid options for an rsync receiver: {options:?}"
         )));
     }
-    let mut command = Command::new(&programs.rsync);
+    let mut command = Command::new(rsync);
     command.args(options).args(attribute_filters("")).args([".", DATA]).current_dir(directory);
     let process = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
     let mut process = process.map_err(io::Error::other)?;

@@ -1,4 +1,4 @@
-//! Listings of real files: what a digest covers, and when it is reused.
+//! Listings of real files: what a digest covers, and when it is reused. Also which copies count as verified.
 
 use std::{
     fs::{self, File},
@@ -8,11 +8,11 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use fizz_model::NodeId;
+use fizz_model::{NodeId, WallTime};
 use fizz_runtime::NoRuntime;
 use rustix::fs::XattrFlags;
 
-use super::{Listing, Tree, VolumeStore, Writers};
+use super::{Listing, Tree, VolumeMetadata, VolumeStore, Writers};
 
 /// A temporary directory, which is removed with this value.
 struct Scratch(PathBuf);
@@ -138,4 +138,21 @@ async fn a_terabyte_of_holes_is_hashed_without_being_read() {
     let scratch = Scratch::new("holes");
     let tree = scratch.tree("data", |root| open(root.join("b")).set_len(1 << 40).unwrap());
     assert!(hashed(&tree).await.unhashed().is_empty());
+}
+
+#[tokio::test]
+async fn a_copy_that_is_completed_as_in_release_0_2_can_be_installed_but_is_not_verified() {
+    let scratch = Scratch::new("unverified");
+    let store = VolumeStore::new(NodeId(1), Arc::new(NoRuntime));
+    let volume = store.lock(scratch.0.join("db").to_str().unwrap()).await;
+    let facts = VolumeMetadata { is_directory: false, labels: [].into() };
+    let directory: PathBuf = volume.begin_pass(&facts, None).await.unwrap();
+    fs::write(directory.join("data"), "row").unwrap();
+    volume.end_pass(facts.clone(), WallTime(1), false).await.unwrap();
+    assert!(volume.install(WallTime(1)).await.is_err());
+
+    volume.end_pass(facts, WallTime(2), true).await.unwrap();
+    assert!(!volume.has_verified_copy(WallTime(2)).await);
+    volume.install(WallTime(2)).await.unwrap();
+    assert_eq!(fs::read_to_string(scratch.0.join("db")).unwrap(), "row");
 }

@@ -6,6 +6,7 @@
 
 use std::{
     collections::BTreeMap,
+    fs::File,
     io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
@@ -199,36 +200,59 @@ impl LockedVolume<'_> {
         }
     }
 
-    /// Prepares a pass, and returns the directory for [`super::rsync::receive`] and the files in it. The complete copy
-    /// from the time `keep` is untouched.
+    /// Prepares a pass, and returns the directory for [`super::rsync::receive`]. The complete copy from the time `keep`
+    /// is untouched.
     pub async fn begin_pass(
         &self,
         facts: &VolumeMetadata,
         keep: Option<WallTime>,
-    ) -> Result<(PathBuf, Tree), String> {
+    ) -> Result<PathBuf, String> {
         let copies = Copies(
             self.store.ensure(&copies_name(&self.name), project_label(&facts.labels)).await?,
         );
         let is_directory = facts.is_directory;
-        let begin = move || {
-            let directory = copies.begin_pass(is_directory, keep)?;
-            Ok((directory.metadata()?.ino(), directory))
-        };
-        let (inode, directory) = self.blocking("prepare the copy of", begin).await?;
-        let tree = Tree {
-            root: directory.join(DATA),
+        self.blocking("prepare the copy of", move || copies.begin_pass(is_directory, keep)).await
+    }
+
+    /// The files of the copy in the directory from [`Self::begin_pass`].
+    pub async fn copy_tree(&self, directory: &Path) -> Result<Tree, String> {
+        let (root, directory) = (directory.join(DATA), directory.to_owned());
+        let inode = self.blocking("read the copy of", move || directory.metadata()).await?.ino();
+        Ok(Tree {
+            root,
             key: (self.name.clone(), Some(inode)),
             cache: Arc::clone(&self.store.digests),
             guard: Some(Arc::clone(&self.guard)),
-        };
-        Ok((directory, tree))
+        })
     }
 
     /// Makes the copy a complete one, once it is verified and on the disk. `began`, the start of the last pass by the
     /// sender's clock, identifies it.
-    pub async fn end_pass(&self, facts: VolumeMetadata, began: WallTime) -> Result<(), String> {
+    pub async fn end_verified_pass(
+        &self,
+        facts: VolumeMetadata,
+        began: WallTime,
+    ) -> Result<(), String> {
+        self.complete(Pass { began_ms: began.0, labels: facts.labels, is_verified: true }).await
+    }
+
+    /// Makes a pass durable without verifying it. If `is_complete`, the copy becomes the complete copy of the time
+    /// `began`. It can be installed, but [does not count as verified](Self::has_verified_copy).
+    pub async fn end_pass(
+        &self,
+        facts: VolumeMetadata,
+        began: WallTime,
+        is_complete: bool,
+    ) -> Result<(), String> {
         let copies = self.copies().await?;
-        let pass = Pass { began_ms: began.0, labels: facts.labels, is_verified: true };
+        let flush = move || Ok(rustix::fs::syncfs(File::open(copies.0)?)?);
+        self.blocking("store the copy of", flush).await?;
+        let pass = Pass { began_ms: began.0, labels: facts.labels, is_verified: false };
+        if is_complete { self.complete(pass).await } else { Ok(()) }
+    }
+
+    async fn complete(&self, pass: Pass) -> Result<(), String> {
+        let copies = self.copies().await?;
         self.blocking("store the copy of", move || copies.end_last_pass(&pass)).await
     }
 

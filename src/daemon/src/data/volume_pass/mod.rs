@@ -136,7 +136,7 @@ impl Sender<'_> {
     async fn run_rsync(&self, stream: &mut impl Stream) -> Result<Outcome, PassError> {
         let mode: WriteMode = frames::receive(stream).await?;
         let (root, is_directory) = (self.tree.root(), self.pass.facts.is_directory);
-        let sender = rsync::Sender::start(self.programs, root, is_directory, mode).await;
+        let sender = rsync::Sender::start_with(self.programs, root, is_directory, mode).await;
         let sender = sender.map_err(PassError::Local)?;
         frames::send(stream, &sender.receiver_options).await?;
         let sent = sender.run(stream, self.sent_bytes).await;
@@ -176,7 +176,8 @@ pub async fn receive(
 ) -> Result<(), PassError> {
     let received = async {
         let begin = volume.begin_pass(&pass.facts, pass.standby_copy_ms.map(WallTime));
-        let (directory, tree) = working(stream, on_disk(begin)).await?;
+        let directory = working(stream, on_disk(begin)).await?;
+        let tree = working(stream, on_disk(volume.copy_tree(&directory))).await?;
         expire_digests(&tree, pass.kind);
         let receiver = Receiver { programs, directory: &directory, tree: &tree, kind: pass.kind };
         if pass.kind != PassKind::Last {
@@ -185,7 +186,7 @@ pub async fn receive(
         for _ in 0..ATTEMPTS_MAX {
             let differing = receiver.receive_and_verify(stream).await?;
             if differing.is_empty() {
-                let end = volume.end_pass(pass.facts.clone(), WallTime(pass.began_ms));
+                let end = volume.end_verified_pass(pass.facts.clone(), WallTime(pass.began_ms));
                 working(stream, on_disk(end)).await?;
                 return frames::send(stream, &differing).await;
             }
@@ -241,7 +242,8 @@ impl Receiver<'_> {
         let (original, mode) = working(stream, self.tree.prepare(own, original)).await?;
         frames::send(stream, &mode).await?;
         let options: Vec<String> = frames::receive(stream).await?;
-        let received = rsync::receive(self.programs, stream, &options, self.directory).await;
+        let received =
+            rsync::receive_with(&self.programs.rsync, stream, &options, self.directory).await;
         match received.map_err(|error| PassError::Stream(error.to_string()))? {
             Err(why) => Err(PassError::Local(why)),
             Ok(Outcome::Partial(why)) if self.kind == PassKind::Last => Err(PassError::Local(why)),
