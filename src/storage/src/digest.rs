@@ -11,7 +11,6 @@ use std::{
     path::Path,
 };
 
-use ring::digest::{Context, SHA256};
 use rustix::{
     fs::{Mode, OFlags, SeekFrom},
     io::Errno,
@@ -37,7 +36,8 @@ const ACL_ATTRIBUTES: &str = "system.posix_acl_";
 const ACL_HEADER_BYTES: usize = 4;
 const ACL_ENTRY_BYTES: usize = 8;
 
-/// The first half of a SHA-256.
+/// The first half of a BLAKE3 hash. Services are stopped while their changed files are hashed, and on a processor without
+/// SHA instructions BLAKE3 is several times as fast as SHA-256.
 pub type Digest = u128;
 
 /// Computes digests, with one buffer for all files.
@@ -53,7 +53,7 @@ impl<'a> Hasher<'a> {
 
     /// The digest of the file at `path`, which has this metadata. A directory's digest does not cover its entries.
     pub(super) fn digest(&mut self, path: &Path, metadata: &Metadata) -> io::Result<Digest> {
-        let (mut context, kind) = (Context::new(&SHA256), metadata.file_type());
+        let (mut context, kind) = (blake3::Hasher::new(), metadata.file_type());
         for number in [metadata.mode(), metadata.uid(), metadata.gid()] {
             context.update(&number.to_be_bytes());
         }
@@ -67,11 +67,11 @@ impl<'a> Hasher<'a> {
         } else if kind.is_block_device() || kind.is_char_device() {
             context.update(&metadata.rdev().to_be_bytes());
         }
-        let half = context.finish().as_ref().first_chunk().copied();
+        let half = context.finalize().as_bytes().first_chunk().copied();
         Ok(Digest::from_be_bytes(half.ok_or(io::ErrorKind::InvalidData)?))
     }
 
-    fn add_attributes(&mut self, context: &mut Context, path: &Path) -> io::Result<()> {
+    fn add_attributes(&mut self, context: &mut blake3::Hasher, path: &Path) -> io::Result<()> {
         let (list, value) = self.buffer.split_at_mut(ATTRIBUTE_BYTES_MAX);
         let length = match rustix::fs::llistxattr(path, &mut *list) {
             Err(Errno::NOTSUP) => 0,
@@ -98,7 +98,12 @@ impl<'a> Hasher<'a> {
         Ok(())
     }
 
-    fn add_contents(&mut self, context: &mut Context, path: &Path, size: u64) -> io::Result<()> {
+    fn add_contents(
+        &mut self,
+        context: &mut blake3::Hasher,
+        path: &Path,
+        size: u64,
+    ) -> io::Result<()> {
         // A container may have replaced the file with a link or a pipe meanwhile.
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
