@@ -29,35 +29,37 @@ cluster:
   # node with the shortest timeouts sets the pace.
   membership:
     # Sets the defaults of the keys below. Use `lan` (the values shown here) for machines in one data centre, or `wan`
-    # for machines that are far apart (period 3s, answer_min 250ms, answer_max 750ms, doubt 4s, dead_after 15s,
-    # watch_interval 1s).
+    # for machines that are far apart (period 3s, probe_timeout_min 250ms, probe_timeout_max 750ms, suspicion_timeout
+    # 4s, dead_after 15s, watch_interval 1s).
     profile: lan
     # How often each node is probed. Halving it detects a crash that much sooner and doubles the traffic. From 200ms to
     # 1m.
     period: 1s
-    # The minimum probe timeout. The actual timeout adapts to earlier response times. From 10ms to answer_max.
-    answer_min: 80ms
+    # The minimum probe timeout. The actual timeout adapts to earlier response times. From 10ms to probe_timeout_max.
+    probe_timeout_min: 80ms
     # The maximum probe timeout. At most a quarter of period.
-    answer_max: 250ms
+    probe_timeout_max: 250ms
     # How many other nodes are asked to probe a node that did not respond. From 1 to 8.
-    helpers: 3
-    # How many nodes must fail to reach a node for it to be marked unreachable immediately. From 1 to helpers + 1.
+    indirect_probes: 3
+    # How many nodes must fail to reach a node for it to be marked unreachable immediately. From 1 to indirect_probes +
+    # 1.
     accusers: 3
     # How long a node can stay silent before it is marked unreachable, if fewer nodes than that failed to reach it.
-    doubt: 1200ms
-    # How long a node can be unreachable before it is declared dead and its containers move. Must be longer than doubt.
+    suspicion_timeout: 1200ms
+    # How long a node can be unreachable before it is declared dead and its containers move. Must be longer than
+    # suspicion_timeout.
     dead_after: 4s
     # How many nodes keep probing an unreachable node and can declare it dead. From 1 to 16.
     watchers: 5
-    # How often each of those nodes probes it. From answer_min to a quarter of dead_after.
+    # How often each of those nodes probes it. From probe_timeout_min to a quarter of dead_after.
     watch_interval: 250ms
     # How often dead nodes are probed. These probes reconnect the cluster after a partition.
     dead_interval: 5s
     # How long to keep probing a dead node.
-    dead_probed: 24h
+    probe_dead_for: 24h
     # How many times a membership update is repeated on later probes and responses, in case of packet loss. From 0 to
     # 16.
-    repeats: 4
+    retransmits: 4
 
 network:
   # The container network driver. `bridge` uses the runtime's networks, each limited to one node. `wireguard` spans all

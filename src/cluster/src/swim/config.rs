@@ -103,11 +103,11 @@ impl Config {
         let hour = Millis::from_secs(3_600);
         let rules = [
             millis("period", self.period, Millis(200), Millis::from_secs(60)),
-            millis("answer_max", self.answer_max, Millis(10), quarter(self.period)),
-            millis("answer_min", self.answer_min, Millis(10), self.answer_max),
-            count("helpers", self.indirect_probes, 1, 8),
+            millis("probe_timeout_max", self.answer_max, Millis(10), quarter(self.period)),
+            millis("probe_timeout_min", self.answer_min, Millis(10), self.answer_max),
+            count("indirect_probes", self.indirect_probes, 1, 8),
             count("accusers", self.accusers, 1, self.indirect_probes + 1),
-            millis("doubt", self.suspicion_timeout, self.answer_max, hour),
+            millis("suspicion_timeout", self.suspicion_timeout, self.answer_max, hour),
             millis("dead_after", self.dead_after, self.suspicion_timeout, hour),
             count("watchers", self.watchers, 1, 16),
             millis(
@@ -117,8 +117,8 @@ impl Config {
                 quarter(self.dead_after),
             ),
             millis("dead_interval", self.dead_interval, Millis(100), hour),
-            millis("dead_probed", self.probe_dead_for, self.dead_interval, Millis(u64::MAX)),
-            count("repeats", usize::from(self.repeats), 0, 16),
+            millis("probe_dead_for", self.probe_dead_for, self.dead_interval, Millis(u64::MAX)),
+            count("retransmits", usize::from(self.repeats), 0, 16),
         ];
         match rules.into_iter().find(|(_, _, is_valid, _)| !is_valid) {
             None => Ok(()),
@@ -136,7 +136,7 @@ mod tests {
         assert_eq!((Config::lan().check(), Config::wan().check()), (Ok(()), Ok(())));
         let invalid = Config { answer_max: Millis(900), ..Config::lan() };
         let message = invalid.check().unwrap_err().to_string();
-        assert_eq!(message, "cluster.membership.answer_max is 900ms: use 10ms to 250ms");
+        assert_eq!(message, "cluster.membership.probe_timeout_max is 900ms: use 10ms to 250ms");
         assert!(Config { accusers: 9, ..Config::lan() }.check().is_err());
     }
 }

@@ -27,18 +27,19 @@ pub(crate) struct MembershipFile {
     #[serde(deserialize_with = "parse_duration")]
     pub(crate) period: Option<Millis>,
     /// The shortest timeout for an ack.
-    #[serde(deserialize_with = "parse_duration")]
-    pub(crate) answer_min: Option<Millis>,
+    #[serde(deserialize_with = "parse_duration", alias = "answer_min")]
+    pub(crate) probe_timeout_min: Option<Millis>,
     /// The longest timeout for an ack.
-    #[serde(deserialize_with = "parse_duration")]
-    pub(crate) answer_max: Option<Millis>,
+    #[serde(deserialize_with = "parse_duration", alias = "answer_max")]
+    pub(crate) probe_timeout_max: Option<Millis>,
     /// How many nodes are asked for an indirect probe (ping-req).
-    pub(crate) helpers: Option<usize>,
+    #[serde(alias = "helpers")]
+    pub(crate) indirect_probes: Option<usize>,
     /// How many nodes must suspect a node before it becomes unreachable at once.
     pub(crate) accusers: Option<usize>,
     /// The suspicion timeout.
-    #[serde(deserialize_with = "parse_duration")]
-    pub(crate) doubt: Option<Millis>,
+    #[serde(deserialize_with = "parse_duration", alias = "doubt")]
+    pub(crate) suspicion_timeout: Option<Millis>,
     /// How long a node is unreachable before it is declared dead.
     #[serde(deserialize_with = "parse_duration")]
     pub(crate) dead_after: Option<Millis>,
@@ -51,10 +52,11 @@ pub(crate) struct MembershipFile {
     #[serde(deserialize_with = "parse_duration")]
     pub(crate) dead_interval: Option<Millis>,
     /// For how long a dead node is probed.
-    #[serde(deserialize_with = "parse_duration")]
-    pub(crate) dead_probed: Option<Millis>,
+    #[serde(deserialize_with = "parse_duration", alias = "dead_probed")]
+    pub(crate) probe_dead_for: Option<Millis>,
     /// How often a membership update is retransmitted.
-    pub(crate) repeats: Option<u8>,
+    #[serde(alias = "repeats")]
+    pub(crate) retransmits: Option<u8>,
 }
 
 impl MembershipFile {
@@ -66,17 +68,17 @@ impl MembershipFile {
         };
         let config = swim::Config {
             period: self.period.unwrap_or(default.period),
-            answer_min: self.answer_min.unwrap_or(default.answer_min),
-            answer_max: self.answer_max.unwrap_or(default.answer_max),
-            indirect_probes: self.helpers.unwrap_or(default.indirect_probes),
+            answer_min: self.probe_timeout_min.unwrap_or(default.answer_min),
+            answer_max: self.probe_timeout_max.unwrap_or(default.answer_max),
+            indirect_probes: self.indirect_probes.unwrap_or(default.indirect_probes),
             accusers: self.accusers.unwrap_or(default.accusers),
-            suspicion_timeout: self.doubt.unwrap_or(default.suspicion_timeout),
+            suspicion_timeout: self.suspicion_timeout.unwrap_or(default.suspicion_timeout),
             dead_after: self.dead_after.unwrap_or(default.dead_after),
             watchers: self.watchers.unwrap_or(default.watchers),
             watch_interval: self.watch_interval.unwrap_or(default.watch_interval),
             dead_interval: self.dead_interval.unwrap_or(default.dead_interval),
-            probe_dead_for: self.dead_probed.unwrap_or(default.probe_dead_for),
-            repeats: self.repeats.unwrap_or(default.repeats),
+            probe_dead_for: self.probe_dead_for.unwrap_or(default.probe_dead_for),
+            repeats: self.retransmits.unwrap_or(default.repeats),
         };
         config.check().map(|()| config)
     }
@@ -106,5 +108,15 @@ mod tests {
         let short_period = MembershipFile { period: Some(Millis(1)), ..wan };
         let error = short_period.into_config().unwrap_err().to_string();
         assert_eq!(error, "cluster.membership.period is 1ms: use 200ms to 1m");
+    }
+
+    #[test]
+    fn the_keys_of_release_0_2_are_aliases() {
+        let read = |text: &str| yaml::read::<MembershipFile>(text.as_bytes(), "config.yaml");
+        let old = "{helpers: 4, doubt: 2s, dead_probed: 1h, answer_min: 50ms, answer_max: 90ms, repeats: 2}";
+        let new = "{indirect_probes: 4, suspicion_timeout: 2s, probe_dead_for: 1h, probe_timeout_min: 50ms, \
+                   probe_timeout_max: 90ms, retransmits: 2}";
+        assert_eq!(read(old).unwrap(), read(new).unwrap());
+        assert!(read("{helpers: 4, indirect_probes: 5}").is_err());
     }
 }
