@@ -12,14 +12,14 @@ use clap::{
 use super::{
     cluster, completion, context,
     globals::{Globals, globals_after_command},
-    lab, manual, version,
+    help, lab, manual, version,
 };
 use crate::{
     cluster::{doctor, drain, nodes, rebalance, tokens},
     containers::{cp, exec, inspect, logs, ps, run, stats, top, wait},
     data::volumes,
     deployment::up,
-    images::{build, image, list as images, pull, push},
+    images::{build, image, list, pull, push},
     networking::{certificates, dns, http, ingress, network, port},
     projects::{actions, deployments, down, events, explain, history, rollout},
     security::{access, secrets},
@@ -75,7 +75,7 @@ pub(super) enum Command<D: Args> {
     /// Build or rebuild services
     Build(build::BuildArgs),
     /// List images used by the created containers
-    Images(images::ImagesArgs),
+    Images(list::ImagesArgs),
     /// Manage images stored in the cluster, without a registry
     #[command(subcommand)]
     Image(image::ImageCommand),
@@ -200,7 +200,7 @@ pub(super) struct WireguardDeviceArgs {
 /// The definition of the command line, with the global options added to each command.
 #[must_use]
 pub fn command<D: Args>() -> clap::Command {
-    let root = Cli::<D>::command();
+    let root = help::describe(Cli::<D>::command());
     let globals: Vec<Arg> =
         Globals::augment_args(clap::Command::new("globals")).get_arguments().cloned().collect();
     root.mut_subcommands(|subcommand| {

@@ -9,6 +9,7 @@ mod data;
 mod deployment;
 mod error;
 mod globals;
+mod help;
 mod images;
 mod invocation;
 mod lab;
