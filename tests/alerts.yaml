@@ -18,14 +18,14 @@ tests:
           - exp_labels: {severity: critical, member: b}
             exp_annotations:
               summary: Node b is dead, or cut off from other nodes
-              description: Its containers start on other nodes. Run `fizz doctor --all`; if it will not come back, `fizz node rm b`.
+              description: Its containers start on other nodes. Run `fizz doctor --all`. If the node will not return, run `fizz node rm b`.
       - alertname: FizzNotScraped
         eval_time: 5m
         exp_alerts:
           - exp_labels: {severity: critical, instance: b, job: fizz}
             exp_annotations:
-              summary: b does not give its metrics
-              description: The machine or its daemon is down, or the way to it is blocked. Look at `fizz nodes` on another node.
+              summary: b is not serving metrics
+              description: The machine or its daemon is down, or the network path to it is blocked. Run `fizz nodes` on another node.
 
   - name: a service loses replicas, of which a node that is cut off sees fewer
     interval: 15s
@@ -43,14 +43,14 @@ tests:
           - exp_labels: {severity: warning, project: shop, service: web}
             exp_annotations:
               summary: "shop/web has too few healthy replicas: 1 missing"
-              description: "`fizz explain web -p shop` says why."
+              description: "`fizz explain web -p shop` shows the cause."
       - alertname: FizzServiceDown
         eval_time: 17m
         exp_alerts:
           - exp_labels: {severity: critical, project: shop, service: web}
             exp_annotations:
               summary: shop/web has no healthy replica
-              description: "`fizz explain web -p shop` says why."
+              description: "`fizz explain web -p shop` shows the cause."
 
   - name: a stopped service is as it should be
     interval: 15s
@@ -73,8 +73,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, project: shop, service: web, stage: paused}
             exp_annotations:
-              summary: "The update of shop/web does not end: paused"
-              description: "`fizz rollout status -p shop` says why. A canary waits for `fizz rollout promote`, a paused update for `resume` or `abort`."
+              summary: "The update of shop/web is not finishing: paused"
+              description: "`fizz rollout status -p shop` shows the cause. A canary waits for `fizz rollout promote`, and a paused update waits for `fizz rollout resume` or `abort`."
 
   - name: a container restarts, and another one is replaced
     interval: 1m
@@ -87,8 +87,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, project: shop, service: web, container: shop-web-1}
             exp_annotations:
-              summary: shop-web-1 restarts again and again
-              description: "`fizz logs web -p shop` shows its last words."
+              summary: shop-web-1 is restarting repeatedly
+              description: "`fizz logs web -p shop` shows its last output."
 
   - name: two nodes agree on keys, and one does with a dead node no longer
     interval: 1m
@@ -106,8 +106,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: a, member: d}
             exp_annotations:
-              summary: a does not reach d through the mesh
-              description: Containers on both nodes do not reach each other. Let UDP port 7781 through; `fizz doctor` says where it is blocked.
+              summary: a can't reach d through the mesh
+              description: Containers on the two nodes can't reach each other. Allow UDP port 7781; `fizz doctor` shows where it is blocked.
 
   - name: what a node says of itself
     interval: 1m
@@ -131,44 +131,44 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, path: /var/lib/fizz}
             exp_annotations:
-              summary: 5% are free at /var/lib/fizz of a
-              description: On a full disk no change is accepted, no image pulled and no container started.
+              summary: 5% of the disk is free at /var/lib/fizz of a
+              description: When the disk is full, the node can't accept changes, pull images or start containers.
       - alertname: FizzRuntimeDown
         eval_time: 3m
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations:
-              summary: The container runtime of a does not answer
-              description: Nothing can be started, stopped or checked there. `fizz doctor` on the node says more.
+              summary: The container runtime of a is not responding
+              description: The node can't start, stop or check containers. Run `fizz doctor` on the node for details.
       - alertname: FizzClockWrong
         eval_time: 6m
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: The clock of a is off by 200ms
-              description: From half a second on the node refuses changes. Let chrony or systemd-timesyncd set the clock.
+              description: The node refuses changes once its clock is off by half a second. Synchronize the clock with chrony or systemd-timesyncd.
       - alertname: FizzStateDiffers
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
-              summary: No other node has had the state of a for 10m 0s
+              summary: No other node has received the state of a for 10m 0s
               description: The node may be cut off. Run `fizz doctor --all`.
       - alertname: FizzServiceStuck
         eval_time: 3m
         exp_alerts:
           - exp_labels: {severity: warning, project: shop, service: web}
             exp_annotations:
-              summary: shop/web needs help to become as wanted
-              description: "`fizz explain web -p shop` says what is in the way."
+              summary: shop/web can't reach its desired state without intervention
+              description: "`fizz explain web -p shop` shows what blocks it."
       - {alertname: FizzPortWithoutBackends, eval_time: 4m, exp_alerts: []}
       - alertname: FizzPortWithoutBackends
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: critical, port: "80", protocol: tcp, service: shop/web}
             exp_annotations:
-              summary: No replica of shop/web takes connections to port 80/tcp
-              description: All of them are stopping, or refuse connections. See `fizz ingress ls`.
+              summary: No replica of shop/web accepts connections on port 80/tcp
+              description: All replicas are stopping or refuse connections. Run `fizz ingress ls` for details.
 
   - name: one certificate is not renewed, and another one is valid for long
     interval: 1m
@@ -185,4 +185,4 @@ tests:
           - exp_labels: {severity: warning, name: shop.example.com}
             exp_annotations:
               summary: The certificate of shop.example.com is missing, is not renewed, or expires within two days
-              description: "`fizz cert ls` says why, and what to do."
+              description: "Run `fizz cert ls` to see the cause and the fix."

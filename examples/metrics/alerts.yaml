@@ -8,8 +8,8 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not give its metrics"
-          description: The machine or its daemon is down, or the way to it is blocked. Look at `fizz nodes` on another node.
+          summary: "{{ $labels.instance }} is not serving metrics"
+          description: The machine or its daemon is down, or the network path to it is blocked. Run `fizz nodes` on another node.
 
       - alert: FizzNodeUnreachable
         expr: min by (member) (fizz_member_up) == 0
@@ -17,23 +17,23 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Node {{ $labels.member }} is dead, or cut off from other nodes"
-          description: Its containers start on other nodes. Run `fizz doctor --all`; if it will not come back, `fizz node rm {{ $labels.member }}`.
+          description: Its containers start on other nodes. Run `fizz doctor --all`. If the node will not return, run `fizz node rm {{ $labels.member }}`.
 
       - alert: FizzRuntimeDown
         expr: fizz_runtime_up == 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "The container runtime of {{ $labels.instance }} does not answer"
-          description: Nothing can be started, stopped or checked there. `fizz doctor` on the node says more.
+          summary: "The container runtime of {{ $labels.instance }} is not responding"
+          description: The node can't start, stop or check containers. Run `fizz doctor` on the node for details.
 
       - alert: FizzDiskFull
         expr: fizz_disk_free_bytes / fizz_disk_size_bytes < 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanizePercentage }} are free at {{ $labels.path }} of {{ $labels.instance }}"
-          description: On a full disk no change is accepted, no image pulled and no container started.
+          summary: "{{ $value | humanizePercentage }} of the disk is free at {{ $labels.path }} of {{ $labels.instance }}"
+          description: When the disk is full, the node can't accept changes, pull images or start containers.
 
       - alert: FizzClockWrong
         expr: abs(fizz_clock_error_seconds) > 0.1
@@ -41,7 +41,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}"
-          description: From half a second on the node refuses changes. Let chrony or systemd-timesyncd set the clock.
+          description: The node refuses changes once its clock is off by half a second. Synchronize the clock with chrony or systemd-timesyncd.
 
       - alert: FizzStateDiffers
         # A node that is alone has nobody to agree with.
@@ -49,7 +49,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "No other node has had the state of {{ $labels.instance }} for {{ $value | humanizeDuration }}"
+          summary: "No other node has received the state of {{ $labels.instance }} for {{ $value | humanizeDuration }}"
           description: The node may be cut off. Run `fizz doctor --all`.
 
       - alert: FizzMeshHandshakeMissing
@@ -58,8 +58,8 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not reach {{ $labels.member }} through the mesh"
-          description: Containers on both nodes do not reach each other. Let UDP port 7781 through; `fizz doctor` says where it is blocked.
+          summary: "{{ $labels.instance }} can't reach {{ $labels.member }} through the mesh"
+          description: Containers on the two nodes can't reach each other. Allow UDP port 7781; `fizz doctor` shows where it is blocked.
 
   - name: fizz-services
     rules:
@@ -69,7 +69,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.project }}/{{ $labels.service }} has no healthy replica"
-          description: "`fizz explain {{ $labels.service }} -p {{ $labels.project }}` says why."
+          description: "`fizz explain {{ $labels.service }} -p {{ $labels.project }}` shows the cause."
 
       - alert: FizzReplicasMissing
         expr: max by (project, service) (fizz_service_replicas_wanted) - max by (project, service) (fizz_service_replicas_healthy) > 0
@@ -77,38 +77,38 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.project }}/{{ $labels.service }} has too few healthy replicas: {{ $value }} missing"
-          description: "`fizz explain {{ $labels.service }} -p {{ $labels.project }}` says why."
+          description: "`fizz explain {{ $labels.service }} -p {{ $labels.project }}` shows the cause."
 
       - alert: FizzServiceStuck
         expr: max by (project, service) (fizz_service_stuck) == 1
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.project }}/{{ $labels.service }} needs help to become as wanted"
-          description: "`fizz explain {{ $labels.service }} -p {{ $labels.project }}` says what is in the way."
+          summary: "{{ $labels.project }}/{{ $labels.service }} can't reach its desired state without intervention"
+          description: "`fizz explain {{ $labels.service }} -p {{ $labels.project }}` shows what blocks it."
 
       - alert: FizzRolloutStuck
         expr: max by (project, service, stage) (fizz_service_rollout) == 1
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "The update of {{ $labels.project }}/{{ $labels.service }} does not end: {{ $labels.stage }}"
-          description: "`fizz rollout status -p {{ $labels.project }}` says why. A canary waits for `fizz rollout promote`, a paused update for `resume` or `abort`."
+          summary: "The update of {{ $labels.project }}/{{ $labels.service }} is not finishing: {{ $labels.stage }}"
+          description: "`fizz rollout status -p {{ $labels.project }}` shows the cause. A canary waits for `fizz rollout promote`, and a paused update waits for `fizz rollout resume` or `abort`."
 
       - alert: FizzContainerRestarting
         expr: increase(fizz_container_restarts_total[15m]) > 3
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.container }} restarts again and again"
-          description: "`fizz logs {{ $labels.service }} -p {{ $labels.project }}` shows its last words."
+          summary: "{{ $labels.container }} is restarting repeatedly"
+          description: "`fizz logs {{ $labels.service }} -p {{ $labels.project }}` shows its last output."
 
       - alert: FizzPortWithoutBackends
         expr: min by (port, protocol, service) (fizz_ingress_backends) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No replica of {{ $labels.service }} takes connections to port {{ $labels.port }}/{{ $labels.protocol }}"
-          description: All of them are stopping, or refuse connections. See `fizz ingress ls`.
+          summary: "No replica of {{ $labels.service }} accepts connections on port {{ $labels.port }}/{{ $labels.protocol }}"
+          description: All replicas are stopping or refuse connections. Run `fizz ingress ls` for details.
 
       - alert: FizzCertificateExpiring
         # The value of a certificate that was never issued is 0.
@@ -117,4 +117,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.name }} is missing, is not renewed, or expires within two days"
-          description: "`fizz cert ls` says why, and what to do."
+          description: "Run `fizz cert ls` to see the cause and the fix."

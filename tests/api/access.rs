@@ -292,7 +292,10 @@ async fn a_backup_of_a_volume_needs_a_trusted_token_its_secret_and_nodes_that_ma
     let token = create_token(&harness, "deploy", &["shop"]).await;
     let response = send_with_token(&harness, &token, "post", "/v1/deployments", body.clone()).await;
     let problem = format!("{:?}", response.expect_problem(403, "denied"));
-    assert!(problem.contains("volumes.data.x-fizz.backup: leaves the project"), "{problem}");
+    assert!(
+        problem.contains("volumes.data.x-fizz.backup: reaches outside the project"),
+        "{problem}"
+    );
     for (harness, reason) in [
         (harness, "its backup needs the secret `word`"),
         (Harness::with_version("0.2.0+form.5", Limits::default()), "need all nodes on 0.2"),
@@ -402,7 +405,7 @@ async fn untrusted_tokens_can_neither_change_nor_enter_a_project_that_reaches_th
         let response = send_with_token(&harness, &untrusted, method, &path, body.clone()).await;
         let problem = response.expect_problem(403, "denied");
         assert!(
-            problem.detail.starts_with("the current deployment of `shop` leaves"),
+            problem.detail.starts_with("the current deployment of `shop` reaches outside"),
             "{problem:?}"
         );
         assert!(problem.problems[0].starts_with("services.agent.privileged: "), "{problem:?}");

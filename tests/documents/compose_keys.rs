@@ -48,7 +48,7 @@ fn exceptions_table() -> String {
             detail += "; **in a cluster** honoured";
         }
         let restriction = restriction(key);
-        // A key below one that leaves the project has no row of its own, as it is refused with its parent.
+        // A key below one that reaches outside the project has no row of its own, as it is refused with its parent.
         if !detail.is_empty() || (!restriction.is_empty() && !has_escaping_parent(key.path)) {
             text.push_str(&format!("| `{}` | {verdict} | {detail} | {restriction} |\n", key.path));
         }

@@ -114,7 +114,7 @@ pub(super) fn check_deploy(
     let mut problems = check_confinement(&json::to_tree(&request.model), project);
     for registry in request.credentials.keys() {
         let why = format!(
-            "leaves the project: a login to `{registry}` applies to the whole cluster; run `docker logout {registry}` \
+            "reaches outside the project: a login to `{registry}` applies to the whole cluster; run `docker logout {registry}` \
              here and log in on a node, or use an access token created with `--trusted`"
         );
         problems.error(Position::default(), Path::default().key("credentials"), why);
@@ -246,6 +246,9 @@ mod tests {
         let root = json!({"type": "none", "o": "bind", "device": "/"});
         assert!(!problems("blog_data", root.clone()).has_errors());
         let message = problems("shop_data", root).to_string();
-        assert!(message.starts_with("volumes.data.driver_opts: leaves the project"), "{message}");
+        assert!(
+            message.starts_with("volumes.data.driver_opts: reaches outside the project"),
+            "{message}"
+        );
     }
 }

@@ -116,7 +116,7 @@ pub(super) enum ApiError {
     #[error("invalid request body: {0}")]
     Body(String),
     /// The body has invalid values: all problems.
-    #[error("the request has {} problem(s)", .0.len())]
+    #[error("the request has {} {}", .0.len(), if .0.len() == 1 { "problem" } else { "problems" })]
     Invalid(Vec<String>),
     /// The body has the wrong content type.
     #[error("the content type must be `{expected}`, but it is {actual}")]
@@ -151,7 +151,7 @@ pub(super) enum ApiError {
     },
     /// The request would give access to the node or to other projects, and the client's access token was not created
     /// with `--trusted`.
-    #[error("{subject} leaves the project, and the access token is not trusted")]
+    #[error("{subject} reaches outside the project, and the access token is not trusted")]
     LeavesProject {
         /// The part of the request, or of the deployed project, that would give this access.
         subject: String,

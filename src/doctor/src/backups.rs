@@ -43,7 +43,7 @@ pub(super) fn check(facts: &FactResult<BackupFacts>) -> Check {
         let finding = Finding::warning("this node can't restore every kind of file")
             .seen(format!("the daemon lacks {}", join_names(missing_capabilities)))
             .why("a restore fails on device nodes, or omits file capabilities")
-            .cure("install the current package or its systemd unit, and restart the daemon");
+            .fix("install the current package or its systemd unit, and restart the daemon");
         findings.push(finding);
     }
     let ages = volumes.iter().map(|facts| format!("{} {}", facts.volume, last_success(facts)));
@@ -63,8 +63,8 @@ fn finding(facts: &VolumeBackupFacts) -> Option<Finding> {
         }
         None => return None,
     };
-    let cure = format!("fix the cause, and run `fizz volume backup {volume}`");
-    Some(finding.why(format!("{volume} {}", last_success(facts))).cure(cure))
+    let fix = format!("fix the cause, and run `fizz volume backup {volume}`");
+    Some(finding.why(format!("{volume} {}", last_success(facts))).fix(fix))
 }
 
 fn last_success(facts: &VolumeBackupFacts) -> String {

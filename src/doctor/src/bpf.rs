@@ -37,25 +37,25 @@ pub(super) fn check(facts: &BpfFacts) -> Check {
     if let Some(reason) = &facts.ingress_degraded {
         let finding = Finding::warning("this node's published ports are not handled by BPF")
             .seen(reason)
-            .cure("fix this error and restart fizz; `fizz ingress ls` lists the affected nodes");
+            .fix("fix this error and restart fizz; `fizz ingress ls` lists the affected nodes");
         findings.push(add_impact(finding));
     }
     if facts.lockdown.as_deref() == Some("confidentiality") {
         let finding = Finding::warning("kernel lockdown prevents BPF from reading kernel memory")
             .seen("/sys/kernel/security/lockdown is `confidentiality`")
-            .cure("boot with `lockdown=integrity`");
+            .fix("boot with `lockdown=integrity`");
         findings.push(add_impact(finding));
     }
     if !facts.has_btf {
         let finding = Finding::warning("the kernel has no BTF type information")
             .seen("/sys/kernel/btf/vmlinux does not exist")
-            .cure("use a distribution kernel, or build yours with CONFIG_DEBUG_INFO_BTF=y");
+            .fix("use a distribution kernel, or build yours with CONFIG_DEBUG_INFO_BTF=y");
         findings.push(add_impact(finding));
     }
     if !facts.has_bpffs {
         let finding = Finding::warning("/sys/fs/bpf is not mounted")
             .seen("no bpf file system is mounted at /sys/fs/bpf")
-            .cure("run `mount -t bpf bpf /sys/fs/bpf`; systemd does this at boot");
+            .fix("run `mount -t bpf bpf /sys/fs/bpf`; systemd does this at boot");
         findings.push(add_impact(finding));
     }
     let (release, hook) = (&facts.kernel_release, hook(&facts.kernel_release));
@@ -79,8 +79,8 @@ fn hook(release: &str) -> &'static str {
 fn no_bpf_finding(error: &str) -> Finding {
     let finding = Finding::warning("the kernel does not accept BPF programs")
         .seen(format!("bpf(BPF_MAP_CREATE) failed: {error}"))
-        .cure("use a kernel with CONFIG_BPF_SYSCALL=y, such as any distribution kernel");
-    add_impact(finding.cure(
+        .fix("use a kernel with CONFIG_BPF_SYSCALL=y, such as any distribution kernel");
+    add_impact(finding.fix(
         "in a container, run with CAP_BPF, CAP_NET_ADMIN and a seccomp profile that allows bpf(2)",
     ))
 }

@@ -49,7 +49,7 @@ pub(super) fn check(facts: &ClockFacts, peers: &FactResult<Vec<Peer>>) -> Check 
 }
 
 fn add_ntp_cure(finding: Finding) -> Finding {
-    finding.cure("run `timedatectl set-ntp true`, or install chrony (`apt-get install chrony`, `dnf install chrony`, `pacman -S chrony`) and run `systemctl enable --now chrony` (`chronyd` on Fedora and Arch)")
+    finding.fix("run `timedatectl set-ntp true`, or install chrony (`apt-get install chrony`, `dnf install chrony`, `pacman -S chrony`) and run `systemctl enable --now chrony` (`chronyd` on Fedora and Arch)")
 }
 
 /// An offset for users, such as `2.3 s behind`.
@@ -71,7 +71,7 @@ fn own_clock_finding(ahead_ms: i64) -> Option<Finding> {
     };
     let finding = finding
         .seen(format!("offset of {ahead_ms} ms from the median of the nodes that respond"))
-        .cure("set the clock: `chronyc makestep` or `systemctl restart systemd-timesyncd`");
+        .fix("set the clock: `chronyc makestep` or `systemctl restart systemd-timesyncd`");
     Some(add_ntp_cure(finding))
 }
 
@@ -102,7 +102,7 @@ fn peer_clock_finding(peer: &Peer, own_ahead_ms: i64, is_known: bool) -> Option<
             report.ahead_ms, report.round_trip.0
         ))
         .why("when two changes conflict, the later one wins, so a wrong clock can pick the wrong one")
-        .cure(format!(
+        .fix(format!(
             "set the clock {place}: `chronyc makestep` or `systemctl restart systemd-timesyncd`"
         ));
     Some(add_ntp_cure(finding))

@@ -37,13 +37,13 @@ pub(super) fn check(facts: &FactResult<DataFacts>) -> Check {
             false => Finding::warning(&data.loss)
                 .why("its services will wait for it when they are deployed"),
         };
-        finding.cure("if a disk is not mounted, mount it").cure(&data.ways_out)
+        finding.fix("if a disk is not mounted, mount it").fix(&data.ways_out)
     });
     let unsupported = facts.unsupported.iter().map(|reason| {
         Finding::warning("the cluster does not track where data is stored")
             .seen(reason)
             .why("a service whose volume has disappeared starts empty")
-            .cure("upgrade all nodes with `fizz cluster upgrade`, and remove those that will not return")
+            .fix("upgrade all nodes with `fizz cluster upgrade`, and remove those that will not return")
     });
     let summary = match facts.used {
         0 => "no service has data".to_owned(),

@@ -72,7 +72,7 @@ fn finding(file_system: &FileSystem) -> Option<Finding> {
     let finding = if file_system.is_read_only {
         Finding::failed(format!("{contents} are on a read-only file system ({path})"))
             .seen("it is mounted `ro`, which can happen after a disk error")
-            .cure("check `dmesg` for disk errors, then remount it with `mount -o remount,rw`")
+            .fix("check `dmesg` for disk errors, then remount it with `mount -o remount,rw`")
     } else if is_low(file_system.bytes, FAILURE_BYTES, FAILURE_PERMILLE) {
         add_space_cures(
             Finding::failed(format!("the disk with {contents} is full ({path})")).seen(free),
@@ -103,12 +103,12 @@ fn finding(file_system: &FileSystem) -> Option<Finding> {
 }
 
 fn add_space_cures(finding: Finding, file_system: &FileSystem) -> Finding {
-    let finding = finding.cure(format!(
+    let finding = finding.fix(format!(
         "find what uses the space: `du -xh --max-depth=2 {} | sort -h | tail`",
         file_system.path
     ));
     add_move_cure(
-        finding.cure(
+        finding.fix(
             "remove unused images and logs: `docker system prune` or `podman system prune`, `journalctl --vacuum-size=200M`",
         ),
         file_system,
@@ -116,7 +116,7 @@ fn add_space_cures(finding: Finding, file_system: &FileSystem) -> Finding {
 }
 
 fn add_inode_cures(finding: Finding, file_system: &FileSystem) -> Finding {
-    let finding = finding.cure(format!(
+    let finding = finding.fix(format!(
         "find what uses the inodes: `du -x --inodes --max-depth=2 {} | sort -n | tail`",
         file_system.path
     ));
@@ -125,8 +125,8 @@ fn add_inode_cures(finding: Finding, file_system: &FileSystem) -> Finding {
 
 fn add_move_cure(finding: Finding, file_system: &FileSystem) -> Finding {
     match file_system.setting {
-        Some(setting) => finding.cure(format!("or use a larger disk: stop fizz, move the directory, and set `{setting}` in /etc/fizz/config.yaml")),
-        None => finding.cure("or use a larger disk"),
+        Some(setting) => finding.fix(format!("or use a larger disk: stop fizz, move the directory, and set `{setting}` in /etc/fizz/config.yaml")),
+        None => finding.fix("or use a larger disk"),
     }
 }
 

@@ -64,7 +64,7 @@ pub(super) fn check(facts: &DnsFacts) -> Check {
             Finding::warning("the host has no resolver")
                 .seen("/etc/resolv.conf lists no nameserver")
                 .why("containers can resolve only cluster names, and images can't be pulled")
-                .cure("add `nameserver ADDRESS` to /etc/resolv.conf, or have NetworkManager or systemd-resolved write it"),
+                .fix("add `nameserver ADDRESS` to /etc/resolv.conf, or have NetworkManager or systemd-resolved write it"),
         );
     }
     let addresses: Vec<String> =
@@ -81,7 +81,8 @@ pub(super) fn check(facts: &DnsFacts) -> Check {
         | DnsServerStatus::Failed(_)
         | DnsServerStatus::Unresponsive(_) => String::new(),
     };
-    Check::new(NAME, format!("{} responds{server_summary}", join_names(&addresses)), findings)
+    let verb = if addresses.len() == 1 { "responds" } else { "respond" };
+    Check::new(NAME, format!("{} {verb}{server_summary}", join_names(&addresses)), findings)
 }
 
 /// The finding if this node's DNS server does not answer its containers.
@@ -93,20 +94,20 @@ fn server_finding(server: &DnsServerStatus) -> Option<Finding> {
             Finding::warning("this node is not answering DNS queries from containers yet")
                 .seen("the daemon has not set up its network")
                 .why(impact)
-                .cure("try again in a minute; if it persists, check the daemon's log: `journalctl -u fizz`"),
+                .fix("try again in a minute; if it persists, check the daemon's log: `journalctl -u fizz`"),
         ),
         DnsServerStatus::Failed(reason) => Some(
             Finding::failed("this node is not answering DNS queries from containers")
                 .seen(reason)
                 .why(impact)
-                .cure("if an address is in use, find the program on its port with `ss -lnptu` and stop it; the daemon recovers within seconds"),
+                .fix("if an address is in use, find the program on its port with `ss -lnptu` and stop it; the daemon recovers within seconds"),
         ),
         DnsServerStatus::Unresponsive(protocol) => Some(
             Finding::failed(format!("this node's DNS server does not respond over {protocol}"))
                 .seen(format!("Fizz did not answer a query to port 53 of {RESOLVER}, which containers use"))
                 .why(impact)
-                .cure("allow inbound UDP and TCP port 53 from `lo` and `fz*` in this machine's firewall")
-                .cure("check that `nft list table inet fizz` shows the chain `dns_queries`; if not, the daemon's log says why"),
+                .fix("allow inbound UDP and TCP port 53 from `lo` and `fz*` in this machine's firewall")
+                .fix("check that `nft list table inet fizz` shows the chain `dns_queries`; if not, the daemon's log says why"),
         ),
     }
 }
@@ -120,7 +121,7 @@ fn resolver_finding(resolver: &Resolver) -> Option<Finding> {
             Finding::failed(format!("DNS loop: /etc/resolv.conf lists this node's own DNS server, {address}"))
                 .seen(format!("`nameserver {address}` is an address where Fizz serves DNS to containers"))
                 .why("Fizz forwards external names to the host's resolvers but skips this one, so it has nowhere to forward them")
-                .cure(other_resolver_cure),
+                .fix(other_resolver_cure),
         );
     }
     if resolver.is_looping {
@@ -128,16 +129,16 @@ fn resolver_finding(resolver: &Resolver) -> Option<Finding> {
             Finding::failed(format!("DNS loop: the resolver {address} forwards queries back to this node"))
                 .seen("a test query for a name that only Fizz knows was sent to it and came back to this node")
                 .why("each query would loop until it hits a limit; Fizz skips this resolver until the loop is fixed")
-                .cure(format!("configure {address} to forward only `fizz.internal` names to this node (dnsmasq: `server=/fizz.internal/ADDRESS`), and all others to your router's or your provider's resolver"))
-                .cure(other_resolver_cure),
+                .fix(format!("configure {address} to forward only `fizz.internal` names to this node (dnsmasq: `server=/fizz.internal/ADDRESS`), and all others to your router's or your provider's resolver"))
+                .fix(other_resolver_cure),
         );
     }
     (!resolver.is_responsive).then(|| {
         Finding::warning(format!("the resolver {address} does not respond"))
             .seen("a query to its UDP port 53 timed out after 2 s")
             .why("every lookup waits for it first; without another resolver, image pulls and external lookups fail")
-            .cure(format!("check that {address} is up and its UDP port 53 is reachable"))
-            .cure("or remove it from /etc/resolv.conf")
+            .fix(format!("check that {address} is up and its UDP port 53 is reachable"))
+            .fix("or remove it from /etc/resolv.conf")
     })
 }
 

@@ -105,7 +105,7 @@ impl Finding {
         self
     }
 
-    pub(super) fn cure(mut self, step: impl Into<String>) -> Self {
+    pub(super) fn fix(mut self, step: impl Into<String>) -> Self {
         self.cure.push(step.into());
         self
     }

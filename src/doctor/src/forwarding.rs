@@ -67,11 +67,11 @@ fn setting_finding(value: &FactResult<bool>, setting: &str, has_mesh: bool) -> O
             let finding = Finding::failed(format!("forwarding is off ({setting})"))
                 .seen(format!("{setting} is 0; the daemon sets it to 1 at startup, so something has reset it"))
                 .why("packets between containers on different nodes, and to published ports, are dropped")
-                .cure(format!("run `sysctl -w {setting}=1`"))
-                .cure(format!("to make it permanent, add `{setting} = 1` to /etc/sysctl.d/90-fizz.conf, and remove any line that sets it to 0 (`grep -r forward /etc/sysctl.d /etc/sysctl.conf`)"));
+                .fix(format!("run `sysctl -w {setting}=1`"))
+                .fix(format!("to make it permanent, add `{setting} = 1` to /etc/sysctl.d/90-fizz.conf, and remove any line that sets it to 0 (`grep -r forward /etc/sysctl.d /etc/sysctl.conf`)"));
             // The kernel's ip-sysctl, `accept_ra`.
             let accept_ra_cure = "a forwarding host ignores router advertisements: if its default route depends on them, also add `net.ipv6.conf.LINK.accept_ra = 2` for the interface in `ip -6 route show default`";
-            Some(if setting.contains("ipv6") { finding.cure(accept_ra_cure) } else { finding })
+            Some(if setting.contains("ipv6") { finding.fix(accept_ra_cure) } else { finding })
         }
         Err(error) => Some(Finding::unchecked(format!("{setting}: {error}"))),
     }
@@ -83,7 +83,7 @@ fn no_ipv6_finding(has_mesh: bool) -> Finding {
     finding
         .seen("/proc/sys/net/ipv6 does not exist")
         .why("the mesh needs IPv6: nodes reach each other through it at their own IPv6 addresses")
-        .cure("remove `ipv6.disable=1` from the kernel command line (`cat /proc/cmdline`) and reboot; to disable IPv6 for everything but Fizz, set `net.ipv6.conf.all.disable_ipv6 = 1` in /etc/sysctl.d")
+        .fix("remove `ipv6.disable=1` from the kernel command line (`cat /proc/cmdline`) and reboot; to disable IPv6 for everything but Fizz, set `net.ipv6.conf.all.disable_ipv6 = 1` in /etc/sysctl.d")
 }
 
 /// A chain as text, such as `chain FORWARD of table ip filter`.
@@ -114,7 +114,7 @@ fn chain_finding(chain: &BlockingChain, facts: &ForwardingFacts) -> Option<Findi
             chain.incoming_link, chain.outgoing_link
         ))
         .why(impact);
-    Some(finding.cure(exception_command(chain)))
+    Some(finding.fix(exception_command(chain)))
 }
 
 /// The command that adds an exception for containers' packets to a chain.
@@ -154,7 +154,7 @@ fn no_nft_finding(error: &str, has_mesh: bool) -> Finding {
     finding
         .seen(error)
         .why("in a cluster, the daemon needs it to set up its tables and does not start without it")
-        .cure("Debian, Ubuntu: `apt-get install nftables`; Fedora: `dnf install nftables`; Arch: `pacman -S nftables`")
+        .fix("Debian, Ubuntu: `apt-get install nftables`; Fedora: `dnf install nftables`; Arch: `pacman -S nftables`")
 }
 
 #[cfg(test)]

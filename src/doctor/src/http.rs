@@ -44,16 +44,17 @@ pub(super) fn check(facts: &FactResult<HttpFacts>) -> Check {
         Finding::failed("the HTTP proxy is not working")
             .seen(error)
             .why("requests to this node get no response, or use outdated routes")
-            .cure("check the daemon's log: `journalctl -u fizz`")
+            .fix("check the daemon's log: `journalctl -u fizz`")
     });
     let unbound = facts.unbound.iter().map(|reason| {
-        Finding::warning(format!("the HTTP proxy leaves {reason}"))
+        Finding::warning(format!("the HTTP proxy does not listen on {reason}"))
             .why("requests to that port do not reach Fizz's routes")
-            .cure("remove the other proxy, or choose other ports with `http.listen` and `http.listen_tls`")
-            .cure("to keep the other proxy, set `http.enabled: false`")
+            .fix("remove the other proxy, or choose other ports with `http.listen` and `http.listen_tls`")
+            .fix("to keep the other proxy, set `http.enabled: false`")
     });
     let findings = failed.chain(unbound).chain(facts.certificates.iter().map(certificate_finding));
-    let summary = format!("the proxy is listening and serves {} routes", facts.routes);
+    let noun = if facts.routes == 1 { "route" } else { "routes" };
+    let summary = format!("the proxy is listening and serves {} {noun}", facts.routes);
     Check::new(NAME, summary, findings.collect())
 }
 
@@ -65,7 +66,7 @@ fn certificate_finding(problem: &CertificateProblem) -> Finding {
         false => Finding::failed(format!("{host} has no valid certificate"))
             .why("clients refuse to connect"),
     };
-    finding.seen(problem.detail.clone().unwrap_or_default()).cure(&problem.advice)
+    finding.seen(problem.detail.clone().unwrap_or_default()).fix(&problem.advice)
 }
 
 #[cfg(test)]
@@ -96,7 +97,7 @@ mod tests {
 
     #[test]
     fn a_node_that_serves_no_routes_has_no_findings() {
-        let unbound = vec!["[::]:80 to nginx".to_owned()];
+        let unbound = vec!["[::]:80: the port is in use by nginx".to_owned()];
         for (is_enabled, routes) in [(true, 0), (false, 2)] {
             let facts =
                 HttpFacts { is_enabled, routes, unbound: unbound.clone(), ..HttpFacts::default() };

@@ -66,14 +66,14 @@ fn held_copy(copy: &HeldCopy) -> Finding {
     let finding = Finding::failed(copy.cause.clone())
         .seen("another daemon proved that it has this node's key")
         .why("two machines can't be the same node, so Fizz does not start or change anything on this one");
-    copy.ways_out().into_iter().fold(finding, Finding::cure)
+    copy.ways_out().into_iter().fold(finding, Finding::fix)
 }
 
 fn refused_copy(name: &str, address: IpAddr) -> Finding {
     Finding::warning(format!("the machine at {address} is a copy of node {name}"))
         .seen(format!("its daemon proved that it has the key of {name}, which runs elsewhere"))
         .why("it is kept out of the cluster and runs nothing, but it has the cluster's keys")
-        .cure("shut that machine down, or run `fizz doctor` on it to see how to make it a new node")
+        .fix("shut that machine down, or run `fizz doctor` on it to see how to make it a new node")
 }
 
 /// The finding if several machines have the keys of one node.
@@ -87,8 +87,8 @@ fn duplicate_node(peer: &Peer) -> Option<Finding> {
     let finding = Finding::failed(format!("two machines claim to be node {name}: {}", join_names(&addresses)))
         .seen("a different daemon at each of these addresses proved that it has the node's key")
         .why("the cluster only listens to the one that started last, they overwrite each other's writes, and containers run twice or not at all")
-        .cure(format!("on the copy: stop fizz, move its data directory aside (`mv /var/lib/fizz /var/lib/fizz.copy`), start fizz, and run `fizz join` with a new token; {name} is not affected"))
-        .cure("before you clone a disk again, empty /etc/machine-id and exclude /var/lib/fizz");
+        .fix(format!("on the copy: stop fizz, move its data directory aside (`mv /var/lib/fizz /var/lib/fizz.copy`), start fizz, and run `fizz join` with a new token; {name} is not affected"))
+        .fix("before you clone a disk again, empty /etc/machine-id and exclude /var/lib/fizz");
     Some(finding)
 }
 
@@ -108,8 +108,8 @@ fn duplicate_machine_id<'a>(
     let finding = Finding::warning(format!("this machine has the same machine-id as {names}"))
         .seen(format!("/etc/machine-id is identical here and on {names}, which happens when a disk is cloned"))
         .why("DHCP may give both the same address, and their logs and leases get mixed up")
-        .cure("on the copy, run `rm -f /etc/machine-id /var/lib/dbus/machine-id && systemd-machine-id-setup` and reboot")
-        .cure("ignore this if the nodes share a file system on purpose, as in `fizz lab`");
+        .fix("on the copy, run `rm -f /etc/machine-id /var/lib/dbus/machine-id && systemd-machine-id-setup` and reboot")
+        .fix("ignore this if the nodes share a file system on purpose, as in `fizz lab`");
     Some(finding)
 }
 
@@ -117,7 +117,7 @@ fn no_machine_id() -> Finding {
     Finding::warning("this machine has no machine-id")
         .seen("/etc/machine-id is missing, empty, or `uninitialized`")
         .why("Fizz can't detect whether its disk was cloned from another machine")
-        .cure("run `systemd-machine-id-setup` or `dbus-uuidgen --ensure=/etc/machine-id`")
+        .fix("run `systemd-machine-id-setup` or `dbus-uuidgen --ensure=/etc/machine-id`")
 }
 
 #[cfg(test)]

@@ -55,8 +55,8 @@ fn small_link_finding(outbound_mtu: u32, configured_mtu: Option<u32>) -> Option<
         Finding::failed(format!("this machine's MTU is {outbound_mtu} bytes, but the mesh needs {required_mtu}"))
             .seen(format!("the smallest MTU of this machine's outbound interfaces is {outbound_mtu}"))
             .why("large packets between containers are lost: connections open and then hang")
-            .cure(format!("raise the interface's MTU to at least {required_mtu}: `ip link set dev LINK mtu {required_mtu}`; make it permanent in your network configuration"))
-            .cure("or, if `network.mtu` is above 1280, lower it on all nodes")
+            .fix(format!("raise the interface's MTU to at least {required_mtu}: `ip link set dev LINK mtu {required_mtu}`; make it permanent in your network configuration"))
+            .fix("or, if `network.mtu` is above 1280, lower it on all nodes")
     })
 }
 
@@ -69,14 +69,14 @@ fn black_hole_finding(peer: &Peer) -> Option<Finding> {
         .seen(format!("{name} answers no packets of {mtu} bytes, the mesh's MTU, but all of {measured_mtu} bytes; no error reports that they are too large"))
         .why("connections open, then hang on large transfers such as big responses, images or TLS certificates");
     let finding = if measured_mtu < MTU_BYTES_MIN {
-        finding.cure(format!(
+        finding.fix(format!(
             "the path to {name} must carry packets of at least {} bytes: raise the MTU of its links",
             MTU_BYTES_MIN + WIREGUARD_BYTES
         ))
     } else {
-        finding.cure(format!("set `network.mtu: {measured_mtu}` in /etc/fizz/config.yaml on this node and on {name}, and restart fizz on both; it applies to containers started after that"))
+        finding.fix(format!("set `network.mtu: {measured_mtu}` in /etc/fizz/config.yaml on this node and on {name}, and restart fizz on both; it applies to containers started after that"))
     };
-    Some(finding.cure("or allow ICMP between them (IPv4 type 3 code 4, IPv6 type 2), and make sure that all links on the path have the same MTU"))
+    Some(finding.fix("or allow ICMP between them (IPv4 type 3 code 4, IPv6 type 2), and make sure that all links on the path have the same MTU"))
 }
 
 #[cfg(test)]

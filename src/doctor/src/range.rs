@@ -64,7 +64,7 @@ fn overlaps(overlay: Ipv4Net, other_range: IpNet) -> bool {
 }
 
 fn add_range_cure(finding: Finding) -> Finding {
-    finding.cure("set `network.overlay` to an unused range, such as 10.200.0.0/16 or 172.30.0.0/16, in /etc/fizz/config.yaml on all nodes, and restart fizz on each")
+    finding.fix("set `network.overlay` to an unused range, such as 10.200.0.0/16 or 172.30.0.0/16, in /etc/fizz/config.yaml on all nodes, and restart fizz on each")
 }
 
 fn route_finding(overlay: Ipv4Net, route: &Route) -> Finding {
@@ -84,7 +84,7 @@ fn route_finding(overlay: Ipv4Net, route: &Route) -> Finding {
             .seen(seen)
             .why("container traffic would be misrouted, or that network would become unreachable; in a cluster, the daemon does not start"),
     )
-    .cure(format!("or remove it if it is no longer needed: `{remove_command}`"))
+    .fix(format!("or remove it if it is no longer needed: `{remove_command}`"))
 }
 
 fn pool_finding(overlay: Ipv4Net, pool: Ipv4Net) -> Finding {
@@ -93,7 +93,7 @@ fn pool_finding(overlay: Ipv4Net, pool: Ipv4Net) -> Finding {
             .seen("`default-address-pools` in Docker's configuration")
             .why("the next network that Docker creates may use these addresses, making containers on other nodes unreachable"),
     )
-    .cure("or remove the range from `default-address-pools` in /etc/docker/daemon.json, and restart Docker")
+    .fix("or remove the range from `default-address-pools` in /etc/docker/daemon.json, and restart Docker")
 }
 
 fn peer_mismatch(facts: &RangeFacts, peer: &Peer) -> Option<Finding> {
@@ -110,7 +110,7 @@ fn peer_mismatch(facts: &RangeFacts, peer: &Peer) -> Option<Finding> {
             local.0, local.1, remote.0, remote.1
         ))
         .why("each node would give containers addresses that the other can't route to")
-        .cure("use the same `network.overlay` and `network.node_prefix` on all nodes, and restart fizz on those that you change");
+        .fix("use the same `network.overlay` and `network.node_prefix` on all nodes, and restart fizz on those that you change");
     Some(finding)
 }
 

@@ -55,39 +55,39 @@ pub(super) fn check(facts: &RuntimeFacts) -> Check {
         RuntimeProbe::NotFound(error) => add_install_cures(Finding::failed("no container runtime was found").seen(error)),
         RuntimeProbe::PermissionDenied(error) => Finding::failed("permission denied on the runtime's socket")
             .seen(error)
-            .cure("run `fizz daemon` as root; if no daemon is running, run `fizz doctor` with sudo"),
+            .fix("run `fizz daemon` as root; if no daemon is running, run `fizz doctor` with sudo"),
         RuntimeProbe::Unresponsive(error) => Finding::failed("the container runtime does not respond")
             .seen(error)
-            .cure("start it: `systemctl enable --now docker` (or `podman.socket`, or `containerd`), and check its log: `journalctl -u docker`")
-            .cure("or set `runtime.socket` in /etc/fizz/config.yaml to its socket, and restart fizz"),
+            .fix("start it: `systemctl enable --now docker` (or `podman.socket`, or `containerd`), and check its log: `journalctl -u docker`")
+            .fix("or set `runtime.socket` in /etc/fizz/config.yaml to its socket, and restart fizz"),
         RuntimeProbe::Unsupported(error) => add_upgrade_cures(Finding::failed("the container runtime is not supported").seen(error)),
         RuntimeProbe::Failing(error) => Finding::failed("the container runtime is failing")
             .seen(error)
-            .cure("check its log (`journalctl -u docker`), and restart it"),
+            .fix("check its log (`journalctl -u docker`), and restart it"),
     };
     Check::new(NAME, "", vec![finding.why(impact)])
 }
 
 fn add_install_cures(finding: Finding) -> Finding {
     finding
-        .cure("Debian, Ubuntu: `apt-get install docker.io`, or `podman netavark aardvark-dns` and `systemctl enable --now podman.socket`")
-        .cure("Fedora: `dnf install moby-engine && systemctl enable --now docker`, or `systemctl enable --now podman.socket`")
-        .cure("Arch: `pacman -S docker && systemctl enable --now docker`")
-        .cure("or set `runtime.socket` to an existing runtime's socket, or `runtime.kind: none` for a node without \
+        .fix("Debian, Ubuntu: `apt-get install docker.io`, or `podman netavark aardvark-dns` and `systemctl enable --now podman.socket`")
+        .fix("Fedora: `dnf install moby-engine && systemctl enable --now docker`, or `systemctl enable --now podman.socket`")
+        .fix("Arch: `pacman -S docker && systemctl enable --now docker`")
+        .fix("or set `runtime.socket` to an existing runtime's socket, or `runtime.kind: none` for a node without \
              containers")
 }
 
 fn add_upgrade_cures(finding: Finding) -> Finding {
     finding
-        .cure("Fizz works with Docker 20.10 or newer, Podman 4.0 or newer, and containerd 1.6 or newer: upgrade it")
-        .cure("to use another runtime, set `runtime.kind` and `runtime.socket` in /etc/fizz/config.yaml, and restart fizz")
+        .fix("Fizz works with Docker 20.10 or newer, Podman 4.0 or newer, and containerd 1.6 or newer: upgrade it")
+        .fix("to use another runtime, set `runtime.kind` and `runtime.socket` in /etc/fizz/config.yaml, and restart fizz")
 }
 
 fn no_live_restore() -> Finding {
     Finding::warning("Docker stops all containers when it restarts")
         .seen("`live-restore` is off")
         .why("upgrading Docker stops all containers on this node at once")
-        .cure("if this machine is in a swarm, run `docker swarm leave` first, as Docker does not start with both; then add `\"live-restore\": true` to /etc/docker/daemon.json and run `systemctl reload docker`, which does not affect containers")
+        .fix("if this machine is in a swarm, run `docker swarm leave` first, as Docker does not start with both; then add `\"live-restore\": true` to /etc/docker/daemon.json and run `systemctl reload docker`, which does not affect containers")
 }
 
 #[cfg(test)]

@@ -101,8 +101,8 @@ fn port_finding(facts: &PortFacts) -> Option<Finding> {
         Ok(Holder::Other(program)) => Some(
             finding(program)
                 .seen(format!("{program} is bound to {address} ({protocol})"))
-                .cure("stop that program if you don't need it")
-                .cure(format!(
+                .fix("stop that program if you don't need it")
+                .fix(format!(
                     "or set `{setting}` in /etc/fizz/config.yaml to a free port, and restart fizz"
                 )),
         ),
@@ -150,15 +150,15 @@ fn datagram_finding(peer: &Peer) -> Option<Finding> {
                 Finding::failed(fault)
                     .seen(format!("{name} responds over TCP at {address}; {direction}"))
                     .why(impact)
-                    .cure(format!("allow inbound UDP port {port} {firewall_place}: `ufw allow {port}/udp`, or `firewall-cmd --permanent --add-port={port}/udp && firewall-cmd --reload`, or `nft insert rule inet filter input udp dport {port} accept`"))
-                    .cure(format!("in a cloud, allow UDP {port} between the nodes in the security group")),
+                    .fix(format!("allow inbound UDP port {port} {firewall_place}: `ufw allow {port}/udp`, or `firewall-cmd --permanent --add-port={port}/udp && firewall-cmd --reload`, or `nft insert rule inet filter input udp dport {port} accept`"))
+                    .fix(format!("in a cloud, allow UDP {port} between the nodes in the security group")),
             )
         }
         (Err(error), true) => Some(
             Finding::failed(format!("TCP from this node to {name} is blocked (port {port})"))
                 .seen(format!("{name} responds over UDP at {address}, but not over TCP: {error}"))
                 .why("nodes exchange state, logs and commands over TCP")
-                .cure(format!("allow inbound TCP port {port} on {name}, as for UDP")),
+                .fix(format!("allow inbound TCP port {port} on {name}, as for UDP")),
         ),
         (Err(error), false) => Some(
             Finding::warning(format!("{} does not respond over UDP or TCP", peer.name_and_address()))
@@ -170,9 +170,9 @@ fn datagram_finding(peer: &Peer) -> Option<Finding> {
                     | NodeState::Unreachable
                     | NodeState::Left => "this node can't tell whether it is down or disconnected",
                 })
-                .cure(format!("check that {name} is up and `fizz daemon` is running there, then run `fizz doctor` on it"))
-                .cure(format!("if it is gone permanently, run `fizz node rm {name}`"))
-                .cure(format!("if it is healthy, allow TCP and UDP port {port} between the two nodes")),
+                .fix(format!("check that {name} is up and `fizz daemon` is running there, then run `fizz doctor` on it"))
+                .fix(format!("if it is gone permanently, run `fizz node rm {name}`"))
+                .fix(format!("if it is healthy, allow TCP and UDP port {port} between the two nodes")),
         ),
         (Ok(_), true) => None,
     }
@@ -195,8 +195,8 @@ fn mesh_finding(peer: &Peer) -> Option<Finding> {
         Finding::failed(format!("{name} is unreachable through the mesh (UDP port {port})"))
             .seen(format!("even small packets get no response; {seen}"))
             .why(format!("containers here and on {name} can't reach each other"))
-            .cure(format!("allow inbound UDP port {port} on this node and on {name}: `ufw allow {port}/udp`, or `firewall-cmd --permanent --add-port={port}/udp && firewall-cmd --reload`"))
-            .cure(format!("this is the port that {name} advertises; if it has a different `network.port`, open that port there")),
+            .fix(format!("allow inbound UDP port {port} on this node and on {name}: `ufw allow {port}/udp`, or `firewall-cmd --permanent --add-port={port}/udp && firewall-cmd --reload`"))
+            .fix(format!("this is the port that {name} advertises; if it has a different `network.port`, open that port there")),
     )
 }
 

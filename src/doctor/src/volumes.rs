@@ -56,8 +56,8 @@ fn server_finding(facts: &FileServerFacts) -> Option<Finding> {
     let finding = finding(facts, format!("{} does not respond", facts.server))
         .seen(facts.error.as_ref()?)
         .why(format!("containers that use {volumes} can't start here, and running ones may hang"))
-        .cure("start the server, and make sure that this node can reach its TCP port")
-        .cure("check `addr`, `port` and `device` in the volume's `driver_opts`");
+        .fix("start the server, and make sure that this node can reach its TCP port")
+        .fix("check `addr`, `port` and `device` in the volume's `driver_opts`");
     Some(finding)
 }
 
@@ -70,18 +70,18 @@ fn mount_finding(facts: &FileServerFacts) -> Option<Finding> {
             finding(facts, format!("the kernel does not support the `{name}` file system"))
                 .seen("it is not in /proc/filesystems, and the kernel has no module for it")
                 .why(impact)
-                .cure("install the kernel's modules, or the distribution's standard kernel"),
+                .fix("install the kernel's modules, or the distribution's standard kernel"),
         ),
         _ if facts.lacks_mount_helper => Some(
             finding(facts, format!("`mount.{name}` is not installed"))
                 .why(format!("Podman and containerd need it to mount volumes: {impact}"))
-                .cure(format!("install the package {package}")),
+                .fix(format!("install the package {package}")),
         ),
         Ok(true) => None,
         Err(reason) => Some(
             Finding::unchecked(format!("the `{name}` module is not loaded, and may be missing"))
                 .seen(reason)
-                .cure(format!("try `modprobe {name}`")),
+                .fix(format!("try `modprobe {name}`")),
         ),
     }
 }

@@ -59,7 +59,7 @@ pub(super) fn check(facts: &WireguardFacts) -> Check {
             Check::new(
                 NAME,
                 "",
-                vec![if facts.userspace.is_ok() { finding.cure(auto_cure) } else { finding }],
+                vec![if facts.userspace.is_ok() { finding.fix(auto_cure) } else { finding }],
             )
         }
         (MeshMode::Userspace, _, Err(userspace_error)) => {
@@ -101,17 +101,16 @@ fn slow_userspace_finding(kernel_error: &str) -> Finding {
 
 fn add_install_cures(finding: Finding) -> Finding {
     finding
-        .cure("run `modprobe wireguard` (Linux 5.6 or newer); if it is missing, install it:")
-        .cure("Debian: `apt-get install linux-image-amd64` (or `-arm64`), and reboot into it")
-        .cure("Ubuntu: `apt-get install linux-modules-extra-$(uname -r)`")
-        .cure("Fedora: `dnf install kernel-modules`, and reboot")
-        .cure("Arch: `pacman -S linux`, and reboot")
+        .fix("run `modprobe wireguard` (Linux 5.6 or newer); if it is missing, install it:")
+        .fix("Debian: `apt-get install linux-image-amd64` (or `-arm64`), and reboot into it")
+        .fix("Ubuntu: `apt-get install linux-modules-extra-$(uname -r)`")
+        .fix("Fedora: `dnf install kernel-modules`, and reboot")
+        .fix("Arch: `pacman -S linux`, and reboot")
 }
 
 fn add_tun_cure(finding: Finding) -> Finding {
-    finding.cure(
-        "for userspace WireGuard: `modprobe tun`; in a container, add `--device /dev/net/tun`",
-    )
+    finding
+        .fix("for userspace WireGuard: `modprobe tun`; in a container, add `--device /dev/net/tun`")
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ pub enum Refusal {
         name: String,
     },
     /// The Compose model is invalid. Each line is one problem.
-    #[error("the model has {} problem(s)", .0.len())]
+    #[error("the model has {} {}", .0.len(), if .0.len() == 1 { "problem" } else { "problems" })]
     Invalid(Vec<String>),
     /// The deployment has changed since the dry run that the request is based on.
     #[error("`{project}` is now at version {version}, but the plan was made for version {planned}")]

@@ -117,7 +117,7 @@ pub struct HttpListener {
 }
 
 impl HttpListener {
-    /// The address, and what keeps the proxy from it, for people: `[::]:80 to nginx (process 7)`.
+    /// The address, and what keeps the proxy from it, for people: `[::]:80: the port is in use by nginx (process 7)`.
     #[must_use]
     pub fn summary(&self) -> String {
         let (address, reason) =
@@ -125,11 +125,11 @@ impl HttpListener {
         match self.state {
             HttpListenerState::Listening => address.clone(),
             HttpListenerState::Published => {
-                format!("{address} to {reason}, which publishes that port")
+                format!("{address}: the port is published by {reason}")
             }
-            HttpListenerState::Taken => format!("{address} to {reason}"),
+            HttpListenerState::Taken => format!("{address}: the port is in use by {reason}"),
             HttpListenerState::Failed | HttpListenerState::Other(_) => {
-                format!("{address} unbound: {reason}")
+                format!("{address}: {reason}")
             }
         }
     }

@@ -166,7 +166,7 @@ fn a_refused_join_names_the_reason_and_the_next_step() {
     nodes.run("c", &["leave", "--force"]);
     assert_eq!(
         nodes.expect_error("c", &["join", &address, "--token", &valid]),
-        format!("the token has already been used by 1 node(s), which is its limit; {hint}")
+        format!("the token has already been used by 1 node, which is its limit; {hint}")
     );
     let without_token = nodes.expect_error("c", &["join", &address]);
     assert!(

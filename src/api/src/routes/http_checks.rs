@@ -46,7 +46,7 @@ pub(super) fn port_violations(app: &App, project: &Arc<ProjectSpec>) -> Problems
                 address.port(),
             );
             let why = format!(
-                "leaves the project: port {port} belongs to the HTTP proxy; use a route in `x-fizz.http`, or an access \
+                "reaches outside the project: port {port} belongs to the HTTP proxy; use a route in `x-fizz.http`, or an access \
                  token created with `--trusted`"
             );
             problems.error(Position::default(), path, why);
@@ -115,7 +115,7 @@ pub(super) async fn warnings(app: &App, project: &Arc<ProjectSpec>) -> Vec<Field
     for listener in listeners {
         if [HttpListenerState::Taken, HttpListenerState::Failed].contains(&listener.state) {
             let message = format!(
-                "this node's proxy leaves {}; `fizz doctor` says what to do",
+                "this node's proxy does not listen on {}; run `fizz doctor` for a fix",
                 listener.summary()
             );
             warnings.push(FieldError::new(&["services"], message));

@@ -179,14 +179,17 @@ fn state_label(state: &CheckState) -> (&str, Style) {
     }
 }
 
+/// The width of the labels before the details of a finding.
+const LABEL_WIDTH: usize = 7;
+
 fn write_details(text: &mut String, finding: &Finding, colour: bool, columns: Option<usize>) {
     let cure = finding.cure.iter().enumerate();
     let cure = cure.map(|(index, step)| (if index == 0 { "fix" } else { "" }, step));
-    let lines = [("seen", &finding.seen), ("why", &finding.why)].into_iter().chain(cure);
+    let lines = [("found", &finding.seen), ("impact", &finding.why)].into_iter().chain(cure);
     for (label, line) in lines.filter(|line| !line.1.is_empty()) {
-        let label = styled(colour, FAINT, &format!("{label:5}"));
-        let width = columns.map(|column| column.saturating_sub(INDENT.len() + 5).max(20));
-        let line = wrap(line, width).join(&format!("\n{INDENT}     "));
+        let label = styled(colour, FAINT, &format!("{label:LABEL_WIDTH$}"));
+        let width = columns.map(|column| column.saturating_sub(INDENT.len() + LABEL_WIDTH).max(20));
+        let line = wrap(line, width).join(&format!("\n{INDENT}{:LABEL_WIDTH$}", ""));
         let _ = write!(text, "\n{INDENT}{label}{line}");
     }
 }
@@ -244,10 +247,10 @@ mod tests {
 Node a (Fizz 0.1.0)
 ok           udp         all 2 other members answer
 failed       mtu         too large
-             seen none came
-             why  it hangs
-             fix  set it
-                  or let it
+             found  none came
+             impact it hangs
+             fix    set it
+                    or let it
 warning      mtu         and slow
 not checked  bpf         only root
 3 checks: 1 failed, 1 not checked, 1 ok";

@@ -121,10 +121,9 @@ fn problems(routes: &[HttpRoute], proxies: &[HttpProxy]) -> Vec<String> {
     for HttpProxy { node_name, listeners, error, .. } in proxies {
         let unbound =
             listeners.iter().filter(|listener| listener.state != HttpListenerState::Listening);
-        problems.extend(
-            unbound
-                .map(|listener| format!("the proxy of {node_name} leaves {}", listener.summary())),
-        );
+        problems.extend(unbound.map(|listener| {
+            format!("the proxy of {node_name} does not listen on {}", listener.summary())
+        }));
         problems.extend(
             error.iter().map(|error| format!("the proxy of {node_name} is not working: {error}")),
         );

@@ -27,7 +27,7 @@ pub fn check_images(project: &ProjectSpec, images: &BTreeMap<ServiceName, ImageI
                 Position::default(),
                 Path::default().key("images").key(service.as_str()),
                 format!(
-                    "leaves the project: `{image}` may be another project's image; push the service's image to \
+                    "reaches outside the project: `{image}` may be another project's image; push the service's image to \
                      a registry so that it has a digest, or ask for a grant with `--trusted`"
                 ),
             );

@@ -137,7 +137,7 @@ pub fn check_shared(project: &ProjectSpec, owners: &ResourceOwners) -> Problems 
             Position::default(),
             path,
             format!(
-                "leaves the project: {kind} `{name}` belongs to project `{owner}`; use another name, or ask \
+                "reaches outside the project: {kind} `{name}` belongs to project `{owner}`; use another name, or ask \
                  for a grant with `--trusted`"
             ),
         );
@@ -163,8 +163,9 @@ fn check_hosts(project: &ProjectSpec, owners: &ResourceOwners, problems: &mut Pr
                 }
                 Some(None) => continue,
             };
-            let message =
-                format!("leaves the project: {reason}, or ask for a grant with `--trusted`");
+            let message = format!(
+                "reaches outside the project: {reason}, or ask for a grant with `--trusted`"
+            );
             problems.error(Position::default(), path.index(index), message);
         }
     }

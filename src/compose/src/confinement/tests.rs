@@ -205,7 +205,7 @@ const REFUSED_RESOURCE_SETTINGS: &[(&str, &str, &str)] = &[
 fn assert_refused(text: &str, path: &str, message: &str) {
     let messages = check_file(text);
     let [line] = &messages[..] else { panic!("{text}\n{messages:#?}") };
-    assert!(line.starts_with(&format!("{path}: leaves the project: ")), "{text}\n{line}");
+    assert!(line.starts_with(&format!("{path}: reaches outside the project: ")), "{text}\n{line}");
     assert!(line.contains(message), "{text}\n{line}");
     assert!(line.ends_with("or ask for a grant with `--trusted`"), "{text}\n{line}");
 }
@@ -234,18 +234,24 @@ fn settings_beyond_the_project_are_refused() {
 fn a_crafted_model_is_refused() {
     let web = |service: Json| json!({"name": "shop", "services": {"web": service}});
     for (model, expected) in [
-        (json!({"name": "blog"}), "name: leaves the project: the model belongs to another project"),
+        (
+            json!({"name": "blog"}),
+            "name: reaches outside the project: the model belongs to another project",
+        ),
         (
             json!({"volumes": {"data": {"external": "false", "name": "blog_data"}}}),
-            "volumes.data.name: leaves the project",
+            "volumes.data.name: reaches outside the project",
         ),
         (json!({"include": ["/etc/a.yaml"]}), "include: is resolved by `fizz up`"),
         (web(json!({"extends": {"file": "/a"}})), "services.web.extends: is resolved by `fizz up`"),
         (web(json!({"env_file": ["/etc/a"]})), "services.web.env_file: is resolved by `fizz up`"),
         (web(json!({"label_file": "/etc/a"})), "services.web.label_file: is resolved by `fizz up`"),
-        (web(json!({"privileged": "true"})), "services.web.privileged: leaves the project"),
-        (web(json!({"runtime": false})), "services.web.runtime: leaves the project"),
-        (web(json!({"privileged": 1})), "services.web.privileged: leaves the project"),
+        (
+            web(json!({"privileged": "true"})),
+            "services.web.privileged: reaches outside the project",
+        ),
+        (web(json!({"runtime": false})), "services.web.runtime: reaches outside the project"),
+        (web(json!({"privileged": 1})), "services.web.privileged: reaches outside the project"),
         (web(json!({"volumes": ["/:/host"]})), "services.web.volumes[0]: uses short syntax"),
         (web(json!({"volumes": {"a": "/:/host"}})), "services.web.volumes.a: is an unknown key"),
         (web(json!({"networks": ["blog"]})), "services.web.networks: uses short syntax"),
@@ -531,8 +537,8 @@ fn a_resource_of_another_project_cannot_be_used_by_its_name() {
     let messages =
         problem_lines(&check_shared(&model("docker.io/library/shop_a-web", "a_default"), &owners));
     let expected = [
-        "networks.a_default: leaves the project: network `shop_a_default` belongs to project `shop_a`",
-        "services.web.image: leaves the project: image `shop_a-web:latest` belongs to project `shop_a`",
+        "networks.a_default: reaches outside the project: network `shop_a_default` belongs to project `shop_a`",
+        "services.web.image: reaches outside the project: image `shop_a-web:latest` belongs to project `shop_a`",
     ];
     assert_eq!(messages.len(), expected.len(), "{messages:#?}");
     for expected in expected {

@@ -40,8 +40,8 @@ impl Confinement {
         match self {
             Self::Confined => None,
             Self::ConfinedIf(allowed, reason) => (!allowed.permits(node, siblings, project))
-                .then(|| format!("leaves the project: {reason}; use {allowed}, {TRUSTED}")),
-            Self::Escapes(reason) => Some(format!("leaves the project: {reason}; remove it, {TRUSTED}")),
+                .then(|| format!("reaches outside the project: {reason}; use {allowed}, {TRUSTED}")),
+            Self::Escapes(reason) => Some(format!("reaches outside the project: {reason}; remove it, {TRUSTED}")),
             Self::ResolvedByClient => Some(
                 "is resolved by `fizz up`, so a canonical model can't contain it; send the output of `fizz config \
                  --format json`"

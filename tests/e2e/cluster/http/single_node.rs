@@ -100,7 +100,11 @@ fn a_node_alone_serves_sites_with_certificates() {
         pebble.curl("a", "http://www.site.test/", "") == "own\n200"
     });
     expect_page("www.site.test", "");
-    assert!(nodes.run_for_stderr("a", &["http", "ls"]).contains("leaves [::]:80 to own/proxy"));
+    assert!(
+        nodes
+            .run_for_stderr("a", &["http", "ls"])
+            .contains("does not listen on [::]:80: the port is published by own/proxy")
+    );
 
     nodes.run("a", &["-p", "site", "down"]);
     nodes.wait_until("the proxy has ended", || {

@@ -33,9 +33,9 @@ impl ClusterHandle {
         let state = self.state();
         let use_count = state.token_uses().get(&fields.id).copied().unwrap_or_default();
         if fields.uses != 0 && usize::from(fields.uses) <= use_count {
-            let uses = fields.uses;
+            let (uses, nodes) = (fields.uses, if fields.uses == 1 { "node" } else { "nodes" });
             return Err(format!(
-                "the token has already been used by {uses} node(s), which is its limit; get a new one with `fizz token \
+                "the token has already been used by {uses} {nodes}, which is its limit; get a new one with `fizz token \
                  create`"
             ));
         }
