@@ -6,6 +6,7 @@
 //! Fields with a fixed set of values are enums, which also accept values that a newer version adds. Times are
 //! milliseconds since the Unix epoch (`..._ms`), durations are milliseconds, and sizes are bytes.
 
+mod anonymous_volumes;
 mod backup;
 mod certificates;
 mod cluster;
@@ -43,6 +44,7 @@ mod volume_moves;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+pub use anonymous_volumes::{anonymous_mounts, is_anonymous_volume};
 pub use backup::{
     BACKUP_VERSION, Backup, BackupError, JsonText, MakeBackup, SavedCertificate, SavedData,
     SavedDataKind, SavedGrant, SavedNode, SavedProject, SavedRepository, SavedRevision,

@@ -240,6 +240,24 @@ fn a_replica_stays_with_its_anonymous_volume_unless_its_node_dies() {
 }
 
 #[test]
+fn up_warns_once_of_an_anonymous_volume_of_the_image_and_a_moved_volume_of_compose_stays_listed() {
+    let lab = Lab::start(2);
+    let add_volume = "docker commit -c 'VOLUME /cache' $(docker create busybox) busybox";
+    lab.nodes.shell("a", &format!("{add_volume} && docker save -o {}.tar busybox", lab.file.0));
+    lab.nodes.shell("b", &format!("docker load -i {0}.tar && rm {0}.tar", lab.file.0));
+    lab.write("db", "'data:/d'", "data: {}");
+    lab.create_compose_volume("a", "precious");
+    let warning = "the image of db keeps /cache in an anonymous volume";
+    lab.expect("b", "up -d", true, &[warning]);
+    let (is_success, output) = lab.try_run("b", "up -d --force-recreate");
+    assert!(is_success && !output.contains(warning), "{output}");
+
+    lab.expect("a", "volume mv shop_data b", true, &[]);
+    assert_eq!((lab.node_of_db(&["b"]), lab.content("b").as_str()), ("b", "precious"));
+    lab.wait_for_output("b", "volume ls", "shop_data.before-");
+}
+
+#[test]
 fn a_plan_says_what_happens_to_data() {
     let lab = Lab::start(1);
     lab.write("db", "'data:/d'", "data: {}");

@@ -10,6 +10,7 @@ use fizz_wire::{
 };
 
 use super::{
+    image_volumes,
     progress::{self, RolloutWait},
     readiness::{self, ConditionStatus, ServiceFilter, Snapshot},
     watch::{self, ProjectWatcher, read_snapshot},
@@ -26,6 +27,7 @@ use crate::{
     networking::ingress,
     output::Output,
     projects::actions::request_action,
+    projects::project::Project,
 };
 
 /// How long to wait for the last log lines of ended containers.
@@ -101,6 +103,7 @@ impl Foreground<'_> {
     /// Shows the progress of the start, and then prints the output.
     pub(crate) async fn run(
         &self,
+        project: &Project,
         watch: &mut ProjectWatcher<'_>,
         deployed: &Deployed,
         logs_since: WallTime,
@@ -124,6 +127,7 @@ impl Foreground<'_> {
         let snapshot = start_result?;
         let output = &self.invocation.output;
         progress::canary_hints(&snapshot, filter).iter().for_each(|hint| output.note(hint));
+        image_volumes::warn(self.invocation, project, &deployed.plan).await;
         ingress::warn_of_port_conflicts(self.invocation, &deployed.plan).await?;
         let route = Route::new(&["logs"])
             .with_param("project", self.project)

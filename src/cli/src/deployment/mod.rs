@@ -15,3 +15,4 @@ pub(crate) mod progress_tracker;
 pub(crate) mod readiness;
 pub(crate) mod up;
 pub(crate) mod watch;
+mod image_volumes;

@@ -11,6 +11,7 @@ use super::{
     backup_targets,
     deploy::{self, DeployFlags},
     foreground::{self, Foreground},
+    image_volumes,
     progress::{self, RolloutWait},
     readiness::{self, ServiceFilter, Snapshot},
     watch::ProjectWatcher,
@@ -142,6 +143,7 @@ pub(crate) async fn up(invocation: &Invocation, mut args: UpArgs) -> Result<(), 
                 .iter()
                 .for_each(|text| invocation.output.note(text));
         }
+        image_volumes::warn(invocation, &project, &deployed.plan).await;
         backup_targets::check(invocation, &project).await;
         return ingress::warn_of_port_conflicts(invocation, &deployed.plan).await;
     }
@@ -162,7 +164,7 @@ pub(crate) async fn up(invocation: &Invocation, mut args: UpArgs) -> Result<(), 
             project: project.name.clone(),
         },
     };
-    let run = foreground.run(&mut watch, &deployed, start_time, &filter, &rollout_wait);
+    let run = foreground.run(&project, &mut watch, &deployed, start_time, &filter, &rollout_wait);
     backup_targets::check_during(invocation, &project, run).await
 }
 

@@ -3,7 +3,6 @@
 //! Calls are idempotent: starting a running container, stopping a stopped one and removing a missing one succeed. Every
 //! stream ends when its receiver is dropped.
 
-mod anonymous_volumes;
 mod compose;
 mod container;
 mod error;
@@ -13,7 +12,6 @@ mod sandbox;
 mod session;
 pub mod loopback_registry;
 
-pub use anonymous_volumes::{anonymous_mounts, is_anonymous_volume};
 pub use compose::{ComposeChange, ComposeContainer, ComposeMount, ComposeMountKind};
 pub(super) use container::container_from_labels;
 pub use container::{
@@ -21,6 +19,7 @@ pub use container::{
     RuntimeEvent, RuntimeEventKind,
 };
 pub use error::{Reply, RuntimeError};
+pub use fizz_wire::{anonymous_mounts, is_anonymous_volume};
 pub use image::{BuildRequest, Credentials, ImageInfo, Progress};
 pub use sandbox::{PauseContainer, Sandbox, SandboxRequest};
 pub use session::{

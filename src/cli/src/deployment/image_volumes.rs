@@ -1,0 +1,59 @@
+//! After `fizz up` in a cluster: warns about the anonymous volumes that new services get from `VOLUME` in their images.
+//! The plan can't list them, as it is made before the images are pulled or built.
+
+use std::path::Path;
+
+use fizz_wire::{Cluster, Plan, PlannedAction, anonymous_mounts};
+use serde_json::Value;
+
+use super::watch::read_snapshot;
+use crate::{client::Route, error::CliError, invocation::Invocation, projects::project::Project};
+
+/// Prints the warnings. The project is deployed already, so a failure is only a warning, too.
+pub(crate) async fn warn(invocation: &Invocation, project: &Project, plan: &Plan) {
+    if let Err(error) = warn_of_each(invocation, project, plan).await {
+        invocation
+            .output
+            .warn(&format!("the images were not checked for anonymous volumes: {error}"));
+    }
+}
+
+async fn warn_of_each(
+    invocation: &Invocation,
+    project: &Project,
+    plan: &Plan,
+) -> Result<(), CliError> {
+    let client = &invocation.client;
+    let created = plan.services.iter().filter(|service| service.action == PlannedAction::Create);
+    let specs: Vec<_> = created
+        .filter_map(|service| project.service(&service.service).ok())
+        .filter(|spec| !spec.deploy.mode.is_job() && spec.x_fizz.cron.is_none())
+        .collect();
+    if specs.is_empty() || client.get::<Cluster>(&Route::new(&["cluster"])).await?.id.is_none() {
+        return Ok(());
+    }
+    let containers = read_snapshot(invocation, &project.name).await?.containers;
+    for spec in specs {
+        let replica = containers.iter().find(|container| {
+            container.service == spec.name.as_str() && container.state.is_up() && !container.one_off
+        });
+        let Some(replica) = replica else { continue };
+        let inspection: Value =
+            client.get(&Route::new(&["containers", &replica.id, "inspect"])).await?;
+        for target in anonymous_mounts(&inspection).keys() {
+            let is_in_file = spec
+                .container
+                .mounts
+                .iter()
+                .any(|mount| Path::new(&mount.target) == Path::new(target));
+            if !is_in_file && !spec.x_fizz.is_disposable(target) {
+                invocation.output.warn(&format!(
+                    "the image of {} keeps {target} in an anonymous volume, and the service starts without that data \
+                     if its node dies; mount a named volume there, or mark the service with `x-fizz.disposable`",
+                    spec.name
+                ));
+            }
+        }
+    }
+    Ok(())
+}
