@@ -9,7 +9,10 @@ use std::{
 
 use fizz_cluster::{
     gossip::{Epoch, Fetched, Key, Keyring},
-    state::{Availability, Change, ClusterState, EncodingVersion, NodeRecord, WriterId},
+    state::{
+        Availability, Change, ClusterState, DataFinding, DataIdentity, EncodingVersion, NodeRecord,
+        WriterId,
+    },
     swim::Config,
 };
 use fizz_model::{
@@ -20,8 +23,8 @@ use fizz_testing::{MILLI, Partitions, Queue, SECOND};
 use serde_json::{Value, json};
 
 use crate::{
-    ClusterConfig, DeployRequest, Effect, Event, Fetch, HealthCheckResult, Node, NodeInventory,
-    NodeView, Now, Request, RequestId, tests::runtime,
+    ClusterConfig, DataReport, DeployRequest, Effect, Event, Fetch, HealthCheckResult, Node,
+    NodeInventory, NodeView, Now, Request, RequestId, tests::runtime,
 };
 
 /// The latency of a datagram, in milliseconds.
@@ -215,6 +218,17 @@ impl Cluster {
     /// Sets the local resources of a machine.
     pub(super) fn set_resources(&mut self, index: usize, resources: NodeInventory) {
         self.handle_event(index, Event::NodeInventory(resources));
+    }
+
+    /// Reports that a recorded path of a machine has content.
+    pub(super) fn fill_path(&mut self, index: usize, path: &str) {
+        let since = self.view(index).state.data(path, self.machines[index].id).unwrap().since;
+        let finding = DataFinding::Filled(DataIdentity::MountPoint("/".to_owned()));
+        let findings = [(path.to_owned(), (since, finding))].into();
+        self.handle_event(
+            index,
+            Event::DataReported(Box::new(DataReport { findings, survey: None })),
+        );
     }
 
     /// Sets a label of a machine. It takes effect with the next start of its daemon.

@@ -1,5 +1,6 @@
 //! Services that can run only on one node, because only this node has their data or their locally built image.
 
+use fizz_cluster::state::EncodingVersion;
 use fizz_model::ImageId;
 use fizz_scheduler::TakenPortOrName;
 use serde_json::{Value, json};
@@ -89,6 +90,28 @@ fn a_new_volume_is_created_where_it_is_deployed_and_its_service_stays_with_it() 
         cluster.boot(node);
         cluster.advance(20_000);
         assert_eq!(cluster.running(), [node]);
+    }
+}
+
+#[test]
+fn a_removed_node_keeps_its_name_only_while_a_service_waits_for_its_data() {
+    for has_content in [true, false] {
+        let mut cluster = Cluster::new(3);
+        (0..3).for_each(|node| cluster.upgrade(node, EncodingVersion::NEWEST));
+        cluster.advance(20_000);
+        cluster.up(1, db(json!({})));
+        cluster.advance(6_000);
+        if has_content {
+            cluster.fill_path(1, "/srv/shop/db");
+            cluster.advance(2_000);
+        }
+        cluster.power_off(1);
+        cluster.advance(30_000);
+        cluster.remove_node(0, 1);
+        cluster.advance(120_000);
+        let is_named = cluster.node_names().contains(&"n1".to_owned());
+        let is_missed = cluster.stuck_reasons(0).contains("/srv/shop/db is stored on n1, which");
+        assert_eq!((is_named, is_missed), (has_content, has_content), "{}", cluster.describe());
     }
 }
 
