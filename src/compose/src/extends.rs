@@ -177,7 +177,7 @@ impl ExtendsResolver<'_, '_> {
         }
         let Some(remaining) = self.budget.checked_sub(count_values(base)) else {
             let message = format!(
-                "extended services contain more than {INHERITED_VALUES_MAX} values; extend smaller ones"
+                "services inherit more than {INHERITED_VALUES_MAX} values through `extends`; use smaller base services"
             );
             self.reader.error(reference.position, tree_path, message);
             return None;

@@ -107,7 +107,7 @@ fn duplicate_machine_id<'a>(
     let names = join_names(&names);
     let finding = Finding::warning(format!("this machine has the same machine-id as {names}"))
         .seen(format!("/etc/machine-id is identical here and on {names}, which happens when a disk is cloned"))
-        .why("DHCP may give both the same address, and their logs and leases get mixed up")
+        .why("DHCP may give the two machines the same address, and their logs may be mixed up")
         .fix("on the copy, run `rm -f /etc/machine-id /var/lib/dbus/machine-id && systemd-machine-id-setup` and reboot")
         .fix("ignore this if the nodes share a file system on purpose, as in `fizz lab`");
     Some(finding)

@@ -197,7 +197,7 @@ fn copies_outlive_the_builder_and_a_replica_waits_for_the_only_holder() {
     up.wait().unwrap();
     nodes.wait_until("the replica names the node that it waits for", || {
         let containers = nodes.run("c", &["-f", &shop.file(), "ps", "--all", "-o", "json"]);
-        containers.contains("which can only be on offline or failing nodes: a;")
+        containers.contains("the only nodes that may have it are offline or failing: a;")
     });
     nodes.lab("start", &["a"]);
     shop.run(&nodes, "c", &["up", "--no-build", "--wait"]);

@@ -199,7 +199,10 @@ fn shares_are_sealed_to_people_and_foreign_and_replaced_ones_are_named() {
     let people: Vec<_> = (0..5).map(|_| age_identity()).collect();
     let mut args = vec!["secret", "shares"];
     args.extend(people.iter().flat_map(|(_, recipient)| ["-r", recipient]));
-    assert_eq!(nodes.expect_error("a", &args[..10]), "got 4 recipients for 5 shares");
+    assert_eq!(
+        nodes.expect_error("a", &args[..10]),
+        "pass one recipient for each of the 5 key shares, not 4"
+    );
     let output = nodes.run("a", &args);
     assert!(!output.contains("fizz-share-"), "{output}");
     let sealed: Vec<&str> =

@@ -118,13 +118,13 @@ fn config_warns_if_its_output_file_is_named_like_a_format() {
     let output = stack
         .fizz(&["config", "-o", "json"])
         .expect_success()
-        .stderr_contains(&["./json was written", "`fizz config --format json`"]);
+        .stderr_contains(&["wrote the file ./json", "`fizz config --format json`"]);
     assert_eq!(output.stdout, "");
     assert!(fs::read_to_string(stack.folder.join("json")).unwrap().contains("image: busybox"));
     for args in [&["config", "-o", "model.yaml"][..], &["config", "--format", "json", "-o", "json"]]
     {
         let output = stack.fizz(args).expect_success();
-        assert!(!output.stderr.contains("was written"), "{args:?}: {}", output.stderr);
+        assert!(!output.stderr.contains("wrote the file"), "{args:?}: {}", output.stderr);
     }
 }
 

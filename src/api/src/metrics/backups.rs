@@ -37,7 +37,8 @@ pub struct BackupSample<'a> {
 impl BackupMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
         let name = "volume_backup_last_success_timestamp";
-        let help = "When this node's last successful backup of a volume ended; 0 before the first";
+        let help =
+            "The end time of this node's last successful backup of a volume, or 0 if there is none";
         registry.register_with_unit(name, help, Unit::Seconds, self.last_success.clone());
         let help = "Whether this node's last backup of a volume failed";
         registry.register("volume_backup_failed", help, self.failed.clone());

@@ -126,7 +126,7 @@ impl ClusterMetrics {
         registry.register("illness", help, self.local_health_score.clone());
         let help = "How far this node's clock is ahead of the other members' clocks";
         registry.register_with_unit("clock_error", help, Unit::Seconds, self.clock_error.clone());
-        let help = "The number of the newest cluster key that this node has";
+        let help = "The version number of the newest cluster key on this node";
         registry.register("key_epoch", help, self.key_epoch.clone());
         let help = "Time since another member was last seen with the same state as this node";
         registry.register_with_unit(

@@ -96,7 +96,8 @@ impl HttpMetrics {
         registry.register("http_retries", help, self.retries.clone());
         let help = "Duration of a route's HTTP requests";
         registry.register("http_request_duration_seconds", help, self.durations.clone());
-        let help = "When a certificate used by routes expires; 0 if it has not been issued yet";
+        let help =
+            "The expiry time of a certificate that routes use, or 0 if it has not been issued yet";
         registry.register(
             "certificate_expiry_timestamp_seconds",
             help,

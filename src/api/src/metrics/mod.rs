@@ -189,7 +189,7 @@ impl Metrics {
         registry.register("runtime_up", help, self.runtime_up.clone());
         registry.register("containers", "Containers by state", self.containers.clone());
         registry.register("deployments", "Deployments", self.deployments.clone());
-        let help = "Services, by whether they have converged";
+        let help = "The number of services that have, and have not, reached their desired state";
         registry.register("services", help, self.services.clone());
         registry.register("nodes", "Known nodes", self.nodes.clone());
         let help = "Requests to the API by route, method and status";

@@ -70,7 +70,8 @@ pub(super) fn apply_faults(paths: &LabPaths, faults: &Faults) -> Result<(), CliE
     };
     let nft = find_program("nft").ok_or_else(|| {
         CliError::Failed(
-            "the switch needs `nft` to drop packets; install the package nftables".to_owned(),
+            "the lab's virtual network needs `nft` to drop packets; install the package nftables"
+                .to_owned(),
         )
     })?;
     let rules = nft_rules(faults);

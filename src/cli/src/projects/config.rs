@@ -111,7 +111,7 @@ pub(crate) fn config(invocation: &Invocation, args: &ConfigArgs) -> Result<(), C
             // Commands that print lists use `-o` for the format.
             if args.format.is_none() && Format::from_str(path, false).is_ok() {
                 invocation.output.warn(&format!(
-                    "-o sets the output file, as in `docker compose`, so ./{path} was written; to set the format, use \
+                    "wrote the file ./{path}, because -o names the output file; if you meant the format, use \
                      `fizz config --format {path}`"
                 ));
             }

@@ -99,7 +99,11 @@ impl Contexts {
                 }
             }
             Some((Value::Scalar(_) | Value::List(_), position)) => {
-                problems.error(position, path, "expected a mapping; write a name for each daemon");
+                problems.error(
+                    position,
+                    path,
+                    "expected a mapping; add one `NAME: settings` entry for each context",
+                );
             }
         }
         let Some(current) = self.root.get("current").map(|entry| &entry.node) else { return };
@@ -426,7 +430,9 @@ mod tests {
             assert!(message.contains(expected), "no `{expected}` in\n{message}");
         }
         assert!(problems("- a").contains("contexts.yaml:1:1: expected a mapping"));
-        assert!(problems("contexts: [a]").contains("write a name for each daemon"));
+        assert!(
+            problems("contexts: [a]").contains("add one `NAME: settings` entry for each context")
+        );
         assert!(problems("contexts: [a").contains("not valid YAML"));
     }
 

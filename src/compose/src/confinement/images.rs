@@ -28,7 +28,7 @@ pub fn check_images(project: &ProjectSpec, images: &BTreeMap<ServiceName, ImageI
                 Path::default().key("images").key(service.as_str()),
                 format!(
                     "reaches outside the project: `{image}` may be another project's image; push the service's image to \
-                     a registry so that it has a digest, or ask for a grant with `--trusted`"
+                     a registry so that it has a digest, or ask for an access token that was created with `--trusted`"
                 ),
             );
         }

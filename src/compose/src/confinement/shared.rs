@@ -137,8 +137,8 @@ pub fn check_shared(project: &ProjectSpec, owners: &ResourceOwners) -> Problems 
             Position::default(),
             path,
             format!(
-                "reaches outside the project: {kind} `{name}` belongs to project `{owner}`; use another name, or ask \
-                 for a grant with `--trusted`"
+                "reaches outside the project: {kind} `{name}` belongs to project `{owner}`; use another name, or \
+                 ask for an access token that was created with `--trusted`"
             ),
         );
     }
@@ -164,7 +164,7 @@ fn check_hosts(project: &ProjectSpec, owners: &ResourceOwners, problems: &mut Pr
                 Some(None) => continue,
             };
             let message = format!(
-                "reaches outside the project: {reason}, or ask for a grant with `--trusted`"
+                "reaches outside the project: {reason}, or ask for an access token that was created with `--trusted`"
             );
             problems.error(Position::default(), path.index(index), message);
         }

@@ -207,7 +207,10 @@ fn assert_refused(text: &str, path: &str, message: &str) {
     let [line] = &messages[..] else { panic!("{text}\n{messages:#?}") };
     assert!(line.starts_with(&format!("{path}: reaches outside the project: ")), "{text}\n{line}");
     assert!(line.contains(message), "{text}\n{line}");
-    assert!(line.ends_with("or ask for a grant with `--trusted`"), "{text}\n{line}");
+    assert!(
+        line.ends_with("or ask for an access token that was created with `--trusted`"),
+        "{text}\n{line}"
+    );
 }
 
 #[test]

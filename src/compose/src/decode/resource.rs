@@ -91,7 +91,8 @@ pub(super) fn config(cursor: &Cursor<'_>, project: &ProjectName, key: &str) -> C
     let content = bytes.or(text);
     if content.is_none() && !is_external(cursor) {
         cursor.error(
-            "has no content; `file` and `environment` are read where `fizz up` runs, and sent as `content`",
+            "has no content; the daemon can't read `file` or `environment`, so send the value in `content`, as \
+             `fizz up` does",
         );
     }
     ConfigSpec { name: name(cursor, project, key), content, labels: cursor.key("labels").pairs() }

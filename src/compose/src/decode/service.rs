@@ -50,7 +50,7 @@ pub(super) fn decode(
         let x_fizz_cursor = cursor.key("x-fizz");
         let cron = x_fizz_cursor.key("cron");
         if !matches!(deploy.mode, DeployMode::ReplicatedJob(0 | 1)) {
-            cron.error("runs one container per scheduled time; remove the service's `deploy.mode` and replicas");
+            cron.error("a scheduled job starts one container for each run; remove `deploy.mode` and `deploy.replicas`");
         }
         if container_name.is_some() {
             cron.error("keeps recent runs, which cannot share a name; remove `container_name`");

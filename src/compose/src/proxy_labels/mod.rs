@@ -139,7 +139,9 @@ fn is_project_proxy(service: Service<'_>) -> bool {
 fn drop_unroutable(services: &[Service<'_>], findings: &mut Findings<'_>) {
     let reason = |service: &Service<'_>| match service.takes_derived_routes() {
         true => values::unroutable_reason(service.node),
-        false => Some("it routes to a service that has `x-fizz.http` or no active profile"),
+        false => Some(
+            "its target service has its own routes in `x-fizz.http`, or is not in an active profile",
+        ),
     };
     let reasons: BTreeMap<&str, &str> =
         services.iter().filter_map(|service| Some((service.name, reason(service)?))).collect();

@@ -11,7 +11,7 @@ use super::allowed::AllowedValues;
 use crate::tree::{Map, Node, Value};
 
 /// The end of each message: the alternative to another value.
-const TRUSTED: &str = "or ask for a grant with `--trusted`";
+const TRUSTED: &str = "or ask for an access token that was created with `--trusted`";
 
 /// Whether the values of a key stay inside their project. Keys below it have their own rules, which apply, too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

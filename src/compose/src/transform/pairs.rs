@@ -75,8 +75,9 @@ pub(super) fn expand_ssh_keys(
     to_map(node);
     for (id, entry) in node.as_map().into_iter().flatten() {
         if entry.node.value == Value::Null && id != "default" {
-            let message =
-                format!("the key {id:?} needs a path; write {id}=PATH, or default for the agent");
+            let message = format!(
+                "the key {id:?} needs a path; write {id}=PATH, or write `default` to use the SSH agent"
+            );
             transformer.error(&entry.node, &path.key(id), message);
         }
     }

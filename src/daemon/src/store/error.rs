@@ -43,7 +43,7 @@ pub enum StoreError {
     },
     /// A row that this version cannot read or write.
     #[error(
-        "{} has a row that can't be used: {why}. It was left unchanged and no container was touched. If upgrading fizz \
+        "{} contains an invalid record: {why}. It was left unchanged and no container was touched. If upgrading fizz \
          doesn't help, restore it from a backup, or move it elsewhere and restart fizz",
         path.display()
     )]

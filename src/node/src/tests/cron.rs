@@ -187,7 +187,7 @@ fn a_schedule_scaled_to_zero_is_suspended_and_several_replicas_are_refused() {
     replicated["deploy"] = json!({"replicas": 2});
     let refused = harness.deploy(json!({"job": replicated}), |_| ());
     assert!(
-        matches!(refused, Err(Refusal::Invalid(problems)) if problems[0].contains("runs one container per scheduled time"))
+        matches!(refused, Err(Refusal::Invalid(problems)) if problems[0].contains("starts one container for each run"))
     );
 }
 

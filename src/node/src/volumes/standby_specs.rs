@@ -24,7 +24,8 @@ pub(crate) fn standby_copy_errors(store: &Store, project: &ProjectSpec) -> Vec<F
             "its data is not stored on a node, so no node can keep a standby copy".to_owned()
         } else {
             let service = users.find(|service| !matches!(service.deploy.mode, DeployMode::Replicated(0 | 1) | DeployMode::ReplicatedJob(_)))?;
-            format!("`{}` mounts it and has several replicas, each of which may have its own volume; use one replica", service.name)
+            format!("service `{}` has several replicas, and each may get a separate copy of this volume; use one \
+             replica", service.name)
         };
         Some(FieldError::new(&["volumes", key, "x-fizz", "standby"], message))
     });

@@ -136,7 +136,9 @@ async fn connect(
     )
     .await;
     result.unwrap_or_else(|_| {
-        Err(CallError::Unavailable("no response to the stream request".to_owned()))
+        Err(CallError::Unavailable(
+            "the runtime did not respond to the request to attach".to_owned(),
+        ))
     })
 }
 

@@ -49,7 +49,7 @@ fn fetch_failure(view: &NodeView, digest: BlobDigest, error: &RegistryError) -> 
         format!("no node has image {image}; {remedy}")
     } else {
         format!(
-            "waiting for image {image}, which can only be on offline or failing nodes: {}; {remedy}",
+            "waiting for image {image}; the only nodes that may have it are offline or failing: {}; {remedy}",
             unavailable.join(", ")
         )
     };

@@ -59,7 +59,9 @@ impl ClusterHandle {
         let conflict = |error: &dyn std::fmt::Display| Refusal::Conflict(error.to_string());
         if !recipients.is_empty() && recipients.len() != usize::from(SHARES) {
             let number = recipients.len();
-            return Err(conflict(&format!("got {number} recipients for {SHARES} shares")));
+            return Err(conflict(&format!(
+                "pass one recipient for each of the {SHARES} key shares, not {number}"
+            )));
         }
         let key = random_key();
         let lock = self.change_lock(key.clone(), true).await?;
