@@ -199,15 +199,8 @@ async fn request_body(
     request: Request<Body>,
 ) -> Result<StreamingBody, String> {
     let stream = member::dial(app, node).await?;
-    let (response, connection) =
-        member::exchange(stream, request, member::member_lost(app, node), None).await?;
-    let (head, body) = response.into_parts();
-    let body = connection.with_body(body);
-    if head.status.is_success() {
-        Ok(body)
-    } else {
-        Err(member::problem_detail(head.status, body).await)
-    }
+    let response = member::exchange(stream, request, member::member_lost(app, node), None).await?;
+    member::successful_body(response).await
 }
 
 /// Sends a `POST` request to a member, and reads its response.
@@ -228,9 +221,9 @@ pub(super) async fn post_to_member<A: DeserializeOwned>(
     let response = async {
         let stream = member::dial(app, node).await?;
         let member_lost = member::member_lost(app, node);
-        let (response, connection) = member::exchange(stream, request, member_lost, None).await?;
+        let response = member::exchange(stream, request, member_lost, None).await?;
         let (head, body) = response.into_parts();
-        let body = http_body_util::Limited::new(connection.with_body(body), LIST_BYTES_MAX);
+        let body = http_body_util::Limited::new(body, LIST_BYTES_MAX);
         let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
         Ok((head.status, body))
     };

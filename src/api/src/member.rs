@@ -4,7 +4,6 @@
 //! dropped. So when a client disconnects, the requests to other members on its behalf end, too.
 
 use std::{
-    future::poll_fn,
     io,
     pin::Pin,
     task::{Context, Poll},
@@ -13,7 +12,10 @@ use std::{
 
 use axum::body::Body;
 use bytes::Bytes;
-use fizz_io::early_response::ClientStream;
+use fizz_io::{
+    early_response::ClientStream,
+    http_client::{self, ResponseBody},
+};
 use fizz_model::{NodeId, NodeState};
 use fizz_node::NodeView;
 use fizz_wire as wire;
@@ -21,11 +23,9 @@ use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
 use hyper::{
     Request, Response,
-    body::{Body as HttpBody, Frame, Incoming, SizeHint},
-    client::conn::http1::{self, SendRequest},
+    body::{Body as HttpBody, Frame, SizeHint},
     header,
 };
-use hyper_util::rt::TokioIo;
 use tokio::time::timeout;
 
 use super::{
@@ -45,22 +45,11 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// A future that resolves with the reason once a member can no longer be expected to respond.
 pub(super) type MemberLost = BoxFuture<'static, String>;
 
-/// The future that reads and writes a connection.
-type Driver = BoxFuture<'static, ()>;
-
-/// A connection to another member, for one request.
-pub(super) struct Connection {
-    driver: Option<Driver>,
-    member_lost: MemberLost,
-    // Dropping the sender would close the connection.
-    _sender: SendRequest<Body>,
-    _permit: Option<StreamPermit>,
-}
-
-/// The body of a response, which is read as it arrives.
+/// The body of a member's response, which is read as it arrives. It owns the connection.
 pub(super) struct StreamingBody {
-    body: Incoming,
-    connection: Connection,
+    body: ResponseBody,
+    member_lost: MemberLost,
+    _permit: Option<StreamPermit>,
 }
 
 /// Opens a stream to another member.
@@ -112,58 +101,34 @@ fn loss_reason(view: &NodeView, node: NodeId) -> Option<String> {
 pub(super) async fn exchange(
     stream: MemberStream,
     request: Request<Body>,
-    member_lost: MemberLost,
+    mut member_lost: MemberLost,
     permit: Option<StreamPermit>,
-) -> Result<(Response<Incoming>, Connection), String> {
-    let io = TokioIo::new(ClientStream::new(stream));
-    let (mut sender, driver) = http1::handshake(io).await.map_err(|error| error.to_string())?;
-    let driver: Driver = Box::pin(async move {
-        // The futures that use the connection report its failure.
-        if let Err(error) = driver.with_upgrades().await {
-            tracing::debug!(%error, "a connection to another member failed");
-        }
-    });
-    let mut response = Box::pin(sender.send_request(request));
-    let (mut driver, mut member_lost) = (Some(driver), member_lost);
-    let head = poll_fn(|cx| {
-        drive(&mut driver, cx);
-        if let Poll::Ready(response) = response.as_mut().poll(cx) {
-            return Poll::Ready(response.map_err(|error| error.to_string()));
-        }
-        member_lost.as_mut().poll(cx).map(Err)
-    })
-    .await?;
-    drop(response);
-    Ok((head, Connection { driver, member_lost, _sender: sender, _permit: permit }))
+) -> Result<Response<StreamingBody>, String> {
+    let response = http_client::send(ClientStream::new(stream), request);
+    let response = unless_lost(response, &mut member_lost).await?;
+    let response = response.map_err(|error| error.to_string())?;
+    Ok(response.map(|body| StreamingBody { body, member_lost, _permit: permit }))
 }
 
-/// Polls a connection until it is closed.
-fn drive(driver: &mut Option<Driver>, cx: &mut Context<'_>) {
-    if driver.as_mut().is_some_and(|driver| driver.as_mut().poll(cx).is_ready()) {
-        *driver = None;
+/// Waits for a future. Fails if the member is lost first.
+async fn unless_lost<T>(
+    future: impl Future<Output = T>,
+    member_lost: &mut MemberLost,
+) -> Result<T, String> {
+    tokio::select! {
+        biased;
+        output = future => Ok(output),
+        why = member_lost => Err(why),
     }
 }
 
-impl Connection {
+impl StreamingBody {
     /// Waits for a future that depends on the connection. Fails if the member is lost.
     pub(super) async fn wait_for<T>(
         &mut self,
         future: impl Future<Output = T>,
     ) -> Result<T, String> {
-        let mut future = std::pin::pin!(future);
-        poll_fn(|cx| {
-            drive(&mut self.driver, cx);
-            match future.as_mut().poll(cx) {
-                Poll::Ready(output) => Poll::Ready(Ok(output)),
-                Poll::Pending => self.member_lost.as_mut().poll(cx).map(Err),
-            }
-        })
-        .await
-    }
-
-    /// The body of the connection's response.
-    pub(super) fn with_body(self, body: Incoming) -> StreamingBody {
-        StreamingBody { body, connection: self }
+        unless_lost(self.body.drive(future), &mut self.member_lost).await
     }
 }
 
@@ -175,16 +140,11 @@ impl HttpBody for StreamingBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, io::Error>>> {
-        let this = &mut *self;
-        drive(&mut this.connection.driver, cx);
-        match Pin::new(&mut this.body).poll_frame(cx) {
+        match Pin::new(&mut self.body).poll_frame(cx) {
             Poll::Ready(frame) => Poll::Ready(frame.map(|frame| frame.map_err(io::Error::other))),
-            Poll::Pending => this
-                .connection
-                .member_lost
-                .as_mut()
-                .poll(cx)
-                .map(|why| Some(Err(io::Error::other(why)))),
+            Poll::Pending => {
+                self.member_lost.as_mut().poll(cx).map(|why| Some(Err(io::Error::other(why))))
+            }
         }
     }
 
@@ -204,12 +164,24 @@ pub(super) fn empty_request(method: &str, path: &str) -> Result<Request<Body>, S
     request.map_err(|error| error.to_string())
 }
 
-/// The reason in a response that reports a problem.
-pub(super) async fn problem_detail(status: hyper::StatusCode, body: StreamingBody) -> String {
+/// The body of a successful response. The error is the reason in a response that reports a problem.
+pub(super) async fn successful_body(
+    response: Response<StreamingBody>,
+) -> Result<StreamingBody, String> {
+    let (status, body) = (response.status(), response.into_body());
+    if status.is_success() {
+        return Ok(body);
+    }
     let body = http_body_util::Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
     let body = body.map(|body| body.to_bytes()).unwrap_or_default();
     let problem: Option<wire::Problem> = serde_json::from_slice(&body).ok();
-    problem.map_or_else(|| status.to_string(), |problem| problem.detail)
+    Err(problem.map_or_else(|| status.to_string(), |problem| problem.detail))
+}
+
+/// Sends a request without a body, and returns the body of a successful response.
+async fn request(stream: MemberStream, method: &str, path: &str) -> Result<StreamingBody, String> {
+    let never: MemberLost = Box::pin(std::future::pending());
+    successful_body(exchange(stream, empty_request(method, path)?, never, None).await?).await
 }
 
 /// Requests a JSON document from another member.
@@ -217,13 +189,7 @@ pub async fn get_from_member<T: serde::de::DeserializeOwned>(
     stream: MemberStream,
     path: &str,
 ) -> Result<T, String> {
-    let never: MemberLost = Box::pin(std::future::pending());
-    let (response, connection) = exchange(stream, empty_request("GET", path)?, never, None).await?;
-    let status = response.status();
-    let body = connection.with_body(response.into_body());
-    if !status.is_success() {
-        return Err(problem_detail(status, body).await);
-    }
+    let body = request(stream, "GET", path).await?;
     let body = http_body_util::Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
     let body = body.map_err(|error| error.to_string())?.to_bytes();
     serde_json::from_slice(&body).map_err(|why| format!("invalid response: {why}"))
@@ -231,10 +197,5 @@ pub async fn get_from_member<T: serde::de::DeserializeOwned>(
 
 /// Sends a request without a body to another member. The response's body is ignored if the request succeeds.
 pub async fn request_member(stream: MemberStream, method: &str, path: &str) -> Result<(), String> {
-    let never: MemberLost = Box::pin(std::future::pending());
-    let (response, connection) =
-        exchange(stream, empty_request(method, path)?, never, None).await?;
-    let status = response.status();
-    let body = connection.with_body(response.into_body());
-    if status.is_success() { Ok(()) } else { Err(problem_detail(status, body).await) }
+    request(stream, method, path).await.map(drop)
 }

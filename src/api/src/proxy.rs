@@ -26,7 +26,7 @@ use super::{
     awaited_writes,
     connection::{AfterResponse, Peer},
     lookup,
-    member::{self, Connection},
+    member::{self, StreamingBody},
     problem::{ApiError, ApiResult},
     responder::Responder,
 };
@@ -132,14 +132,13 @@ async fn forward(
     let request = request.map_err(|why| ApiError::Internal(why.to_string()))?;
     let stream = member::dial(app, node).await.map_err(unreachable)?;
     let node_lost = member::member_lost(app, node);
-    let (mut response, connection) =
+    let mut response =
         member::exchange(stream, request, node_lost, Some(permit)).await.map_err(unreachable)?;
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         let node_upgrade = hyper::upgrade::on(&mut response);
         let (Some(client_upgrade), Some(after_response)) = (client_upgrade, after_response) else {
             return Err(ApiError::NeedsUpgrade);
         };
-        after_response.set(Box::pin(relay(connection, client_upgrade, node_upgrade)));
         let mut switching = Response::new(Body::empty());
         *switching.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
         let upgrade = HeaderValue::from_static("Upgrade");
@@ -147,6 +146,7 @@ async fn forward(
         if let Some(protocol) = response.headers().get(header::UPGRADE) {
             switching.headers_mut().insert(header::UPGRADE, protocol.clone());
         }
+        after_response.set(Box::pin(relay(response.into_body(), client_upgrade, node_upgrade)));
         return Ok(switching);
     }
     let (mut head, body) = response.into_parts();
@@ -154,7 +154,7 @@ async fn forward(
     head.headers = forwarded_headers(&head.headers);
     head.headers.remove(wire::header::AFTER);
     head.extensions.clear();
-    Ok(Response::from_parts(head, Body::new(connection.with_body(body))))
+    Ok(Response::from_parts(head, Body::new(body)))
 }
 
 /// Builds the request to the other node.
@@ -195,7 +195,7 @@ fn forwarded_headers(headers: &HeaderMap) -> HeaderMap {
 }
 
 /// Copies a session's bytes in both directions until both sides have closed, or the other node is lost.
-async fn relay(mut connection: Connection, client: OnUpgrade, node: OnUpgrade) {
+async fn relay(mut connection: StreamingBody, client: OnUpgrade, node: OnUpgrade) {
     let upgrades = async { tokio::join!(client, node) };
     let (client, node) = match timeout(UPGRADE_TIMEOUT, connection.wait_for(upgrades)).await {
         Ok(Ok((Ok(client), Ok(node)))) => (client, node),

@@ -2,3 +2,5 @@
 
 pub mod credential_helper;
 pub mod early_response;
+pub mod http_client;
+pub mod tls;

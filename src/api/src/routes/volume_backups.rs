@@ -194,11 +194,10 @@ async fn forward(
     let permit = app.stream_permit()?;
     let stream = member::dial(app, node).await.map_err(unreachable)?;
     let exchange = member::exchange(stream, request, member::member_lost(app, node), Some(permit));
-    let (response, connection) = exchange.await.map_err(unreachable)?;
-    let (mut head, body) = response.into_parts();
+    let (mut head, body) = exchange.await.map_err(unreachable)?.into_parts();
     head.headers.remove(header::CONNECTION);
     head.extensions.clear();
-    Ok(Response::from_parts(head, Body::new(connection.with_body(body))))
+    Ok(Response::from_parts(head, Body::new(body)))
 }
 
 fn parse_source(text: &str) -> ApiResult<BackupSource> {

@@ -7,25 +7,20 @@ use std::{
 };
 
 use bytes::Bytes;
+use fizz_io::{http_client, tls};
 use fizz_model::with_causes;
 use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Limited};
 use hyper::{
     Request,
-    client::conn::http1,
     header::{HOST, RETRY_AFTER},
     http::uri::Scheme,
 };
-use hyper_util::rt::TokioIo;
 use instant_acme::{BodyWrapper, BytesResponse};
 use tokio::{net::TcpStream, time::timeout};
 use tokio_rustls::{
     TlsConnector,
-    rustls::{
-        ClientConfig, RootCertStore,
-        crypto::ring,
-        pki_types::{CertificateDer, ServerName, pem::PemObject},
-    },
+    rustls::pki_types::{CertificateDer, ServerName, pem::PemObject},
 };
 
 /// How long one request may take.
@@ -50,25 +45,17 @@ pub(super) struct HttpClient {
 impl HttpClient {
     /// A client that trusts the authorities of this machine, or only those in `roots` (PEM).
     pub(super) fn new(roots: Option<&str>) -> Result<Self, String> {
-        let mut store = RootCertStore::empty();
-        store.add_parsable_certificates(match roots {
-            Some(pem) => CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect(),
-            None => rustls_native_certs::load_native_certs().certs,
-        });
-        match roots {
-            _ if !store.is_empty() => {}
-            Some(_) => return Err("the CA's root is not a PEM certificate".to_owned()),
-            None => {
-                return Err("this node has no trusted root certificates; install ca-certificates"
-                    .to_owned());
-            }
-        }
-        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(|error| error.to_string())?
-            .with_root_certificates(store)
-            .with_no_client_auth();
-        Ok(Self { tls: TlsConnector::from(Arc::new(config)), retry_after: Arc::default() })
+        let tls = match roots {
+            Some(pem) => tls::connector(
+                CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect(),
+                "the CA's root is not a PEM certificate",
+            ),
+            None => tls::connector(
+                tls::system_roots(),
+                "this node has no trusted root certificates; install ca-certificates",
+            ),
+        }?;
+        Ok(Self { tls, retry_after: Arc::default() })
     }
 
     /// The `Retry-After` header of the last response.
@@ -86,17 +73,10 @@ impl HttpClient {
         let host = authority.host().trim_matches(['[', ']']).to_owned();
         let stream = TcpStream::connect((host.as_str(), uri.port_u16().unwrap_or(443))).await?;
         let stream = self.tls.connect(ServerName::try_from(host)?, stream).await?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         request.headers_mut().insert(HOST, authority.as_str().parse()?);
         *request.uri_mut() = uri.path_and_query().map_or("/", |path| path.as_str()).parse()?;
-        let exchange = async move {
-            let (parts, body) = sender.send_request(request).await?.into_parts();
-            let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes();
-            Ok::<_, Box<dyn Error + Send + Sync>>((parts, body))
-        };
-        // The connection ends once the exchange has dropped its sender. Its errors reach the exchange.
-        let (response, _) = tokio::join!(exchange, connection);
-        let (parts, body) = response?;
+        let (parts, body) = http_client::send(stream, request).await?.into_parts();
+        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes();
         let retry_after = parts.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok());
         *self.retry_after.lock().unwrap_or_else(PoisonError::into_inner) =
             retry_after.map(str::to_owned);

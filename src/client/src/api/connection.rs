@@ -3,17 +3,15 @@
 //! Each request has its own connection. The future that awaits a response or its body also polls the connection. So an
 //! exchange needs no task, and ends when it is dropped.
 
-use std::{future::poll_fn, io, pin::Pin, task::Context};
+use std::io;
 
 use bytes::Bytes;
-use fizz_io::early_response::ClientStream;
-use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
-use hyper::{
-    Request, StatusCode,
-    body::{Body, Incoming},
-    client::conn::http1::{self, SendRequest},
-    upgrade::Upgraded,
+use fizz_io::{
+    early_response::ClientStream,
+    http_client::{self, ResponseBody},
 };
+use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
+use hyper::{Request, StatusCode, upgrade::Upgraded};
 use hyper_util::rt::TokioIo;
 
 use super::daemon::{Daemon, Stream};
@@ -27,20 +25,13 @@ pub fn full_body(bytes: impl Into<Bytes>) -> RequestBody {
     Full::new(bytes.into()).map_err(|never| match never {}).boxed_unsync()
 }
 
-/// The future that does the input and output of a connection.
-type Driver = Pin<Box<dyn Future<Output = hyper::Result<()>> + Send>>;
-
 /// A response whose body is still to be read.
 pub struct HttpResponse {
     /// The HTTP status.
     pub status: StatusCode,
     /// The `Content-Type` header, or an empty string.
     pub content_type: String,
-    response: hyper::Response<Incoming>,
-    /// `None` once the connection has ended.
-    driver: Option<Driver>,
-    // Hyper closes the connection when the sender is dropped.
-    _sender: SendRequest<RequestBody>,
+    response: hyper::Response<ResponseBody>,
     daemon: Daemon,
 }
 
@@ -57,19 +48,8 @@ pub(crate) async fn exchange(
     mut request: Request<RequestBody>,
 ) -> Result<HttpResponse, CliError> {
     daemon.authorize(request.headers_mut());
-    let to_cli_error = |error: hyper::Error| not_a_daemon(daemon, &error);
-    let (mut sender, connection) =
-        http1::handshake(TokioIo::new(ClientStream::new(stream))).await.map_err(to_cli_error)?;
-    let mut driver: Option<Driver> = Some(Box::pin(connection.with_upgrades()));
-    let response = {
-        let mut pending_response = Box::pin(sender.send_request(request));
-        poll_fn(|cx| {
-            drive(&mut driver, cx);
-            pending_response.as_mut().poll(cx)
-        })
-        .await
-        .map_err(to_cli_error)?
-    };
+    let response = http_client::send(ClientStream::new(stream), request).await;
+    let response = response.map_err(|error| not_a_daemon(daemon, &error))?;
     let content_type = response.headers().get(hyper::header::CONTENT_TYPE);
     Ok(HttpResponse {
         status: response.status(),
@@ -78,17 +58,8 @@ pub(crate) async fn exchange(
             .unwrap_or_default()
             .to_owned(),
         response,
-        driver,
-        _sender: sender,
         daemon: daemon.clone(),
     })
-}
-
-/// Polls the connection. Its errors are also those of the request, which reports them.
-fn drive(driver: &mut Option<Driver>, cx: &mut Context<'_>) {
-    if driver.as_mut().is_some_and(|driver| driver.as_mut().poll(cx).is_ready()) {
-        *driver = None;
-    }
 }
 
 impl HttpResponse {
@@ -100,22 +71,13 @@ impl HttpResponse {
 
     /// The next chunk of the body; `None` at its end.
     pub async fn chunk(&mut self) -> Result<Option<Bytes>, CliError> {
-        loop {
-            let frame = poll_fn(|cx| {
-                drive(&mut self.driver, cx);
-                Pin::new(self.response.body_mut()).poll_frame(cx)
-            })
-            .await;
-            match frame {
-                None => return Ok(None),
-                Some(Err(error)) => return Err(connection_lost(&self.daemon, &error)),
-                Some(Ok(frame)) => {
-                    if let Ok(data) = frame.into_data() {
-                        return Ok(Some(data));
-                    }
-                }
+        while let Some(frame) = self.response.body_mut().frame().await {
+            let frame = frame.map_err(|error| connection_lost(&self.daemon, &error))?;
+            if let Ok(data) = frame.into_data() {
+                return Ok(Some(data));
             }
         }
+        Ok(None)
     }
 
     /// Reads the whole body. A body longer than `bytes_max` is an error.
@@ -134,15 +96,10 @@ impl HttpResponse {
     }
 
     /// The upgraded connection, after `101 Switching Protocols`.
-    pub(crate) async fn upgraded(mut self) -> Result<TokioIo<Upgraded>, CliError> {
-        let mut upgrade = Box::pin(hyper::upgrade::on(&mut self.response));
-        let driver = &mut self.driver;
-        let upgraded = poll_fn(|cx| {
-            drive(driver, cx);
-            upgrade.as_mut().poll(cx)
-        })
-        .await;
-        upgraded.map(TokioIo::new).map_err(|error| not_a_daemon(&self.daemon, &error))
+    pub(crate) async fn upgraded(self) -> Result<TokioIo<Upgraded>, CliError> {
+        http_client::upgrade(self.response)
+            .await
+            .map_err(|error| not_a_daemon(&self.daemon, &error))
     }
 }
 

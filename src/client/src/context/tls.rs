@@ -14,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use fizz_io::tls::system_roots;
 use fizz_model::AccessToken;
 use hyper::{
     HeaderMap,
@@ -243,10 +244,6 @@ fn timeout_error(limit: Duration) -> io::Error {
 
 fn join_addresses(nodes: &[NodeAddress]) -> String {
     nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
-}
-
-fn system_roots() -> Vec<rustls::pki_types::CertificateDer<'static>> {
-    rustls_native_certs::load_native_certs().certs
 }
 
 #[cfg(test)]

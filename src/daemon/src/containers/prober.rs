@@ -5,12 +5,12 @@
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
-    pin::pin,
     sync::Arc,
     time::Duration,
 };
 
 use bytes::Bytes;
+use fizz_io::http_client;
 use fizz_model::{
     ContainerId, Millis, RuntimeId,
     spec::{HealthTest, HttpCheck},
@@ -19,7 +19,6 @@ use fizz_node::{Event, HealthCheckResult};
 use fizz_runtime::{ExecRequest, Reply, Runtime, RuntimeError};
 use http_body_util::Empty;
 use hyper::{Request, header::HOST};
-use hyper_util::rt::TokioIo;
 use tokio::{
     net::TcpStream,
     sync::mpsc,
@@ -231,21 +230,12 @@ async fn request_status(
     to: SocketAddr,
     check: &HttpCheck,
 ) -> Result<u16, Box<dyn std::error::Error + Send + Sync>> {
-    let stream = TokioIo::new(TcpStream::connect(to).await?);
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
+    let stream = TcpStream::connect(to).await?;
     let path = if check.path.is_empty() { "/" } else { &check.path };
     let host = check.host.clone().unwrap_or_else(|| host_and_port(to));
     let request = Request::get(path).header(HOST, host).header("user-agent", "fizz-health");
     let request = request.body(Empty::<Bytes>::new())?;
-    let mut connection = pin!(connection);
-    let mut answer = pin!(sender.send_request(request));
-    tokio::select! {
-        answer = &mut answer => Ok(answer?.status().as_u16()),
-        closed = &mut connection => {
-            closed?;
-            Ok(answer.await?.status().as_u16())
-        }
-    }
+    Ok(http_client::send(stream, request).await?.status().as_u16())
 }
 
 fn host_and_port(to: SocketAddr) -> String {

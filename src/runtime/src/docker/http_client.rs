@@ -7,20 +7,17 @@
 use std::{io, path::Path};
 
 use bytes::Bytes;
-use fizz_io::early_response::ClientStream;
-use fizz_model::with_causes;
-use futures_util::{
-    FutureExt, Stream, StreamExt, TryStreamExt,
-    future::{BoxFuture, Fuse},
-    stream::{self, BoxStream},
+use fizz_io::{
+    early_response::ClientStream,
+    http_client::{self, ResponseBody},
 };
+use fizz_model::with_causes;
+use futures_util::{Stream, StreamExt, TryStreamExt, stream::BoxStream};
 use http_body_util::{BodyExt, Full, Limited, StreamBody};
 use hyper::{
     HeaderMap, Method, Request, Response, StatusCode,
-    body::{Body, Frame, Incoming},
-    client::conn::http1,
+    body::{Body, Frame},
 };
-use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -39,25 +36,22 @@ const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 /// The longest JSON document of a stream, in bytes. The output of a build is split into several.
 const DOCUMENT_BYTES_MAX: usize = 16 << 20;
 
-/// The connection of a response. It must be polled while the response is read.
-type Driver = Fuse<BoxFuture<'static, Result<(), hyper::Error>>>;
-
 /// Sends a GET request, and returns the body of the response.
 pub(super) async fn get(socket: &Path, path: &str) -> Result<Bytes, CallError> {
-    let (response, mut driver) = send(socket, Method::GET, path, &[], empty()).await?;
-    collect(response, &mut driver).await
+    let response = send(socket, Method::GET, path, &[], empty()).await?;
+    collect(response).await
 }
 
 /// Pings an engine, and returns the headers of the response, which describe the engine.
 pub(super) async fn ping(socket: &Path) -> Result<HeaderMap, CallError> {
-    let (response, _) = send(socket, Method::GET, "/_ping", &[], empty()).await?;
+    let response = send(socket, Method::GET, "/_ping", &[], empty()).await?;
     Ok(response.into_parts().0.headers)
 }
 
 /// Sends a DELETE request.
 pub(super) async fn delete(socket: &Path, path: &str) -> Result<(), CallError> {
-    let (response, mut driver) = send(socket, Method::DELETE, path, &[], empty()).await?;
-    collect(response, &mut driver).await.map(drop)
+    let response = send(socket, Method::DELETE, path, &[], empty()).await?;
+    collect(response).await.map(drop)
 }
 
 /// Sends a GET request, and returns the body of the response as it arrives.
@@ -65,8 +59,8 @@ pub(super) async fn stream(
     socket: &Path,
     path: &str,
 ) -> Result<impl Stream<Item = Result<Bytes, CallError>> + Send + use<>, CallError> {
-    let (response, driver) = send(socket, Method::GET, path, &[], empty()).await?;
-    Ok(body_stream(response, driver))
+    let response = send(socket, Method::GET, path, &[], empty()).await?;
+    Ok(body_stream(response))
 }
 
 /// Sends a POST request, and returns the JSON documents of the response, one a line. They may arrive before the whole
@@ -78,8 +72,8 @@ pub(super) async fn post<T: DeserializeOwned + Send + 'static>(
     body: BoxStream<'static, io::Result<Bytes>>,
 ) -> Result<BoxStream<'static, Result<T, CallError>>, CallError> {
     let body = StreamBody::new(body.map_ok(Frame::data));
-    let (response, driver) = send(socket, Method::POST, path, headers, body).await?;
-    let bytes = body_stream(response, driver);
+    let response = send(socket, Method::POST, path, headers, body).await?;
+    let bytes = body_stream(response);
     let bytes = bytes.map_err(|error| io::Error::other(error.message().to_owned()));
     let lines = LinesCodec::new_with_max_length(DOCUMENT_BYTES_MAX);
     let lines = FramedRead::new(StreamReader::new(bytes.boxed()), lines);
@@ -96,16 +90,9 @@ pub(super) async fn post<T: DeserializeOwned + Send + 'static>(
 }
 
 fn body_stream(
-    response: Response<Incoming>,
-    mut driver: Driver,
+    response: Response<ResponseBody>,
 ) -> impl Stream<Item = Result<Bytes, CallError>> + Send + use<> {
-    let mut body = response.into_body().into_data_stream();
-    let chunks = stream::poll_fn(move |context| {
-        // Errors of the connection reach the reader through the body.
-        let _ = driver.poll_unpin(context);
-        body.poll_next_unpin(context)
-    });
-    chunks.map(|item| item.map_err(|error| unavailable(&error)))
+    response.into_body().into_data_stream().map_err(|error| unavailable(&error))
 }
 
 /// Sends a POST request that upgrades the connection to the protocol in the headers.
@@ -116,22 +103,14 @@ pub(super) async fn upgrade(
     body: Bytes,
 ) -> Result<impl AsyncRead + AsyncWrite + Send + Unpin + use<>, CallError> {
     let headers = [&[("Connection", "Upgrade")], headers].concat();
-    let (response, mut driver) =
-        send(socket, Method::POST, path, &headers, Full::new(body)).await?;
+    let response = send(socket, Method::POST, path, &headers, Full::new(body)).await?;
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
         return Err(CallError::failed(format!(
             "the engine returned {} instead of a stream",
             response.status()
         )));
     }
-    let mut upgraded = std::pin::pin!(hyper::upgrade::on(response));
-    let upgraded = loop {
-        tokio::select! {
-            upgraded = &mut upgraded => break upgraded,
-            _ = &mut driver => {}
-        }
-    };
-    Ok(TokioIo::new(upgraded.map_err(|error| unavailable(&error))?))
+    http_client::upgrade(response).await.map_err(|error| unavailable(&error))
 }
 
 fn empty() -> Full<Bytes> {
@@ -144,15 +123,11 @@ async fn send<B>(
     path: &str,
     headers: &[(&str, &str)],
     body: B,
-) -> Result<(Response<Incoming>, Driver), CallError>
+) -> Result<Response<ResponseBody>, CallError>
 where
     B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
 {
     let stream = UnixStream::connect(socket).await.map_err(|error| unavailable(&error))?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(ClientStream::new(stream)))
-        .await
-        .map_err(|error| unavailable(&error))?;
-    let mut driver = connection.with_upgrades().boxed().fuse();
     let mut request = Request::builder().method(method).uri(path).header("Host", "docker");
     if !headers.iter().any(|(name, _)| *name == "Content-Type") {
         request = request.header("Content-Type", "application/json");
@@ -161,31 +136,19 @@ where
         request = request.header(*name, *value);
     }
     let request = request.body(body).map_err(|error| CallError::failed(error.to_string()))?;
-    let mut sent = std::pin::pin!(sender.send_request(request));
-    let response = loop {
-        tokio::select! {
-            response = &mut sent => break response.map_err(|error| unavailable(&error))?,
-            _ = &mut driver => {}
-        }
-    };
+    let response = http_client::send(ClientStream::new(stream), request).await;
+    let response = response.map_err(|error| unavailable(&error))?;
     let status = response.status();
     if status.is_success() || status == StatusCode::SWITCHING_PROTOCOLS {
-        return Ok((response, driver));
+        return Ok(response);
     }
-    let body = collect(response, &mut driver).await?;
+    let body = collect(response).await?;
     Err(CallError::Failed { status: status.as_u16(), message: error_message(&body) })
 }
 
-async fn collect(response: Response<Incoming>, driver: &mut Driver) -> Result<Bytes, CallError> {
-    let mut body = std::pin::pin!(Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect());
-    loop {
-        tokio::select! {
-            body = &mut body => {
-                return body.map(|body| body.to_bytes()).map_err(|error| unavailable(error.as_ref()));
-            }
-            _ = &mut *driver => {}
-        }
-    }
+async fn collect(response: Response<ResponseBody>) -> Result<Bytes, CallError> {
+    let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
+    body.map(|body| body.to_bytes()).map_err(|error| unavailable(error.as_ref()))
 }
 
 /// The message in the engine's error document, or the document itself.

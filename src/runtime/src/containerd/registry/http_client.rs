@@ -1,23 +1,23 @@
 //! An HTTP client for registries, with TLS for `https` URLs. Reading a response also drives its connection, so no task
 //! outlives the response.
 
-use std::{io, path::Path, sync::Arc, time::Duration};
+use std::{io, path::Path, time::Duration};
 
 use bytes::Bytes;
+use fizz_io::{
+    http_client::{self, ResponseBody},
+    tls,
+};
 use fizz_model::with_causes;
 use futures_util::{
-    FutureExt, StreamExt,
-    future::{BoxFuture, Fuse},
+    StreamExt,
     stream::{self, BoxStream},
 };
 use http_body_util::{BodyExt, Full};
 use hyper::{
-    HeaderMap, Method, Request, Response, StatusCode, Uri,
-    body::Incoming,
-    client::conn::http1,
+    HeaderMap, Method, Request, StatusCode, Uri,
     header::{AUTHORIZATION, HOST, HeaderValue, LOCATION, USER_AGENT},
 };
-use hyper_util::rt::TokioIo;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
@@ -25,11 +25,7 @@ use tokio::{
 };
 use tokio_rustls::{
     TlsConnector,
-    rustls::{
-        ClientConfig, RootCertStore,
-        crypto::ring,
-        pki_types::{CertificateDer, ServerName, pem::PemObject},
-    },
+    rustls::pki_types::{CertificateDer, ServerName, pem::PemObject},
 };
 
 use super::error::RegistryError;
@@ -46,9 +42,6 @@ const REDIRECTS_MAX: usize = 5;
 /// The folders where Docker and containerd have the certificate authorities of registries, as `HOST/ca.crt`.
 const CERTIFICATE_FOLDERS: [&str; 2] = ["/etc/docker/certs.d", "/etc/containerd/certs.d"];
 
-/// The connection of a response. It must be polled while the response is read.
-type Driver = Fuse<BoxFuture<'static, hyper::Result<()>>>;
-
 trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
@@ -57,7 +50,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 #[derive(Default)]
 pub(super) struct HttpClient {
     /// The TLS settings, read when they are first needed.
-    tls: OnceCell<Arc<ClientConfig>>,
+    tls: OnceCell<TlsConnector>,
     /// The registry whose certificate authority is trusted, too.
     registry: String,
 }
@@ -81,8 +74,7 @@ struct SendError {
 pub(super) struct HttpResponse {
     pub(super) status: StatusCode,
     pub(super) headers: HeaderMap,
-    body: Incoming,
-    driver: Driver,
+    body: ResponseBody,
 }
 
 impl SendError {
@@ -152,10 +144,6 @@ impl HttpClient {
 
     async fn send_once(&self, request: &HttpRequest) -> Result<HttpResponse, SendError> {
         let stream = self.connect(&request.uri).await?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(|error| SendError::temporary(&error))?;
-        let mut driver = connection.boxed().fuse();
         let path = request.uri.path_and_query().map_or("/", |path| path.as_str());
         let mut http1_request = Request::builder().method(&request.method).uri(path);
         if let Some(headers) = http1_request.headers_mut() {
@@ -167,15 +155,9 @@ impl HttpClient {
         let http1_request = http1_request.body(Full::new(request.body.clone()));
         let http1_request =
             http1_request.map_err(|error| SendError::permanent(error.to_string()))?;
-        let mut response = std::pin::pin!(sender.send_request(http1_request));
-        let response: Response<Incoming> = loop {
-            tokio::select! {
-                response = &mut response => break response.map_err(|error| SendError::temporary(&error))?,
-                _ = &mut driver => {}
-            }
-        };
-        let (parts, body) = response.into_parts();
-        Ok(HttpResponse { status: parts.status, headers: parts.headers, body, driver })
+        let response = http_client::send(stream, http1_request).await;
+        let (parts, body) = response.map_err(|error| SendError::temporary(&error))?.into_parts();
+        Ok(HttpResponse { status: parts.status, headers: parts.headers, body })
     }
 
     async fn connect(&self, uri: &Uri) -> Result<Box<dyn Connection>, SendError> {
@@ -192,7 +174,7 @@ impl HttpClient {
         let tls = tls.map_err(SendError::permanent)?;
         let name =
             ServerName::try_from(host).map_err(|error| SendError::permanent(error.to_string()))?;
-        let stream = TlsConnector::from(Arc::clone(tls)).connect(name, stream).await;
+        let stream = tls.connect(name, stream).await;
         let stream = stream.map_err(|error| SendError {
             why: error.to_string(),
             // An invalid certificate is a permanent error.
@@ -203,22 +185,14 @@ impl HttpClient {
 }
 
 /// The TLS settings, which trust the certificate authorities of this machine and of the registry.
-fn tls_settings(registry: &str) -> Result<Arc<ClientConfig>, String> {
-    let mut roots = RootCertStore::empty();
-    // Invalid certificates are ignored.
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+fn tls_settings(registry: &str) -> Result<TlsConnector, String> {
+    let mut roots = tls::system_roots();
     for directory in CERTIFICATE_FOLDERS {
         let file = Path::new(directory).join(registry).join("ca.crt");
         let Ok(certificates) = CertificateDer::pem_file_iter(file) else { continue };
-        roots.add_parsable_certificates(certificates.flatten());
+        roots.extend(certificates.flatten());
     }
-    if roots.is_empty() {
-        return Err("this node has no trusted CA certificates; install ca-certificates".to_owned());
-    }
-    let settings = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?;
-    Ok(Arc::new(settings.with_root_certificates(roots).with_no_client_auth()))
+    tls::connector(roots, "this node has no trusted CA certificates; install ca-certificates")
 }
 
 impl HttpResponse {
@@ -243,13 +217,7 @@ impl HttpResponse {
 
     /// The body as it arrives.
     pub(super) fn chunks(self) -> BoxStream<'static, io::Result<Bytes>> {
-        let (mut body, mut driver) = (self.body.into_data_stream(), self.driver);
-        let chunks = stream::poll_fn(move |context| {
-            // Errors of the connection reach the reader through the body.
-            let _ = driver.poll_unpin(context);
-            body.poll_next_unpin(context)
-        });
-        stream::unfold(Some(chunks), async |chunks| {
+        stream::unfold(Some(self.body.into_data_stream()), async |chunks| {
             let mut chunks = chunks?;
             match tokio::time::timeout(IDLE_TIMEOUT, chunks.next()).await {
                 Ok(None) => None,

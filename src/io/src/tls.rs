@@ -1,0 +1,27 @@
+//! TLS for clients of servers outside the cluster, such as registries and certificate authorities (CAs).
+
+use std::sync::Arc;
+
+use tokio_rustls::{
+    TlsConnector,
+    rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::CertificateDer},
+};
+
+/// Loads the certificates of the CAs that this machine trusts.
+#[must_use]
+pub fn system_roots() -> Vec<CertificateDer<'static>> {
+    rustls_native_certs::load_native_certs().certs
+}
+
+/// A connector that trusts these CAs. Invalid certificates are ignored. If none is valid, the error is `no_roots`.
+pub fn connector(roots: Vec<CertificateDer<'_>>, no_roots: &str) -> Result<TlsConnector, String> {
+    let mut store = RootCertStore::empty();
+    store.add_parsable_certificates(roots);
+    if store.is_empty() {
+        return Err(no_roots.to_owned());
+    }
+    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(|error| error.to_string())?;
+    Ok(Arc::new(config.with_root_certificates(store).with_no_client_auth()).into())
+}
