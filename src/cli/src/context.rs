@@ -3,20 +3,18 @@
 use std::{fs, path::PathBuf};
 
 use clap::{ArgGroup, Args, Subcommand};
-use fizz_client::{
-    atomic_file::write_atomically,
-    context::{
-        address::NodeAddress,
-        choice::{DaemonChoice, tls_nodes},
-        file::{
-            Context, Contexts, DEFAULT_CONTEXT, DEFAULT_SOCKET, check_address, check_destination,
-            check_name, check_socket,
-        },
-        forward::SshEndpoint,
-        store::ContextStore,
-        tls::read_access_token,
+use fizz_client::context::{
+    address::NodeAddress,
+    choice::{DaemonChoice, tls_nodes},
+    file::{
+        Context, Contexts, DEFAULT_CONTEXT, DEFAULT_SOCKET, check_address, check_destination,
+        check_name, check_socket,
     },
+    forward::SshEndpoint,
+    store::ContextStore,
+    tls::read_access_token,
 };
+use fizz_io::atomic_file::write_atomically;
 use serde_json::{Value as Json, json};
 
 use super::{

@@ -7,7 +7,6 @@
 //! function of the caller. Only the programs that it runs may use the terminal: `ssh`, `docker` and `podman`.
 
 mod api;
-pub mod atomic_file;
 pub mod context;
 pub mod deploy;
 pub mod error;

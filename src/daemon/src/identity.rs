@@ -14,6 +14,7 @@ use fizz_cluster::{
     gossip::Epoch,
     secrets::{StoredVault, Vault, VaultError},
 };
+use fizz_io::atomic_file;
 use fizz_model::NodeId;
 use fizz_network::wireguard::SecretKey;
 use rand_core::{OsRng, RngCore};
@@ -200,7 +201,7 @@ pub fn load_or_create_mesh_key(
 /// Removes the key of the node's device in the mesh, as the epochs of the next cluster start again.
 pub fn remove_mesh_key(data_dir: &Path) -> Result<(), DiskError> {
     let path = data_dir.join(MESH_KEY_FILE);
-    disk::remove(&path).map_err(DiskError::io("remove", &path))
+    atomic_file::remove(&path).map_err(DiskError::io("remove", &path))
 }
 
 /// The id of the node with this public key.

@@ -12,7 +12,8 @@ use std::{
 
 use age::{Decryptor, Encryptor, Identity, Recipient, scrypt, secrecy::SecretString, x25519};
 use clap::Args;
-use fizz_client::{Route, atomic_file::write_atomically};
+use fizz_client::Route;
+use fizz_io::atomic_file::write_atomically;
 use fizz_wire::MakeBackup;
 use zeroize::Zeroizing;
 

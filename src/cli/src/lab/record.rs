@@ -8,12 +8,13 @@
 use std::{
     collections::BTreeSet,
     fs::{self, DirBuilder, File},
-    io,
+    io::{self, Write},
     os::unix::fs::{DirBuilderExt, MetadataExt},
     path::{Path, PathBuf},
     process::Stdio,
 };
 
+use fizz_io::atomic_file;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
@@ -282,11 +283,9 @@ fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, CliError> {
 
 /// Replaces a JSON file atomically.
 fn write<T: Serialize>(path: &Path, value: &T) -> Result<(), CliError> {
-    let temporary_path = path.with_extension("new");
-    let written = serde_json::to_vec_pretty(value)
-        .map_err(io::Error::from)
-        .and_then(|bytes| fs::write(&temporary_path, bytes))
-        .and_then(|()| fs::rename(&temporary_path, path));
+    let written = atomic_file::replace(path, 0o666, |file| {
+        file.write_all(&serde_json::to_vec_pretty(value)?)
+    });
     written.map_err(CliError::io(format!("can't write {}", path.display())))
 }
 

@@ -8,8 +8,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use fizz_io::atomic_file::write_atomically;
+
 use super::file::Contexts;
-use crate::{atomic_file::write_atomically, error::Error};
+use crate::error::Error;
 
 /// The file with a user's contexts.
 #[derive(Debug)]

@@ -3,6 +3,7 @@
 
 use std::{io, path::PathBuf, sync::Arc};
 
+use fizz_io::atomic_file;
 use fizz_model::RuntimeId;
 use fizz_runtime::{Runtime, RuntimeError};
 use futures_util::future::join_all;
@@ -56,7 +57,7 @@ impl Pauses {
     /// Unpauses the containers. After an error they stay recorded for the next call.
     pub(crate) async fn release(&self) -> Result<(), PauseError> {
         self.unpause().await?;
-        disk::remove(&self.file).map_err(PauseError::Remove)
+        atomic_file::remove(&self.file).map_err(PauseError::Remove)
     }
 
     async fn recorded(&self) -> Result<Vec<RuntimeId>, PauseError> {

@@ -11,6 +11,7 @@ use std::{
     sync::Arc,
 };
 
+use fizz_io::atomic_file;
 use nix::unistd::{Gid, Group};
 use tokio::net::UnixListener;
 use tracing::warn;
@@ -57,8 +58,8 @@ pub fn listen(api: &ApiSettings) -> Result<ApiSocket, SocketError> {
         disk::make_directory(directory, 0o755).map_err(|error| io_error(&error))?;
     }
     check_free(path)?;
-    let temporary = disk::temporary_path(path);
-    disk::remove(&temporary).map_err(|error| io_error(&error))?;
+    let temporary = atomic_file::temporary_path(path);
+    atomic_file::remove(&temporary).map_err(|error| io_error(&error))?;
     let listener = UnixListener::bind(&temporary).map_err(|error| io_error(&error))?;
     let configure = || -> io::Result<u64> {
         let group = group(&api.group);

@@ -7,6 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use fizz_io::atomic_file::{self, create, remove};
 use nix::{errno::Errno, sys::statvfs::statvfs};
 use rand_core::{OsRng, RngCore};
 use tracing::warn;
@@ -75,23 +76,7 @@ pub(crate) fn read_optional(path: &Path) -> Result<Option<Vec<u8>>, DiskError> {
 
 /// Writes a file durably and atomically: after a crash it has either the old or the new content.
 pub(crate) fn write_durably(path: &Path, content: &[u8], mode: u32) -> Result<(), DiskError> {
-    let write = || {
-        let temporary = temporary_path(path);
-        let mut file = create(&temporary, mode)?;
-        file.write_all(content)?;
-        file.sync_all()?;
-        std::fs::rename(&temporary, path)?;
-        sync_directory(path)
-    };
-    write().map_err(DiskError::io("write", path))
-}
-
-/// Removes a file, if it exists.
-pub(crate) fn remove(path: &Path) -> io::Result<()> {
-    match std::fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        Ok(()) | Err(_) => Ok(()),
-    }
+    atomic_file::write_durably(path, content, mode).map_err(DiskError::io("write", path))
 }
 
 /// Replaces a small file, or removes it if there is no new content. The old content is overwritten with zeros, which
@@ -112,19 +97,6 @@ pub(crate) fn replace_and_erase(path: &Path, new_content: Option<&[u8]>) -> Resu
         file.sync_all()
     };
     overwrite().map_err(DiskError::io("overwrite", path))
-}
-
-/// A path in the same directory, for a file that is not complete yet.
-pub(crate) fn temporary_path(path: &Path) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".new");
-    name.into()
-}
-
-/// Creates an empty file, and replaces the one that an earlier attempt may have left.
-pub(crate) fn create(path: &Path, mode: u32) -> io::Result<File> {
-    remove(path)?;
-    OpenOptions::new().write(true).create_new(true).mode(mode).open(path)
 }
 
 /// Fails if there is no space for this many bytes in the file's directory. Writes them to a temporary file, as quotas
@@ -150,14 +122,6 @@ pub(crate) fn check_free_space(path: &Path, bytes: usize) -> io::Result<()> {
         file.write_all(&chunk[..FREE_SPACE_CHUNK_BYTES.min(bytes - written)])?;
     }
     file.sync_all()
-}
-
-/// Syncs the directory of a path, which makes the creation or rename of the path durable.
-pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
-    match path.parent() {
-        Some(directory) => File::open(directory)?.sync_all(),
-        None => Ok(()),
-    }
 }
 
 /// The lock of a data directory, so that only one daemon uses it. The kernel releases it when the process ends.
@@ -216,6 +180,7 @@ fn lock_with_retries(file: &std::fs::File) -> Result<(), TryLockError> {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
+    use fizz_io::atomic_file::temporary_path;
     use nix::mount::{MntFlags, MsFlags, mount, umount2};
     use std::sync::atomic::{AtomicU32, Ordering};
 

@@ -24,6 +24,7 @@ use fizz_cluster::{
     gossip::{Epoch, Keyring},
     state::{self, ClusterState, CodecError, Row, StateUpdate, WriterId},
 };
+use fizz_io::atomic_file;
 use fizz_model::{ClusterId, WallTime};
 use rand_core::{OsRng, RngCore};
 use redb::{Database, ReadableDatabase, ReadableTable, StorageError, WriteTransaction};
@@ -202,7 +203,7 @@ impl Store {
     pub fn remove(&self) -> Result<(), StoreError> {
         let io = |why: std::io::Error| self.io_error("remove", &why);
         std::fs::remove_file(&self.path).map_err(io)?;
-        disk::sync_directory(&self.path).map_err(io)
+        atomic_file::sync_directory(&self.path).map_err(io)
     }
 
     /// Makes updates of the state durable, all or none.

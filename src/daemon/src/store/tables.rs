@@ -3,12 +3,13 @@
 use std::{io::ErrorKind, path::Path};
 
 use fizz_cluster::{gossip::Keyring, state::Row};
+use fizz_io::atomic_file;
 use fizz_model::ClusterId;
 use redb::{DatabaseError, StorageError, Table, TableDefinition};
 use zeroize::Zeroizing;
 
 use super::error::StoreError;
-use crate::persistence::{database::builder, disk};
+use crate::persistence::database::builder;
 
 /// The replicated state.
 pub(super) const STATE: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("state");
@@ -89,8 +90,8 @@ pub(super) fn create_database(
     fill: impl FnOnce(&mut LocalTable<'_>, &mut StateTable<'_>) -> Result<(), StorageError>,
 ) -> Result<(), StoreError> {
     let io = |why: String| StoreError::Io { operation: "make", path: path.to_owned(), why };
-    let temporary = disk::temporary_path(path);
-    let file = disk::create(&temporary, 0o600).map_err(|error| io(error.to_string()))?;
+    let temporary = atomic_file::temporary_path(path);
+    let file = atomic_file::create(&temporary, 0o600).map_err(|error| io(error.to_string()))?;
     drop(file);
     let fill = || -> Result<(), redb::Error> {
         let database = builder().create(&temporary)?;
@@ -109,16 +110,12 @@ pub(super) fn create_database(
 
 /// Replaces a file by another, durably.
 pub(super) fn replace_file(new: &Path, path: &Path) -> Result<(), StoreError> {
-    let rename = || {
-        std::fs::rename(new, path)?;
-        disk::sync_directory(path)
-    };
     let io = |why: std::io::Error| StoreError::Io {
         operation: "make",
         path: path.to_owned(),
         why: why.to_string(),
     };
-    rename().map_err(io)
+    atomic_file::rename_durably(new, path).map_err(io)
 }
 
 /// The error for a database that could not be opened: a damaged file, or another error of the operating system.

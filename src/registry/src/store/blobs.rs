@@ -118,15 +118,6 @@ impl Blobs {
         self.commit(&writer.finish())
     }
 
-    /// Replaces a file beside the blobs, atomically and durably.
-    pub(super) fn replace_file(&self, path: &Path, bytes: &[u8]) -> Result<(), RegistryError> {
-        let temporary = self.temporary();
-        fs::write(&temporary.0, bytes).map_err(RegistryError::file("write", path))?;
-        fsync(&temporary.0)?;
-        fs::rename(&temporary.0, path).map_err(RegistryError::file("replace", path))?;
-        fsync(path.parent().unwrap_or(&self.directory))
-    }
-
     /// The blob that is the compressed form of this layer, and its size, if it is present.
     pub(crate) fn compressed(&self, diff_id: &Digest) -> Option<(Pin, u64)> {
         let pin = self.pins.pin(&self.compressed_digest(diff_id)?);

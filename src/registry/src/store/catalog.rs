@@ -2,10 +2,11 @@
 
 use std::{collections::BTreeMap, fs, io, path::Path};
 
+use fizz_io::atomic_file;
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 use tracing::warn;
 
-use super::blobs::{Blobs, if_found};
+use super::blobs::if_found;
 use crate::{Digest, error::RegistryError};
 
 const VERSION: u32 = 1;
@@ -54,12 +55,7 @@ impl Catalog {
     }
 
     /// Makes `changed` durable, and then the current value.
-    pub(super) fn replace(
-        &mut self,
-        changed: Self,
-        blobs: &Blobs,
-        path: &Path,
-    ) -> Result<(), RegistryError> {
+    pub(super) fn replace(&mut self, changed: Self, path: &Path) -> Result<(), RegistryError> {
         if changed == *self {
             return Ok(());
         }
@@ -72,7 +68,8 @@ impl Catalog {
         }
         let bytes = serde_json::to_vec(&Versioned { version: VERSION, content: &changed });
         let bytes = bytes.map_err(|why| RegistryError::file("write", path)(why.into()))?;
-        blobs.replace_file(path, &bytes)?;
+        atomic_file::write_durably(path, &bytes, 0o666)
+            .map_err(RegistryError::file("write", path))?;
         *self = changed;
         Ok(())
     }

@@ -188,7 +188,7 @@ impl Store {
         removed.retain(|digest, entry| !entry.names.is_empty() || !children.contains(digest));
         // The blobs go first, as a full disk has no space for a new catalog. A crash leaves incomplete images.
         let bytes = self.blobs.sweep(|digest| needed.contains(digest))?;
-        catalog.replace(remaining, &self.blobs, &self.catalog_path)?;
+        catalog.replace(remaining, &self.catalog_path)?;
         Ok(Collected { images: removed.into_keys().collect(), bytes })
     }
 
@@ -210,7 +210,7 @@ impl Store {
         }
         let mut changed = catalog.clone();
         changed.images.entry(digest.clone()).or_default().used = now().0;
-        match catalog.replace(changed, &self.blobs, &self.catalog_path) {
+        match catalog.replace(changed, &self.catalog_path) {
             // Containers must start from a complete image while the disk is full or read-only.
             Err(why) if catalog.images.contains_key(digest) => {
                 warn!(%digest, %why, "can't record when an image was last used");
@@ -236,7 +236,7 @@ impl Store {
         let mut catalog = lock(&self.catalog);
         let mut changed = catalog.clone();
         change(&mut changed)?;
-        catalog.replace(changed, &self.blobs, &self.catalog_path)
+        catalog.replace(changed, &self.catalog_path)
     }
 
     fn describe(&self, digest: &Digest, entry: &Entry, contents: &Contents) -> StoredImage {

@@ -6,12 +6,14 @@
 
 use std::{
     collections::BTreeMap,
-    fs, io,
+    fs,
+    io::{self, Write},
     os::fd::AsRawFd,
     path::{Path, PathBuf},
     process::Stdio,
 };
 
+use fizz_io::atomic_file;
 use fizz_model::{WallTime, spec::VolumeSpec};
 use nix::{
     fcntl::OFlag,
@@ -113,9 +115,7 @@ pub(super) fn create(
         modes::create_directory(&data_directory(connection, name))?;
         // The file is renamed into place, so that it is never incomplete. A volume exists once it has this file.
         let path = metadata_path(connection, name);
-        let temporary_path = path.with_extension("new");
-        fs::write(&temporary_path, serde_json::to_vec(&metadata)?)?;
-        fs::rename(temporary_path, path)
+        atomic_file::replace(&path, 0o666, |file| file.write_all(&serde_json::to_vec(&metadata)?))
     };
     write().map_err(|error| context.failed(error))
 }

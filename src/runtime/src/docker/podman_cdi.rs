@@ -6,13 +6,15 @@
 
 use std::{
     collections::BTreeMap,
-    fs, io,
+    fs,
+    io::{self, Write},
     os::unix::fs::PermissionsExt,
     path::Path,
     sync::{Mutex, PoisonError},
 };
 
 use bollard::models::DeviceMapping;
+use fizz_io::atomic_file;
 use serde_json::{Value, json};
 use tracing::warn;
 
@@ -62,10 +64,10 @@ fn write_files(dir: &Path, files: &BTreeMap<String, String>) -> io::Result<()> {
                 fs::create_dir_all(dir)?;
                 fs::set_permissions(dir, fs::Permissions::from_mode(0o755))?;
             }
-            let temporary_path = path.with_extension("new");
-            fs::write(&temporary_path, text)?;
-            fs::set_permissions(&temporary_path, fs::Permissions::from_mode(0o644))?;
-            fs::rename(temporary_path, path)?;
+            atomic_file::replace(&path, 0o644, |file| {
+                file.write_all(text.as_bytes())?;
+                file.set_permissions(fs::Permissions::from_mode(0o644))
+            })?;
         }
     }
     Ok(())

@@ -8,11 +8,12 @@
 use std::{
     fs::File,
     io,
-    os::unix::fs::{MetadataExt, PermissionsExt, chown},
+    os::unix::fs::{MetadataExt, PermissionsExt, fchown},
     path::{Path, PathBuf},
     sync::{Mutex, PoisonError},
 };
 
+use fizz_io::atomic_file;
 use fizz_model::{ContainerId, spec::FileMount};
 use fizz_node::{Failure, Launch, NodeView, secret_of_container};
 use fizz_runtime::{MountedFile, is_mount_point};
@@ -226,21 +227,21 @@ fn is_up_to_date(content: &FileContent) -> bool {
 /// Writes a temporary file and renames it, so that a restarting container never reads a partial file. There is no
 /// fsync(2), as the file is checked before the next start.
 fn write_file(path: &Path, content: &FileContent) -> io::Result<()> {
-    let temporary = disk::temporary_path(path);
-    let mut file = disk::create(&temporary, 0o600)?;
-    io::Write::write_all(&mut file, &content.bytes)?;
-    let metadata = file.metadata()?;
-    if (metadata.uid(), metadata.gid()) != content.owner {
-        chown(&temporary, Some(content.owner.0), Some(content.owner.1))?;
-    }
-    file.set_permissions(std::fs::Permissions::from_mode(content.mode))?;
-    if Path::new("/sys/fs/selinux/enforce").exists()
-        && let Err(error) = set_selinux_label(&file)
-    {
-        // Some file systems have one label for all files, which may be sufficient.
-        debug!(%error, path = %path.display(), "can't set the SELinux label of a container's file");
-    }
-    std::fs::rename(&temporary, path)
+    atomic_file::replace(path, 0o600, |file| {
+        io::Write::write_all(file, &content.bytes)?;
+        let metadata = file.metadata()?;
+        if (metadata.uid(), metadata.gid()) != content.owner {
+            fchown(&*file, Some(content.owner.0), Some(content.owner.1))?;
+        }
+        file.set_permissions(std::fs::Permissions::from_mode(content.mode))?;
+        if Path::new("/sys/fs/selinux/enforce").exists()
+            && let Err(error) = set_selinux_label(file)
+        {
+            // Some file systems have one label for all files, which may be sufficient.
+            debug!(%error, path = %path.display(), "can't set the SELinux label of a container's file");
+        }
+        Ok(())
+    })
 }
 
 /// Sets the SELinux label without which containers could not read a file of the daemon.
@@ -332,7 +333,7 @@ mod tests {
     fn a_file_can_be_labelled_for_containers() {
         assert!(nix::unistd::geteuid().is_root(), "this test sets an attribute that only root may");
         let scratch = Scratch::new();
-        let file = disk::create(&scratch.0.join("file"), 0o600).unwrap();
+        let file = atomic_file::create(&scratch.0.join("file"), 0o600).unwrap();
         set_selinux_label(&file).unwrap();
         let mut label = [0; 64];
         let length = rustix::fs::fgetxattr(&file, SELINUX_ATTRIBUTE, &mut label).unwrap();

@@ -21,6 +21,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use fizz_io::atomic_file;
 use fizz_model::{BlobDigest, WallTime};
 use futures_util::{StreamExt, stream::BoxStream};
 use serde::{Deserialize, Serialize};
@@ -118,20 +119,24 @@ impl BinaryStore {
     /// Opens or creates the partial download of a binary, for appending.
     pub(crate) fn partial_file(&self, binary: BlobDigest) -> io::Result<File> {
         self.make_directory()?;
-        File::options().create(true).append(true).open(disk::temporary_path(&self.path(binary)))
+        File::options()
+            .create(true)
+            .append(true)
+            .open(atomic_file::temporary_path(&self.path(binary)))
     }
 
     /// Removes the partial download of a binary, which may have filled the disk.
     pub(crate) fn discard_partial_file(&self, binary: BlobDigest) {
         // If this fails, the next attempt continues the download.
-        drop(disk::remove(&disk::temporary_path(&self.path(binary))));
+        drop(atomic_file::remove(&atomic_file::temporary_path(&self.path(binary))));
     }
 
     /// Verifies a finished download and stores it as a binary. Removes the download if its digest is wrong.
     pub(crate) fn complete(&self, binary: BlobDigest) -> io::Result<()> {
-        let (path, partial_file) = (self.path(binary), disk::temporary_path(&self.path(binary)));
+        let (path, partial_file) =
+            (self.path(binary), atomic_file::temporary_path(&self.path(binary)));
         if digest_of(&partial_file)? != binary {
-            disk::remove(&partial_file)?;
+            atomic_file::remove(&partial_file)?;
             return Err(io::Error::other("the received binary is not the requested one"));
         }
         install(&partial_file, &path)
@@ -142,8 +147,10 @@ impl BinaryStore {
         &self,
         chunks: BoxStream<'static, io::Result<Bytes>>,
     ) -> Result<BlobDigest, String> {
-        let path = disk::temporary_path(&self.data_dir.join(DIRECTORY).join("upload"));
-        self.receive_at(path.clone(), chunks).await.inspect_err(|_| drop(disk::remove(&path)))
+        let path = atomic_file::temporary_path(&self.data_dir.join(DIRECTORY).join("upload"));
+        self.receive_at(path.clone(), chunks)
+            .await
+            .inspect_err(|_| drop(atomic_file::remove(&path)))
     }
 
     /// Writes an upload to a temporary path, and moves it to that of its digest.
@@ -154,7 +161,8 @@ impl BinaryStore {
     ) -> Result<BlobDigest, String> {
         let failed = |why: io::Error| format!("can't store the binary: {why}");
         self.make_directory().map_err(failed)?;
-        let mut file = tokio::fs::File::from_std(disk::create(&path, 0o700).map_err(failed)?);
+        let mut file =
+            tokio::fs::File::from_std(atomic_file::create(&path, 0o700).map_err(failed)?);
         let (mut hash, mut bytes) = (Sha256::new(), 0);
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk.map_err(failed)?;
@@ -301,8 +309,7 @@ fn install(from: &Path, to: &Path) -> io::Result<()> {
     let file = File::open(from)?;
     file.set_permissions(fs::Permissions::from_mode(0o700))?;
     file.sync_all()?;
-    fs::rename(from, to)?;
-    disk::sync_directory(to)
+    atomic_file::rename_durably(from, to)
 }
 
 fn digest_of(path: &Path) -> io::Result<BlobDigest> {
@@ -380,8 +387,8 @@ mod tests {
         fs::write(&installed, "one").unwrap();
         let before = Installed::at(&installed).unwrap();
         assert_eq!(Installed::at(&installed).unwrap(), before);
-        fs::write(disk::temporary_path(&installed), "two").unwrap();
-        fs::rename(disk::temporary_path(&installed), &installed).unwrap();
+        fs::write(atomic_file::temporary_path(&installed), "two").unwrap();
+        fs::rename(atomic_file::temporary_path(&installed), &installed).unwrap();
         assert_ne!(Installed::at(&installed).unwrap(), before);
     }
 
