@@ -4,10 +4,7 @@
 //! key, so that no other node can claim it. Secrets are encrypted with separate keys: identities (private keys) of the
 //! age encryption format. A *vault* holds one such identity, and seals (encrypts) and opens (decrypts) values with it.
 
-use std::{
-    fmt::{self, Write},
-    path::Path,
-};
+use std::{fmt, path::Path};
 
 use ed25519_dalek::{Signer, SigningKey, VerifyingKey};
 use fizz_cluster::{
@@ -183,7 +180,7 @@ pub fn load_or_create_mesh_key(
     if let Some(text) = disk::read_optional(&path)?.map(Zeroizing::new) {
         let text = std::str::from_utf8(&text).map_err(|_| damaged())?;
         let (digits, epoch) = text.trim_end().split_once(' ').unwrap_or((text.trim_end(), "0"));
-        let bytes = Zeroizing::new(decode_hex(digits).ok_or_else(damaged)?);
+        let bytes = decode_hex(digits).ok_or_else(damaged)?;
         let epoch = Epoch(epoch.parse().map_err(|_| damaged())?);
         if newest_epoch <= epoch {
             return Ok(MeshKey { secret: SecretKey::new(&bytes), epoch });
@@ -227,10 +224,10 @@ fn decode_node_key(text: &[u8]) -> Result<SigningKey, &'static str> {
     }
     let mut field =
         |name| lines.next().and_then(|line| line.strip_prefix(name)).and_then(decode_hex);
-    let seed = Zeroizing::new(field("seed ").ok_or("its seed is not 64 hexadecimal digits")?);
+    let seed = field("seed ").ok_or("its seed is not 64 hexadecimal digits")?;
     let public = field("public ").ok_or("its public key is not 64 hexadecimal digits")?;
     let key = SigningKey::from_bytes(&seed);
-    if *key.verifying_key().as_bytes() == public {
+    if *key.verifying_key().as_bytes() == *public {
         Ok(key)
     } else {
         Err("its seed and its public key do not match")
@@ -238,22 +235,12 @@ fn decode_node_key(text: &[u8]) -> Result<SigningKey, &'static str> {
 }
 
 fn encode_hex(bytes: &[u8]) -> Zeroizing<String> {
-    let mut text = Zeroizing::new(String::with_capacity(bytes.len() * 2));
-    for byte in bytes {
-        // Writing to a String cannot fail.
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
+    Zeroizing::new(hex::encode(bytes))
 }
 
-fn decode_hex(text: &str) -> Option<[u8; 32]> {
-    let mut bytes = [0; 32];
-    if text.len() != 64 || !text.is_ascii() {
-        return None;
-    }
-    for (index, byte) in bytes.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(text.get(index * 2..index * 2 + 2)?, 16).ok()?;
-    }
+fn decode_hex(text: &str) -> Option<Zeroizing<[u8; 32]>> {
+    let mut bytes = Zeroizing::new([0; 32]);
+    hex::decode_to_slice(text, bytes.as_mut_slice()).ok()?;
     Some(bytes)
 }
 

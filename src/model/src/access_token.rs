@@ -40,7 +40,7 @@ impl CaFingerprint {
 
 impl fmt::Display for CaFingerprint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -141,8 +141,7 @@ mod tests {
             "fizz-access-aeaaaaaaaaaaaaicaibaeaqcaibaeaqcaibaeaqcaibaeaqc\
              aibaeaqcaibaeaqcaibqgaydambqgaydambqgaydambxlldfbq"
         );
-        let verifier: String =
-            token(1, 2).verifier().iter().map(|byte| format!("{byte:02x}")).collect();
+        let verifier = hex::encode(token(1, 2).verifier());
         assert_eq!(verifier, "d95b0b622c0aa1aa420627b4d9677022fce33432b512ad0f565ae029e9f077b8");
     }
 

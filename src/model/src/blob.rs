@@ -24,7 +24,7 @@ impl BlobDigest {
 
 impl fmt::Display for BlobDigest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -38,16 +38,7 @@ impl FromStr for BlobDigest {
     type Err = InvalidDigest;
 
     fn from_str(text: &str) -> Result<Self, InvalidDigest> {
-        let invalid = || InvalidDigest(text.to_owned());
-        let digits = text.bytes().map(|digit| char::from(digit).to_digit(16));
-        let digits: Option<Vec<u32>> = digits.collect();
-        let digits = digits.filter(|digits| digits.len() == 64).ok_or_else(invalid)?;
-        let mut bytes = [0; 32];
-        for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-            let value = pair.iter().fold(0, |value, digit| value * 16 + digit);
-            *byte = u8::try_from(value).map_err(|_| invalid())?;
-        }
-        Ok(Self(bytes))
+        hex::FromHex::from_hex(text).map(Self).map_err(|_| InvalidDigest(text.to_owned()))
     }
 }
 

@@ -137,9 +137,8 @@ macro_rules! hex_id {
             type Err = InvalidName;
 
             fn from_str(text: &str) -> Result<Self, InvalidName> {
-                let is_valid = text.len() == 32 && text.bytes().all(|b| b.is_ascii_hexdigit());
-                let number = is_valid.then(|| u128::from_str_radix(text, 16).ok()).flatten();
-                number.map(Self).ok_or_else(|| InvalidName {
+                let number = hex::FromHex::from_hex(text).map(u128::from_be_bytes);
+                number.map(Self).map_err(|_| InvalidName {
                     text: text.to_owned(),
                     expected: $expected,
                     rule: "it must have 32 hexadecimal digits",
@@ -244,9 +243,8 @@ impl FromStr for TokenId {
     type Err = InvalidName;
 
     fn from_str(text: &str) -> Result<Self, InvalidName> {
-        let is_valid = text.len() == 16 && text.bytes().all(|b| b.is_ascii_hexdigit());
-        let number = is_valid.then(|| u64::from_str_radix(text, 16).ok()).flatten();
-        number.map(Self).ok_or_else(|| InvalidName {
+        let number = hex::FromHex::from_hex(text).map(u64::from_be_bytes);
+        number.map(Self).map_err(|_| InvalidName {
             text: text.to_owned(),
             expected: "a token id",
             rule: "it must have 16 hexadecimal digits; see `fizz token list`",

@@ -187,13 +187,13 @@ fn oci_archive(name: &str, extra_layer: Vec<u8>, defaults: Value) -> Vec<u8> {
         archive.append_data(&mut header, path, bytes).unwrap();
     };
     let mut blob = |kind: &str, bytes: &[u8]| {
-        let hex: String = Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(Sha256::digest(bytes));
         add(&format!("blobs/sha256/{hex}"), bytes);
         let media_type = format!("application/vnd.oci.image.{kind}");
         json!({ "mediaType": media_type, "digest": format!("sha256:{hex}"), "size": bytes.len() })
     };
     let digest = |bytes: &[u8]| {
-        let hex: String = Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(Sha256::digest(bytes));
         format!("sha256:{hex}")
     };
     let (mut layers, mut diff_ids) =

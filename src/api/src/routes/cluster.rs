@@ -61,8 +61,7 @@ pub(super) async fn show(State(app): State<App>) -> Json<wire::Cluster> {
 
 /// The hash of the replicated state in a snapshot. Nodes with the same state have the same hash.
 fn state_hash(view: &NodeView) -> String {
-    let hash = view.state.content_hash().unwrap_or_default();
-    hash.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(view.state.content_hash().unwrap_or_default())
 }
 
 pub(super) async fn init(

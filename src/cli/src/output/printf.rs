@@ -92,7 +92,7 @@ impl<'a> Directive<'a> {
             ('o', _, Some(magnitude)) => number(format!("{magnitude:o}")),
             ('x', _, Some(magnitude)) => number(format!("{magnitude:x}")),
             ('X', _, Some(magnitude)) => number(format!("{magnitude:X}")),
-            ('x', Value::String(text), _) => text.bytes().map(|b| format!("{b:02x}")).collect(),
+            ('x', Value::String(text), _) => hex::encode(text),
             ('f', Value::Number(decimal), _) => {
                 let decimal = decimal.as_f64().unwrap_or_default();
                 let digits = self.precision.unwrap_or(6);

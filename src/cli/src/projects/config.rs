@@ -294,8 +294,7 @@ fn hashes(project: &LoadedProject, requested: &str) -> Result<String, CliError> 
             }
         }
         let hash = Sha256::digest(print::json(&service, Style::Tree));
-        let hex: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
-        text.push_str(&format!("{name} {hex}\n"));
+        text.push_str(&format!("{name} {}\n", hex::encode(hash)));
     }
     Ok(text)
 }

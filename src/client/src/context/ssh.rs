@@ -52,8 +52,7 @@ impl ConnectionFiles {
             hash.update(node);
             hash.update([0_u8]);
         }
-        let name: String =
-            hash.finalize().iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+        let name = hex::encode(&hash.finalize()[..8]);
         let file = |kind: &str| directory.join(format!("{name}.{kind}"));
         let files = Self {
             socket: file("sock"),

@@ -201,7 +201,7 @@ mod tests {
     }
 
     fn hex(key: Option<Key>) -> String {
-        key.unwrap().iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(key.unwrap())
     }
 
     #[test]

@@ -356,9 +356,7 @@ mod tests {
 
     #[test]
     fn the_format_is_unchanged() {
-        let hex = |packet: &Packet| {
-            packet.encode().unwrap().iter().map(|byte| format!("{byte:02x}")).collect::<String>()
-        };
+        let hex = |packet: &Packet| hex::encode(packet.encode().unwrap());
         let member = "00000000000000000000000000000102";
         let accuser = "00000000000000000000000000000003";
         let update = format!("01{member}ac0201{accuser}02");

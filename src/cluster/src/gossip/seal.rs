@@ -502,7 +502,7 @@ mod tests {
     #[test]
     fn the_format_is_unchanged() {
         let datagram = PacketSealer::new(A, 0x0102_0304).seal(B, b"hi", &keys(), Epoch(7)).unwrap();
-        let hex: String = datagram.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(&datagram);
         let header = "01 07 000000100000 01020304 0000000001".replace(' ', "");
         assert_eq!(hex, header + "ce1ba3f56ad4c32ea8b2356903f313298d2b");
     }

@@ -219,7 +219,7 @@ mod tests {
 
     fn hex(message: &impl Serialize) -> String {
         let bytes = postcard::to_stdvec(message).unwrap();
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(bytes)
     }
 
     fn join_request() -> JoinRequest {

@@ -77,7 +77,7 @@ impl ClusterHash {
 
 impl fmt::Display for ClusterHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -230,7 +230,7 @@ mod tests {
             "fizz-af6dztiqxn7acaqdaqcqmbyiaaaaabyaaaaaa22j2iaaaaia4e2aubsvshh6mvhvf4ktgdrbktacmiee"
         );
         assert_eq!(
-            token.psk().iter().map(|byte| format!("{byte:02x}")).collect::<String>(),
+            hex::encode(token.psk()),
             "464e2eb3e2f1b2e6a0f7c6c92a46edad28e15b92d3be7f67a71b73c230d9150a"
         );
     }

@@ -103,7 +103,7 @@ pub(super) fn machine_id_hash() -> FactResult<Option<String>> {
         return Ok(None);
     }
     let digest = Sha256::digest(format!("fizz machine-id v1 {text}"));
-    Ok(Some(digest.iter().take(16).map(|byte| format!("{byte:02x}")).collect()))
+    Ok(Some(hex::encode(&digest[..16])))
 }
 
 /// The state of the runtime, and its data directory if the runtime tells it.

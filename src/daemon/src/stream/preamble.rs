@@ -320,9 +320,7 @@ mod tests {
 
     #[test]
     fn the_format_is_unchanged() {
-        let hex = |preamble: &Preamble| {
-            preamble.encode().iter().map(|number| format!("{number:02x}")).collect()
-        };
+        let hex = |preamble: &Preamble| hex::encode(preamble.encode());
         let expected = [
             "66697a7a 01 00 00 010203040506 0000000000000008 00000007 0000000000000009 000a 00",
             "66697a7a 01 00 01 010203040506 00000007",

@@ -69,12 +69,12 @@ impl From<ProtocolError> for io::Error {
 pub(super) fn status_text(status: &DeviceStatus) -> String {
     let mut text = String::new();
     if let Some(key) = status.key {
-        write_line(&mut text, "own_public_key", &*hex(&key.0));
+        write_line(&mut text, "own_public_key", hex::encode(key.0));
     }
     write_line(&mut text, "listen_port", status.port);
     write_line(&mut text, "fwmark", status.fwmark);
     for peer in status.peers.values() {
-        write_line(&mut text, "public_key", &*hex(&peer.key.0));
+        write_line(&mut text, "public_key", hex::encode(peer.key.0));
         if let Some(endpoint) = peer.endpoint {
             write_line(&mut text, "endpoint", endpoint);
         }
@@ -159,7 +159,7 @@ fn write_change(text: &mut String, change: &Change) {
     let Change { secret, port, fwmark, peers } = change;
     write_line(text, "set", 1);
     if let Some(secret) = secret {
-        write_line(text, "private_key", &*hex(&secret.bytes()));
+        write_line(text, "private_key", &*Zeroizing::new(hex::encode(secret.bytes().as_slice())));
     }
     if let Some(port) = port {
         write_line(text, "listen_port", port);
@@ -168,7 +168,7 @@ fn write_change(text: &mut String, change: &Change) {
         write_line(text, "fwmark", fwmark);
     }
     for (key, change) in peers {
-        write_line(text, "public_key", &*hex(&key.0));
+        write_line(text, "public_key", hex::encode(key.0));
         match change {
             PeerChange::Remove => write_line(text, "remove", true),
             PeerChange::Set(update) => write_peer_update(text, update),
@@ -265,24 +265,10 @@ fn parse_key(key: &str, value: &str) -> Result<PublicKey, ProtocolError> {
     Ok(PublicKey(*parse_hex(key, value)?))
 }
 
-fn hex(bytes: &[u8; 32]) -> Zeroizing<String> {
-    let mut text = Zeroizing::new(String::with_capacity(64));
-    for byte in bytes {
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
-}
-
 fn parse_hex(key: &str, value: &str) -> Result<Zeroizing<[u8; 32]>, ProtocolError> {
-    let invalid_value = || ProtocolError(format!("{key} has an invalid value"));
-    if value.len() != 64 || !value.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return Err(invalid_value());
-    }
     let mut bytes = Zeroizing::new([0; 32]);
-    for (index, byte) in bytes.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(&value[index * 2..index * 2 + 2], 16)
-            .map_err(|_| invalid_value())?;
-    }
+    hex::decode_to_slice(value, bytes.as_mut_slice())
+        .map_err(|_| ProtocolError(format!("{key} has an invalid value")))?;
     Ok(bytes)
 }
 

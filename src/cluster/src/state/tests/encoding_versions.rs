@@ -102,7 +102,7 @@ fn the_first_release_can_decode_the_record_of_a_node_that_announces_an_encoding_
     let mut state = state();
     let update = state.write(node(1, "0.2.0+form.2", NodeState::Alive), WallTime(1));
     let bytes = encode_write(&update.writes()[0]).unwrap();
-    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&bytes);
     let golden = "01000101010100000102_6e31_01_01_00_01_00_00_00_00_0c_302e322e302b666f726d2e32_00_\
                   00_00_00_00_00_00_00_00_00";
     assert_eq!(hex, golden.replace('_', ""));

@@ -15,7 +15,7 @@ use crate::state::{
 };
 
 fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(bytes)
 }
 
 fn write(change: Change) -> Write {
