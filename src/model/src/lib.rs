@@ -38,7 +38,7 @@ pub use id::{
 };
 pub use label::check_label;
 pub use lifecycle::{ContainerEvent, ContainerState, InvalidTransition, NodeEvent, NodeState};
-pub use local_resource::{copied_data_name, copies_name, is_path};
+pub use local_resource::{LocalResource, copied_data_name, copies_name, is_path};
 pub use observed::{ObservedContainer, ObservedPort, RuntimeId, RuntimeState};
 pub use random::{Random, mix};
 pub use schedule::{Schedule, ScheduledTime, TimeZone};

@@ -1,9 +1,72 @@
-//! The names of a node's *local resources*: its volumes, its bind-mounted paths and its built images.
+//! A node's *local resources*: what only some nodes have, such as volumes, and what other programs have taken there.
+//!
+//! A node advertises them as one set of strings, which [`LocalResource`] reads and writes.
+
+use std::fmt;
+
+const IMAGE: &str = "image:";
+const DEVICE: &str = "device/";
+const GENERIC: &str = "generic/";
+const TAKEN_NAME: &str = "taken/name/";
+const TAKEN_PORT: &str = "taken/port/";
+
+/// One of the strings that a node advertises, without the prefix that says its kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LocalResource<'a> {
+    /// A local volume, by its name. It needs no prefix, as it has neither `/` nor `:`.
+    Volume(&'a str),
+    /// The absolute host path of a bind mount with data.
+    Path(&'a str),
+    /// An image that is in no registry, by the first digits of its id.
+    Image(&'a str),
+    /// A device: `nvidia.com/gpu=0,ALIAS`.
+    Device(&'a str),
+    /// One kind of Compose's `generic_resources`: `KIND=2`.
+    Generic(&'a str),
+    /// The name of a container that Fizz did not create.
+    TakenName(&'a str),
+    /// A host port that another program uses: `PROTOCOL/PORT/ADDRESS/OWNER`.
+    TakenPort(&'a str),
+}
+
+impl<'a> LocalResource<'a> {
+    /// Reads an advertised string.
+    #[must_use]
+    pub fn parse(text: &'a str) -> Self {
+        (text.starts_with('/').then_some(Self::Path(text)))
+            .or_else(|| text.strip_prefix(IMAGE).map(Self::Image))
+            .or_else(|| text.strip_prefix(DEVICE).map(Self::Device))
+            .or_else(|| text.strip_prefix(GENERIC).map(Self::Generic))
+            .or_else(|| text.strip_prefix(TAKEN_NAME).map(Self::TakenName))
+            .or_else(|| text.strip_prefix(TAKEN_PORT).map(Self::TakenPort))
+            .unwrap_or(Self::Volume(text))
+    }
+
+    /// Whether it is a volume or a path.
+    #[must_use]
+    pub fn is_data(self) -> bool {
+        matches!(self, Self::Volume(_) | Self::Path(_))
+    }
+}
+
+/// The string that a node advertises.
+impl fmt::Display for LocalResource<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Volume(text) | Self::Path(text) => f.write_str(text),
+            Self::Image(text) => write!(f, "{IMAGE}{text}"),
+            Self::Device(text) => write!(f, "{DEVICE}{text}"),
+            Self::Generic(text) => write!(f, "{GENERIC}{text}"),
+            Self::TakenName(text) => write!(f, "{TAKEN_NAME}{text}"),
+            Self::TakenPort(text) => write!(f, "{TAKEN_PORT}{text}"),
+        }
+    }
+}
 
 /// Whether a local resource is a path.
 #[must_use]
 pub fn is_path(resource: &str) -> bool {
-    resource.starts_with('/')
+    matches!(LocalResource::parse(resource), LocalResource::Path(_))
 }
 
 /// The suffix of the volume or path in which a node keeps the copies that it receives.
@@ -19,4 +82,25 @@ pub fn copies_name(volume: &str) -> String {
 #[must_use]
 pub fn copied_data_name(copies: &str) -> Option<&str> {
     copies.strip_suffix(COPIES_SUFFIX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_advertised_strings_are_unchanged() {
+        for (text, resource) in [
+            ("device", LocalResource::Volume("device")),
+            ("/device/a", LocalResource::Path("/device/a")),
+            ("image:01ab", LocalResource::Image("01ab")),
+            ("device/nvidia.com/gpu=0,a", LocalResource::Device("nvidia.com/gpu=0,a")),
+            ("generic/licence=3", LocalResource::Generic("licence=3")),
+            ("taken/name/web", LocalResource::TakenName("web")),
+            ("taken/port/udp/53/*/a", LocalResource::TakenPort("udp/53/*/a")),
+        ] {
+            assert_eq!(LocalResource::parse(text), resource);
+            assert_eq!(resource.to_string(), text);
+        }
+    }
 }

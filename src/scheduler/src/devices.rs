@@ -4,8 +4,7 @@
 //! Replicas of one service share no device that they ask for by number. Different services do, as on a Docker host.
 //! Generic resources are never shared.
 //!
-//! A node advertises both in the same set of strings as its volumes, host paths and images (its *local resources*), as
-//! strings that begin with `device/` and `generic/`. No volume, path or image has these prefixes.
+//! A node advertises both among its [local resources](LocalResource).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,12 +12,9 @@ use std::{
 };
 
 use fizz_model::{
-    Device,
+    Device, LocalResource,
     spec::{DeviceRequest, ResourceLimits},
 };
-
-const DEVICE_PREFIX: &str = "device/";
-const GENERIC_PREFIX: &str = "generic/";
 
 /// The devices and the generic resources of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,34 +29,42 @@ impl NodeDevices {
     /// Whether a local resource is a device or a generic resource.
     #[must_use]
     pub fn is_resource(resource: &str) -> bool {
-        resource.starts_with(DEVICE_PREFIX) || resource.starts_with(GENERIC_PREFIX)
+        matches!(
+            LocalResource::parse(resource),
+            LocalResource::Device(_) | LocalResource::Generic(_)
+        )
     }
 
     /// The strings that a node publishes: `device/nvidia.com/gpu=0,ALIAS` and `generic/KIND=2`.
     pub fn to_resources(&self) -> impl Iterator<Item = String> {
         let devices = self.devices.iter().map(|device| {
-            let first = format!("{DEVICE_PREFIX}{}", device.qualified_name());
-            device.aliases.iter().fold(first, |text, alias| text + "," + alias)
+            let names = device
+                .aliases
+                .iter()
+                .fold(device.qualified_name(), |text, alias| text + "," + alias);
+            LocalResource::Device(&names).to_string()
         });
-        let generic = self.generic.iter();
-        devices.chain(generic.map(|(kind, number)| format!("{GENERIC_PREFIX}{kind}={number}")))
+        let generic = self.generic.iter().map(|(kind, number)| format!("{kind}={number}"));
+        devices.chain(generic.map(|text| LocalResource::Generic(&text).to_string()))
     }
 
     /// Finds them among a node's local resources.
     #[must_use]
     pub fn from_resources(resources: &BTreeSet<String>) -> Self {
-        let with_prefix = |prefix: &'static str| {
-            resources.iter().filter_map(move |text| text.strip_prefix(prefix)?.rsplit_once('='))
-        };
         let device = |(kind, names): (&str, &str)| {
             let mut names = names.split(',').map(str::to_owned);
             Some(Device { kind: kind.to_owned(), name: names.next()?, aliases: names.collect() })
         };
         let generic = |(kind, number): (&str, &str)| Some((kind.to_owned(), number.parse().ok()?));
-        Self {
-            devices: with_prefix(DEVICE_PREFIX).filter_map(device).collect(),
-            generic: with_prefix(GENERIC_PREFIX).filter_map(generic).collect(),
+        let mut found = Self::default();
+        for resource in resources.iter().map(|text| LocalResource::parse(text)) {
+            if let LocalResource::Device(text) = resource {
+                found.devices.extend(text.rsplit_once('=').and_then(device));
+            } else if let LocalResource::Generic(text) = resource {
+                found.generic.extend(text.rsplit_once('=').and_then(generic));
+            }
         }
+        found
     }
 }
 

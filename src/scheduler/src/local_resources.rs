@@ -1,8 +1,5 @@
 //! *Local resources* are things that only some nodes have, so that services which need them must run there: local
 //! volumes, host paths of bind mounts with data, and images that are in no registry.
-//!
-//! A node advertises its local resources as one set of strings: a volume as its name, which has neither `/` nor `:`, a
-//! path as it is, and an image as `image:` and the first digits of its id.
 
 use std::collections::BTreeSet;
 
@@ -11,20 +8,17 @@ use fizz_compose::{
     lexical,
 };
 use fizz_model::{
-    ImageId, is_path,
+    ImageId, LocalResource,
     spec::{MountKind, ProjectSpec, ServiceSpec},
 };
 
-/// The prefix of the string for an image.
-const IMAGE_PREFIX: &str = "image:";
-
-/// The number of digits of an image's id in that string.
+/// The number of digits of an image's id that a node advertises.
 const IMAGE_DIGITS: usize = 16;
 
 /// Whether a local resource is an image.
 #[must_use]
 pub fn is_image(resource: &str) -> bool {
-    resource.starts_with(IMAGE_PREFIX)
+    matches!(LocalResource::parse(resource), LocalResource::Image(_))
 }
 
 /// The string for a locally built image. `None` for an image from a registry, which any node can pull.
@@ -32,17 +26,19 @@ pub fn is_image(resource: &str) -> bool {
 pub fn local_image_key(id: &ImageId) -> Option<String> {
     let digits = id.0.strip_prefix("sha256:").unwrap_or(&id.0);
     let is_id = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
-    is_id
-        .then(|| digits.chars().take(IMAGE_DIGITS).collect())
-        .map(|text: String| IMAGE_PREFIX.to_owned() + &text)
+    is_id.then(|| LocalResource::Image(digits.get(..IMAGE_DIGITS).unwrap_or(digits)).to_string())
 }
 
 /// The resource as text for users: `volume shop_data`.
 pub(super) fn describe(resource: &str) -> String {
-    match resource {
-        _ if is_path(resource) => format!("data {resource}"),
-        _ if is_image(resource) => "built image".to_owned(),
-        _ => format!("volume {resource}"),
+    match LocalResource::parse(resource) {
+        LocalResource::Volume(name) => format!("volume {name}"),
+        LocalResource::Path(path) => format!("data {path}"),
+        LocalResource::Image(_) => "built image".to_owned(),
+        LocalResource::Device(_)
+        | LocalResource::Generic(_)
+        | LocalResource::TakenName(_)
+        | LocalResource::TakenPort(_) => resource.to_owned(),
     }
 }
 

@@ -1,17 +1,12 @@
 //! Container names and host ports of a node that programs other than Fizz use.
 //!
-//! A node advertises them in the same set of strings as its volumes, host paths and images
-//! ([`NodeInfo::local_resources`](super::NodeInfo::local_resources)), as strings that begin with `taken/`. No volume,
-//! path or image has this prefix. Nodes with an earlier Fizz release ignore these strings.
+//! A node advertises them among its [local resources](LocalResource). Nodes with an earlier Fizz release ignore them.
 
 use std::fmt;
 
-use fizz_model::{ContainerName, spec::Protocol};
+use fizz_model::{ContainerName, LocalResource, spec::Protocol};
 
 use super::usage::{HostPort, ResourceClaim};
-
-/// The prefix of each string.
-const PREFIX: &str = "taken/";
 
 /// The text for all addresses of the host.
 const ANY_ADDRESS: &str = "*";
@@ -35,10 +30,11 @@ impl TakenPortOrName {
     #[must_use]
     pub fn to_text(&self) -> String {
         match self {
-            Self::Name(name) => format!("{PREFIX}name/{name}"),
+            Self::Name(name) => LocalResource::TakenName(name.as_str()).to_string(),
             Self::Port { port: HostPort { address, port, protocol }, owner } => {
                 let address = address.map_or_else(|| ANY_ADDRESS.to_owned(), |ip| ip.to_string());
-                format!("{PREFIX}port/{}/{port}/{address}/{owner}", protocol.name())
+                let text = format!("{}/{port}/{address}/{owner}", protocol.name());
+                LocalResource::TakenPort(&text).to_string()
             }
         }
     }
@@ -46,11 +42,12 @@ impl TakenPortOrName {
     /// Parses an advertised string. `None` if it describes something else, such as a volume.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        let (kind, rest) = text.strip_prefix(PREFIX)?.split_once('/')?;
-        if kind == "name" {
-            return Some(Self::Name(rest.parse().ok()?));
+        let resource = LocalResource::parse(text);
+        if let LocalResource::TakenName(name) = resource {
+            return name.parse().ok().map(Self::Name);
         }
-        let mut parts = (kind == "port").then(|| rest.splitn(4, '/'))?;
+        let LocalResource::TakenPort(text) = resource else { return None };
+        let mut parts = text.splitn(4, '/');
         let name = parts.next()?;
         let protocol = Protocol::ALL.into_iter().find(|protocol| protocol.name() == name)?;
         let port = parts.next()?.parse().ok()?;

@@ -5,9 +5,8 @@
 //! replaces the data if the owner dies.
 
 use fizz_cluster::state::{ContainerRecord, MovePhase, VolumeMove, VolumeRecord};
-use fizz_model::{Millis, NodeId, ServiceKey, WallTime, spec::MountKind};
+use fizz_model::{LocalResource, Millis, NodeId, ServiceKey, WallTime, spec::MountKind};
 use fizz_node::{Activity, NodeView, leftover_data_name};
-use fizz_scheduler::{NodeDevices, TakenPortOrName, is_image};
 use fizz_wire as wire;
 
 /// Where the volumes and data paths are, or only one of them, sorted by name. Data without a recorded owner is listed
@@ -18,15 +17,10 @@ pub(crate) fn volume_locations(view: &NodeView, only: Option<&str>) -> Vec<wire:
     let mut locations: Vec<_> =
         owned.map(|(name, record)| owned_location(view, name, record)).collect();
     for (id, node) in view.state.nodes().iter().filter(|(id, _)| !view.state.has_left(**id)) {
-        // Beside its volumes and paths, a node advertises images, devices, and the host ports and container names that
-        // programs other than Fizz use.
         let data = node.local_resources.iter().filter(|name| {
-            let is_data = || {
-                !is_image(name)
-                    && !NodeDevices::is_resource(name)
-                    && TakenPortOrName::parse(name).is_none()
-            };
-            is_selected(name) && is_data() && view.state.volume(name).is_none()
+            is_selected(name)
+                && LocalResource::parse(name).is_data()
+                && view.state.volume(name).is_none()
         });
         locations.extend(data.map(|name| location(view, name, *id)));
     }
