@@ -335,6 +335,24 @@ mod tests {
         assert!(text.lines().all(|line| line.len() <= 64), "{text}");
     }
 
+    /// Every node derives this certificate, whatever its release, and clients may have pinned it.
+    #[test]
+    fn the_certificate_of_the_authority_is_unchanged() {
+        let expected = "\
+-----BEGIN CERTIFICATE-----
+MIIBcTCCASOgAwIBAgIQfRENMB0vB33hQUuPmfRBsTAFBgMrZXAwODE2MDQGA1UE
+AwwtRml6eiBjbHVzdGVyIGZkMTEwZDMwMWQyZjA3N2RlMTQxNGI4Zjk5ZjQ0MWIx
+MCAXDTI1MDEwMTAwMDAwMFoYDzk5OTkxMjMxMjM1OTU5WjA4MTYwNAYDVQQDDC1G
+aXp6IGNsdXN0ZXIgZmQxMTBkMzAxZDJmMDc3ZGUxNDE0YjhmOTlmNDQxYjEwKjAF
+BgMrZXADIQCKiOPddAnxlf1S2y08ul1yymcJvx2UEhvzdIgBtA9vXKNBMD8wEgYD
+VR0TAQH/BAgwBgEB/wIBADAOBgNVHQ8BAf8EBAMCAQYwGQYDVR0OBBIEEP0RDTAd
+Lwd94UFLj5n0QbEwBQYDK2VwA0EASD9UNVO0DwNJle5kY3RaFacCb4I/WDIgDkBL
+uVAn9udTl1ENNaKmdXQUta+8llGmHaSAHM3Z7XGOZLeb67ZQCg==
+-----END CERTIFICATE-----
+";
+        assert_eq!(Authority::new(&[1; 32]).certificate_text(), expected);
+    }
+
     #[test]
     fn a_year_has_two_digits_until_2049() {
         assert_eq!(encode_time(WallTime(1_800_000_000_000))[..], *b"\x17\x0d270115080000Z");
