@@ -6,43 +6,27 @@
 //!
 //! Keys and signatures are Ed25519 (RFC 8410), whose signatures are deterministic: nothing here needs random numbers.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
 
-use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
-use ed25519_dalek::{Signer, SigningKey};
+use ed25519_dalek::{Signer, SigningKey, VerifyingKey};
 use fizz_model::{CaFingerprint, WallTime};
-use jiff::Timestamp;
+use rcgen::{
+    Certificate, CertificateParams, CustomExtension, DistinguishedName, DnType,
+    ExtendedKeyUsagePurpose, Issuer, KeyIdMethod, KeyUsagePurpose, PKCS_ED25519, PublicKeyData,
+    SanType, SerialNumber, SignatureAlgorithm, date_time_ymd,
+};
 use zeroize::Zeroizing;
-
-use super::der::{self, SEQUENCE, context_tag, encode, encode_all, encode_bits};
-
-/// Object identifiers, as DER encodes them.
-const ED25519: &[u8] = &[0x2b, 0x65, 0x70];
-const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
-const SUBJECT_KEY_ID: &[u8] = &[0x55, 0x1d, 0x0e];
-const KEY_USAGE: &[u8] = &[0x55, 0x1d, 0x0f];
-const SUBJECT_ALT_NAME: &[u8] = &[0x55, 0x1d, 0x11];
-const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 0x13];
-const AUTHORITY_KEY_ID: &[u8] = &[0x55, 0x1d, 0x23];
-const EXTENDED_KEY_USAGE: &[u8] = &[0x55, 0x1d, 0x25];
-const SERVER_AUTHENTICATION: &[u8] = &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x01];
-
-/// Key usages as bit strings, whose first byte is the number of unused bits. The authority has `keyCertSign` and
-/// `cRLSign`. A server has `digitalSignature`.
-const CERTIFICATE_SIGNING: &[u8] = &[1, 0b0000_0110];
-const HANDSHAKE_SIGNING: &[u8] = &[7, 0b1000_0000];
 
 /// The encoding of a private key up to the key's 32 bytes (RFC 5958, RFC 8410 section 7).
 const PRIVATE_KEY_PREFIX: [u8; 16] =
     [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
 
-/// The validity of the authority's own certificate. It does not expire, as its key never changes. `NO_EXPIRY` is
-/// the value that RFC 5280 defines for this.
-const NOT_BEFORE: &str = "250101000000Z";
-const NO_EXPIRY: &str = "99991231235959Z";
+/// The last second of the year 9999, which RFC 5280 defines as "no expiry".
+const NO_EXPIRY: WallTime = WallTime(253_402_300_799_000);
 
-/// The number of characters in a line of PEM (RFC 7468).
-const PEM_LINE_CHARACTERS: usize = 64;
+/// The validity of the authority's own certificate: from 2025 on. It does not expire, as its key never changes.
+const AUTHORITY_VALIDITY: Validity =
+    Validity { not_before: WallTime(1_735_689_600_000), not_after: NO_EXPIRY };
 
 /// A name of a server in its certificate (`subjectAltName`), by which clients address it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,9 +48,9 @@ pub struct Validity {
 
 /// A cluster's certificate authority.
 pub struct Authority {
-    key: SigningKey,
+    issuer: Issuer<'static, Key>,
     id: CaFingerprint,
-    certificate: Vec<u8>,
+    certificate: Certificate,
 }
 
 impl std::fmt::Debug for Authority {
@@ -79,27 +63,23 @@ impl Authority {
     /// The authority with this private key.
     #[must_use]
     pub fn new(key: &[u8; 32]) -> Self {
-        let key = SigningKey::from_bytes(key);
-        let public_key = public_key_info(&key);
-        let id = CaFingerprint::of_key(&public_key);
-        let is_authority = encode(der::BOOLEAN, &[0xff]);
-        let path_length = encode(der::INTEGER, &[0]);
-        let extensions = [
-            extension(BASIC_CONSTRAINTS, true, &encode_all(SEQUENCE, [is_authority, path_length])),
-            extension(KEY_USAGE, true, &encode(der::BIT_STRING, CERTIFICATE_SIGNING)),
-            extension(SUBJECT_KEY_ID, false, &encode(der::OCTET_STRING, &id.0)),
+        let key = Key(SigningKey::from_bytes(key));
+        let id = CaFingerprint::of_key(&key.subject_public_key_info());
+        let mut params = certificate_params(id.0, AUTHORITY_VALIDITY);
+        // The name contains the id, so that clients that trust several clusters find the right authority.
+        params.distinguished_name.push(DnType::CommonName, format!("Fizz cluster {id}"));
+        params.key_identifier_method = KeyIdMethod::PreSpecified(id.0.to_vec());
+        // The certificate's bytes must never change, and rcgen would write these extensions in another order.
+        params.custom_extensions = vec![
+            // `basicConstraints`: an authority without intermediate authorities.
+            extension(19, true, vec![0x30, 6, 1, 1, 0xff, 2, 1, 0]),
+            // `keyUsage`: `keyCertSign` and `cRLSign`.
+            extension(15, true, vec![3, 2, 1, 0b0000_0110]),
+            // `subjectKeyIdentifier`: the 16 bytes of the id.
+            extension(14, false, [&[4, 16], id.0.as_slice()].concat()),
         ];
-        let validity = encode_all(
-            SEQUENCE,
-            [
-                encode(der::UTC_TIME, NOT_BEFORE.as_bytes()),
-                encode(der::GENERALIZED_TIME, NO_EXPIRY.as_bytes()),
-            ],
-        );
-        let name = authority_name(id);
-        let certificate =
-            sign_certificate(&key, id.0, id, validity, &name, public_key, &extensions.concat());
-        Self { key, id, certificate }
+        let issuer = Issuer::new(params.clone(), key);
+        Self { certificate: sign(&params, issuer.key(), &issuer), issuer, id }
     }
 
     /// The authority's id, a hash of its public key.
@@ -111,24 +91,17 @@ impl Authority {
     /// The authority's own certificate, in DER.
     #[must_use]
     pub fn certificate(&self) -> &[u8] {
-        &self.certificate
+        self.certificate.der()
     }
 
     /// The authority's own certificate in PEM, for clients that are to trust it.
     #[must_use]
     pub fn certificate_text(&self) -> String {
-        let mut text = "-----BEGIN CERTIFICATE-----\n".to_owned();
-        let body = BASE64.encode(&self.certificate);
-        for (index, character) in body.chars().enumerate() {
-            if 0 < index && index % PEM_LINE_CHARACTERS == 0 {
-                text.push('\n');
-            }
-            text.push(character);
-        }
-        text + "\n-----END CERTIFICATE-----\n"
+        self.certificate.pem()
     }
 
-    /// Issues a certificate, in DER, to a server with this private key. `serial` must be random.
+    /// Issues a certificate, in DER, to a server with this private key. `serial` must be random. Host names that are
+    /// not ASCII are left out, as a certificate cannot have them.
     #[must_use]
     pub fn issue(
         &self,
@@ -137,23 +110,16 @@ impl Authority {
         validity: Validity,
         serial: [u8; 16],
     ) -> Vec<u8> {
-        let server_key = SigningKey::from_bytes(server_key);
-        let names: Vec<u8> = names.iter().flat_map(general_name).collect();
-        let extended_usages = encode_all(SEQUENCE, [encode(der::OBJECT_ID, SERVER_AUTHENTICATION)]);
-        let authority = encode_all(SEQUENCE, [encode(context_tag(0, false), &self.id.0)]);
-        // With an empty subject, the extension for names must be critical (RFC 5280, section 4.2.1.6).
-        let extensions = [
-            extension(KEY_USAGE, true, &encode(der::BIT_STRING, HANDSHAKE_SIGNING)),
-            extension(EXTENDED_KEY_USAGE, false, &extended_usages),
-            extension(SUBJECT_ALT_NAME, true, &encode(SEQUENCE, &names)),
-            extension(AUTHORITY_KEY_ID, false, &authority),
-        ];
-        let validity = encode_all(
-            SEQUENCE,
-            [encode_time(validity.not_before), encode_time(validity.not_after)],
-        );
-        let (key, subject) = (public_key_info(&server_key), encode(SEQUENCE, &[]));
-        sign_certificate(&self.key, serial, self.id, validity, &subject, key, &extensions.concat())
+        let alt_name = |name: &ServerName| match name {
+            ServerName::Dns(name) => name.parse().ok().map(SanType::DnsName),
+            ServerName::Ip(address) => Some(SanType::IpAddress(*address)),
+        };
+        let mut params = certificate_params(serial, validity);
+        params.subject_alt_names = names.iter().filter_map(alt_name).collect();
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        params.use_authority_key_identifier_extension = true;
+        sign(&params, &Key(SigningKey::from_bytes(server_key)), &self.issuer).der().to_vec()
     }
 }
 
@@ -167,75 +133,47 @@ pub fn private_key_info(key: &[u8; 32]) -> Zeroizing<Vec<u8>> {
     bytes
 }
 
-/// Builds and signs a certificate of version 3.
-fn sign_certificate(
-    key: &SigningKey,
-    mut serial: [u8; 16],
-    issuer: CaFingerprint,
-    validity: Vec<u8>,
-    subject: &[u8],
-    public_key: Vec<u8>,
-    extensions: &[u8],
-) -> Vec<u8> {
-    let version_3 = encode(der::INTEGER, &[2]);
+/// The fields of a certificate with an empty subject and no extensions.
+fn certificate_params(mut serial: [u8; 16], validity: Validity) -> CertificateParams {
     // A positive number without a leading zero.
     serial[0] = serial[0] & 0x3f | 0x40;
-    let tbs_certificate = encode_all(
-        SEQUENCE,
-        [
-            encode(context_tag(0, true), &version_3),
-            encode(der::INTEGER, &serial),
-            algorithm(),
-            authority_name(issuer),
-            validity,
-            subject.to_vec(),
-            public_key,
-            encode(context_tag(3, true), &encode(SEQUENCE, extensions)),
-        ],
-    );
-    let signature = encode_bits(&key.sign(&tbs_certificate).to_bytes());
-    encode_all(SEQUENCE, [tbs_certificate, algorithm(), signature])
+    let time =
+        |time: WallTime| date_time_ymd(1970, 1, 1) + Duration::from_millis(time.min(NO_EXPIRY).0);
+    let mut params = CertificateParams::default();
+    params.serial_number = Some(SerialNumber::from_slice(&serial));
+    params.not_before = time(validity.not_before);
+    params.not_after = time(validity.not_after);
+    params.distinguished_name = DistinguishedName::new();
+    params
 }
 
-fn algorithm() -> Vec<u8> {
-    encode_all(SEQUENCE, [encode(der::OBJECT_ID, ED25519)])
+/// The standard extension with this number (RFC 5280, section 4.2.1), and its value in DER.
+fn extension(number: u64, is_critical: bool, value: Vec<u8>) -> CustomExtension {
+    let mut extension = CustomExtension::from_oid_content(&[2, 5, 29, number], value);
+    extension.set_criticality(is_critical);
+    extension
 }
 
-/// A public key as a `SubjectPublicKeyInfo`.
-fn public_key_info(key: &SigningKey) -> Vec<u8> {
-    encode_all(SEQUENCE, [algorithm(), encode_bits(key.verifying_key().as_bytes())])
+fn sign(params: &CertificateParams, subject: &Key, issuer: &Issuer<'_, Key>) -> Certificate {
+    params.signed_by(subject, issuer).expect("only a key's signing can fail, and `Key` never does")
 }
 
-/// The authority's distinguished name. It contains the id, so that clients that trust several clusters find the right
-/// authority.
-fn authority_name(id: CaFingerprint) -> Vec<u8> {
-    let text = encode(der::UTF8_STRING, format!("Fizz cluster {id}").as_bytes());
-    let common_name = encode_all(SEQUENCE, [encode(der::OBJECT_ID, COMMON_NAME), text]);
-    encode_all(SEQUENCE, [encode(der::SET, &common_name)])
-}
+/// An Ed25519 key for rcgen. Unlike rcgen's own key pair, it is zeroized when it is dropped.
+struct Key(SigningKey);
 
-fn general_name(name: &ServerName) -> Vec<u8> {
-    match name {
-        ServerName::Dns(name) => encode(context_tag(2, false), name.as_bytes()),
-        ServerName::Ip(IpAddr::V4(address)) => encode(context_tag(7, false), &address.octets()),
-        ServerName::Ip(IpAddr::V6(address)) => encode(context_tag(7, false), &address.octets()),
+impl PublicKeyData for Key {
+    fn der_bytes(&self) -> &[u8] {
+        VerifyingKey::as_bytes(self.0.as_ref())
+    }
+
+    fn algorithm(&self) -> &'static SignatureAlgorithm {
+        &PKCS_ED25519
     }
 }
 
-fn extension(id: &[u8], is_critical: bool, content: &[u8]) -> Vec<u8> {
-    // DER omits a value that is the default.
-    let critical = if is_critical { encode(der::BOOLEAN, &[0xff]) } else { vec![] };
-    encode_all(SEQUENCE, [encode(der::OBJECT_ID, id), critical, encode(der::OCTET_STRING, content)])
-}
-
-/// Encodes a time. The year has two digits up to 2049 and four from then on (RFC 5280, section 4.1.2.5).
-fn encode_time(time: WallTime) -> Vec<u8> {
-    let time = i64::try_from(time.0).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-    let text = time
-        .map_or_else(|| NO_EXPIRY.to_owned(), |time| time.strftime("%Y%m%d%H%M%SZ").to_string());
-    match text.strip_prefix("20").filter(|rest| *rest < "5") {
-        Some(two_digit_year) => encode(der::UTC_TIME, two_digit_year.as_bytes()),
-        None => encode(der::GENERALIZED_TIME, text.as_bytes()),
+impl rcgen::SigningKey for Key {
+    fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rcgen::Error> {
+        Ok(self.0.sign(message).to_vec())
     }
 }
 
@@ -243,6 +181,7 @@ fn encode_time(time: WallTime) -> Vec<u8> {
 mod tests {
     use std::sync::Arc;
 
+    use jiff::Timestamp;
     use tokio_rustls::rustls::{
         CertificateError, ClientConfig, ClientConnection, Error, RootCertStore, ServerConfig,
         ServerConnection,
@@ -355,8 +294,14 @@ uVAn9udTl1ENNaKmdXQUta+8llGmHaSAHM3Z7XGOZLeb67ZQCg==
 
     #[test]
     fn a_year_has_two_digits_until_2049() {
-        assert_eq!(encode_time(WallTime(1_800_000_000_000))[..], *b"\x17\x0d270115080000Z");
-        assert_eq!(encode_time(WallTime(2_524_608_000_000))[..], *b"\x18\x0f20500101000000Z");
-        assert_eq!(encode_time(WallTime(u64::MAX))[..], *b"\x18\x0f99991231235959Z");
+        for (ms, expected) in [
+            (1_800_000_000_999, "\x17\x0d270115080000Z"),
+            (2_524_608_000_000, "\x18\x0f20500101000000Z"),
+            (u64::MAX, "\x18\x0f99991231235959Z"),
+        ] {
+            let validity = Validity { not_before: WallTime(0), not_after: WallTime(ms) };
+            let certificate = Authority::new(&[1; 32]).issue(&[9; 32], &[], validity, [0; 16]);
+            assert!(String::from_utf8_lossy(&certificate).contains(expected), "{expected:?}");
+        }
     }
 }

@@ -6,7 +6,6 @@
 
 mod authority;
 mod authorization;
-mod der;
 
 pub use authority::{Authority, ServerName, Validity, private_key_info};
 pub use authorization::{Denied, InvalidToken, Target, authorize, find_grant};
