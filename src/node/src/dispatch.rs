@@ -7,8 +7,7 @@ use fizz_cluster::gossip::Key;
 use fizz_model::SecretsLockId;
 
 use super::{
-    Node, Now, Refusal, Request, Response,
-    access_tokens::{create_grant, revoke_grant},
+    Node, Now, RecordRequest, Refusal, Request, Response,
     certificates::requests::change_certificate,
     data::records::write_own_data,
     deployments::{
@@ -23,6 +22,7 @@ use super::{
         locking::lock_secrets,
         requests::{put_secret, rotate_secret},
     },
+    store::Store,
     upgrade::requests::upgrade,
 };
 
@@ -64,8 +64,13 @@ impl Node {
                 let view = self.view();
                 upgrade(&mut self.store, *request, &view, now)
             }
-            Request::CreateGrant(name, grant) => create_grant(store, name, *grant, now),
-            Request::RevokeGrant(name) => revoke_grant(store, name, now),
+            Request::Record(request) => write_record(store, *request, now),
+            Request::CreateGrant(name, grant) => {
+                write_record(store, RecordRequest::grant(name, Some(*grant)), now)
+            }
+            Request::RevokeGrant(name) => {
+                write_record(store, RecordRequest::grant(name, None), now)
+            }
             Request::Certificate(request) => change_certificate(store, *request, now),
             Request::Deploy(request) => deploy(store, &request, now),
             Request::Down(request) => down(store, &request, now),
@@ -116,4 +121,15 @@ impl Node {
         self.is_leaving = true;
         Ok(Response::Done)
     }
+}
+
+/// Writes or removes a record that users manage by its name. An outdated node does not prevent a removal.
+fn write_record(store: &mut Store, request: RecordRequest, now: Now) -> Result<Response, Refusal> {
+    let RecordRequest { change, feature, check } = request;
+    if !change.is_removal() {
+        store.state.supports(feature).map_err(|error| Refusal::Conflict(error.to_string()))?;
+    }
+    check(&store.state, &change, now.wall)?;
+    store.write(change, now);
+    Ok(Response::Done)
 }

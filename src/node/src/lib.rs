@@ -64,7 +64,7 @@ pub use preflight::FieldError;
 pub use projects::{parsed_compose::ParsedCompose, placements::Placements};
 pub use refusal::Refusal;
 pub use request::{
-    AdmitNodeRequest, KeyRotation, LockRequest, Request, RequestId,
+    AdmitNodeRequest, KeyRotation, LockRequest, RecordRequest, Request, RequestId,
     certificate::CertificateRequest,
     project::{
         DeployRequest, DownRequest, MigrateToOverlayRequest, RemovedImages, RollbackRequest,

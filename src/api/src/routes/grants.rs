@@ -12,7 +12,7 @@ use fizz_cluster::state::GrantRecord;
 use fizz_model::{
     AccessRole, AccessToken, GrantName, ProjectPattern, ProjectSelector, TokenId, WallTime,
 };
-use fizz_node::{NodeView, Request};
+use fizz_node::{NodeView, RecordRequest, Request};
 use fizz_wire as wire;
 use rand_core::{OsRng, RngCore};
 use zeroize::Zeroizing;
@@ -69,7 +69,7 @@ pub(super) async fn create(
         created_by: app.backend.view().me,
         expires: WallTime(now.0.saturating_add(ttl_ms)),
     };
-    app.send_change(Request::CreateGrant(name, Box::new(record))).await?;
+    app.send_change(Request::Record(Box::new(RecordRequest::grant(name, Some(record))))).await?;
     Ok((StatusCode::CREATED, Json(wire::NewGrant { token: token.text().to_string() })))
 }
 
@@ -122,7 +122,7 @@ pub(super) async fn revoke(
     PathParams(name): PathParams<String>,
 ) -> ApiResult<StatusCode> {
     let name = name.parse().map_err(|why| ApiError::Query(format!("{why}")))?;
-    app.send_change(Request::RevokeGrant(name)).await?;
+    app.send_change(Request::Record(Box::new(RecordRequest::grant(name, None)))).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -9,50 +9,92 @@ use std::{collections::BTreeMap, net::SocketAddr};
 
 use fizz_cluster::{
     gossip::{Epoch, Key},
-    state::{Admission, Availability, GrantRecord, SealedSecret, SecretPath, WriterId},
+    state::{
+        Admission, Availability, Change, ClusterState, Feature, GrantRecord, SealedSecret,
+        SecretPath, WriterId,
+    },
 };
 use fizz_model::{
     ContainerId, GrantName, NodeId, NodeName, ProjectName, SecretsLockId, ServiceKey, ServiceName,
+    WallTime,
 };
 use zeroize::Zeroizing;
 
 use super::{
-    CertificateRequest, DeployRequest, DownRequest, MigrateToOverlayRequest, RollbackRequest,
-    RolloutVerb, RotateSecretRequest, RunRequest, ServiceVerb, UpgradeRequest, VolumeRequest,
+    CertificateRequest, DeployRequest, DownRequest, MigrateToOverlayRequest, Refusal,
+    RollbackRequest, RolloutVerb, RotateSecretRequest, RunRequest, ServiceVerb, UpgradeRequest,
+    VolumeRequest,
 };
 
 /// The id of a request, which the daemon assigns to match the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestId(pub u64);
 
-/// A request of a user or a tool. Reads need no request: see [`crate::NodeView`].
-#[derive(Clone, Debug)]
-pub enum Request {
+/// The conditions under which a node accepts a request. The methods of [`Request`] with these names explain them.
+struct Rules {
+    is_mutation: bool,
+    is_removal: bool,
+    is_user_change: bool,
+}
+
+const NO_WRITE: Rules = Rules { is_mutation: false, is_removal: false, is_user_change: false };
+const WRITE: Rules = Rules { is_mutation: true, ..NO_WRITE };
+const USER_CHANGE: Rules = Rules { is_user_change: true, ..WRITE };
+const USER_REMOVAL: Rules = Rules { is_removal: true, ..USER_CHANGE };
+/// A wrong clock must not keep a record such as an access token valid. The removal is ordered after it even then.
+const REVOCATION: Rules = Rules { is_removal: true, ..WRITE };
+
+/// Declares [`Request`]. Each row has a variant and its [`Rules`], which may use the variant's fields by their names.
+macro_rules! requests {
+    ($(
+        $(#[$doc:meta])*
+        $Variant:ident
+        $(($($item:ident: $Item:ty),*))?
+        $({ $($(#[$field_doc:meta])* $field:ident: $Field:ty,)* })?
+        => $rules:expr,
+    )*) => {
+        /// A request of a user or a tool. Reads need no request: see [`crate::NodeView`].
+        #[derive(Clone, Debug)]
+        pub enum Request {
+            $($(#[$doc])* $Variant $(($($Item),*))? $({ $($(#[$field_doc])* $field: $Field,)* })?,)*
+        }
+
+        impl Request {
+            #[allow(unused_variables, reason = "most rules do not depend on the fields")]
+            fn rules(&self) -> Rules {
+                match self { $(Self::$Variant $(($($item),*))? $({ $($field),* })? => $rules,)* }
+            }
+        }
+    };
+}
+
+requests! {
     /// Deploy a project.
-    Deploy(Box<DeployRequest>),
+    Deploy(request: Box<DeployRequest>) => Rules { is_mutation: !request.dry_run, ..USER_CHANGE },
     /// Remove a deployment, or some of its services.
-    Down(DownRequest),
+    Down(request: DownRequest) => USER_REMOVAL,
     /// Start, stop, restart, kill, remove or scale services. An empty list means all services of the project.
-    Services(ProjectName, Vec<ServiceName>, ServiceVerb),
+    Services(project: ProjectName, services: Vec<ServiceName>, verb: ServiceVerb) =>
+        Rules { is_removal: verb.is_removal(), ..USER_CHANGE },
     /// Pause, resume or abort rollouts, or promote their canaries. An empty list means all services of the project.
-    Rollout(ProjectName, Vec<ServiceName>, RolloutVerb),
+    Rollout(project: ProjectName, services: Vec<ServiceName>, verb: RolloutVerb) => USER_CHANGE,
     /// Roll back a deployment.
-    Rollback(Box<RollbackRequest>),
+    Rollback(request: Box<RollbackRequest>) => Rules { is_mutation: !request.dry_run, ..USER_CHANGE },
     /// Change a deployment's networks to overlay networks, which span the nodes.
-    Migrate(MigrateToOverlayRequest),
+    Migrate(request: MigrateToOverlayRequest) => Rules { is_mutation: !request.dry_run, ..USER_CHANGE },
     /// Explain the placement of a service's replicas.
-    Explain(ServiceKey),
+    Explain(service: ServiceKey) => NO_WRITE,
     /// Move replicas to nodes that have fewer than their share, such as new ones.
     Rebalance {
         /// Only return the planned moves.
         dry_run: bool,
-    },
+    } => Rules { is_mutation: !dry_run, ..USER_CHANGE },
     /// Cordon, drain or uncordon this node.
-    SetAvailability(Availability),
+    SetAvailability(availability: Availability) => USER_CHANGE,
     /// Create a one-off container of a service (`fizz run`).
-    Run(Box<RunRequest>),
+    Run(request: Box<RunRequest>) => USER_CHANGE,
     /// Start a one-off container that has waited for a client to attach ([`RunRequest::waits_for_attach`]).
-    StartAttached(ContainerId),
+    StartAttached(container: ContainerId) => NO_WRITE,
     /// Remove a one-off container, or one that has exited.
     Remove {
         /// The container's id.
@@ -61,11 +103,11 @@ pub enum Request {
         force: bool,
         /// Remove its anonymous volumes, too.
         volumes: bool,
-    },
+    } => USER_REMOVAL,
     /// Accept a node's request to join the cluster.
-    Admit(Box<AdmitNodeRequest>),
+    Admit(request: Box<AdmitNodeRequest>) => WRITE,
     /// Admit a node again whose data directory was restored from a backup. Its writes have this new id.
-    Readmit(NodeId, WriterId),
+    Readmit(node: NodeId, writer: WriterId) => WRITE,
     /// Remove a node from the cluster.
     RemoveNode {
         /// The node's id.
@@ -74,147 +116,71 @@ pub enum Request {
         force: bool,
         /// Rotate the cluster key with the removal, so that the node does not have the new key.
         rotation: Option<Box<KeyRotation>>,
-    },
+    } => USER_CHANGE,
     /// Rotate the cluster key.
-    Rotate(Box<KeyRotation>),
+    Rotate(rotation: Box<KeyRotation>) => USER_CHANGE,
     /// Store an encrypted secret, or remove it.
-    PutSecret(SecretPath, Option<SealedSecret>),
+    PutSecret(path: SecretPath, secret: Option<SealedSecret>) =>
+        if secret.is_some() { USER_CHANGE } else { USER_REMOVAL },
     /// Give a secret a new value, and roll out the services that mount it.
-    RotateSecret(Box<RotateSecretRequest>),
+    RotateSecret(request: Box<RotateSecretRequest>) => Rules { is_mutation: !request.dry_run, ..USER_CHANGE },
     /// Lock the cluster's secrets with a new key that is on no disk, as Swarm's autolock does, or remove the lock.
-    LockSecrets(Box<LockRequest>),
+    LockSecrets(request: Box<LockRequest>) => USER_CHANGE,
     /// Give this node the key of the lock on the cluster's secrets, which was combined from users' Shamir shares.
-    UnlockSecrets(SecretsLockId, Key),
+    UnlockSecrets(lock: SecretsLockId, key: Key) => NO_WRITE,
     /// Set labels of this node. `None` removes a label.
-    SetLabels(BTreeMap<String, Option<String>>),
+    SetLabels(labels: BTreeMap<String, Option<String>>) => USER_CHANGE,
     /// Report that a volume was removed from this node.
-    VolumeRemoved(String),
+    VolumeRemoved(volume: String) => NO_WRITE,
     /// Move a volume to another node, or report on a task that copies or restores one.
-    Volume(Box<VolumeRequest>),
+    Volume(request: Box<VolumeRequest>) =>
+        Rules { is_mutation: request.is_mutation(), is_removal: false, is_user_change: request.is_user_change() },
     /// Start or control an upgrade of Fizz on all nodes, or report the progress of this node.
-    Upgrade(Box<UpgradeRequest>),
-    /// Store the grant (permissions) of a new access token.
-    CreateGrant(GrantName, Box<GrantRecord>),
-    /// Revoke an access token.
-    RevokeGrant(GrantName),
+    Upgrade(request: Box<UpgradeRequest>) => Rules { is_user_change: request.is_user_change(), ..WRITE },
+    /// Write or remove a record that users manage by its name.
+    Record(request: Box<RecordRequest>) => if request.change.is_removal() { REVOCATION } else { USER_CHANGE },
+    /// Store the grant (permissions) of a new access token. Short for [`RecordRequest::grant`].
+    CreateGrant(name: GrantName, grant: Box<GrantRecord>) => USER_CHANGE,
+    /// Revoke an access token. Short for [`RecordRequest::grant`].
+    RevokeGrant(name: GrantName) => REVOCATION,
     /// Change the HTTP proxy's certificates, or report the progress of an ACME order.
-    Certificate(Box<CertificateRequest>),
+    Certificate(request: Box<CertificateRequest>) => Rules { is_user_change: request.is_user_change(), ..WRITE },
     /// Leave the cluster.
-    Leave,
+    Leave => WRITE,
 }
 
 impl Request {
     /// Whether it changes the replicated state, so that it needs a disk that accepts writes.
     #[must_use]
     pub fn is_mutation(&self) -> bool {
-        match self {
-            Self::Deploy(request) => !request.dry_run,
-            Self::Rollback(request) => !request.dry_run,
-            Self::Migrate(request) => !request.dry_run,
-            Self::Rebalance { dry_run } => !dry_run,
-            Self::RotateSecret(request) => !request.dry_run,
-            Self::Volume(request) => request.is_mutation(),
-            Self::Down(_)
-            | Self::Services(..)
-            | Self::Rollout(..)
-            | Self::SetAvailability(_)
-            | Self::Run(_)
-            | Self::Remove { .. }
-            | Self::RemoveNode { .. }
-            | Self::Rotate(_)
-            | Self::PutSecret(..)
-            | Self::SetLabels(_)
-            | Self::Admit(_)
-            | Self::Readmit(..)
-            | Self::Upgrade(_)
-            | Self::CreateGrant(..)
-            | Self::RevokeGrant(_)
-            | Self::Certificate(_)
-            | Self::LockSecrets(_)
-            | Self::Leave => true,
-            Self::Explain(_)
-            | Self::StartAttached(_)
-            | Self::VolumeRemoved(_)
-            | Self::UnlockSecrets(..) => false,
-        }
+        self.rules().is_mutation
     }
 
     /// Whether it only stops or removes something. Such a request is accepted even if the disk has too little free
     /// space for other changes.
     #[must_use]
     pub fn is_removal(&self) -> bool {
-        match self {
-            Self::Down(_)
-            | Self::Remove { .. }
-            | Self::PutSecret(_, None)
-            | Self::RevokeGrant(_) => true,
-            Self::Services(_, _, verb) => match verb {
-                ServiceVerb::Stop(_) | ServiceVerb::Kill(_) | ServiceVerb::Remove { .. } => true,
-                ServiceVerb::Start | ServiceVerb::Restart { .. } | ServiceVerb::Scale(_) => false,
-            },
-            Self::Deploy(_)
-            | Self::Rollout(..)
-            | Self::Rollback(_)
-            | Self::Migrate(_)
-            | Self::Explain(_)
-            | Self::Rebalance { .. }
-            | Self::SetAvailability(_)
-            | Self::Run(_)
-            | Self::StartAttached(_)
-            | Self::Admit(_)
-            | Self::Readmit(..)
-            | Self::RemoveNode { .. }
-            | Self::Rotate(_)
-            | Self::PutSecret(_, Some(_))
-            | Self::RotateSecret(_)
-            | Self::SetLabels(_)
-            | Self::VolumeRemoved(_)
-            | Self::Volume(_)
-            | Self::Upgrade(_)
-            | Self::CreateGrant(..)
-            | Self::Certificate(_)
-            | Self::LockSecrets(_)
-            | Self::UnlockSecrets(..)
-            | Self::Leave => false,
-        }
+        self.rules().is_removal
     }
 
     /// Whether it is a user's change. Concurrent changes of users are ordered by their timestamps, so this node needs a
     /// correct clock.
     #[must_use]
     pub fn is_user_change(&self) -> bool {
-        match self {
-            Self::Upgrade(request) => request.is_user_change(),
-            Self::Volume(request) => request.is_user_change(),
-            Self::Certificate(request) => request.is_user_change(),
-            Self::Deploy(_)
-            | Self::Down(_)
-            | Self::Services(..)
-            | Self::Rollout(..)
-            | Self::Rollback(_)
-            | Self::Migrate(_)
-            | Self::Rebalance { .. }
-            | Self::SetAvailability(_)
-            | Self::Run(_)
-            | Self::Remove { .. }
-            | Self::RemoveNode { .. }
-            | Self::Rotate(_)
-            | Self::PutSecret(..)
-            | Self::RotateSecret(_)
-            | Self::SetLabels(_)
-            | Self::LockSecrets(_)
-            | Self::CreateGrant(..) => true,
-            // A wrong clock must not keep a token valid. The removal is ordered after the grant even then.
-            Self::RevokeGrant(_)
-            | Self::Explain(_)
-            | Self::StartAttached(_)
-            | Self::Admit(_)
-            | Self::Readmit(..)
-            | Self::VolumeRemoved(_)
-            | Self::UnlockSecrets(..)
-            | Self::Leave => false,
-        }
+        self.rules().is_user_change
     }
+}
+
+/// The change of a record that users manage by its name, such as the grant of an access token.
+#[derive(Clone, Debug)]
+pub struct RecordRequest {
+    /// The record's key and its new value, or its removal.
+    pub change: Change,
+    /// The feature that all nodes must support before a value is written.
+    pub feature: Feature,
+    /// The rules of this kind of record, such as a limit on their number. The node calls it right before it writes, so
+    /// no other request can change the state in between.
+    pub check: fn(&ClusterState, &Change, WallTime) -> Result<(), Refusal>,
 }
 
 /// The admission of a node to the cluster.

@@ -150,6 +150,16 @@ pub enum ServiceVerb {
     Scale(BTreeMap<ServiceName, u32>),
 }
 
+impl ServiceVerb {
+    /// Whether it only stops or removes containers.
+    pub(super) fn is_removal(&self) -> bool {
+        match self {
+            Self::Stop(_) | Self::Kill(_) | Self::Remove { .. } => true,
+            Self::Start | Self::Restart { .. } | Self::Scale(_) => false,
+        }
+    }
+}
+
 /// An operation on rollouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RolloutVerb {
