@@ -21,20 +21,17 @@ struct Deployment {
 }
 
 /// The project that a write belongs to, if it may be part of a deployment.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "no other kind of record is part of a deployment"
+)]
 fn project_of(change: &Change) -> Option<&ProjectName> {
     match change {
         Change::Deployment(name, _) => Some(name),
         Change::Secret(path, _) => path.project(),
         Change::Service(key, _) => Some(&key.project),
         Change::Revision(key, _) => Some(&key.project),
-        Change::Node(..)
-        | Change::Container(..)
-        | Change::IpAllocation(..)
-        | Change::Upgrade(_)
-        | Change::Grant(..)
-        | Change::Certificate(..)
-        | Change::Volume(..)
-        | Change::Data(..) => None,
+        _ => None,
     }
 }
 

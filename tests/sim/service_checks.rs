@@ -72,6 +72,10 @@ impl Simulation {
     }
 
     /// Counts a durable write for its deployment.
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "no other kind of record counts for a deployment"
+    )]
     pub(crate) fn record_write(&mut self, index: usize, write: &Write) {
         // The other nodes only apply the write.
         if self.workload.is_none() || write.dot.writer != self.machines[index].disk.writer {
@@ -131,14 +135,7 @@ impl Simulation {
                 };
                 project
             }
-            Change::Node(..)
-            | Change::Secret(..)
-            | Change::Revision(..)
-            | Change::Upgrade(_)
-            | Change::Grant(..)
-            | Change::Certificate(..)
-            | Change::Volume(..)
-            | Change::Data(..) => {
+            _ => {
                 self.workload().other_writes += 1;
                 return;
             }

@@ -40,21 +40,15 @@ pub(crate) struct WriteHistory {
 }
 
 /// A change's key, and whether it is a value.
+#[expect(clippy::wildcard_enum_match_arm, reason = "requests name only keys of these kinds")]
 pub(crate) fn key_of(change: &Change) -> (String, bool) {
-    match change {
-        Change::Node(key, value) => (format!("node {key}"), value.is_some()),
-        Change::Service(key, value) => (format!("service {key}"), value.is_some()),
-        Change::Deployment(key, value) => (format!("deployment {key}"), value.is_some()),
-        Change::Secret(key, value) => (format!("secret {key:?}"), value.is_some()),
-        Change::Container(key, value) => (format!("container {key}"), value.is_some()),
-        Change::Revision(key, value) => (format!("revision {key:?}"), value.is_some()),
-        Change::IpAllocation(key, value) => (format!("address {key:?}"), value.is_some()),
-        Change::Upgrade(value) => ("upgrade".to_owned(), value.is_some()),
-        Change::Data(key, value) => (format!("data {key:?}"), value.is_some()),
-        Change::Volume(key, value) => (format!("volume {key}"), value.is_some()),
-        Change::Grant(key, value) => (format!("grant {key}"), value.is_some()),
-        Change::Certificate(key, value) => (format!("certificate {key:?}"), value.is_some()),
-    }
+    let key = match change {
+        Change::Node(key, _) => format!("node {key}"),
+        Change::Deployment(key, _) => format!("deployment {key}"),
+        Change::Secret(key, _) => format!("secret {key:?}"),
+        _ => format!("{:?}", change.key()),
+    };
+    (key, !change.is_removal())
 }
 
 /// A hash of bytes.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use fizz_model::{NodeId, Now};
 
-use super::{Fetched, Gossip, Output, hold_back::project_of};
+use super::{Fetched, Gossip, Output};
 use crate::state::{ClusterState, StateUpdate, UnreadableWrites, VersionVector, Write};
 
 /// The outcome of a received write.
@@ -39,7 +39,7 @@ impl Gossip {
             write.past.last_sequence(writer_id)
         };
         self.detect_own_lost_writes(last_own_write);
-        if project_of(&write.change).is_some() {
+        if write.change.project().is_some() {
             self.last_change_at = now.monotonic;
             self.hold_back.hold(write.clone(), now.monotonic);
             return DeliveryOutcome::HeldBack(write);

@@ -38,24 +38,6 @@ pub(super) struct HoldBack {
     partial_projects: BTreeMap<ProjectName, MonotonicTime>,
 }
 
-/// The project of a change, if its writes are held back.
-pub(super) fn project_of(change: &Change) -> Option<&ProjectName> {
-    match change {
-        Change::Deployment(name, _) => Some(name),
-        Change::Secret(path, _) => path.project(),
-        Change::Service(key, _) => Some(&key.project),
-        Change::Revision(key, _) => Some(&key.project),
-        Change::Node(..)
-        | Change::Container(..)
-        | Change::IpAllocation(..)
-        | Change::Upgrade(_)
-        | Change::Grant(..)
-        | Change::Certificate(..)
-        | Change::Volume(..)
-        | Change::Data(..) => None,
-    }
-}
-
 impl HoldBack {
     /// Keeps a write until it can be delivered. If the queue is full, the next anti-entropy round brings it again.
     pub(super) fn hold(&mut self, write: Write, now: MonotonicTime) {
@@ -120,8 +102,7 @@ impl HoldBack {
                 !peer_vector.contains(write.dot) && state.is_known_writer(write.dot.writer);
             follows_gap || lacks_revision(write, &writes, state)
         };
-        let projects =
-            writes.iter().filter(is_partial).filter_map(|write| project_of(&write.change));
+        let projects = writes.iter().filter(is_partial).filter_map(|write| write.change.project());
         let projects: BTreeSet<ProjectName> = projects.cloned().collect();
         self.partial_projects
             .retain(|_, first_seen_at| now < *first_seen_at + PARTIAL_MAX + PARTIAL_MAX);
@@ -129,9 +110,9 @@ impl HoldBack {
             now < *self.partial_projects.entry(name.clone()).or_insert(now) + PARTIAL_MAX
         });
         let ignored: BTreeSet<ProjectName> = ignored.collect();
-        let (partial, complete): (Vec<Write>, Vec<Write>) = writes.into_iter().partition(|write| {
-            project_of(&write.change).is_some_and(|name| ignored.contains(name))
-        });
+        let (partial, complete): (Vec<Write>, Vec<Write>) = writes
+            .into_iter()
+            .partition(|write| write.change.project().is_some_and(|name| ignored.contains(name)));
         self.forget_partial_projects(&complete);
         (complete, partial)
     }
@@ -180,36 +161,25 @@ struct Batch {
 impl Batch {
     /// Adds the writer's next write. Returns the writes that can be delivered now.
     fn add(&mut self, write: &Write, state: &ClusterState) -> Vec<Dot> {
-        let Some(project) = project_of(&write.change) else { return vec![] };
+        let Some(project) = write.change.project() else { return vec![] };
         // A deployment that was written again without a new version has no revision record after it. Its batch ends
         // with the next write of another project.
         let has_ended = self.deployment.as_ref().is_some_and(|(name, _)| name != project);
         let mut ready = if has_ended { self.end() } else { vec![] };
         self.dots.push(write.dot);
-        match &write.change {
-            Change::Deployment(_, Some(deployment)) if deployment.removal.is_none() => {
-                self.deployment = Some((project.clone(), Some(deployment.version)));
-            }
-            Change::Deployment(..) => self.deployment = None,
-            Change::Secret(path, Some(encrypted))
-                if self.deployment.is_none() && !has_value(state, path, encrypted) =>
-            {
-                self.deployment = Some((project.clone(), None));
-            }
-            Change::Revision(key, Some(_)) if self.version() == Some(key.version) => {
-                self.deployment = None
-            }
-            Change::Secret(..)
-            | Change::Revision(..)
-            | Change::Service(..)
-            | Change::Node(..)
-            | Change::Container(..)
-            | Change::IpAllocation(..)
-            | Change::Upgrade(_)
-            | Change::Grant(..)
-            | Change::Certificate(..)
-            | Change::Volume(..)
-            | Change::Data(..) => {}
+        if let Change::Deployment(_, record) = &write.change {
+            let deployed = record.as_ref().filter(|deployment| deployment.removal.is_none());
+            self.deployment =
+                deployed.map(|deployment| (project.clone(), Some(deployment.version)));
+        } else if let Change::Secret(path, Some(encrypted)) = &write.change
+            && self.deployment.is_none()
+            && !has_value(state, path, encrypted)
+        {
+            self.deployment = Some((project.clone(), None));
+        } else if let Change::Revision(key, Some(_)) = &write.change
+            && self.version() == Some(key.version)
+        {
+            self.deployment = None;
         }
         if self.deployment.is_none() {
             ready.append(&mut self.end());

@@ -2,47 +2,15 @@
 
 use std::sync::Arc;
 
-use fizz_model::{ContainerId, GrantName, NodeId, ProjectName, ServiceKey};
+use fizz_model::{ContainerId, GrantName, NodeId, ProjectName};
 
 use super::{
     clock::{Dot, Stamp},
+    codec_error::CodecError,
     encoding_version::EncodingVersion,
-    records::{
-        CertificateId, CertificateRecord, ContainerRecord, DataKey, DataRecord, DeploymentRecord,
-        GrantRecord, IpAllocation, NodeRecord, RevisionKey, RevisionRecord, SealedSecret,
-        SecretPath, ServiceRecord, UpgradeRecord, VolumeRecord,
-    },
+    records::*,
     vector::VersionVector,
 };
-
-/// The change of one record: its key and its new value. `None` removes the record.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
-    /// Sets a node's record, or removes it.
-    Node(NodeId, Option<Arc<NodeRecord>>),
-    /// Sets a service's record, or removes it.
-    Service(ServiceKey, Option<Arc<ServiceRecord>>),
-    /// Sets the record of a deployment (a deployed Compose project), or removes it.
-    Deployment(ProjectName, Option<Arc<DeploymentRecord>>),
-    /// Adds a past version of a deployment, or removes it.
-    Revision(RevisionKey, Option<Arc<RevisionRecord>>),
-    /// Sets a secret, or removes it.
-    Secret(SecretPath, Option<Arc<SealedSecret>>),
-    /// Sets a container's record, or removes it.
-    Container(ContainerId, Option<Arc<ContainerRecord>>),
-    /// Allocates an address to a container, or frees it.
-    IpAllocation(IpAllocation, Option<Arc<()>>),
-    /// Sets the cluster's upgrade, or removes it.
-    Upgrade(Option<Arc<UpgradeRecord>>),
-    /// Sets the grant (permissions) of an access token, or revokes the token.
-    Grant(GrantName, Option<Arc<GrantRecord>>),
-    /// Sets a certificate's record, or removes it.
-    Certificate(CertificateId, Option<Arc<CertificateRecord>>),
-    /// Sets the node that owns a volume or a bind mount's host path, or removes its record.
-    Volume(String, Option<Arc<VolumeRecord>>),
-    /// Sets the record of a volume or path on a node, or removes it.
-    Data(DataKey, Option<Arc<DataRecord>>),
-}
 
 /// A change with its identity, its time and its causal past.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,152 +25,143 @@ pub struct Write {
     pub change: Change,
 }
 
-/// The key of a record in one of the collections.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum RecordKey {
-    Node(NodeId),
-    Service(ServiceKey),
-    Deployment(ProjectName),
-    Revision(RevisionKey),
-    Secret(SecretPath),
-    Container(ContainerId),
-    IpAllocation(IpAllocation),
-    Upgrade,
-    Grant(GrantName),
-    Certificate(CertificateId),
-    Volume(String),
-    Data(DataKey),
-}
-
-/// One of the collections.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Collection {
-    Nodes,
-    Services,
-    Deployments,
-    Revisions,
-    Secrets,
-    Containers,
-    IpAllocations,
-    Upgrades,
-    Grants,
-    Certificates,
-    Volumes,
-    Data,
-}
-
-impl Collection {
-    pub(super) const ALL: [Self; 12] = [
-        Self::Nodes,
-        Self::Services,
-        Self::Deployments,
-        Self::Revisions,
-        Self::Secrets,
-        Self::Containers,
-        Self::IpAllocations,
-        Self::Upgrades,
-        Self::Grants,
-        Self::Certificates,
-        Self::Volumes,
-        Self::Data,
-    ];
-
-    /// Whether it is a last-writer-wins map, in which a tombstone can win over a concurrent value.
-    pub(super) fn is_map(self) -> bool {
-        match self {
-            Self::Nodes
-            | Self::Services
-            | Self::Deployments
-            | Self::Revisions
-            | Self::Secrets
-            | Self::Upgrades
-            | Self::Grants
-            | Self::Certificates
-            | Self::Volumes
-            | Self::Data => true,
-            Self::Containers | Self::IpAllocations => false,
+/// Derives the enums with a variant for each kind of record.
+macro_rules! derive_enums {
+    ($(
+        $(#[$doc:meta])*
+        $Kind:ident $(($key:ident: $Key:ty))? => $Record:ty {
+            collection: $_vis:vis $_name:ident as $_Crdt:ident, encoding: $_Encoding:ident $(($_argument:expr))?,
+            tag: $tag:literal, since: $since:expr, in_backups: $in_backups:literal,
+            changed: $changed:expr,
         }
-    }
+    )*) => {
+        /// The change of one record: its key and its new value. `None` removes the record.
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub enum Change {
+            $($(#[$doc])* $Kind($($Key,)? Option<Arc<$Record>>),)*
+        }
+
+        /// The key of a record in one of the collections.
+        #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum RecordKey {
+            $(#[doc = concat!("The key of [`Change::", stringify!($Kind), "`].")] $Kind $(($Key))?,)*
+        }
+
+        /// One of the collections.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Collection {
+            $(#[doc = concat!("The records of [`Change::", stringify!($Kind), "`].")] $Kind,)*
+        }
+
+        #[allow(unused_variables, reason = "a column need not use the key")]
+        impl Change {
+            /// The key of the changed record.
+            #[must_use]
+            pub fn key(&self) -> RecordKey {
+                match self { $(Self::$Kind($($key,)? _) => RecordKey::$Kind $(($key.clone()))?,)* }
+            }
+
+            /// Whether it removes the record.
+            #[must_use]
+            pub fn is_removal(&self) -> bool {
+                match self { $(Self::$Kind(.., value) => value.is_none(),)* }
+            }
+
+            /// The changed record, if it is of a kind that nodes react to.
+            #[must_use]
+            pub fn changed_record(&self) -> Option<ChangedRecord<'_>> {
+                match self { $(Self::$Kind($($key,)? _) => $changed,)* }
+            }
+
+            /// The oldest encoding version that has its key. Nodes that read only older ones could not decode it.
+            pub(super) fn encoding_version_min(&self) -> EncodingVersion {
+                match self { $(Self::$Kind($($key,)? _) => $since,)* }
+            }
+        }
+
+        #[allow(unused_variables, reason = "a column need not use the key")]
+        impl RecordKey {
+            /// The collection that has the record.
+            #[must_use]
+            pub fn collection(&self) -> Collection {
+                match self { $(Self::$Kind { .. } => Collection::$Kind,)* }
+            }
+
+            pub(super) fn changed_record(&self) -> Option<ChangedRecord<'_>> {
+                match self { $(Self::$Kind $(($key))? => $changed,)* }
+            }
+        }
+
+        impl Collection {
+            /// All collections.
+            pub const ALL: &[Self] = &[$(Self::$Kind),*];
+
+            /// Whether a cluster that is restored from a backup gets its records.
+            #[must_use]
+            pub fn is_in_backups(self) -> bool {
+                match self { $(Self::$Kind => $in_backups,)* }
+            }
+
+            /// Its number on disk and between nodes.
+            pub(super) fn tag(self) -> u8 {
+                match self { $(Self::$Kind => $tag,)* }
+            }
+
+            /// The collection with a tag. If two rows have the same tag, the compiler reports an unreachable pattern.
+            pub(super) fn from_tag(tag: u8) -> Result<Self, CodecError> {
+                match tag {
+                    $($tag => Ok(Self::$Kind),)*
+                    _ => Err(CodecError::Damaged(format!("collection {tag}"))),
+                }
+            }
+        }
+    };
 }
+record_kinds!(derive_enums);
 
 impl Change {
-    pub(super) fn key(&self) -> RecordKey {
-        match self {
-            Self::Node(key, _) => RecordKey::Node(*key),
-            Self::Service(key, _) => RecordKey::Service(key.clone()),
-            Self::Deployment(key, _) => RecordKey::Deployment(key.clone()),
-            Self::Revision(key, _) => RecordKey::Revision(key.clone()),
-            Self::Secret(key, _) => RecordKey::Secret(key.clone()),
-            Self::Container(key, _) => RecordKey::Container(*key),
-            Self::IpAllocation(key, _) => RecordKey::IpAllocation(*key),
-            Self::Upgrade(_) => RecordKey::Upgrade,
-            Self::Grant(key, _) => RecordKey::Grant(key.clone()),
-            Self::Certificate(key, _) => RecordKey::Certificate(key.clone()),
-            Self::Volume(key, _) => RecordKey::Volume(key.clone()),
-            Self::Data(key, _) => RecordKey::Data(key.clone()),
-        }
-    }
-
-    pub(super) fn is_removal(&self) -> bool {
-        match self {
-            Self::Node(_, value) => value.is_none(),
-            Self::Service(_, value) => value.is_none(),
-            Self::Deployment(_, value) => value.is_none(),
-            Self::Revision(_, value) => value.is_none(),
-            Self::Secret(_, value) => value.is_none(),
-            Self::Container(_, value) => value.is_none(),
-            Self::IpAllocation(_, value) => value.is_none(),
-            Self::Upgrade(value) => value.is_none(),
-            Self::Grant(_, value) => value.is_none(),
-            Self::Certificate(_, value) => value.is_none(),
-            Self::Volume(_, value) => value.is_none(),
-            Self::Data(_, value) => value.is_none(),
-        }
-    }
-
-    /// The oldest version of the state's encoding that has its key. Nodes that read only older ones could not decode
-    /// it.
-    pub(super) fn encoding_version_min(&self) -> EncodingVersion {
-        match self {
-            Self::Node(..)
-            | Self::Service(..)
-            | Self::Deployment(..)
-            | Self::Revision(..)
-            | Self::Container(..)
-            | Self::IpAllocation(..) => EncodingVersion::FIRST,
-            Self::Secret(path, _) => match path {
-                SecretPath::Project(..)
-                | SecretPath::Registry(_)
-                | SecretPath::JoinToken(_)
-                | SecretPath::ClusterKey(..) => EncodingVersion::FIRST,
-                SecretPath::External(..) | SecretPath::PastVersion(..) => EncodingVersion(3),
-                SecretPath::Lock(_) => EncodingVersion(4),
-                SecretPath::Certificate(_) | SecretPath::AcmeAccount => EncodingVersion(5),
-            },
-            Self::Upgrade(_) => EncodingVersion(2),
-            Self::Grant(..) => EncodingVersion(3),
-            Self::Certificate(..) => EncodingVersion(5),
-            Self::Volume(..) => EncodingVersion(6),
-            Self::Data(..) => EncodingVersion(7),
+    /// The project of a change that may be part of a deployment.
+    #[must_use]
+    pub fn project(&self) -> Option<&ProjectName> {
+        match self.changed_record()? {
+            ChangedRecord::Project(name) => Some(name),
+            ChangedRecord::Secret(path) => path.project(),
+            ChangedRecord::Revision(key) => Some(&key.project),
+            ChangedRecord::Node(_)
+            | ChangedRecord::Container(_)
+            | ChangedRecord::Address(_)
+            | ChangedRecord::Upgrade
+            | ChangedRecord::Grant(_)
+            | ChangedRecord::Certificate(_)
+            | ChangedRecord::Volume(_)
+            | ChangedRecord::Data(_) => None,
         }
     }
 }
 
-impl RecordKey {
-    pub(super) fn collection(&self) -> Collection {
-        match self {
-            Self::Node(_) => Collection::Nodes,
-            Self::Service(_) => Collection::Services,
-            Self::Deployment(_) => Collection::Deployments,
-            Self::Revision(_) => Collection::Revisions,
-            Self::Secret(_) => Collection::Secrets,
-            Self::Container(_) => Collection::Containers,
-            Self::IpAllocation(_) => Collection::IpAllocations,
-            Self::Upgrade => Collection::Upgrades,
-            Self::Grant(_) => Collection::Grants,
-            Self::Certificate(_) => Collection::Certificates,
-            Self::Volume(_) => Collection::Volumes,
-            Self::Data(_) => Collection::Data,
-        }
-    }
+/// A record that an update may have changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ChangedRecord<'a> {
+    /// A node's record.
+    Node(NodeId),
+    /// The deployment or a service of this project.
+    Project(&'a ProjectName),
+    /// A past version of a deployment.
+    Revision(&'a RevisionKey),
+    /// A secret.
+    Secret(&'a SecretPath),
+    /// A container's record.
+    Container(ContainerId),
+    /// An allocated address of the overlay.
+    Address(&'a IpAllocation),
+    /// The cluster's upgrade.
+    Upgrade,
+    /// The grant (permissions) of an access token.
+    Grant(&'a GrantName),
+    /// A certificate's record.
+    Certificate(&'a CertificateId),
+    /// The record of a volume or of a bind mount's host path.
+    Volume(&'a str),
+    /// The record of a volume or path on a node.
+    Data(&'a DataKey),
 }

@@ -11,8 +11,7 @@ use std::{
 };
 
 use fizz_model::{
-    ContainerId, ContentHash, GrantName, NodeId, NodeState, ProjectName, ServiceKey, TokenId,
-    WallTime,
+    ContainerId, ContentHash, NodeId, NodeState, ProjectName, ServiceKey, TokenId, WallTime,
 };
 
 use super::{
@@ -23,11 +22,8 @@ use super::{
     dotted_map::MergeOutcome,
     encoding_version::{EncodingVersion, Feature, MemberEncodingVersions, NodesTooOld},
     lww_map::LwwMap,
-    records::{
-        CertificateId, CertificateRecord, ContainerRecord, DeploymentRecord, GrantRecord,
-        IpAllocation, NodeRecord, RevisionKey, RevisionRecord, SealedSecret, SecretPath,
-        ServiceRecord, UpgradeRecord,
-    },
+    or_set::OrSet,
+    records::*,
     update::{ApplyOutcome, StateUpdate},
     vector::VersionVector,
 };
@@ -292,12 +288,6 @@ impl ClusterState {
         if nodes.is_empty() { Ok(()) } else { Err(NodesTooOld { feature, nodes }) }
     }
 
-    /// The records of all nodes.
-    #[must_use]
-    pub fn nodes(&self) -> &LwwMap<NodeId, NodeRecord> {
-        &self.collections.nodes
-    }
-
     /// A node's name, or its id if the node is not known.
     #[must_use]
     pub fn node_name(&self, id: NodeId) -> String {
@@ -371,25 +361,7 @@ impl ClusterState {
     /// The last requested upgrade of the cluster.
     #[must_use]
     pub fn upgrade(&self) -> Option<&Arc<UpgradeRecord>> {
-        self.collections.upgrades.get(&())
-    }
-
-    /// The grants (permissions) of all access tokens.
-    #[must_use]
-    pub fn grants(&self) -> &LwwMap<GrantName, GrantRecord> {
-        &self.collections.grants
-    }
-
-    /// The records of the HTTP proxy's certificates.
-    #[must_use]
-    pub fn certificates(&self) -> &LwwMap<CertificateId, CertificateRecord> {
-        &self.collections.certificates
-    }
-
-    /// The records of all services.
-    #[must_use]
-    pub fn services(&self) -> &LwwMap<ServiceKey, ServiceRecord> {
-        &self.collections.services
+        self.upgrades().get(&())
     }
 
     /// The services of a project.
@@ -401,22 +373,10 @@ impl ClusterState {
         self.services().from(first).take_while(move |(key, _)| key.project == *project)
     }
 
-    /// The records of all deployments.
-    #[must_use]
-    pub fn deployments(&self) -> &LwwMap<ProjectName, DeploymentRecord> {
-        &self.collections.deployments
-    }
-
     /// Whether a project has overlay networks, which span the nodes.
     #[must_use]
     pub fn uses_overlay(&self, project: &ProjectName) -> bool {
         self.deployments().get(project).is_some_and(|deployment| deployment.overlay)
-    }
-
-    /// The past versions of all deployments.
-    #[must_use]
-    pub fn revisions(&self) -> &LwwMap<RevisionKey, RevisionRecord> {
-        &self.collections.revisions
     }
 
     /// The past versions of a deployment, the oldest first.
@@ -428,46 +388,61 @@ impl ClusterState {
         self.revisions().from(first).take_while(move |(key, _)| key.project == *project)
     }
 
-    /// All secrets, encrypted.
-    #[must_use]
-    pub fn secrets(&self) -> &LwwMap<SecretPath, SealedSecret> {
-        &self.collections.secrets
-    }
-
     /// The records of all containers.
     pub fn containers(&self) -> impl Iterator<Item = &Arc<ContainerRecord>> {
-        self.collections.containers.iter().map(|(_, record)| record)
+        self.container_set().iter().map(|(_, record)| record)
     }
 
     /// The record of a container.
     #[must_use]
     pub fn container(&self, id: ContainerId) -> Option<&Arc<ContainerRecord>> {
-        self.collections.containers.get(&id)
+        self.container_set().get(&id)
     }
 
     /// The write of a container's record.
     #[must_use]
     pub fn container_write(&self, id: ContainerId) -> Option<Dot> {
-        self.collections.containers.dot(&id)
+        self.container_set().dot(&id)
     }
 
     /// Whether an address is allocated to a container.
     #[must_use]
     pub fn is_allocated(&self, allocation: &IpAllocation) -> bool {
-        self.collections.ip_allocations.get(allocation).is_some()
+        self.ip_allocation_set().get(allocation).is_some()
     }
 
     /// The allocated addresses from this one on, sorted.
     pub fn ip_allocations_from(&self, first: Ipv4Addr) -> impl Iterator<Item = IpAllocation> + '_ {
         let first = IpAllocation::new(first, ContainerId(0));
-        self.collections.ip_allocations.from(first).map(|(allocation, _)| *allocation)
+        self.ip_allocation_set().from(first).map(|(allocation, _)| *allocation)
     }
 
     /// All allocated addresses.
     pub fn ip_allocations(&self) -> impl Iterator<Item = IpAllocation> + '_ {
-        self.collections.ip_allocations.iter().map(|(allocation, _)| *allocation)
+        self.ip_allocation_set().iter().map(|(allocation, _)| *allocation)
     }
 }
+
+/// Derives the method that returns each collection.
+macro_rules! derive_accessors {
+    ($(
+        $(#[$_doc:meta])*
+        $Kind:ident $(($_key:ident: $Key:ty))? => $Record:ty {
+            collection: $vis:vis $name:ident as $Crdt:ident, $($_columns:tt)*
+        }
+    )*) => {
+        impl ClusterState {
+            $(
+                #[doc = concat!("The records that [`Change::", stringify!($Kind), "`] writes.")]
+                #[must_use]
+                $vis fn $name(&self) -> &$Crdt<key_or_unit!($($Key)?), $Record> {
+                    &self.collections.$name
+                }
+            )*
+        }
+    };
+}
+record_kinds!(derive_accessors);
 
 fn has_left_state(record: &NodeRecord) -> bool {
     record.state == NodeState::Left

@@ -10,7 +10,7 @@ use fizz_model::WallTime;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    change::{RecordKey, Write},
+    change::{Collection, RecordKey, Write},
     clock::{Dot, HybridClock, WriterId},
     cluster::ClusterState,
     codec_error::{CodecError, VERSION},
@@ -68,7 +68,7 @@ pub fn encode_rows(update: &StateUpdate) -> Result<Vec<Row>, CodecError> {
         rows.push(deletion(&RowKey::Cloud(dot.writer.0, dot.sequence))?);
     }
     for (collection, dot) in &update.collected {
-        let key = RowKey::Collected(keys::collection_number(*collection), dot.writer.0);
+        let key = RowKey::Collected(collection.tag(), dot.writer.0);
         rows.push(row(&key, &dot.sequence)?);
     }
     Ok(rows)
@@ -100,7 +100,7 @@ pub fn decode_row(state: &mut ClusterState, key: &[u8], value: &[u8]) -> Result<
         }
         RowKey::Collected(collection, writer) => {
             let dot = keys::decode_dot(writer, wire::decode_all(value)?)?;
-            state.restore_gc_watermark(keys::collection_from_number(collection)?, dot);
+            state.restore_gc_watermark(Collection::from_tag(collection)?, dot);
         }
         RowKey::Write(record_key, writer, sequence) => {
             let write: Write = wire::decode_body(

@@ -18,12 +18,12 @@ impl ClusterState {
     /// The record of a volume or path on a node.
     #[must_use]
     pub fn data(&self, name: &str, node: NodeId) -> Option<&Arc<DataRecord>> {
-        self.collections.data.get(&DataKey { name: name.to_owned(), node })
+        self.data_records().get(&DataKey { name: name.to_owned(), node })
     }
 
     /// The records of all data, sorted by name and node.
     pub fn all_data(&self) -> impl Iterator<Item = (&DataKey, &Arc<DataRecord>)> {
-        self.collections.data.iter()
+        self.data_records().iter()
     }
 
     /// The records of a volume or path on all nodes.
@@ -32,7 +32,7 @@ impl ClusterState {
         name: &'a str,
     ) -> impl Iterator<Item = (&'a DataKey, &'a Arc<DataRecord>)> {
         let first = DataKey { name: name.to_owned(), node: NodeId(0) };
-        self.collections.data.from(first).take_while(move |(key, _)| key.name == name)
+        self.data_records().from(first).take_while(move |(key, _)| key.name == name)
     }
 
     /// Whether a record is of the copy that counts. Of data that has moved, only that of the new owner does.
@@ -44,7 +44,7 @@ impl ClusterState {
     /// How data was lost, if it is lost.
     #[must_use]
     pub fn data_loss(&self, key: &DataKey) -> Option<DataLoss> {
-        let record = self.collections.data.get(key)?;
+        let record = self.data_records().get(key)?;
         if !record.is_needed() || !self.is_current_data(key) {
             return None;
         }

@@ -22,8 +22,6 @@ const SEPARATOR: &str = "+form.";
 impl EncodingVersion {
     /// The encoding version of the first release. A node that advertises none reads this one.
     pub const FIRST: Self = Self(1);
-    /// The newest encoding version that this release reads.
-    pub const NEWEST: Self = Self(7);
 
     /// The version that a node advertises: its release and the newest encoding version that it reads, as
     /// `0.3.0+form.2`. The first encoding version is not advertised.

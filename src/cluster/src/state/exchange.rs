@@ -116,14 +116,12 @@ impl ClusterState {
     #[must_use]
     pub fn inventory(&self) -> Inventory {
         let collected = Collection::ALL
-            .map(|collection| (collection, self.collections.collected(collection).clone()));
+            .iter()
+            .map(|&collection| (collection, self.collections.collected(collection).clone()));
         Inventory {
             seen: self.version_vector().clone(),
             live: self.context.live().keys().copied().collect(),
-            collected: collected
-                .into_iter()
-                .filter(|(_, vector)| vector.iter().next().is_some())
-                .collect(),
+            collected: collected.filter(|(_, vector)| vector.iter().next().is_some()).collect(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! The encodings of the replicated state's record keys, dots and version vectors. A *dot* is the id of a write: the id
 //! of the writing node and a sequence number. [`RecordKey`] and [`SecretPath`] have the meaning of the keys.
 //!
-//! The order and the types of fields and variants never change, as in [`super::encodings`].
+//! The order and the types of fields and variants never change, as in the encodings of [`super::records`].
 //!
 //! A *grant* is the stored permissions of an access token. An *epoch* is a generation of the cluster's key. The *lock*
 //! (`fizz secret lock`) encrypts secrets with a further key that is on no disk.
@@ -18,14 +18,11 @@ use fizz_model::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    change::{Collection, RecordKey},
+    change::RecordKey,
     clock::{Dot, WriterId},
     codec_error::CodecError,
     lists::List,
-    records::{
-        CertificateId, CertificateKind, DataKey, IpAllocation, MountedSecret, RevisionKey,
-        SecretPath,
-    },
+    records::*,
     vector::VersionVector,
 };
 
@@ -230,29 +227,6 @@ impl CertificateIdEncoding {
         };
         Ok(CertificateId { name: name.parse()?, kind })
     }
-}
-
-pub(super) fn collection_number(collection: Collection) -> u8 {
-    match collection {
-        Collection::Nodes => 0,
-        Collection::Services => 1,
-        Collection::Deployments => 2,
-        Collection::Secrets => 3,
-        Collection::Containers => 4,
-        Collection::IpAllocations => 5,
-        Collection::Revisions => 6,
-        Collection::Upgrades => 7,
-        Collection::Grants => 8,
-        Collection::Certificates => 9,
-        Collection::Volumes => 10,
-        Collection::Data => 11,
-    }
-}
-
-pub(super) fn collection_from_number(number: u8) -> Result<Collection, CodecError> {
-    let mut collections = Collection::ALL.into_iter();
-    let collection = collections.find(|collection| collection_number(*collection) == number);
-    collection.ok_or_else(|| CodecError::Damaged(format!("collection {number}")))
 }
 
 /// Decodes a dot, and checks its sequence number.

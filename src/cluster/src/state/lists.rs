@@ -3,7 +3,7 @@
 //!
 //! `serde` allocates up to a mebibyte for a `Vec` whose length is claimed by a few bytes.
 
-use std::{fmt, marker::PhantomData};
+use std::{collections::BTreeMap, fmt, marker::PhantomData};
 
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
@@ -88,6 +88,12 @@ impl<'de> Deserialize<'de> for Bytes {
 impl<T> From<Vec<T>> for List<T> {
     fn from(list: Vec<T>) -> Self {
         Self(list)
+    }
+}
+
+impl From<&BTreeMap<String, String>> for List<(String, String)> {
+    fn from(map: &BTreeMap<String, String>) -> Self {
+        Self(map.iter().map(|(key, value)| (key.clone(), value.clone())).collect())
     }
 }
 

@@ -27,6 +27,9 @@ impl<K: Ord, V> Default for LwwMap<K, V> {
 }
 
 impl<K: Ord + Clone, V> LwwMap<K, V> {
+    /// A tombstone can win over a concurrent value.
+    pub(super) const IS_MAP: bool = true;
+
     /// The value of a key. `None`: there is no write, or a removal has won.
     #[must_use]
     pub fn get(&self, key: &K) -> Option<&Arc<V>> {

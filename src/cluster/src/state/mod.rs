@@ -1,4 +1,4 @@
-//! The replicated state of the cluster: twelve collections, without a leader.
+//! The replicated state of the cluster: collections of records, without a leader.
 //!
 //! The collections are delta-state CRDTs (Almeida, Shoker, Baquero, 2018) with one causal context. Every write has a
 //! [`Dot`], which is the id of its writer (a node) and a sequence number; a [`Stamp`] of hybrid logical time (Kulkarni
@@ -23,7 +23,6 @@ mod data;
 mod digest;
 mod dotted_map;
 mod exchange;
-mod encodings;
 mod keys;
 mod lists;
 mod lww_map;
@@ -38,7 +37,7 @@ mod vector;
 mod volumes;
 mod wire;
 
-pub use change::{Change, Write};
+pub use change::{Change, ChangedRecord, Collection, RecordKey, Write};
 pub use clock::{Dot, HybridClock, Stamp, WriterId};
 pub use cluster::ClusterState;
 pub use codec::{Row, decode_row, encode_rows};
@@ -51,18 +50,9 @@ pub use encoding_version::{EncodingVersion, Feature, NodesTooOld};
 pub use exchange::Inventory;
 pub use lww_map::LwwMap;
 pub use or_set::OrSet;
-pub use records::{
-    Admission, AppliedStarts, Availability, BackupRepository, BackupStatus, CertificateId,
-    CertificateInfo, CertificateKind, CertificateRecord, ContainerRecord, CopyProgress,
-    DataCondition, DataFinding, DataIdentity, DataKey, DataKind, DataLoss, DataRecord,
-    DeploymentRecord, DesiredState, GrantRecord, IpAllocation, MeshRecord, MountedSecret,
-    MovePhase, NodeRecord, NodeSettings, NodeUpgrade, OneOff, OrderAttempt, OrderError,
-    OrderFailure, OrderProblem, Removal, RevisionKey, RevisionRecord, Rollout, SealedSecret,
-    SecretPath, ServiceRecord, Stage, Template, Term, UpgradeRecord, UpgradeStage, VolumeMove,
-    VolumeRecord,
-};
+pub use records::*;
 pub use unreadable_writes::{UnreadableWrites, decode_writes};
-pub use update::{ApplyOutcome, ChangedRecord, StateUpdate};
+pub use update::{ApplyOutcome, StateUpdate};
 pub use vector::VersionVector;
 pub use wire::{
     INVENTORY_BYTES_MAX, VECTOR_BYTES_MAX, WRITE_BYTES_MAX, decode_dot, decode_inventory,

@@ -7,8 +7,9 @@
 use std::sync::Arc;
 
 use super::{
-    clock::Dot,
+    clock::{Dot, WriterId},
     dotted_map::{DottedMap, Sibling},
+    vector::VersionVector,
 };
 
 /// An observed-remove set.
@@ -22,6 +23,9 @@ impl<K: Ord, V> Default for OrSet<K, V> {
 }
 
 impl<K: Ord + Clone, V> OrSet<K, V> {
+    /// A tombstone never wins over a concurrent value.
+    pub(super) const IS_MAP: bool = false;
+
     /// All elements with their keys. A key has several after concurrent adds.
     pub fn elements(&self) -> impl Iterator<Item = (&K, &Arc<V>)> {
         self.0.iter().flat_map(|(key, siblings)| {
@@ -49,6 +53,11 @@ impl<K: Ord + Clone, V> OrSet<K, V> {
     #[must_use]
     pub fn dot(&self, key: &K) -> Option<Dot> {
         latest_add(self.0.siblings_of(key)).map(|sibling| sibling.dot)
+    }
+
+    /// The writes that are superseded when `writer` next writes `key`.
+    pub(super) fn superseded_writes(&self, key: &K, writer: WriterId) -> VersionVector {
+        self.0.superseded_writes(key, writer)
     }
 }
 

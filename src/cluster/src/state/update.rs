@@ -3,13 +3,10 @@
 //! A *dot* is the id of a write: the id of the writing node and a sequence number. A write is *live* until a later
 //! write of the same key supersedes it.
 
-use fizz_model::{ContainerId, GrantName, NodeId, ProjectName};
-
 use super::{
-    change::{Change, Collection, RecordKey, Write},
+    change::{ChangedRecord, Collection, RecordKey, Write},
     clock::{Dot, HybridClock, WriterId},
     encoding_version::EncodingVersion,
-    records::{CertificateId, DataKey, IpAllocation, RevisionKey, SecretPath},
 };
 
 /// A change of the state. It must become durable as a whole before peers receive its writes.
@@ -47,77 +44,14 @@ impl StateUpdate {
 
     /// The records that this update may have changed, so that what depends on them is reconciled.
     pub fn changed_records(&self) -> impl Iterator<Item = ChangedRecord<'_>> {
-        let written = self.writes.iter().map(|write| ChangedRecord::of_change(&write.change));
-        written.chain(self.dropped.iter().map(|(key, _)| ChangedRecord::of_record_key(key)))
+        let written = self.writes.iter().filter_map(|write| write.change.changed_record());
+        written.chain(self.dropped.iter().filter_map(|(key, _)| key.changed_record()))
     }
 
     /// Whether it changes nothing.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self { encoding_version: self.encoding_version, ..Self::default() }
-    }
-}
-
-/// A record that an update may have changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ChangedRecord<'a> {
-    /// A node's record.
-    Node(NodeId),
-    /// The deployment or a service of this project.
-    Project(&'a ProjectName),
-    /// A past version of a deployment.
-    Revision(&'a RevisionKey),
-    /// A secret.
-    Secret(&'a SecretPath),
-    /// A container's record.
-    Container(ContainerId),
-    /// An allocated address of the overlay.
-    Address(&'a IpAllocation),
-    /// The cluster's upgrade.
-    Upgrade,
-    /// The grant (permissions) of an access token.
-    Grant(&'a GrantName),
-    /// A certificate's record.
-    Certificate(&'a CertificateId),
-    /// The record of a volume or of a bind mount's host path.
-    Volume(&'a str),
-    /// The record of a volume or path on a node.
-    Data(&'a DataKey),
-}
-
-impl<'a> ChangedRecord<'a> {
-    fn of_change(change: &'a Change) -> Self {
-        match change {
-            Change::Node(id, _) => Self::Node(*id),
-            Change::Service(key, _) => Self::Project(&key.project),
-            Change::Deployment(name, _) => Self::Project(name),
-            Change::Revision(key, _) => Self::Revision(key),
-            Change::Secret(path, _) => Self::Secret(path),
-            Change::Container(id, _) => Self::Container(*id),
-            Change::IpAllocation(allocation, _) => Self::Address(allocation),
-            Change::Upgrade(_) => Self::Upgrade,
-            Change::Grant(name, _) => Self::Grant(name),
-            Change::Certificate(key, _) => Self::Certificate(key),
-            Change::Volume(name, _) => Self::Volume(name),
-            Change::Data(key, _) => Self::Data(key),
-        }
-    }
-
-    fn of_record_key(record_key: &'a RecordKey) -> Self {
-        match record_key {
-            RecordKey::Node(id) => Self::Node(*id),
-            RecordKey::Service(key) => Self::Project(&key.project),
-            RecordKey::Deployment(name) => Self::Project(name),
-            RecordKey::Revision(key) => Self::Revision(key),
-            RecordKey::Secret(path) => Self::Secret(path),
-            RecordKey::Container(id) => Self::Container(*id),
-            RecordKey::IpAllocation(allocation) => Self::Address(allocation),
-            RecordKey::Upgrade => Self::Upgrade,
-            RecordKey::Grant(name) => Self::Grant(name),
-            RecordKey::Certificate(key) => Self::Certificate(key),
-            RecordKey::Volume(name) => Self::Volume(name),
-            RecordKey::Data(key) => Self::Data(key),
-        }
     }
 }
 

@@ -11,12 +11,12 @@ impl ClusterState {
     /// The record of a volume or of a bind mount's host path.
     #[must_use]
     pub fn volume(&self, name: &str) -> Option<&Arc<VolumeRecord>> {
-        with_greatest_term(self.collections.volumes.0.siblings_of(&name.to_owned()))
+        with_greatest_term(self.volume_records().0.siblings_of(&name.to_owned()))
     }
 
     /// The records of all volumes and host paths that have one, sorted by name.
     pub fn volumes(&self) -> impl Iterator<Item = (&String, &Arc<VolumeRecord>)> {
-        let entries = self.collections.volumes.0.iter();
+        let entries = self.volume_records().0.iter();
         entries.filter_map(|(name, siblings)| Some((name, with_greatest_term(siblings)?)))
     }
 }

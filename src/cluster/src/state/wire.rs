@@ -18,18 +18,14 @@ use fizz_model::WallTime;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    change::{Change, RecordKey, Write},
+    change::{Change, Collection, RecordKey, Write},
     clock::{Dot, Stamp, WriterId},
     codec_error::{CodecError, VERSION},
     encoding_version::EncodingVersion,
-    encodings::{
-        CertificateEncoding, ContainerEncoding, DataEncoding, DeploymentEncoding, GrantEncoding,
-        NodeEncoding, RevisionEncoding, SecretEncoding, ServiceEncoding, UpgradeEncoding,
-        VolumeEncoding,
-    },
     exchange::Inventory,
     keys::{self, RecordKeyEncoding, VectorEncoding},
     lists::{Bytes, List, LongList},
+    records::*,
     vector::VersionVector,
 };
 
@@ -164,9 +160,7 @@ pub fn encode_inventory(inventory: &Inventory) -> Result<Vec<u8>, CodecError> {
         live: List(live),
         collected: List(
             collected
-                .map(|(&collection, vector)| {
-                    (keys::collection_number(collection), keys::encode_vector(vector))
-                })
+                .map(|(collection, vector)| (collection.tag(), keys::encode_vector(vector)))
                 .collect(),
         ),
     };
@@ -186,51 +180,40 @@ pub fn decode_inventory(bytes: &[u8]) -> Result<Inventory, CodecError> {
         }
     }
     for (collection, vector) in encoding.collected.0 {
-        let collection = keys::collection_from_number(collection)?;
+        let collection = Collection::from_tag(collection)?;
         inventory.collected.insert(collection, keys::decode_vector(vector)?);
     }
     Ok(inventory)
 }
 
-/// Appends the encoding of a write without its key and its dot.
-pub(super) fn append_body(write: &Write, bytes: Vec<u8>) -> Result<Vec<u8>, CodecError> {
-    match &write.change {
-        Change::Node(_, value) => {
-            append_value(write, value.as_deref().map(NodeEncoding::from), bytes)
+/// Derives the functions that select the encoding of a write's value.
+macro_rules! derive_value_codec {
+    ($(
+        $(#[$_doc:meta])*
+        $Kind:ident $(($key:ident: $_Key:ty))? => $_Record:ty {
+            collection: $_vis:vis $_name:ident as $_Crdt:ident, encoding: $Encoding:ident $(($argument:expr))?,
+            $($_columns:tt)*
         }
-        Change::Service(_, value) => {
-            append_value(write, value.as_deref().map(ServiceEncoding::from), bytes)
+    )*) => {
+        /// Appends the encoding of a write without its key and its dot.
+        pub(super) fn append_body(write: &Write, bytes: Vec<u8>) -> Result<Vec<u8>, CodecError> {
+            match &write.change {
+                $(Change::$Kind(.., value) => append_value(write, value.as_deref().map($Encoding::from), bytes),)*
+            }
         }
-        Change::Deployment(_, value) => {
-            append_value(write, value.as_deref().map(DeploymentEncoding::from), bytes)
+
+        /// Decodes a write whose key and dot are decoded already.
+        pub(super) fn decode_body(record_key: RecordKey, dot: Dot, bytes: &[u8]) -> Result<Write, CodecError> {
+            match record_key {
+                $(RecordKey::$Kind $(($key))? => {
+                    let into_record = |encoding: $Encoding| encoding.into_record($($argument)?);
+                    decode_value(dot, bytes, into_record, |value| Change::$Kind($($key,)? value))
+                })*
+            }
         }
-        Change::Revision(_, value) => {
-            append_value(write, value.as_deref().map(RevisionEncoding::from), bytes)
-        }
-        Change::Secret(_, value) => {
-            append_value(write, value.as_deref().map(SecretEncoding::from), bytes)
-        }
-        Change::Container(_, value) => {
-            append_value(write, value.as_deref().map(ContainerEncoding::from), bytes)
-        }
-        Change::IpAllocation(_, value) => append_value(write, value.as_deref(), bytes),
-        Change::Upgrade(value) => {
-            append_value(write, value.as_deref().map(UpgradeEncoding::from), bytes)
-        }
-        Change::Certificate(_, value) => {
-            append_value(write, value.as_deref().map(CertificateEncoding::from), bytes)
-        }
-        Change::Volume(_, value) => {
-            append_value(write, value.as_deref().map(VolumeEncoding::from), bytes)
-        }
-        Change::Data(_, value) => {
-            append_value(write, value.as_deref().map(DataEncoding::from), bytes)
-        }
-        Change::Grant(_, value) => {
-            append_value(write, value.as_deref().map(GrantEncoding::from), bytes)
-        }
-    }
+    };
 }
+record_kinds!(derive_value_codec);
 
 fn append_value(
     write: &Write,
@@ -239,61 +222,6 @@ fn append_value(
 ) -> Result<Vec<u8>, CodecError> {
     let (wall, count) = (write.stamp.wall.0, write.stamp.count);
     append_encoded(bytes, &Body { wall, count, past: keys::encode_vector(&write.past), value })
-}
-
-/// Decodes a write whose key and dot are decoded already.
-pub(super) fn decode_body(
-    record_key: RecordKey,
-    dot: Dot,
-    bytes: &[u8],
-) -> Result<Write, CodecError> {
-    match record_key {
-        RecordKey::Node(key) => {
-            decode_value(dot, bytes, NodeEncoding::into_record, |value| Change::Node(key, value))
-        }
-        RecordKey::Service(key) => {
-            decode_value(dot, bytes, ServiceEncoding::into_record, |value| {
-                Change::Service(key, value)
-            })
-        }
-        RecordKey::Deployment(key) => {
-            decode_value(dot, bytes, DeploymentEncoding::into_record, |value| {
-                Change::Deployment(key, value)
-            })
-        }
-        RecordKey::Revision(key) => {
-            decode_value(dot, bytes, RevisionEncoding::into_record, |value| {
-                Change::Revision(key, value)
-            })
-        }
-        RecordKey::Secret(key) => decode_value(dot, bytes, SecretEncoding::into_record, |value| {
-            Change::Secret(key, value)
-        }),
-        RecordKey::Container(key) => {
-            let into_record = |container: ContainerEncoding| container.into_record(key);
-            decode_value(dot, bytes, into_record, |value| Change::Container(key, value))
-        }
-        RecordKey::IpAllocation(key) => {
-            decode_value(dot, bytes, |()| Ok(()), |value| Change::IpAllocation(key, value))
-        }
-        RecordKey::Upgrade => {
-            decode_value(dot, bytes, UpgradeEncoding::into_record, Change::Upgrade)
-        }
-        RecordKey::Certificate(key) => {
-            decode_value(dot, bytes, CertificateEncoding::into_record, |value| {
-                Change::Certificate(key, value)
-            })
-        }
-        RecordKey::Volume(key) => decode_value(dot, bytes, VolumeEncoding::into_record, |value| {
-            Change::Volume(key, value)
-        }),
-        RecordKey::Data(key) => {
-            decode_value(dot, bytes, DataEncoding::into_record, |value| Change::Data(key, value))
-        }
-        RecordKey::Grant(key) => {
-            decode_value(dot, bytes, GrantEncoding::into_record, |value| Change::Grant(key, value))
-        }
-    }
 }
 
 fn decode_value<F: for<'a> Deserialize<'a>, V>(

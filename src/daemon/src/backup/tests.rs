@@ -1,21 +1,25 @@
 //! Tests that a restored state has everything that users made, and no observations of machines or containers.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use fizz_certificates::challenge_certificate;
 use fizz_cluster::{
     gossip::{Epoch, Key, Keyring},
     secrets::{LockKeys, Vault, WrappingKeys, rewrap},
     state::{
-        Availability, BackupRepository, CertificateId, Change, ClusterState, DataCondition,
-        DataKey, DataKind, DataLoss, DataRecord, DeploymentRecord, DesiredState, EncodingVersion,
-        GrantRecord, MountedSecret, NodeRecord, Removal, RevisionKey, RevisionRecord, Rollout,
-        SecretPath, ServiceRecord, Stage, Template, WriterId, decode_row, encode_rows,
+        Availability, BackupRepository, CertificateId, Change, ClusterState, Collection,
+        DataCondition, DataKey, DataKind, DataLoss, DataRecord, DeploymentRecord, DesiredState,
+        EncodingVersion, GrantRecord, IpAllocation, MountedSecret, NodeRecord, Removal,
+        RevisionKey, RevisionRecord, Rollout, SecretPath, ServiceRecord, Stage, Template,
+        VersionVector, VolumeRecord, WriterId, decode_row, encode_rows,
     },
 };
 use fizz_model::{
-    AccessRole, ContentHash, ImageId, NodeId, NodeState, ScheduledTime, SecretScope, ServiceKey,
-    Slot, TemplateHash, TokenId, WallTime,
+    AccessRole, ContainerId, ContentHash, ImageId, NodeId, NodeState, ScheduledTime, SecretScope,
+    ServiceKey, Slot, TemplateHash, TokenId, WallTime,
 };
 use fizz_wire::{Backup, JsonText};
 
@@ -232,6 +236,31 @@ fn a_restored_cluster_has_the_same_projects_secrets_and_versions() {
     let second_backup = create_backup(&restored, &vault);
     let text = |backup: &Backup| serde_json::to_string(&backup.projects["shop"].services).unwrap();
     assert_eq!(text(&second_backup), text(&backup));
+}
+
+#[test]
+fn a_backup_restores_exactly_the_kinds_of_records_that_are_declared_as_in_backups() {
+    let vault = Vault::new(&Vault::new_identity(), "home").unwrap();
+    let mut state = cluster(&vault);
+    let mut data = DataRecord::new("shop".parse().unwrap(), DataKind::Volume, NOW);
+    data.is_used = true;
+    let allocation = IpAllocation::new([10, 100, 0, 2].into(), ContainerId(1));
+    let changes = vec![
+        Change::Data(DataKey { name: "v".into(), node: NodeId(1) }, Some(Arc::new(data))),
+        Change::Volume("v".into(), Some(Arc::new(VolumeRecord::new(NodeId(1), NOW)))),
+        Change::IpAllocation(allocation, Some(Arc::new(()))),
+    ];
+    drop(state.write_batch(changes, NOW));
+    let restored = restore_state(&create_backup(&state, &vault), &vault, 50, "kitchen");
+    let nothing = VersionVector::default();
+    let found: BTreeSet<_> =
+        restored.delta_since(&nothing).map(|write| write.change.key().collection()).collect();
+    let declared = Collection::ALL.iter().copied().filter(|collection| collection.is_in_backups());
+    assert_eq!(
+        found,
+        declared.collect(),
+        "a new kind needs `collect`, `restore` and a sample here"
+    );
 }
 
 #[test]

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use fizz_cluster::state::{Change, ClusterState, ContainerRecord, StateUpdate};
+use fizz_cluster::state::{Change, ChangedRecord, ClusterState, ContainerRecord, StateUpdate};
 use fizz_model::{ContainerEvent, ContainerId, ContainerState, NodeId, NodeState};
 
 use super::Store;
@@ -45,32 +45,32 @@ impl Store {
     fn prepare_write(&mut self, changes: &[Change]) -> Vec<ApiEvent> {
         let mut api_events = vec![];
         for change in changes {
-            match change {
-                Change::Node(id, _) => {
-                    self.pending_output.note_node_written(*id);
-                    self.node_cache.mark_dirty([*id]);
+            if let Change::Service(key, new_record) = change {
+                let current = self.state.services().get(key).map(AsRef::as_ref);
+                api_events.extend(self.last_published_status.service_written(
+                    key,
+                    current,
+                    new_record.as_deref(),
+                ));
+            }
+            let Some(record) = change.changed_record() else { continue };
+            match record {
+                ChangedRecord::Node(id) => {
+                    self.pending_output.note_node_written(id);
+                    self.node_cache.mark_dirty([id]);
                 }
-                Change::Service(key, new_record) => {
-                    let current = self.state.services().get(key).map(AsRef::as_ref);
-                    api_events.extend(self.last_published_status.service_written(
-                        key,
-                        current,
-                        new_record.as_deref(),
-                    ));
-                    self.work_queue.enqueue(&key.project);
-                }
-                Change::Deployment(project, _) => self.work_queue.enqueue(project),
-                Change::Secret(path, _) => {
+                ChangedRecord::Project(project) => self.work_queue.enqueue(project),
+                ChangedRecord::Secret(path) => {
                     path.project().into_iter().for_each(|name| self.work_queue.enqueue(name));
                 }
-                Change::Volume(name, _) => self.volume_changed(name),
-                Change::Container(..)
-                | Change::Data(..)
-                | Change::Revision(..)
-                | Change::IpAllocation(..)
-                | Change::Upgrade(_)
-                | Change::Grant(..)
-                | Change::Certificate(..) => {}
+                ChangedRecord::Volume(name) => self.volume_changed(name),
+                ChangedRecord::Container(_)
+                | ChangedRecord::Data(_)
+                | ChangedRecord::Revision(_)
+                | ChangedRecord::Address(_)
+                | ChangedRecord::Upgrade
+                | ChangedRecord::Grant(_)
+                | ChangedRecord::Certificate(_) => {}
             }
         }
         api_events

@@ -8,23 +8,10 @@ use crate::{
 
 /// The encoding version of a write: one that this release does not read for the secret `new`, else the first.
 fn version_of(write: &Write) -> EncodingVersion {
-    match &write.change {
-        Change::Secret(SecretPath::Registry(name), _) if name == "new" => {
-            EncodingVersion(EncodingVersion::NEWEST.0 + 1)
-        }
-        Change::Secret(..)
-        | Change::Node(..)
-        | Change::Service(..)
-        | Change::Deployment(..)
-        | Change::Revision(..)
-        | Change::Container(..)
-        | Change::IpAllocation(..)
-        | Change::Upgrade(_)
-        | Change::Grant(..)
-        | Change::Certificate(..)
-        | Change::Volume(..)
-        | Change::Data(..) => EncodingVersion::FIRST,
+    if matches!(&write.change, Change::Secret(SecretPath::Registry(name), _) if name == "new") {
+        return EncodingVersion(EncodingVersion::NEWEST.0 + 1);
     }
+    EncodingVersion::FIRST
 }
 
 /// Two members, after one has written these secrets, and the secret `new` in an encoding version that the other does

@@ -3,6 +3,9 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use fizz_model::ContainerId;
+use serde::{Deserialize, Serialize};
+
+use crate::state::codec_error::CodecError;
 
 /// An overlay address that is allocated to a container. Each IPv4 address has an IPv6 address that is derived from it.
 /// That one is allocated only while a program in the container listens on it.
@@ -28,5 +31,22 @@ impl IpAllocation {
             IpAddr::V4(address) => Some(address),
             IpAddr::V6(_) => None,
         }
+    }
+}
+
+/// The encoding of an allocation's value. It has no bytes, as the key says everything.
+#[derive(Serialize, Deserialize)]
+pub(in crate::state) struct AllocatedEncoding;
+
+impl From<&()> for AllocatedEncoding {
+    fn from((): &()) -> Self {
+        Self
+    }
+}
+
+impl AllocatedEncoding {
+    #[expect(clippy::unnecessary_wraps, reason = "all encodings have the same interface")]
+    pub(in crate::state) fn into_record(self) -> Result<(), CodecError> {
+        Ok(())
     }
 }

@@ -6,8 +6,10 @@ use fizz_model::{
     ContainerId, ContainerName, ContainerState, ImageId, Millis, NodeId, ObservedPort, RuntimeId,
     ServiceKey, Slot, TemplateHash, WallTime,
 };
+use serde::{Deserialize, Serialize};
 
 use super::service::{ServiceRecord, Stage, Template};
+use crate::state::{codec_error::CodecError, lists::List};
 
 /// The identity and the status of a container. Only the container's node writes it.
 ///
@@ -264,4 +266,146 @@ pub struct OneOff {
     pub no_deps: bool,
     /// Whether it starts only after a client has attached to it.
     pub waits_for_attach: bool,
+}
+
+/// The encoding on disk and between nodes. The order and the types of its fields and variants never change.
+#[derive(Serialize, Deserialize)]
+pub(in crate::state) struct ContainerEncoding {
+    node: u128,
+    project: String,
+    service: String,
+    slot: u32,
+    name: String,
+    template_hash: u128,
+    one_off: Option<(String, bool, bool, bool)>,
+    desired_image: Option<String>,
+    image: Option<String>,
+    command: String,
+    runtime_id: Option<String>,
+    state: u8,
+    state_since: u64,
+    created: u64,
+    reason: Option<String>,
+    exit_code: Option<i64>,
+    restart_count: u32,
+    consecutive_restarts: u32,
+    handled_restart_requests: u64,
+    handled_start_requests: u64,
+    liveness_failed: bool,
+    stopped_on_request: bool,
+    has_health_check: bool,
+    ports: List<(String, u16, String, u16, bool)>,
+    addresses: List<(String, String)>,
+}
+
+impl From<&ContainerRecord> for ContainerEncoding {
+    fn from(container: &ContainerRecord) -> Self {
+        let state = match container.state {
+            ContainerState::Pending => 0,
+            ContainerState::Running => 1,
+            ContainerState::Healthy => 2,
+            ContainerState::Unhealthy => 3,
+            ContainerState::Stopped => 4,
+            ContainerState::Failed => 5,
+        };
+        let port = |port: &ObservedPort| {
+            (
+                port.protocol.clone(),
+                port.target,
+                port.host_ip.clone(),
+                port.published,
+                port.host_mode,
+            )
+        };
+        Self {
+            node: container.node.0,
+            project: container.service.project.to_string(),
+            service: container.service.service.to_string(),
+            slot: container.slot.0,
+            name: container.name.to_string(),
+            template_hash: container.template_hash.0,
+            one_off: container.one_off.as_ref().map(|one_off| {
+                (
+                    one_off.definition.to_string(),
+                    one_off.remove,
+                    one_off.no_deps,
+                    one_off.waits_for_attach,
+                )
+            }),
+            desired_image: container.desired_image.as_ref().map(ToString::to_string),
+            image: container.image.as_ref().map(ToString::to_string),
+            command: container.command.clone(),
+            runtime_id: container.runtime_id.as_ref().map(ToString::to_string),
+            state,
+            state_since: container.state_since.0,
+            created: container.created.0,
+            reason: container.reason.as_ref().map(ToString::to_string),
+            exit_code: container.exit_code,
+            restart_count: container.restart_count,
+            consecutive_restarts: container.consecutive_restarts,
+            handled_restart_requests: container.handled_restart_requests,
+            handled_start_requests: container.handled_start_requests.into(),
+            liveness_failed: container.liveness_failed,
+            stopped_on_request: container.stopped_on_request,
+            has_health_check: container.has_health_check,
+            ports: List(container.ports.iter().map(port).collect()),
+            addresses: List::from(&container.addresses),
+        }
+    }
+}
+
+impl ContainerEncoding {
+    pub(in crate::state) fn into_record(
+        self,
+        id: ContainerId,
+    ) -> Result<ContainerRecord, CodecError> {
+        let state = match self.state {
+            0 => ContainerState::Pending,
+            1 => ContainerState::Running,
+            2 => ContainerState::Healthy,
+            3 => ContainerState::Unhealthy,
+            4 => ContainerState::Stopped,
+            5 => ContainerState::Failed,
+            other => return Err(CodecError::Damaged(format!("container state {other}"))),
+        };
+        let port = |(protocol, target, host_ip, published, host_mode)| ObservedPort {
+            protocol,
+            target,
+            host_ip,
+            published,
+            host_mode,
+        };
+        Ok(ContainerRecord {
+            id,
+            node: NodeId(self.node),
+            service: ServiceKey { project: self.project.parse()?, service: self.service.parse()? },
+            slot: Slot(self.slot),
+            name: self.name.parse()?,
+            template_hash: TemplateHash(self.template_hash),
+            one_off: self.one_off.map(|(definition, remove, no_deps, waits_for_attach)| OneOff {
+                definition: definition.into(),
+                remove,
+                no_deps,
+                waits_for_attach,
+            }),
+            desired_image: self.desired_image.map(|text| ImageId(text.into())),
+            image: self.image.map(|text| ImageId(text.into())),
+            command: self.command,
+            runtime_id: self.runtime_id.map(|text| RuntimeId(text.into())),
+            state,
+            state_since: WallTime(self.state_since),
+            created: WallTime(self.created),
+            reason: self.reason.map(Into::into),
+            exit_code: self.exit_code,
+            restart_count: self.restart_count,
+            consecutive_restarts: self.consecutive_restarts,
+            handled_restart_requests: self.handled_restart_requests,
+            handled_start_requests: self.handled_start_requests.into(),
+            liveness_failed: self.liveness_failed,
+            stopped_on_request: self.stopped_on_request,
+            has_health_check: self.has_health_check,
+            ports: self.ports.0.into_iter().map(port).collect(),
+            addresses: self.addresses.0.into_iter().collect(),
+        })
+    }
 }

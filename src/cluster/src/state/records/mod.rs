@@ -1,4 +1,9 @@
-//! The records of the replicated collections.
+//! The records of the replicated state, and the table of their kinds. `docs/ARCHITECTURE.md`, "Add a kind of record",
+//! has the steps for a new one.
+//!
+//! Each file has a record and its *encoding*, a type for `serde`. The record may change freely. Later releases must read
+//! the encoding, so the order and the types of its fields and variants never change, and additions need a new
+//! [`EncodingVersion`]. Names are not encoded.
 
 mod address;
 mod certificate;
@@ -30,3 +35,124 @@ pub use secret::{MountedSecret, SealedSecret, SecretPath};
 pub use service::{DesiredState, Rollout, ServiceRecord, Stage, Template};
 pub use upgrade::{NodeUpgrade, UpgradeRecord, UpgradeStage};
 pub use volume::{CopyProgress, MovePhase, Term, VolumeMove, VolumeRecord};
+
+pub(super) use {
+    address::AllocatedEncoding,
+    certificate::CertificateEncoding,
+    container::ContainerEncoding,
+    data::DataEncoding,
+    deployment::{DeploymentEncoding, RevisionEncoding},
+    grant::GrantEncoding,
+    node::NodeEncoding,
+    secret::SecretEncoding,
+    service::ServiceEncoding,
+    upgrade::UpgradeEncoding,
+    volume::VolumeEncoding,
+};
+
+use super::encoding_version::EncodingVersion;
+
+impl EncodingVersion {
+    /// The newest encoding version that this release reads.
+    pub const NEWEST: Self = Self(7);
+}
+
+/// The table of the kinds of records. It passes its rows to the macro `$derive`, which generates code from them.
+///
+/// A row starts with the variant of `Change`, its key if there can be several records, and its record. The columns may
+/// use the key by its name:
+///
+/// - `collection`: the method of `ClusterState` that returns the collection, and its CRDT.
+/// - `encoding`: has `From<&Record>` and `into_record`, which gets the argument in parentheses.
+/// - `tag`: the collection's number on disk and between nodes.
+/// - `since`: the oldest encoding version that has the key.
+/// - `in_backups`: whether a cluster that is restored from a backup gets the records.
+/// - `changed`: how a change is reported to the node; `None` if the node does not react to it.
+///
+/// Tags and the order of the rows never change: inventories and content hashes follow this order. Add rows at the end.
+macro_rules! record_kinds {
+    ($derive:ident) => {
+        $derive! {
+            /// Sets a node's record, or removes it.
+            Node(id: fizz_model::NodeId) => NodeRecord {
+                collection: pub nodes as LwwMap, encoding: NodeEncoding,
+                tag: 0, since: EncodingVersion(1), in_backups: true,
+                changed: Some(ChangedRecord::Node(*id)),
+            }
+            /// Sets a service's record, or removes it.
+            Service(key: fizz_model::ServiceKey) => ServiceRecord {
+                collection: pub services as LwwMap, encoding: ServiceEncoding,
+                tag: 1, since: EncodingVersion(1), in_backups: true,
+                changed: Some(ChangedRecord::Project(&key.project)),
+            }
+            /// Sets the record of a deployment (a deployed Compose project), or removes it.
+            Deployment(name: fizz_model::ProjectName) => DeploymentRecord {
+                collection: pub deployments as LwwMap, encoding: DeploymentEncoding,
+                tag: 2, since: EncodingVersion(1), in_backups: true,
+                changed: Some(ChangedRecord::Project(name)),
+            }
+            /// Adds a past version of a deployment, or removes it.
+            Revision(key: RevisionKey) => RevisionRecord {
+                collection: pub revisions as LwwMap, encoding: RevisionEncoding,
+                tag: 6, since: EncodingVersion(1), in_backups: true,
+                changed: Some(ChangedRecord::Revision(key)),
+            }
+            /// Sets an encrypted secret, or removes it.
+            Secret(path: SecretPath) => SealedSecret {
+                collection: pub secrets as LwwMap, encoding: SecretEncoding,
+                tag: 3, since: path.encoding_version_min(), in_backups: true,
+                changed: Some(ChangedRecord::Secret(path)),
+            }
+            /// Sets a container's record, or removes it.
+            Container(id: fizz_model::ContainerId) => ContainerRecord {
+                collection: pub(super) container_set as OrSet, encoding: ContainerEncoding(id),
+                tag: 4, since: EncodingVersion(1), in_backups: false,
+                changed: Some(ChangedRecord::Container(*id)),
+            }
+            /// Allocates an address to a container, or frees it.
+            IpAllocation(allocation: IpAllocation) => () {
+                collection: pub(super) ip_allocation_set as OrSet, encoding: AllocatedEncoding,
+                tag: 5, since: EncodingVersion(1), in_backups: false,
+                changed: Some(ChangedRecord::Address(allocation)),
+            }
+            /// Sets the cluster's upgrade, or removes it.
+            Upgrade => UpgradeRecord {
+                collection: pub(super) upgrades as LwwMap, encoding: UpgradeEncoding,
+                tag: 7, since: EncodingVersion(2), in_backups: false,
+                changed: Some(ChangedRecord::Upgrade),
+            }
+            /// Sets the grant (permissions) of an access token, or revokes the token.
+            Grant(name: fizz_model::GrantName) => GrantRecord {
+                collection: pub grants as LwwMap, encoding: GrantEncoding,
+                tag: 8, since: EncodingVersion(3), in_backups: true,
+                changed: Some(ChangedRecord::Grant(name)),
+            }
+            /// Sets the record of one of the HTTP proxy's certificates, or removes it.
+            Certificate(id: CertificateId) => CertificateRecord {
+                collection: pub certificates as LwwMap, encoding: CertificateEncoding,
+                tag: 9, since: EncodingVersion(5), in_backups: true,
+                changed: Some(ChangedRecord::Certificate(id)),
+            }
+            /// Sets the node that owns a volume or a bind mount's host path, or removes its record.
+            Volume(name: String) => VolumeRecord {
+                collection: pub(super) volume_records as LwwMap, encoding: VolumeEncoding,
+                tag: 10, since: EncodingVersion(6), in_backups: false,
+                changed: Some(ChangedRecord::Volume(name)),
+            }
+            /// Sets the record of a volume or path on a node, or removes it.
+            Data(key: DataKey) => DataRecord {
+                collection: pub(super) data_records as LwwMap, encoding: DataEncoding,
+                tag: 11, since: EncodingVersion(7), in_backups: true,
+                changed: Some(ChangedRecord::Data(key)),
+            }
+        }
+    };
+}
+pub(super) use record_kinds;
+
+/// The key of a row as a type, a value or a pattern. A row without a key has `()`.
+macro_rules! key_or_unit {
+    () => { () };
+    ($($key:tt)+) => { $($key)+ };
+}
+pub(super) use key_or_unit;

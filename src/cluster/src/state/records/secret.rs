@@ -3,8 +3,10 @@
 use fizz_model::{
     NodeId, ProjectName, SecretName, SecretScope, SecretVersion, SecretsLockId, TokenId,
 };
+use serde::{Deserialize, Serialize};
 
 use super::CertificateId;
+use crate::state::{codec_error::CodecError, encoding_version::EncodingVersion, lists::Bytes};
 
 /// The key of a secret in the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,6 +101,18 @@ impl SecretPath {
             | Self::AcmeAccount => None,
         }
     }
+
+    /// The oldest encoding version that has this kind of path.
+    pub(in crate::state) fn encoding_version_min(&self) -> EncodingVersion {
+        match self {
+            Self::Project(..) | Self::Registry(_) | Self::JoinToken(_) | Self::ClusterKey(..) => {
+                EncodingVersion::FIRST
+            }
+            Self::External(..) | Self::PastVersion(..) => EncodingVersion(3),
+            Self::Lock(_) => EncodingVersion(4),
+            Self::Certificate(_) | Self::AcmeAccount => EncodingVersion(5),
+        }
+    }
 }
 
 /// An encrypted secret. Only nodes of the cluster can decrypt it.
@@ -121,5 +135,25 @@ impl SealedSecret {
 impl std::fmt::Debug for SealedSecret {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "SealedSecret({} bytes)", self.ciphertext.len())
+    }
+}
+
+/// The encoding on disk and between nodes. The order and the types of its fields and variants never change.
+#[derive(Serialize, Deserialize)]
+pub(in crate::state) struct SecretEncoding {
+    ciphertext: Bytes,
+    fingerprint: [u8; 16],
+}
+
+impl From<&SealedSecret> for SecretEncoding {
+    fn from(secret: &SealedSecret) -> Self {
+        Self { ciphertext: Bytes(secret.ciphertext.clone()), fingerprint: secret.fingerprint }
+    }
+}
+
+impl SecretEncoding {
+    #[expect(clippy::unnecessary_wraps, reason = "all encodings have the same interface")]
+    pub(in crate::state) fn into_record(self) -> Result<SealedSecret, CodecError> {
+        Ok(SealedSecret { ciphertext: self.ciphertext.0, fingerprint: self.fingerprint })
     }
 }

@@ -9,6 +9,9 @@ use fizz_model::{
     ImageId, Millis, NodeId, ScheduledTime, Slot, TemplateHash,
     spec::{DeploySpec, UpdateSpec},
 };
+use serde::{Deserialize, Serialize};
+
+use crate::state::{codec_error::CodecError, lists::List};
 
 /// A service of a deployment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -133,4 +136,153 @@ pub enum DesiredState {
         /// Whether anonymous volumes are removed, too.
         volumes: bool,
     },
+}
+
+/// The encoding on disk and between nodes. The order and the types of its fields and variants never change.
+#[derive(Serialize, Deserialize)]
+pub(in crate::state) struct ServiceEncoding {
+    template: TemplateEncoding,
+    previous: Option<TemplateEncoding>,
+    rollout_stage: u8,
+    last_failure: Option<(u128, String)>,
+    target_nodes: List<(u32, u128)>,
+    cron_start_time: Option<u32>,
+    completed_job_slots: List<u32>,
+    replicas: u32,
+    desired_state: DesiredStateEncoding,
+    restart_requests: u64,
+    start_requests: u64,
+    grace: Option<u64>,
+    renew_volumes: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct TemplateEncoding {
+    definition: String,
+    base_hash: u128,
+    hash: u128,
+    image: Option<String>,
+    old_resource_definitions: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum DesiredStateEncoding {
+    Run,
+    Stop,
+    RemoveContainers(bool),
+    DeleteService(bool),
+}
+
+impl From<&ServiceRecord> for ServiceEncoding {
+    fn from(service: &ServiceRecord) -> Self {
+        let desired_state = match service.desired_state {
+            DesiredState::Run => DesiredStateEncoding::Run,
+            DesiredState::Stop => DesiredStateEncoding::Stop,
+            DesiredState::RemoveContainers { volumes } => {
+                DesiredStateEncoding::RemoveContainers(volumes)
+            }
+            DesiredState::DeleteService { volumes } => DesiredStateEncoding::DeleteService(volumes),
+        };
+        Self {
+            template: (&service.template).into(),
+            previous: service.previous.as_deref().map(Into::into),
+            rollout_stage: match service.rollout.stage {
+                Stage::Done => 0,
+                Stage::Progressing => 1,
+                Stage::Canary => 2,
+                Stage::Paused => 3,
+                Stage::RollingBack => 4,
+            },
+            last_failure: service
+                .rollout
+                .last_failure
+                .as_ref()
+                .map(|(hash, reason)| (hash.0, reason.to_string())),
+            target_nodes: List(
+                service.target_nodes.iter().map(|(slot, node)| (slot.0, node.0)).collect(),
+            ),
+            cron_start_time: service.cron_start_time.map(|cron_time| cron_time.0),
+            completed_job_slots: List(
+                service.completed_job_slots.iter().map(|slot| slot.0).collect(),
+            ),
+            replicas: service.replicas,
+            desired_state,
+            restart_requests: service.restart_requests,
+            start_requests: service.start_requests,
+            grace: service.grace.map(|grace| grace.0),
+            renew_volumes: service.renew_volumes,
+        }
+    }
+}
+
+impl ServiceEncoding {
+    pub(in crate::state) fn into_record(self) -> Result<ServiceRecord, CodecError> {
+        let stage = match self.rollout_stage {
+            0 => Stage::Done,
+            1 => Stage::Progressing,
+            2 => Stage::Canary,
+            3 => Stage::Paused,
+            4 => Stage::RollingBack,
+            other => return Err(CodecError::Damaged(format!("rollout stage {other}"))),
+        };
+        let desired_state = match self.desired_state {
+            DesiredStateEncoding::Run => DesiredState::Run,
+            DesiredStateEncoding::Stop => DesiredState::Stop,
+            DesiredStateEncoding::RemoveContainers(volumes) => {
+                DesiredState::RemoveContainers { volumes }
+            }
+            DesiredStateEncoding::DeleteService(volumes) => DesiredState::DeleteService { volumes },
+        };
+        Ok(ServiceRecord {
+            template: self.template.into(),
+            previous: self.previous.map(|template| Arc::new(template.into())),
+            rollout: Rollout {
+                stage,
+                last_failure: self
+                    .last_failure
+                    .map(|(hash, reason)| (TemplateHash(hash), reason.into())),
+            },
+            target_nodes: self
+                .target_nodes
+                .0
+                .into_iter()
+                .map(|(slot, id)| (Slot(slot), NodeId(id)))
+                .collect(),
+            cron_start_time: self.cron_start_time.map(ScheduledTime),
+            completed_job_slots: self.completed_job_slots.0.into_iter().map(Slot).collect(),
+            replicas: self.replicas,
+            desired_state,
+            restart_requests: self.restart_requests,
+            start_requests: self.start_requests,
+            grace: self.grace.map(Millis),
+            renew_volumes: self.renew_volumes,
+        })
+    }
+}
+
+impl From<&Template> for TemplateEncoding {
+    fn from(template: &Template) -> Self {
+        Self {
+            definition: template.definition.to_string(),
+            base_hash: template.base_hash.0,
+            hash: template.hash.0,
+            image: template.image.as_ref().map(ToString::to_string),
+            old_resource_definitions: template
+                .old_resource_definitions
+                .as_ref()
+                .map(ToString::to_string),
+        }
+    }
+}
+
+impl From<TemplateEncoding> for Template {
+    fn from(template: TemplateEncoding) -> Self {
+        Self {
+            definition: template.definition.into(),
+            base_hash: TemplateHash(template.base_hash),
+            hash: TemplateHash(template.hash),
+            image: template.image.map(|text| ImageId(text.into())),
+            old_resource_definitions: template.old_resource_definitions.map(Into::into),
+        }
+    }
 }

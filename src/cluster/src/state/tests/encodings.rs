@@ -233,6 +233,13 @@ fn sample_writes() -> Vec<Write> {
 }
 
 #[test]
+fn every_kind_of_record_has_a_sample_with_fixed_bytes() {
+    let sampled: BTreeSet<_> =
+        sample_writes().iter().map(|write| write.change.key().collection()).collect();
+    assert_eq!(Vec::from_iter(sampled), crate::state::Collection::ALL);
+}
+
+#[test]
 fn a_write_has_the_same_bytes_in_every_release() {
     let golden = [
         "010001820203e8070101090401036f6e65010501000a000001e43c8202ac02010804010902046167\

@@ -202,7 +202,7 @@ fn of_two_concurrent_container_records_the_latest_is_shown() {
     first.pull(&second.state, 30);
     assert_eq!(first.state.container(ContainerId(1)).unwrap().slot, Slot(5));
     assert_eq!(first.state.containers().count(), 1);
-    assert_eq!(first.state.collections.containers.elements().count(), 2);
+    assert_eq!(first.state.container_set().elements().count(), 2);
 }
 
 #[test]
