@@ -51,7 +51,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Makes an [`io::Error`] a [`Error::Io`] with this message.
+    /// Makes an [`io::Error`] an [`Error::Io`] with this message.
     pub fn io(message: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         move |error| Self::Io { message: message.into(), error }
     }

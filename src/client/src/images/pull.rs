@@ -251,7 +251,7 @@ pub struct ImagePuller<'a> {
 }
 
 impl ImagePuller<'_> {
-    /// Pulls the images of services, each only once, and up to [`PULLS_MAX`] at the same time.
+    /// Pulls the images of services, each only once, and several at the same time.
     pub async fn run(&self, services: &[&ServiceSpec]) -> Vec<(String, Result<String, Error>)> {
         let images: BTreeSet<(String, Option<String>)> = services
             .iter()
