@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use fizz_client::{Lines, Route};
+use fizz_client::{Lines, Project, Route};
 use fizz_model::WallTime;
 use fizz_wire::{
     Container, ContainerState, Deployed, Event, LogLine, PlannedAction, ServiceAction,
@@ -27,7 +27,6 @@ use crate::{
     networking::ingress,
     output::Output,
     projects::actions::request_action,
-    projects::project::Project,
 };
 
 /// How long to wait for the last log lines of ended containers.

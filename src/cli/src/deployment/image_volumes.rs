@@ -3,11 +3,12 @@
 
 use std::path::Path;
 
+use fizz_client::{Project, Route};
 use fizz_wire::{Cluster, Plan, PlannedAction, anonymous_mounts};
 use serde_json::Value;
 
 use super::watch::read_snapshot;
-use crate::{client::Route, error::CliError, invocation::Invocation, projects::project::Project};
+use crate::{error::CliError, invocation::Invocation};
 
 /// Prints the warnings. The project is deployed already, so a failure is only a warning, too.
 pub(crate) async fn warn(invocation: &Invocation, project: &Project, plan: &Plan) {

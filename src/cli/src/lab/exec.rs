@@ -9,20 +9,21 @@ use std::{
 
 use clap::Args;
 use fizz_client::context::choice::{CONTEXT_VARIABLE, HOST_VARIABLE};
+use fizz_lab::{
+    cgroups,
+    faults::check_node,
+    model::{LabNode, Role},
+    namespaces, node_state,
+    record::LabPaths,
+    spawn::search_path,
+};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
 use tokio::sync::oneshot;
 
-use super::{
-    cgroups,
-    faults::check_node,
-    model::{LabNode, LabOption, Role},
-    namespaces, node_state,
-    record::LabPaths,
-    spawn::search_path,
-};
+use super::lab_option::LabOption;
 use crate::{
     containers::attached::ShutdownSignals, error::CliError, invocation::Invocation, output::Output,
 };

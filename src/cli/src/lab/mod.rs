@@ -1,41 +1,27 @@
-//! `fizz lab`: a *lab* is a cluster on one machine, for trying Fizz and for testing it.
-//!
-//! Every node has its own network, mount, PID, UTS, IPC and cgroup namespaces, its own data below `/var/lib/fizz-lab`,
-//! its own container runtime and its own daemon. The nodes are connected by a [switch]: one more network namespace with
-//! a bridge, where nftables drops packets to simulate partitions and packet loss.
-//!
-//! When the [init process](machine) of a node is killed, the kernel kills all processes of the node, as a power failure
-//! does. The node's namespaces, mounts and network interfaces end with them. Only its files remain, which [record]
-//! finds by the lab's name. The lab's *record* is the file with its properties, such as the number of nodes.
+//! `fizz lab`: the commands for a *lab*, which is a cluster on one machine. `fizz_lab` has the machinery.
 
-mod boot;
-mod cgroups;
-mod cluster;
-mod engine;
 mod exec;
-mod faults;
-mod links;
-mod machine;
-mod model;
-mod namespaces;
-mod node_state;
-mod process;
-mod record;
-mod spawn;
+mod lab_option;
 mod status;
-mod switch;
 mod up;
 
 use std::sync::atomic::AtomicBool;
 
 use clap::{Args, Subcommand};
+use fizz_lab::{
+    boot,
+    faults::{self, BlockedPairs, Faults, Loss, Share},
+    machine,
+    model::{LabName, LabNode, Role},
+    node_state,
+    record::{LabPaths, LabRecord, Lock},
+    switch,
+};
 use nix::sys::signal::Signal;
 use tokio::task::spawn_blocking;
 
 use super::{error::CliError, invocation::Invocation, output::Output};
-use faults::{BlockedPairs, Faults, Loss, Share};
-use model::{LabNode, LabOption, Role};
-use record::{LabPaths, LabRecord};
+use lab_option::LabOption;
 use up::{note, note_lock_wait};
 
 /// `fizz lab`.
@@ -67,7 +53,7 @@ pub(super) enum LabCommand {
     Resume(NodesArgs),
     /// Run as the init process of a node
     #[command(hide = true)]
-    Machine(machine::MachineArgs),
+    Machine(MachineArgs),
 }
 
 /// `fizz lab kill`, `start`, `pause`, `resume`.
@@ -110,6 +96,15 @@ pub(super) struct LossArgs {
     nodes: Vec<LabNode>,
 }
 
+/// `fizz lab machine`.
+#[derive(Args, Debug)]
+pub(crate) struct MachineArgs {
+    /// Lab name
+    name: LabName,
+    /// Node name, or `switch`
+    role: Role,
+}
+
 /// `fizz lab`.
 pub(super) async fn lab(invocation: &Invocation, command: LabCommand) -> Result<(), CliError> {
     if !nix::unistd::geteuid().is_root() {
@@ -130,15 +125,14 @@ pub(super) async fn lab(invocation: &Invocation, command: LabCommand) -> Result<
         LabCommand::Start(args) => start(invocation, args).await,
         LabCommand::Pause(args) => signal(invocation, args, Signal::SIGSTOP),
         LabCommand::Resume(args) => signal(invocation, args, Signal::SIGCONT),
-        LabCommand::Machine(args) => machine::machine(invocation, args).await,
+        LabCommand::Machine(args) => {
+            machine::run(args.name, args.role, &|line| invocation.output.note(line)).await
+        }
     }
 }
 
 /// Locks an existing lab, so that no other command changes it meanwhile.
-fn lock_lab(
-    output: &Output,
-    lab: LabOption,
-) -> Result<(LabPaths, LabRecord, record::Lock), CliError> {
+fn lock_lab(output: &Output, lab: LabOption) -> Result<(LabPaths, LabRecord, Lock), CliError> {
     let paths = LabPaths::new(lab.name);
     // Locking creates the lab's directory, so this checks first that the lab exists.
     paths.require_record()?;

@@ -4,13 +4,14 @@
 //! properties, such as the number of nodes.
 
 use clap::Args;
-use serde::Serialize;
-
-use super::{
-    model::{Engine, LabNode, LabOption, Role},
+use fizz_lab::{
+    model::{Engine, LabNode, Role},
     node_state::{NodeState, inspect_node, namespace_holders},
     record::{LabPaths, LabRecord, lab_names},
 };
+use serde::Serialize;
+
+use super::lab_option::LabOption;
 use crate::{
     error::CliError,
     invocation::Invocation,

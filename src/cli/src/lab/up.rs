@@ -7,15 +7,16 @@ use std::sync::{
 };
 
 use clap::Args;
-use tokio::{task::spawn_blocking, time::Instant};
-
-use super::{
+use fizz_lab::{
     boot, cluster, engine,
     faults::Faults,
-    model::{Engine, LabOption, NODES_MAX},
+    model::{Engine, NODES_MAX},
     node_state::namespace_holders,
     record::{LabPaths, LabRecord, Lock},
 };
+use tokio::{task::spawn_blocking, time::Instant};
+
+use super::lab_option::LabOption;
 use crate::{
     containers::attached::ShutdownSignals,
     error::CliError,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use fizz_client::{Client, Route};
+use fizz_client::{Client, Error, Route};
 use fizz_wire::{Node, NodeState};
 use tokio::{process::Command, time::Instant};
 
@@ -12,7 +12,6 @@ use super::{
     record::{LabPaths, LabRecord},
     spawn::own_binary,
 };
-use crate::error::CliError;
 
 /// How long it may take until every node sees all nodes alive, and the interval of checking.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -22,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Initializes the cluster on the first node, and joins the others to it.
-pub(super) async fn create(paths: &LabPaths, record: LabRecord) -> Result<(), CliError> {
+pub async fn create(paths: &LabPaths, record: LabRecord) -> Result<(), Error> {
     let first = LabNode::FIRST;
     run_fizz(paths, first, &["init"]).await?;
     if record.nodes == 1 {
@@ -37,10 +36,7 @@ pub(super) async fn create(paths: &LabPaths, record: LabRecord) -> Result<(), Cl
 }
 
 /// Waits until every node sees every node alive.
-pub(super) async fn wait_until_all_alive(
-    paths: &LabPaths,
-    record: LabRecord,
-) -> Result<(), CliError> {
+pub async fn wait_until_all_alive(paths: &LabPaths, record: LabRecord) -> Result<(), Error> {
     let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
     for node in record.nodes() {
         let client = Client::for_host(&paths.host(node))?;
@@ -54,7 +50,7 @@ pub(super) async fn wait_until_all_alive(
                 break;
             }
             if deadline < Instant::now() {
-                return Err(CliError::Failed(format!(
+                return Err(Error::Failed(format!(
                     "node {node} sees {alive} of {} nodes alive after {} s; check its log: {}",
                     record.nodes,
                     CONVERGENCE_TIMEOUT.as_secs(),
@@ -68,7 +64,7 @@ pub(super) async fn wait_until_all_alive(
 }
 
 /// Runs a `fizz` command against a node, and returns its standard output.
-async fn run_fizz(paths: &LabPaths, node: LabNode, args: &[&str]) -> Result<String, CliError> {
+async fn run_fizz(paths: &LabPaths, node: LabNode, args: &[&str]) -> Result<String, Error> {
     // The token is secret, so errors do not contain it.
     let public_args = args.iter().take_while(|arg| **arg != "--token").copied().collect::<Vec<_>>();
     let description = format!("`fizz {}` on node {node}", public_args.join(" "));
@@ -80,10 +76,10 @@ async fn run_fizz(paths: &LabPaths, node: LabNode, args: &[&str]) -> Result<Stri
         .kill_on_drop(true)
         .output()
         .await
-        .map_err(CliError::io(format!("can't run {description}")))?;
+        .map_err(Error::io(format!("can't run {description}")))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-    Err(CliError::Failed(format!("{description} failed, {}: {stderr}", output.status)))
+    Err(Error::Failed(format!("{description} failed, {}: {stderr}", output.status)))
 }

@@ -17,34 +17,34 @@ use super::model::LabNode;
 const SHARE_MAX: u16 = 10_000;
 
 /// Pairs of a sender and a receiver whose packets are dropped.
-pub(super) type BlockedPairs = BTreeSet<(LabNode, LabNode)>;
+pub type BlockedPairs = BTreeSet<(LabNode, LabNode)>;
 
 /// All injected faults of a lab's network.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Faults {
+pub struct Faults {
     /// The partitions.
     #[serde(rename = "parted")]
-    pub(super) blocked_pairs: BlockedPairs,
+    pub blocked_pairs: BlockedPairs,
     /// The packet loss, if there is any.
-    pub(super) loss: Option<Loss>,
+    pub loss: Option<Loss>,
 }
 
 /// Random loss of packets to and from some nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Loss {
+pub struct Loss {
     /// The share of packets that are lost.
-    pub(super) share: Share,
+    pub share: Share,
     /// The nodes whose packets are lost, in both directions.
-    pub(super) nodes: BTreeSet<LabNode>,
+    pub nodes: BTreeSet<LabNode>,
 }
 
-/// A share of all packets, in hundredths of a percent, up to [`SHARE_MAX`].
+/// A share of all packets, in hundredths of a percent, up to 100%.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Share(u16);
+pub struct Share(u16);
 
 impl Share {
     /// No packets.
-    pub(super) const NONE: Self = Self(0);
+    pub const NONE: Self = Self(0);
 }
 
 impl fmt::Display for Share {
@@ -83,7 +83,7 @@ impl FromStr for Share {
 
 /// Parses a partition. In `a,b/c`, only nodes of the same group can communicate, and nodes that are not named are one
 /// more group. In `a>b,c`, packets from `a` to `b` and `c` are dropped, but not those in the other direction.
-pub(super) fn parse_partition(text: &str, nodes: &[LabNode]) -> Result<BlockedPairs, String> {
+pub fn parse_partition(text: &str, nodes: &[LabNode]) -> Result<BlockedPairs, String> {
     let blocked_pairs = match text.split_once('>') {
         Some((from, to)) if !to.contains('>') && !text.contains('/') => {
             let (from, to) = (parse_group(text, from, nodes)?, parse_group(text, to, nodes)?);
@@ -145,7 +145,7 @@ fn parse_group(
 }
 
 /// Returns the node if it is one of the lab's `nodes`, else an error for the user.
-pub(super) fn check_node(node: LabNode, nodes: &[LabNode]) -> Result<LabNode, String> {
+pub fn check_node(node: LabNode, nodes: &[LabNode]) -> Result<LabNode, String> {
     match (nodes.contains(&node), nodes) {
         (true, _) => Ok(node),
         (false, [first, .., last]) => {
@@ -165,7 +165,7 @@ fn pairs<'a>(
 
 /// The input of `nft -f` that replaces the switch's table in one transaction.
 #[must_use]
-pub(super) fn nft_rules(faults: &Faults) -> String {
+pub(crate) fn nft_rules(faults: &Faults) -> String {
     let mut text = "table bridge lab {}\ndelete table bridge lab\n".to_owned();
     let set_elements = |elements: Vec<String>| match elements.is_empty() {
         true => String::new(),

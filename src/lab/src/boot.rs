@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use fizz_client::{Client, Route};
+use fizz_client::{Client, Error, Route};
 use fizz_wire::{ProblemKind, Version};
 use nix::sys::signal::Signal;
 use tokio::time::Instant;
@@ -31,7 +31,6 @@ use super::{
     spawn::spawn_namespace_holder,
     switch,
 };
-use crate::error::CliError;
 
 /// How many nodes boot at the same time.
 const THREADS_MAX: usize = 8;
@@ -57,19 +56,19 @@ const LOG_LINES_MAX: usize = 10;
 
 /// Boots the nodes that are off, several at a time, until `is_cancelled` is set. On nodes that run, this repairs the
 /// network connection and restarts programs that have ended.
-pub(super) fn boot_nodes(
+pub fn boot_nodes(
     paths: &LabPaths,
     lock: &Lock,
     record: LabRecord,
     nodes: &[LabNode],
     is_cancelled: &AtomicBool,
-) -> Result<(), CliError> {
+) -> Result<(), Error> {
     let switch = switch::ensure_running(paths, lock)?;
     switch::reapply_injected_faults(paths)?;
     let (init_processes, _) = namespace_holders(paths)?;
     let queue = Mutex::new(nodes.iter());
     let next_node = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
-    let boot_queued = || -> Result<(), CliError> {
+    let boot_queued = || -> Result<(), Error> {
         while let Some(node) = next_node().filter(|_| !is_cancelled.load(Ordering::Relaxed)) {
             match init_processes.get(&Role::Node(*node)) {
                 Some(init) => repair_node(record, *node, switch, *init)?,
@@ -94,7 +93,7 @@ fn repair_node(
     node: LabNode,
     switch: Process,
     init: Process,
-) -> Result<(), CliError> {
+) -> Result<(), Error> {
     let network = namespaces::in_network(init, namespaces::current_network)?;
     switch::connect_node(switch, node, record.number, &network)?;
     namespaces::in_network(init, || links::configure_interface(node, record))?;
@@ -102,9 +101,9 @@ fn repair_node(
 }
 
 /// Tells a node's init process to restart the node's programs that have ended.
-fn restart_ended_programs(node: LabNode, init: Process) -> Result<(), CliError> {
+fn restart_ended_programs(node: LabNode, init: Process) -> Result<(), Error> {
     let signalled = init.signal(Signal::SIGHUP);
-    signalled.map_err(CliError::io(format!("can't tell node {node} to start its daemon")))
+    signalled.map_err(Error::io(format!("can't tell node {node} to start its daemon")))
 }
 
 /// Boots a node that is off.
@@ -114,11 +113,11 @@ fn boot_node(
     record: LabRecord,
     node: LabNode,
     switch: Process,
-) -> Result<(), CliError> {
+) -> Result<(), Error> {
     LabPaths::create_dir(&paths.node_run_dir(node))?;
     LabPaths::create_dir(&paths.node_data_dir(node))?;
     let write = |path: PathBuf, text: &str| {
-        fs::write(&path, text).map_err(CliError::io(format!("can't write {}", path.display())))
+        fs::write(&path, text).map_err(Error::io(format!("can't write {}", path.display())))
     };
     write(paths.config_file(node), &daemon_config(paths, record, node))?;
     if let Some(config) = record.runtime.config() {
@@ -169,7 +168,7 @@ run_dir: /run/fizz
 }
 
 /// Waits until a node's daemon answers and is connected to its container runtime.
-pub(super) async fn wait_until_ready(paths: &LabPaths, node: LabNode) -> Result<(), CliError> {
+pub async fn wait_until_ready(paths: &LabPaths, node: LabNode) -> Result<(), Error> {
     let client = Client::for_host(&paths.host(node))?;
     let deadline = Instant::now() + READY_TIMEOUT;
     let (mut ended_checks, mut restarts) = (0, 0);
@@ -208,10 +207,7 @@ pub(super) async fn wait_until_ready(paths: &LabPaths, node: LabNode) -> Result<
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         };
-        return Err(CliError::Failed(format!(
-            "node {node} {problem}{}",
-            last_log_lines(paths, node)
-        )));
+        return Err(Error::Failed(format!("node {node} {problem}{}", last_log_lines(paths, node))));
     }
 }
 
@@ -229,7 +225,7 @@ fn last_log_lines(paths: &LabPaths, node: LabNode) -> String {
 }
 
 /// Simulates a power failure of nodes. The network is cut first, so that the other nodes receive no closing packets.
-pub(super) fn power_off(paths: &LabPaths, nodes: &[LabNode]) -> Result<(), CliError> {
+pub fn power_off(paths: &LabPaths, nodes: &[LabNode]) -> Result<(), Error> {
     let (init_processes, _) = namespace_holders(paths)?;
     if let Some(switch) = init_processes.get(&Role::Switch) {
         nodes.iter().try_for_each(|node| switch::disconnect_node(*switch, *node))?;
@@ -242,19 +238,19 @@ pub(super) fn power_off(paths: &LabPaths, nodes: &[LabNode]) -> Result<(), CliEr
 }
 
 /// Removes what an interrupted creation of the lab has left. The lab's lock stays valid.
-pub(super) fn clean_up(paths: &LabPaths) -> Result<(), CliError> {
+pub fn clean_up(paths: &LabPaths) -> Result<(), Error> {
     kill_lab(paths)?;
     paths.remove_files()
 }
 
 /// Kills all processes of a lab, and removes its control groups and files.
-pub(super) fn remove_lab(paths: &LabPaths) -> Result<(), CliError> {
+pub fn remove_lab(paths: &LabPaths) -> Result<(), Error> {
     kill_lab(paths)?;
     paths.remove()
 }
 
 /// Kills all processes of a lab, and removes its control groups.
-fn kill_lab(paths: &LabPaths) -> Result<(), CliError> {
+fn kill_lab(paths: &LabPaths) -> Result<(), Error> {
     kill_all(namespace_holders(paths)?.0.into_values().collect(), || {
         cgroups::thaw(&paths.name, None)
     })?;
@@ -262,17 +258,17 @@ fn kill_lab(paths: &LabPaths) -> Result<(), CliError> {
 }
 
 /// Kills processes, and waits until they have ended. `thaw` lets those end that are frozen.
-fn kill_all(processes: Vec<Process>, thaw: impl Fn()) -> Result<(), CliError> {
+fn kill_all(processes: Vec<Process>, thaw: impl Fn()) -> Result<(), Error> {
     for process in &processes {
         let killed = process.signal(Signal::SIGKILL);
-        killed.map_err(CliError::io(format!("can't kill process {}", process.pid)))?;
+        killed.map_err(Error::io(format!("can't kill process {}", process.pid)))?;
     }
     let mut checks = 0;
     while let Some(process) = processes.iter().find(|process| process.is_alive()) {
         thaw();
         checks += 1;
         if checks == KILL_CHECKS_MAX {
-            return Err(CliError::Failed(format!(
+            return Err(Error::Failed(format!(
                 "process {} does not exit; check its state and try again",
                 process.pid
             )));

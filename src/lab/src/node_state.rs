@@ -6,6 +6,7 @@
 
 use std::{collections::BTreeMap, path::Path};
 
+use fizz_client::Error;
 use serde::Serialize;
 
 use super::{
@@ -13,13 +14,12 @@ use super::{
     process::{self, Process, ProcessInfo, ProcessState},
     record::LabPaths,
 };
-use crate::error::CliError;
 
 /// The processes that hold the namespaces of the lab's running nodes and of its switch, and all processes of root.
-pub(super) fn namespace_holders(
+pub fn namespace_holders(
     paths: &LabPaths,
-) -> Result<(BTreeMap<Role, Process>, Vec<ProcessInfo>), CliError> {
-    let processes = process::list().map_err(CliError::io("can't read /proc"))?;
+) -> Result<(BTreeMap<Role, Process>, Vec<ProcessInfo>), Error> {
+    let processes = process::list().map_err(Error::io("can't read /proc"))?;
     Ok((process::namespace_holders(&processes, &paths.name), processes))
 }
 
@@ -43,7 +43,7 @@ fn find_daemon<'a>(
 /// The state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum NodeState {
+pub enum NodeState {
     /// The node and its daemon run.
     Running,
     /// The node's daemon was stopped by a signal.
@@ -56,7 +56,7 @@ pub(super) enum NodeState {
 
 impl NodeState {
     /// The state as text for users.
-    pub(super) fn text(self) -> &'static str {
+    pub fn text(self) -> &'static str {
         match self {
             Self::Running => "running",
             Self::Paused => "paused",
@@ -67,7 +67,7 @@ impl NodeState {
 }
 
 /// Finds the state of a node, and its daemon's process, if it has one. `init` is the node's init process.
-pub(super) fn inspect_node(
+pub fn inspect_node(
     paths: &LabPaths,
     node: LabNode,
     init: Option<Process>,

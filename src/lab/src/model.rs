@@ -9,14 +9,13 @@ use std::{
     str::FromStr,
 };
 
-use clap::Args;
 use serde::{Deserialize, Serialize};
 
 /// The most nodes of one lab. One /24 network and one byte of a MAC address have values for all of them.
-pub(super) const NODES_MAX: u8 = 250;
+pub const NODES_MAX: u8 = 250;
 
 /// The most labs on one machine. A lab's number is the third byte of its addresses.
-pub(super) const LABS_MAX: u8 = 254;
+pub(crate) const LABS_MAX: u8 = 254;
 
 /// The port on which a node listens for other nodes.
 const CLUSTER_PORT: u16 = 7780;
@@ -30,7 +29,7 @@ const METRICS_PORT: u16 = 9464;
 /// The container runtime of a lab's nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Engine {
+pub enum Engine {
     /// One dockerd per node.
     Docker,
     /// One Podman service per node.
@@ -54,10 +53,11 @@ impl fmt::Display for Engine {
 
 /// A lab's name. Paths, control groups and command lines contain it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct LabName(String);
+pub struct LabName(String);
 
 impl LabName {
-    pub(super) fn as_str(&self) -> &str {
+    /// The name as text.
+    pub fn as_str(&self) -> &str {
         &self.0
     }
 }
@@ -85,50 +85,50 @@ impl FromStr for LabName {
 
 /// The number of a lab's node, from 1. Its text form is `a` to `z`, then `n27` and so on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct LabNode(u8);
+pub struct LabNode(u8);
 
 impl LabNode {
     /// The first node of a lab. It initializes the cluster.
-    pub(super) const FIRST: Self = Self(1);
+    pub(crate) const FIRST: Self = Self(1);
 
     /// All nodes of a lab with `count` nodes.
-    pub(super) fn all(count: u8) -> impl Iterator<Item = Self> {
+    pub(crate) fn all(count: u8) -> impl Iterator<Item = Self> {
         (1..=count).map(Self)
     }
 
     /// The node's number, from 1.
-    pub(super) fn number(self) -> u8 {
+    pub fn number(self) -> u8 {
         self.0
     }
 
     /// The node's address in the lab's network. `lab_number` distinguishes the labs of this machine, here and below.
-    pub(super) fn address(self, lab_number: u8) -> Ipv4Addr {
+    pub fn address(self, lab_number: u8) -> Ipv4Addr {
         Ipv4Addr::new(10, 99, lab_number, self.0)
     }
 
     /// The address at which the node listens for other nodes.
-    pub(super) fn cluster_address(self, lab_number: u8) -> SocketAddr {
+    pub(crate) fn cluster_address(self, lab_number: u8) -> SocketAddr {
         (self.address(lab_number), CLUSTER_PORT).into()
     }
 
     /// The address at which the node serves the API to clients with access tokens.
-    pub(super) fn api_address(self, lab_number: u8) -> SocketAddr {
+    pub(crate) fn api_address(self, lab_number: u8) -> SocketAddr {
         (self.address(lab_number), API_PORT).into()
     }
 
     /// The address at which the node serves its metrics.
-    pub(super) fn metrics_address(self, lab_number: u8) -> SocketAddr {
+    pub(crate) fn metrics_address(self, lab_number: u8) -> SocketAddr {
         (self.address(lab_number), METRICS_PORT).into()
     }
 
     /// The MAC address of the node's network interface. It stays the same when the node boots again, so that the
     /// neighbour entries of the other nodes stay valid.
-    pub(super) fn mac(self, lab_number: u8) -> [u8; 6] {
+    pub(crate) fn mac(self, lab_number: u8) -> [u8; 6] {
         [0x02, 0x00, 0x0a, 0x63, lab_number, self.0]
     }
 
     /// The name of the switch's interface to which the node is connected.
-    pub(super) fn switch_port(self) -> String {
+    pub(crate) fn switch_port(self) -> String {
         format!("node-{self}")
     }
 }
@@ -174,7 +174,7 @@ impl<'de> Deserialize<'de> for LabNode {
 
 /// What a `fizz lab machine` process stands for. The process keeps the namespaces of that part alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Role {
+pub enum Role {
     /// The network between the nodes.
     Switch,
     /// A node.
@@ -196,14 +196,6 @@ impl FromStr for Role {
     fn from_str(text: &str) -> Result<Self, String> {
         if text == "switch" { Ok(Self::Switch) } else { text.parse().map(Self::Node) }
     }
-}
-
-/// The option that names a lab.
-#[derive(Args, Clone, Debug)]
-pub(super) struct LabOption {
-    /// Lab name
-    #[arg(long, value_name = "NAME", env = "FIZZ_LAB", default_value = "lab")]
-    pub(super) name: LabName,
 }
 
 #[cfg(test)]

@@ -7,6 +7,8 @@ use std::{
     process::{Command, Stdio},
 };
 
+use fizz_client::Error;
+
 use super::{
     engine::find_program,
     faults::{Faults, nft_rules},
@@ -17,10 +19,9 @@ use super::{
     record::{LabPaths, Lock},
     spawn::spawn_namespace_holder,
 };
-use crate::error::CliError;
 
 /// Returns the process that holds the switch's namespace. If the switch does not run, this starts it.
-pub(super) fn ensure_running(paths: &LabPaths, lock: &Lock) -> Result<Process, CliError> {
+pub(crate) fn ensure_running(paths: &LabPaths, lock: &Lock) -> Result<Process, Error> {
     if let Some(switch) = find_running(paths)? {
         return Ok(switch);
     }
@@ -29,7 +30,7 @@ pub(super) fn ensure_running(paths: &LabPaths, lock: &Lock) -> Result<Process, C
         spawn_namespace_holder(paths, lock, Role::Switch, &paths.run_dir.join("switch.log"))
     })?;
     find_running(paths)?.ok_or_else(|| {
-        CliError::Failed(format!(
+        Error::Failed(format!(
             "the switch exited immediately; check {}",
             paths.run_dir.join("switch.log").display()
         ))
@@ -37,18 +38,18 @@ pub(super) fn ensure_running(paths: &LabPaths, lock: &Lock) -> Result<Process, C
 }
 
 /// The process that holds the switch's namespace, if it runs.
-pub(super) fn find_running(paths: &LabPaths) -> Result<Option<Process>, CliError> {
-    let processes = process::list().map_err(CliError::io("can't read /proc"))?;
+pub(crate) fn find_running(paths: &LabPaths) -> Result<Option<Process>, Error> {
+    let processes = process::list().map_err(Error::io("can't read /proc"))?;
     Ok(process::namespace_holders(&processes, &paths.name).remove(&Role::Switch))
 }
 
 /// Connects a node's network namespace to the switch, unless it is connected.
-pub(super) fn connect_node(
+pub(crate) fn connect_node(
     switch: Process,
     node: LabNode,
     lab_number: u8,
     namespace: &File,
-) -> Result<(), CliError> {
+) -> Result<(), Error> {
     namespaces::in_network(switch, || match links::has_switch_port(node)? {
         true => Ok(()),
         false => links::create_switch_port(node, lab_number, namespace),
@@ -56,27 +57,27 @@ pub(super) fn connect_node(
 }
 
 /// Disconnects a node from the switch.
-pub(super) fn disconnect_node(switch: Process, node: LabNode) -> Result<(), CliError> {
+pub(crate) fn disconnect_node(switch: Process, node: LabNode) -> Result<(), Error> {
     namespaces::in_network(switch, || links::remove_switch_port(node))
 }
 
 /// Replaces the switch's injected faults atomically.
-pub(super) fn apply_faults(paths: &LabPaths, faults: &Faults) -> Result<(), CliError> {
+pub fn apply_faults(paths: &LabPaths, faults: &Faults) -> Result<(), Error> {
     let Some(switch) = find_running(paths)? else {
-        return Err(CliError::Failed(format!(
+        return Err(Error::Failed(format!(
             "the switch of lab `{}` is not running; run `sudo fizz lab up --name {}`",
             paths.name, paths.name
         )));
     };
     let nft = find_program("nft").ok_or_else(|| {
-        CliError::Failed(
+        Error::Failed(
             "the lab's virtual network needs `nft` to drop packets; install the package nftables"
                 .to_owned(),
         )
     })?;
     let rules = nft_rules(faults);
     namespaces::in_network(switch, || {
-        let failed = CliError::io("can't run nft");
+        let failed = Error::io("can't run nft");
         let run = || {
             let mut nft = Command::new(nft)
                 .args(["-f", "-"])
@@ -94,12 +95,12 @@ pub(super) fn apply_faults(paths: &LabPaths, faults: &Faults) -> Result<(), CliE
             return Ok(());
         }
         let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        Err(CliError::Failed(format!("nft rejected the switch's rules: {stderr}")))
+        Err(Error::Failed(format!("nft rejected the switch's rules: {stderr}")))
     })
 }
 
 /// Applies the recorded faults, if there are any, to a switch that may have been started again.
-pub(super) fn reapply_injected_faults(paths: &LabPaths) -> Result<(), CliError> {
+pub(crate) fn reapply_injected_faults(paths: &LabPaths) -> Result<(), Error> {
     let faults = paths.faults()?;
     if faults == Faults::default() { Ok(()) } else { apply_faults(paths, &faults) }
 }

@@ -8,11 +8,12 @@ use std::{
     process::Command,
 };
 
+use fizz_client::Error;
+
 use super::{
     model::{Engine, LabNode},
     record::LabPaths,
 };
-use crate::error::CliError;
 
 /// Directories of system programs. They are searched after `PATH`, which often lacks them.
 const SBIN: [&str; 3] = ["/usr/local/sbin", "/usr/sbin", "/sbin"];
@@ -26,7 +27,7 @@ disabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"
 
 impl Engine {
     /// The programs that the runtime needs, each with the package that contains it.
-    pub(super) fn required_programs(self) -> &'static [(&'static str, &'static str)] {
+    pub fn required_programs(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::Docker => &[
                 ("dockerd", "docker.io (Debian, Ubuntu), moby-engine (Fedora) or docker (Arch)"),
@@ -39,7 +40,7 @@ impl Engine {
     }
 
     /// The value of `runtime.kind` in the configuration of Fizz's daemon.
-    pub(super) fn kind(self) -> &'static str {
+    pub fn kind(self) -> &'static str {
         match self {
             Self::Docker => "docker",
             Self::Podman => "podman",
@@ -49,7 +50,7 @@ impl Engine {
     }
 
     /// The program of the runtime's daemon, if there is one.
-    pub(super) fn program(self) -> Option<&'static str> {
+    pub(crate) fn program(self) -> Option<&'static str> {
         match self {
             Self::Docker => Some("dockerd"),
             Self::Podman => Some("podman"),
@@ -60,7 +61,7 @@ impl Engine {
 
     /// Directories whose paths the runtime does not let us configure. Each node mounts its own there, which lasts until
     /// the node is powered off. They hold caches, locks, and address leases that would outlive their containers.
-    pub(super) fn private_dirs(self) -> &'static [&'static str] {
+    pub(crate) fn private_dirs(self) -> &'static [&'static str] {
         match self {
             Self::Podman => &["/var/lib/cni", "/var/lib/containers", "/dev/shm"],
             Self::Docker | Self::Containerd | Self::None => &[],
@@ -68,7 +69,7 @@ impl Engine {
     }
 
     /// The content of the runtime's configuration file, which replaces the machine's own.
-    pub(super) fn config(self) -> Option<&'static str> {
+    pub(crate) fn config(self) -> Option<&'static str> {
         match self {
             Self::Containerd => Some(CONTAINERD_CONFIG),
             Self::Docker | Self::Podman | Self::None => None,
@@ -76,11 +77,7 @@ impl Engine {
     }
 
     /// The environment variables with which the runtime's own command line finds the runtime, for commands on the node.
-    pub(super) fn environment(
-        self,
-        paths: &LabPaths,
-        node: LabNode,
-    ) -> Vec<(&'static str, String)> {
+    pub fn environment(self, paths: &LabPaths, node: LabNode) -> Vec<(&'static str, String)> {
         let socket = paths.runtime_socket(node).display().to_string();
         match self {
             Self::Docker | Self::Podman => vec![("DOCKER_HOST", format!("unix://{socket}"))],
@@ -94,7 +91,7 @@ impl Engine {
     }
 
     /// The command that starts the runtime on the node.
-    pub(super) fn command(self, paths: &LabPaths, node: LabNode) -> Option<Command> {
+    pub fn command(self, paths: &LabPaths, node: LabNode) -> Option<Command> {
         let socket = format!("unix://{}", paths.runtime_socket(node).display());
         let data = paths.node_data_dir(node).join(self.to_string());
         let mut command = Command::new(find_program(self.program()?)?);
@@ -138,7 +135,7 @@ fn oci_runtime_args() -> Vec<PathBuf> {
 }
 
 /// The path of a program, searched for in `PATH` and [`SBIN`].
-pub(super) fn find_program(program: &str) -> Option<PathBuf> {
+pub(crate) fn find_program(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let dirs = std::env::split_paths(&path).chain(SBIN.iter().map(PathBuf::from));
     let mut found = dirs.map(|dir| dir.join(program)).filter(|path| {
@@ -149,7 +146,7 @@ pub(super) fn find_program(program: &str) -> Option<PathBuf> {
 }
 
 /// Fails if one of the programs is not installed. `programs` has each with its package; `purpose` is what needs them.
-pub(super) fn require_programs(programs: &[(&str, &str)], purpose: &str) -> Result<(), CliError> {
+pub fn require_programs(programs: &[(&str, &str)], purpose: &str) -> Result<(), Error> {
     let missing: Vec<String> = programs
         .iter()
         .filter(|(program, _)| find_program(program).is_none())
@@ -158,5 +155,5 @@ pub(super) fn require_programs(programs: &[(&str, &str)], purpose: &str) -> Resu
     if missing.is_empty() {
         return Ok(());
     }
-    Err(CliError::Failed(format!("{purpose} needs more programs:\n  {}", missing.join("\n  "))))
+    Err(Error::Failed(format!("{purpose} needs more programs:\n  {}", missing.join("\n  "))))
 }

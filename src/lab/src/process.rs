@@ -16,15 +16,16 @@ use super::model::{LabName, Role};
 
 /// The identity of a process. Its start time distinguishes it from a later process with the same id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Process {
-    pub(super) pid: i32,
+pub struct Process {
+    /// The process's id.
+    pub pid: i32,
     /// The start time in clock ticks since the machine booted: field 22 of proc_pid_stat(5).
     start_ticks: u64,
 }
 
 /// The state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ProcessState {
+pub enum ProcessState {
     /// It runs or sleeps.
     Alive,
     /// Stopped by a signal.
@@ -35,17 +36,20 @@ pub(super) enum ProcessState {
 
 /// A process with its parent, state and command line.
 #[derive(Clone, Debug)]
-pub(super) struct ProcessInfo {
-    pub(super) process: Process,
+pub struct ProcessInfo {
+    /// The process.
+    pub process: Process,
     /// The id of the parent process.
-    pub(super) parent: i32,
-    pub(super) state: ProcessState,
-    pub(super) command_line: Vec<String>,
+    pub(crate) parent: i32,
+    /// Its state.
+    pub state: ProcessState,
+    /// Its program and its arguments.
+    pub command_line: Vec<String>,
 }
 
 impl Process {
     /// Sends a signal, unless the process has ended.
-    pub(super) fn signal(self, signal: Signal) -> io::Result<()> {
+    pub fn signal(self, signal: Signal) -> io::Result<()> {
         if !self.is_alive() {
             return Ok(());
         }
@@ -56,24 +60,21 @@ impl Process {
     }
 
     /// Whether the process has not ended.
-    pub(super) fn is_alive(self) -> bool {
+    pub(crate) fn is_alive(self) -> bool {
         stat(self.pid)
             .is_some_and(|(process, _, state)| process == self && state != ProcessState::Ended)
     }
 }
 
 /// All processes of root.
-pub(super) fn list() -> io::Result<Vec<ProcessInfo>> {
+pub(crate) fn list() -> io::Result<Vec<ProcessInfo>> {
     let entries = fs::read_dir("/proc")?.flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     Ok(pids.filter_map(read_process).collect())
 }
 
 /// The processes that hold the namespaces of a lab's nodes and of its switch.
-pub(super) fn namespace_holders(
-    processes: &[ProcessInfo],
-    lab: &LabName,
-) -> BTreeMap<Role, Process> {
+pub fn namespace_holders(processes: &[ProcessInfo], lab: &LabName) -> BTreeMap<Role, Process> {
     let candidates = processes.iter().filter(|process| process.state != ProcessState::Ended);
     let candidates: Vec<_> = candidates
         .filter_map(|process| Some((parse_role(&process.command_line, lab)?, process)))

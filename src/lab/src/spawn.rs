@@ -13,24 +13,25 @@ use std::{
     time::Duration,
 };
 
+use fizz_client::Error;
+
 use super::{
     model::Role,
     record::{LabPaths, Lock},
 };
-use crate::error::CliError;
 
 /// The interval of checking a process that was just started.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// The path of this binary. It is valid even if the file was replaced or deleted.
-pub(super) fn own_binary() -> PathBuf {
+pub(crate) fn own_binary() -> PathBuf {
     let path = std::env::current_exe().ok().filter(|path| path.is_file());
     path.unwrap_or_else(|| "/proc/self/exe".into())
 }
 
 /// The `PATH` of a node's programs: the caller's, then the usual directories of root, which sudo may have removed, then
 /// this binary's directory, for a `fizz` that is not installed.
-pub(super) fn search_path() -> std::ffi::OsString {
+pub fn search_path() -> std::ffi::OsString {
     let mut path = std::env::var_os("PATH").unwrap_or_default();
     path.push(":/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
     if let Some(dir) = own_binary().parent() {
@@ -42,14 +43,14 @@ pub(super) fn search_path() -> std::ffi::OsString {
 
 /// Starts a process that holds this thread's namespaces. It outlives this command, and the machine's init process reaps
 /// it. Its standard input is the lab's lock, which it holds until other commands can find it by its command line.
-pub(super) fn spawn_namespace_holder(
+pub(crate) fn spawn_namespace_holder(
     paths: &LabPaths,
     lock: &Lock,
     role: Role,
     log: &Path,
-) -> Result<(), CliError> {
+) -> Result<(), Error> {
     let log = empty_log(log).and_then(|file| Ok((file.try_clone()?, file)));
-    let (stdout, stderr) = log.map_err(CliError::io(format!("can't write the log of {role}")))?;
+    let (stdout, stderr) = log.map_err(Error::io(format!("can't write the log of {role}")))?;
     let mut command = Command::new(own_binary());
     command
         .arg0("fizz")
@@ -63,7 +64,7 @@ pub(super) fn spawn_namespace_holder(
             command.env_remove(name);
         }
     }
-    let mut child = command.spawn().map_err(CliError::io(format!("can't start {role}")))?;
+    let mut child = command.spawn().map_err(Error::io(format!("can't start {role}")))?;
     // The kernel reads a process's command line from its memory, and reports the start a moment before it is there:
     // until then, proc_pid_cmdline(5) is empty.
     let command_line = format!("/proc/{}/cmdline", child.id());
@@ -76,7 +77,7 @@ pub(super) fn spawn_namespace_holder(
 }
 
 /// Empties a log, or creates it, and opens it for appending. Then it can also be emptied while a process writes to it.
-pub(super) fn empty_log(path: &Path) -> io::Result<File> {
+pub(crate) fn empty_log(path: &Path) -> io::Result<File> {
     File::create(path)?;
     File::options().append(true).open(path)
 }

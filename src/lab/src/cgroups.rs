@@ -11,13 +11,13 @@ use std::{
     time::Duration,
 };
 
+use fizz_client::Error;
 use nix::{
     mount::{MsFlags, mount},
     sched::{CloneFlags, unshare},
 };
 
 use super::model::{LabName, LabNode};
-use crate::error::CliError;
 
 /// The parent group of all labs.
 const LABS_GROUP: &str = "fizz-lab";
@@ -85,10 +85,9 @@ impl Hierarchy {
 
 /// Creates a node's groups and moves this process into them. It and its children then see these groups as the root of
 /// each hierarchy. The process must be in its own mount namespace already.
-pub(super) fn create_and_enter(lab: &LabName, node: LabNode) -> Result<(), CliError> {
+pub(crate) fn create_and_enter(lab: &LabName, node: LabNode) -> Result<(), Error> {
     let group = lab_group(lab).join(node.to_string());
-    let failed =
-        |path: &Path| CliError::io(format!("can't use control groups at {}", path.display()));
+    let failed = |path: &Path| Error::io(format!("can't use control groups at {}", path.display()));
     let hierarchies = hierarchies()?;
     let mut groups = Vec::new();
     for hierarchy in &hierarchies {
@@ -97,7 +96,7 @@ pub(super) fn create_and_enter(lab: &LabName, node: LabNode) -> Result<(), CliEr
         groups.push(path);
     }
     unshare(CloneFlags::CLONE_NEWCGROUP)
-        .map_err(|error| CliError::io("can't create a control group namespace")(error.into()))?;
+        .map_err(|error| Error::io("can't create a control group namespace")(error.into()))?;
     for (hierarchy, path) in hierarchies.iter().zip(&groups) {
         if hierarchy.is_unified {
             let processes_group = path.join(PROCESSES_GROUP);
@@ -114,14 +113,14 @@ pub(super) fn create_and_enter(lab: &LabName, node: LabNode) -> Result<(), CliEr
 
 /// Moves this process into a node's groups. Programs that are attached to the
 /// node's cgroup, such as the eBPF programs for sockets, then apply to it.
-pub(super) fn join(lab: &LabName, node: LabNode) -> Result<(), CliError> {
+pub fn join(lab: &LabName, node: LabNode) -> Result<(), Error> {
     let group = lab_group(lab).join(node.to_string());
     for hierarchy in hierarchies()? {
         let mut path = hierarchy.mount_point.join(&group);
         if hierarchy.is_unified {
             path.push(PROCESSES_GROUP);
         }
-        let failed = CliError::io(format!("can't use control groups at {}", path.display()));
+        let failed = Error::io(format!("can't use control groups at {}", path.display()));
         fs::write(path.join("cgroup.procs"), "0").map_err(failed)?;
     }
     Ok(())
@@ -129,7 +128,7 @@ pub(super) fn join(lab: &LabName, node: LabNode) -> Result<(), CliError> {
 
 /// Thaws the paused containers of a lab, or of one of its nodes. Under cgroup version 1, a frozen process does not end
 /// even by SIGKILL.
-pub(super) fn thaw(lab: &LabName, node: Option<LabNode>) {
+pub(crate) fn thaw(lab: &LabName, node: Option<LabNode>) {
     let mut group = lab_group(lab);
     group.extend(node.map(|node| node.to_string()));
     for hierarchy in hierarchies().unwrap_or_default() {
@@ -149,12 +148,12 @@ fn thaw_tree(path: &Path) {
 }
 
 /// Removes a node's groups. All its processes must have been killed.
-pub(super) fn remove_node(lab: &LabName, node: LabNode) -> Result<(), CliError> {
+pub(crate) fn remove_node(lab: &LabName, node: LabNode) -> Result<(), Error> {
     remove(&lab_group(lab).join(node.to_string()))
 }
 
 /// Removes all of a lab's groups.
-pub(super) fn remove_lab(lab: &LabName) -> Result<(), CliError> {
+pub fn remove_lab(lab: &LabName) -> Result<(), Error> {
     remove(&lab_group(lab))?;
     for hierarchy in hierarchies()? {
         // The kernel refuses this while other labs have groups there.
@@ -167,7 +166,7 @@ fn lab_group(lab: &LabName) -> PathBuf {
     Path::new(LABS_GROUP).join(lab.as_str())
 }
 
-fn remove(group: &Path) -> Result<(), CliError> {
+fn remove(group: &Path) -> Result<(), Error> {
     for hierarchy in hierarchies()? {
         let path = hierarchy.mount_point.join(group);
         let mut attempts = 0;
@@ -178,7 +177,7 @@ fn remove(group: &Path) -> Result<(), CliError> {
                     "can't remove the control group {}; stop its processes and try again",
                     path.display()
                 );
-                return Err(CliError::io(message)(error));
+                return Err(Error::io(message)(error));
             }
             sleep(POLL_INTERVAL);
         }
@@ -203,9 +202,9 @@ fn remove_tree(path: &Path) -> io::Result<()> {
     fs::remove_dir(path).or_else(ignore_not_found)
 }
 
-fn hierarchies() -> Result<Vec<Hierarchy>, CliError> {
+fn hierarchies() -> Result<Vec<Hierarchy>, Error> {
     let text = fs::read_to_string("/proc/self/mountinfo");
-    Ok(parse_mountinfo(&text.map_err(CliError::io("can't read /proc/self/mountinfo"))?))
+    Ok(parse_mountinfo(&text.map_err(Error::io("can't read /proc/self/mountinfo"))?))
 }
 
 /// Returns the cgroup hierarchies of a proc_pid_mountinfo(5) file. Of several

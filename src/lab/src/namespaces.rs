@@ -3,13 +3,13 @@
 
 use std::{fs::File, io, thread};
 
+use fizz_client::Error;
 use nix::{
     mount::{MsFlags, mount},
     sched::{CloneFlags, setns, unshare},
 };
 
 use super::process::Process;
-use crate::error::CliError;
 
 /// The namespaces that make a simulated node of `fizz lab`, by their names in `/proc/PID/ns`. The mount namespace is
 /// entered last, as the thread then sees another `/proc`.
@@ -23,19 +23,19 @@ const NODE_NAMESPACES: [(&str, CloneFlags); 6] = [
 ];
 
 /// Runs an operation in the network namespace of a process.
-pub(super) fn in_network<T: Send>(
+pub(crate) fn in_network<T: Send>(
     process: Process,
-    operation: impl FnOnce() -> Result<T, CliError> + Send,
-) -> Result<T, CliError> {
+    operation: impl FnOnce() -> Result<T, Error> + Send,
+) -> Result<T, Error> {
     let files = open_namespaces(process, |name| name == "net")?;
     on_new_thread(|| enter_namespaces(files), operation)
 }
 
 /// Runs an operation in all namespaces of a process. Processes that the operation starts belong to them, too.
-pub(super) fn in_all<T: Send>(
+pub fn in_all<T: Send>(
     process: Process,
-    operation: impl FnOnce() -> Result<T, CliError> + Send,
-) -> Result<T, CliError> {
+    operation: impl FnOnce() -> Result<T, Error> + Send,
+) -> Result<T, Error> {
     let files = open_namespaces(process, |_| true)?;
     let enter_all = || {
         // By default, threads share their root and working directory, and entering a mount namespace changes both.
@@ -52,17 +52,17 @@ pub(super) fn in_all<T: Send>(
 }
 
 /// Runs an operation in a new network namespace.
-pub(super) fn in_new_network<T: Send>(
-    operation: impl FnOnce() -> Result<T, CliError> + Send,
-) -> Result<T, CliError> {
+pub(crate) fn in_new_network<T: Send>(
+    operation: impl FnOnce() -> Result<T, Error> + Send,
+) -> Result<T, Error> {
     on_new_thread(|| Ok(unshare(CloneFlags::CLONE_NEWNET)?), operation)
 }
 
 /// Runs an operation in new namespaces for a node, except for two: [`create_pid_namespace`] makes the PID namespace,
 /// and the node's init process the one for control groups.
-pub(super) fn in_new_node<T: Send>(
-    operation: impl FnOnce() -> Result<T, CliError> + Send,
-) -> Result<T, CliError> {
+pub(crate) fn in_new_node<T: Send>(
+    operation: impl FnOnce() -> Result<T, Error> + Send,
+) -> Result<T, Error> {
     let create = || {
         let namespaces =
             NODE_NAMESPACES.iter().filter(|namespace| !matches!(namespace.0, "cgroup" | "pid"));
@@ -77,29 +77,29 @@ pub(super) fn in_new_node<T: Send>(
 
 /// Makes the next process that this thread starts the init process of a
 /// new PID namespace. From then on, the thread cannot start threads.
-pub(super) fn create_pid_namespace() -> Result<(), CliError> {
+pub(crate) fn create_pid_namespace() -> Result<(), Error> {
     unshare(CloneFlags::CLONE_NEWPID)
-        .map_err(|error| CliError::io("can't create a PID namespace")(error.into()))
+        .map_err(|error| Error::io("can't create a PID namespace")(error.into()))
 }
 
 /// The network namespace of this thread.
-pub(super) fn current_network() -> Result<File, CliError> {
+pub(crate) fn current_network() -> Result<File, Error> {
     let file = File::open("/proc/thread-self/ns/net");
-    file.map_err(CliError::io("can't open the network namespace"))
+    file.map_err(Error::io("can't open the network namespace"))
 }
 
 /// Runs an operation on a new thread, after `change_namespaces` has entered or created the thread's namespaces.
 fn on_new_thread<T: Send>(
     change_namespaces: impl FnOnce() -> io::Result<()> + Send,
-    operation: impl FnOnce() -> Result<T, CliError> + Send,
-) -> Result<T, CliError> {
+    operation: impl FnOnce() -> Result<T, Error> + Send,
+) -> Result<T, Error> {
     let run = move || {
-        change_namespaces().map_err(CliError::io("can't enter or create namespaces"))?;
+        change_namespaces().map_err(Error::io("can't enter or create namespaces"))?;
         operation()
     };
     thread::scope(|scope| {
         let thread = thread::Builder::new().name("lab".into()).spawn_scoped(scope, run);
-        let thread = thread.map_err(CliError::io("can't start a thread"))?;
+        let thread = thread.map_err(Error::io("can't start a thread"))?;
         thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     })
 }
@@ -108,7 +108,7 @@ fn on_new_thread<T: Send>(
 fn open_namespaces(
     process: Process,
     is_selected: impl Fn(&str) -> bool,
-) -> Result<Vec<(File, CloneFlags)>, CliError> {
+) -> Result<Vec<(File, CloneFlags)>, Error> {
     let files =
         NODE_NAMESPACES.iter().filter(|namespace| is_selected(namespace.0)).map(|(name, kind)| {
             let file = File::open(format!("/proc/{}/ns/{name}", process.pid))?;
@@ -121,7 +121,7 @@ fn open_namespaces(
         Ok(_) => Err(io::Error::other("it has exited")),
         Err(error) => Err(error),
     }
-    .map_err(CliError::io(format!("can't enter the namespaces of process {}", process.pid)))
+    .map_err(Error::io(format!("can't enter the namespaces of process {}", process.pid)))
 }
 
 fn enter_namespaces(files: Vec<(File, CloneFlags)>) -> io::Result<()> {

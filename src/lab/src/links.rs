@@ -12,14 +12,14 @@ use std::{
     os::fd::{AsRawFd, RawFd},
 };
 
+use fizz_client::Error;
 use futures_util::TryStreamExt;
 use rtnetlink::{
-    Error, Handle, LinkBridge, LinkMessageBuilder, LinkUnspec, LinkVeth,
+    Handle, LinkBridge, LinkMessageBuilder, LinkUnspec, LinkVeth,
     packet_route::link::{InfoData, InfoVeth},
 };
 
 use super::{model::LabNode, record::LabRecord};
-use crate::error::CliError;
 
 /// The name of the bridge in the switch's namespace.
 const BRIDGE: &str = "lab";
@@ -31,7 +31,7 @@ const NODE_INTERFACE: &str = "eth0";
 const PREFIX_BITS: u8 = 24;
 
 /// Creates the switch's bridge, unless it exists.
-pub(super) fn create_bridge() -> Result<(), CliError> {
+pub(crate) fn create_bridge() -> Result<(), Error> {
     with_netlink("create the switch's bridge", async |netlink| {
         if link_index(netlink, BRIDGE).await?.is_some() {
             return Ok(());
@@ -42,20 +42,20 @@ pub(super) fn create_bridge() -> Result<(), CliError> {
 }
 
 /// Whether the switch has an interface for a node.
-pub(super) fn has_switch_port(node: LabNode) -> Result<bool, CliError> {
+pub(crate) fn has_switch_port(node: LabNode) -> Result<bool, Error> {
     with_netlink("list the switch's ports", async |netlink| {
         Ok(link_index(netlink, &node.switch_port()).await?.is_some())
     })
 }
 
 /// Creates a node's veth pair: one end is a port of the bridge, the other one is in the node's network namespace.
-pub(super) fn create_switch_port(
+pub(crate) fn create_switch_port(
     node: LabNode,
     lab_number: u8,
     namespace: &File,
-) -> Result<(), CliError> {
+) -> Result<(), Error> {
     with_netlink(&format!("create the port of node {node}"), async |netlink| {
-        let bridge = link_index(netlink, BRIDGE).await?.ok_or(Error::RequestFailed)?;
+        let bridge = link_index(netlink, BRIDGE).await?.ok_or(rtnetlink::Error::RequestFailed)?;
         let peer = veth_peer(node, lab_number, namespace.as_raw_fd());
         let port = LinkMessageBuilder::<LinkVeth>::new(&node.switch_port(), NODE_INTERFACE)
             .set_info_data(peer)
@@ -75,7 +75,7 @@ fn veth_peer(node: LabNode, lab_number: u8, namespace: RawFd) -> InfoData {
 }
 
 /// Removes a node's veth pair.
-pub(super) fn remove_switch_port(node: LabNode) -> Result<(), CliError> {
+pub(crate) fn remove_switch_port(node: LabNode) -> Result<(), Error> {
     with_netlink(&format!("remove the port of node {node}"), async |netlink| {
         match link_index(netlink, &node.switch_port()).await? {
             Some(index) => netlink.link().del(index).execute().await,
@@ -86,10 +86,11 @@ pub(super) fn remove_switch_port(node: LabNode) -> Result<(), CliError> {
 
 /// Gives the node's interface its address, and adds all other nodes as
 /// neighbours. To be called in the node's network namespace.
-pub(super) fn configure_interface(node: LabNode, record: LabRecord) -> Result<(), CliError> {
+pub(crate) fn configure_interface(node: LabNode, record: LabRecord) -> Result<(), Error> {
     with_netlink(&format!("set up the network of node {node}"), async |netlink| {
-        let loopback = link_index(netlink, "lo").await?.ok_or(Error::RequestFailed)?;
-        let interface = link_index(netlink, NODE_INTERFACE).await?.ok_or(Error::RequestFailed)?;
+        let loopback = link_index(netlink, "lo").await?.ok_or(rtnetlink::Error::RequestFailed)?;
+        let interface =
+            link_index(netlink, NODE_INTERFACE).await?.ok_or(rtnetlink::Error::RequestFailed)?;
         for link in [loopback, interface] {
             netlink.link().set(LinkUnspec::new_with_index(link).up().build()).execute().await?;
         }
@@ -106,7 +107,7 @@ async fn add_neighbours(
     interface: u32,
     node: LabNode,
     record: LabRecord,
-) -> Result<(), Error> {
+) -> Result<(), rtnetlink::Error> {
     for other in record.nodes().into_iter().filter(|other| *other != node) {
         let address = IpAddr::V4(other.address(record.number));
         let mac = other.mac(record.number);
@@ -117,11 +118,13 @@ async fn add_neighbours(
 }
 
 /// The index of an interface, if there is one of that name.
-async fn link_index(netlink: &Handle, name: &str) -> Result<Option<u32>, Error> {
+async fn link_index(netlink: &Handle, name: &str) -> Result<Option<u32>, rtnetlink::Error> {
     let mut found = netlink.link().get().match_name(name.to_owned()).execute();
     match found.try_next().await {
         Ok(link) => Ok(link.map(|link| link.header.index)),
-        Err(Error::NetlinkError(error)) if error.raw_code() == -nix::libc::ENODEV => Ok(None),
+        Err(rtnetlink::Error::NetlinkError(error)) if error.raw_code() == -nix::libc::ENODEV => {
+            Ok(None)
+        }
         Err(error) => Err(error),
     }
 }
@@ -129,21 +132,21 @@ async fn link_index(netlink: &Handle, name: &str) -> Result<Option<u32>, Error> 
 /// Runs an operation with a netlink connection. `action` names the operation in errors.
 fn with_netlink<T>(
     action: &str,
-    operation: impl AsyncFnOnce(&Handle) -> Result<T, Error>,
-) -> Result<T, CliError> {
-    let failed = |error: io::Error| CliError::io(format!("can't {action}"))(error);
+    operation: impl AsyncFnOnce(&Handle) -> Result<T, rtnetlink::Error>,
+) -> Result<T, Error> {
+    let failed = |error: io::Error| Error::io(format!("can't {action}"))(error);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
     runtime.map_err(failed)?.block_on(async {
         let (connection, netlink, _) = rtnetlink::new_connection().map_err(failed)?;
         let result = tokio::select! {
             result = operation(&netlink) => result,
-            () = connection => Err(Error::RequestFailed),
+            () = connection => Err(rtnetlink::Error::RequestFailed),
         };
         result.map_err(|error| {
-            if let Error::NetlinkError(error) = error {
+            if let rtnetlink::Error::NetlinkError(error) = error {
                 return failed(error.to_io());
             }
-            CliError::Failed(format!("can't {action}: {error}"))
+            Error::Failed(format!("can't {action}: {error}"))
         })
     })
 }

@@ -14,7 +14,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use clap::Args;
+use fizz_client::Error;
 use nix::{
     mount::{MsFlags, mount},
     sys::wait::{WaitPidFlag, WaitStatus, waitpid},
@@ -28,43 +28,33 @@ use super::{
     record::{LabPaths, LabRecord},
     spawn::{empty_log, own_binary, search_path},
 };
-use crate::{error::CliError, invocation::Invocation};
 
 /// The text in a node's log that reports that its daemon or its runtime
 /// has ended. Commands that wait for the node search the log for it.
-pub(super) const PROGRAM_ENDED_MARKER: &str = " has ended: ";
+pub(crate) const PROGRAM_ENDED_MARKER: &str = " has ended: ";
 
 /// The file system in which eBPF programs and maps are pinned (bpf(2)).
 const BPF_FS: &str = "/sys/fs/bpf";
 
-/// `fizz lab machine`.
-#[derive(Args, Debug)]
-pub(crate) struct MachineArgs {
-    /// Lab name
-    name: LabName,
-    /// Node name, or `switch`
-    role: Role,
-}
-
-/// `fizz lab machine`.
-pub(super) async fn machine(invocation: &Invocation, args: MachineArgs) -> Result<(), CliError> {
+/// Runs this process as the init process of a node or of the switch. `log` gets the lines for the node's log.
+pub async fn run(name: LabName, role: Role, log: &dyn Fn(&str)) -> Result<(), Error> {
     // Standard input is the lab's lock. Other commands can find this
     // process by its command line now, so release the lock.
-    let dev_null = File::open("/dev/null").map_err(CliError::io("can't open /dev/null"))?;
-    dup2_stdin(dev_null).map_err(|error| CliError::io("can't release the lock")(error.into()))?;
+    let dev_null = File::open("/dev/null").map_err(Error::io("can't open /dev/null"))?;
+    dup2_stdin(dev_null).map_err(|error| Error::io("can't release the lock")(error.into()))?;
     // In its own session, the process gets no SIGINT from the terminal. The call fails if it leads a session already.
     let _ = setsid();
-    let paths = LabPaths::new(args.name);
-    match args.role {
+    let paths = LabPaths::new(name);
+    match role {
         Role::Switch => std::future::pending().await,
         Role::Node(node) if getpid() == Pid::from_raw(1) => {
             let record = paths
                 .record()?
-                .ok_or_else(|| CliError::Failed(format!("lab `{}` has no record", paths.name)))?;
+                .ok_or_else(|| Error::Failed(format!("lab `{}` has no record", paths.name)))?;
             set_up_namespaces(&paths, node, record.runtime)?;
-            Machine { invocation, paths, node, record, programs: Vec::new() }.run().await
+            Machine { log, paths, node, record, programs: Vec::new() }.run().await
         }
-        Role::Node(_) => Err(CliError::Usage(
+        Role::Node(_) => Err(Error::Usage(
             "`fizz lab machine` only runs as the init process of a new node; use `fizz lab up`"
                 .to_owned(),
         )),
@@ -72,14 +62,13 @@ pub(super) async fn machine(invocation: &Invocation, args: MachineArgs) -> Resul
 }
 
 /// Gives the node its own host name, control groups and mounts, and lets it forward packets.
-fn set_up_namespaces(paths: &LabPaths, node: LabNode, engine: Engine) -> Result<(), CliError> {
-    let failed =
-        |message: &'static str| move |error: nix::Error| CliError::io(message)(error.into());
+fn set_up_namespaces(paths: &LabPaths, node: LabNode, engine: Engine) -> Result<(), Error> {
+    let failed = |message: &'static str| move |error: nix::Error| Error::io(message)(error.into());
     sethostname(node.to_string()).map_err(failed("can't set the host name"))?;
     cgroups::create_and_enter(&paths.name, node)?;
-    mount_run(&paths.node_run_dir(node)).map_err(CliError::io("can't mount /run"))?;
+    mount_run(&paths.node_run_dir(node)).map_err(Error::io("can't mount /run"))?;
     for dir in engine.private_dirs() {
-        mount_private_dir(Path::new(dir)).map_err(CliError::io(format!("can't mount {dir}")))?;
+        mount_private_dir(Path::new(dir)).map_err(Error::io(format!("can't mount {dir}")))?;
     }
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     // What is pinned there is removed with the node, and other nodes do not see it.
@@ -96,7 +85,7 @@ fn set_up_namespaces(paths: &LabPaths, node: LabNode, engine: Engine) -> Result<
     for file in ["/proc/sys/net/ipv4/ip_forward", "/proc/sys/net/ipv6/conf/all/forwarding"] {
         match fs::write(file, "1") {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(CliError::io(format!("can't write {file}"))(error));
+                return Err(Error::io(format!("can't write {file}"))(error));
             }
             Ok(()) | Err(_) => {}
         }
@@ -128,7 +117,8 @@ fn mount_private_dir(dir: &Path) -> io::Result<()> {
 
 /// A running node, as its init process sees it.
 struct Machine<'a> {
-    invocation: &'a Invocation,
+    /// Gets the lines for the node's log.
+    log: &'a dyn Fn(&str),
     paths: LabPaths,
     node: LabNode,
     record: LabRecord,
@@ -138,8 +128,8 @@ struct Machine<'a> {
 
 impl Machine<'_> {
     /// Runs the node until this process is killed. SIGHUP restarts the programs that have ended.
-    async fn run(mut self) -> Result<(), CliError> {
-        let listen = |kind| signal(kind).map_err(CliError::io("can't listen for signals"));
+    async fn run(mut self) -> Result<(), Error> {
+        let listen = |kind| signal(kind).map_err(Error::io("can't listen for signals"));
         let mut child_signals = listen(SignalKind::child())?;
         let mut restart_signals = listen(SignalKind::hangup())?;
         for socket in [self.paths.runtime_socket(self.node), self.paths.socket(self.node)] {
@@ -154,7 +144,7 @@ impl Machine<'_> {
                     self.reap();
                     // Commands that wait for the node must not take an earlier end for a failure to start.
                     empty_log(&self.paths.log_file(self.node, "machine"))
-                        .map_err(CliError::io("can't truncate the log"))?;
+                        .map_err(Error::io("can't truncate the log"))?;
                     self.start_all()?;
                 }
             }
@@ -162,7 +152,7 @@ impl Machine<'_> {
     }
 
     /// Starts the runtime and the daemon, unless they run.
-    fn start_all(&mut self) -> Result<(), CliError> {
+    fn start_all(&mut self) -> Result<(), Error> {
         if let Some(runtime) = self.record.runtime.command(&self.paths, self.node) {
             self.start("runtime", runtime)?;
         }
@@ -172,20 +162,19 @@ impl Machine<'_> {
     }
 
     /// Starts a program with its output in the log of that name, unless it runs.
-    fn start(&mut self, name: &'static str, mut command: Command) -> Result<(), CliError> {
+    fn start(&mut self, name: &'static str, mut command: Command) -> Result<(), Error> {
         if self.programs.iter().any(|(program, _)| *program == name) {
             return Ok(());
         }
         let path = self.paths.log_file(self.node, name);
         let log = OpenOptions::new().create(true).append(true).open(&path);
         let log = log.and_then(|log| Ok((log.try_clone()?, log)));
-        let (stdout, stderr) =
-            log.map_err(CliError::io(format!("can't write {}", path.display())))?;
+        let (stdout, stderr) = log.map_err(Error::io(format!("can't write {}", path.display())))?;
         // The environment of the command that booted the node would take precedence over the node's configuration.
         command.env_clear().env("PATH", search_path()).env("HOME", "/root");
         let child = command.stdin(Stdio::null()).stdout(stdout).stderr(stderr).spawn();
-        let child = child.map_err(CliError::io(format!("can't start {name}")))?;
-        let pid = i32::try_from(child.id()).map_err(|_| CliError::Exit(1))?;
+        let child = child.map_err(Error::io(format!("can't start {name}")))?;
+        let pid = i32::try_from(child.id()).map_err(|_| Error::Exit(1))?;
         self.programs.push((name, Pid::from_raw(pid)));
         Ok(())
     }
@@ -204,7 +193,7 @@ impl Machine<'_> {
             };
             if let Some(index) = self.programs.iter().position(|program| program.1 == pid) {
                 let (name, _) = self.programs.swap_remove(index);
-                self.invocation.output.note(&format!("{name}{PROGRAM_ENDED_MARKER}{outcome}"));
+                (self.log)(&format!("{name}{PROGRAM_ENDED_MARKER}{outcome}"));
             }
         }
     }
