@@ -369,6 +369,8 @@ async fn a_complete_image_is_fetched_though_nothing_can_be_written() {
     let image = cluster.add_image(&[0], &[b"layer"]);
     let used = cluster.stores[0].image(&image).await.unwrap().unwrap().used;
     std::fs::remove_dir(cluster.stores[0].directory.join("partial")).unwrap();
+    // A directory takes the name of the list's temporary file.
+    std::fs::create_dir(cluster.stores[0].directory.join("images.json.new")).unwrap();
     // The list is written only once the time of use would change.
     while cluster.stores[0].touch(&image).await.is_ok() {}
     cluster.fetch([0], &image).await;
