@@ -37,6 +37,21 @@ pub(super) struct Cli<D: Args> {
     pub(super) command: Command<D>,
 }
 
+/// The headings of `fizz --help`, each with the names of its commands.
+pub(super) const GROUPS: [(&str, &str); 8] = [
+    ("Projects", "up down ls config scale watch history rollback rollout explain"),
+    (
+        "Containers",
+        "ps logs exec run create start stop restart kill rm cp inspect top stats events port wait",
+    ),
+    ("Images", "build pull push images image"),
+    ("Data", "volume volumes secret"),
+    ("Websites", "http cert ingress dns network"),
+    ("Cluster", "init join leave nodes node cluster token drain cordon uncordon rebalance doctor"),
+    ("Access", "context access"),
+    ("Other", "daemon reset lab version completion"),
+];
+
 /// All commands. `D` is the type of the daemon's arguments, of which this module knows nothing.
 #[derive(Debug, Subcommand)]
 pub(super) enum Command<D: Args> {
@@ -200,7 +215,7 @@ pub(super) struct WireguardDeviceArgs {
 /// The definition of the command line, with the global options added to each command.
 #[must_use]
 pub fn command<D: Args>() -> clap::Command {
-    let root = help::describe(Cli::<D>::command());
+    let root = help::describe(Cli::<D>::command(), &GROUPS);
     let globals: Vec<Arg> =
         Globals::augment_args(clap::Command::new("globals")).get_arguments().cloned().collect();
     root.mut_subcommands(|subcommand| {

@@ -4,36 +4,21 @@ use std::fmt::Write;
 
 use clap::{Command, builder::StyledStr};
 
-/// The headings of `fizz --help`, each with the names of its commands.
-const GROUPS: [(&str, &str); 8] = [
-    ("Projects", "up down ls config scale watch history rollback rollout explain"),
-    (
-        "Containers",
-        "ps logs exec run create start stop restart kill rm cp inspect top stats events port wait",
-    ),
-    ("Images", "build pull push images image"),
-    ("Data", "volume volumes secret"),
-    ("Websites", "http cert ingress dns network"),
-    ("Cluster", "init join leave nodes node cluster token drain cordon uncordon rebalance doctor"),
-    ("Access", "context access"),
-    ("Other", "daemon reset lab version completion"),
-];
-
 /// Paragraphs that begin with a command's name in brackets, and continue with its examples.
 const EXAMPLES: &str = include_str!("help_examples.txt");
 
-/// Adds the groups and the examples to the definition of the command line.
-pub(super) fn describe(root: Command) -> Command {
-    let template = grouped_template(&root);
+/// Adds the groups (headings, each with the names of its commands) and the examples to the definition of the command line.
+pub(super) fn describe(root: Command, groups: &[(&str, &str)]) -> Command {
+    let template = grouped_template(&root, groups);
     examples()
         .fold(root.help_template(template), |root, (path, text)| add_examples(root, path, text))
 }
 
 /// clap lists all subcommands under one heading, so the template has the list itself.
-fn grouped_template(root: &Command) -> StyledStr {
+fn grouped_template(root: &Command, groups: &[(&str, &str)]) -> StyledStr {
     let (header, literal) = (root.get_styles().get_header(), root.get_styles().get_literal());
     let mut text = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
-    for (heading, names) in GROUPS {
+    for (heading, names) in groups {
         let _ = writeln!(text, "\n{header}{heading}:{header:#}");
         for command in names.split(' ').filter_map(|name| root.find_subcommand(name)) {
             let (name, about) =
@@ -70,6 +55,7 @@ fn add_examples(command: Command, path: &str, examples: &str) -> Command {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::args::GROUPS;
 
     #[derive(clap::Args, Debug)]
     struct DaemonArgs {}
