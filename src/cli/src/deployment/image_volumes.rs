@@ -50,7 +50,7 @@ async fn warn_of_each(
             if !is_in_file && !spec.x_fizz.is_disposable(target) {
                 invocation.output.warn(&format!(
                     "the image of {} keeps {target} in an anonymous volume, and the service starts without that data \
-                     if its node dies; mount a named volume there, or mark the service with `x-fizz.disposable`",
+                     if its node dies; if the data matters, mount a named volume there",
                     spec.name
                 ));
             }
