@@ -12,6 +12,11 @@ const NO_BUILDER: &str = "containerd builds no images";
 pub(super) const SKIPPED_ON_CONTAINERD: &[(&str, &str)] = &[
     ("runtime::networks::", NO_NETWORKS),
     ("runtime::ports::", NO_NETWORKS),
+    ("runtime::concurrent_creation::overlapping_calls_create_one_network", NO_NETWORKS),
+    (
+        "runtime::concurrent_creation::overlapping_calls_create_one_container",
+        "the daemon makes the steps of a creation itself, so they end when it is killed",
+    ),
     ("runtime::images::an_image_is_built", NO_BUILDER),
     ("runtime::images::a_build_", NO_BUILDER),
     ("runtime::images::an_image_is_pushed", NO_BUILDER),

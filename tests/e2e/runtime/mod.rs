@@ -1,6 +1,7 @@
 //! What every container runtime must do for Fizz: each method of the trait, and the effect of each field of a container's
 //! spec, inside the container or in the engine's API.
 
+mod concurrent_creation;
 mod files;
 mod images;
 mod lifecycle;

@@ -11,6 +11,7 @@ use bollard::{
 };
 use fizz_model::{ContainerName, Millis, NodeId};
 use futures_util::{StreamExt, stream};
+use tokio::time::{Instant, sleep};
 
 use super::{
     connect::{CHANGE_TIMEOUT, Engine, QUERY_TIMEOUT},
@@ -36,8 +37,8 @@ const STOP_MARGIN: Duration = Duration::from_secs(60);
 /// The engine's default grace period.
 const DEFAULT_STOP_GRACE_SECONDS: i64 = 10;
 
-/// The interval between checks whether another call has removed a container.
-const REMOVAL_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval between checks whether another call has created or removed a container.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) async fn inspect(
     engine: &Engine,
@@ -143,6 +144,25 @@ pub(super) async fn create(
         Flavour::Docker => {}
         Flavour::Podman => podman_limits::check(engine, request).await?,
     }
+    let deadline = Instant::now() + QUERY_TIMEOUT;
+    while Instant::now() < deadline {
+        if let Some(id) = try_create(engine, request).await? {
+            return Ok(id);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    Err(RuntimeError::Conflict(format!(
+        "the engine reports that the name {} is in use, but has no container with that name; remove what uses the \
+         name, or restart the engine",
+        request.name
+    )))
+}
+
+/// Returns `None` while the name is reserved for a container that an earlier request is still creating.
+async fn try_create(
+    engine: &Engine,
+    request: &CreateContainer,
+) -> Result<Option<RuntimeId>, RuntimeError> {
     let entrypoint = image_entrypoint(engine, request).await?;
     let plan = create::plan(engine, request, entrypoint).await?;
     let (endpoints, additional) = (plan.endpoints.clone(), plan.additional.clone());
@@ -154,7 +174,7 @@ pub(super) async fn create(
                 // Errors of this removal are ignored, so that the caller sees why the creation failed.
                 let _ = remove(engine, &id, true).await;
             }
-            connected.map(|()| RuntimeId(id.into()))
+            connected.map(|()| Some(RuntimeId(id.into())))
         }
         Err(error) if error.status() == Some(409) || podman::is_name_conflict(&error) => {
             resolve_name_conflict(engine, request, &endpoints).await
@@ -215,23 +235,25 @@ async fn send_create_request(
 }
 
 /// Handles a name that is in use. If the container is the requested one, whose creation succeeded without a response,
-/// its id is returned. Otherwise this is a conflict.
+/// its id is returned. Another container is a conflict. Returns `None` if the engine has no container with the name.
 async fn resolve_name_conflict(
     engine: &Engine,
     request: &CreateContainer,
     endpoints: &[Endpoint],
-) -> Result<RuntimeId, RuntimeError> {
+) -> Result<Option<RuntimeId>, RuntimeError> {
     let name = request.name.as_str();
-    let response = inspect(engine, name).await;
-    let response = response
-        .map_err(|error| engine.error(error, error_context("inspect", "container", name)))?;
+    let response = match inspect(engine, name).await {
+        Ok(response) => response,
+        Err(error) if error.is_missing() => return Ok(None),
+        Err(error) => return Err(engine.error(error, error_context("inspect", "container", name))),
+    };
     let networks =
         response.network_settings.as_ref().and_then(|settings| settings.networks.clone());
     let connected: BTreeSet<String> = networks.unwrap_or_default().into_keys().collect();
     match observed_container(response) {
         Some(container) if container.container == request.container => {
             connect_endpoints(engine, &container.runtime_id.0, endpoints, &connected).await?;
-            Ok(container.runtime_id)
+            Ok(Some(container.runtime_id))
         }
         Some(other) => Err(RuntimeError::Conflict(format!(
             "the name {name} is in use by another container of service {} in project {}; remove it first",
@@ -337,7 +359,7 @@ pub(super) async fn remove(engine: &Engine, id: &str, volumes: bool) -> Result<(
         Err(error) if error.status() == Some(409) => {
             let removed = async {
                 while observe(engine, id).await?.is_some() {
-                    tokio::time::sleep(REMOVAL_POLL_INTERVAL).await;
+                    sleep(POLL_INTERVAL).await;
                 }
                 Ok(())
             };

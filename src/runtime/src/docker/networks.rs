@@ -39,24 +39,21 @@ pub(super) async fn ensure(
     spec: &NetworkSpec,
     labels: &BTreeMap<String, String>,
 ) -> Result<(), RuntimeError> {
-    let to_runtime_error =
-        |operation, error| engine.error(error, error_context(operation, "network", &spec.name));
     remove_duplicates(engine, spec, labels).await?;
-    let found =
-        engine.with_timeout(QUERY_TIMEOUT, engine.client.inspect_network(&spec.name, None)).await;
-    let existing = match found {
-        // The engine also accepts the first characters of a network's id as its name.
-        Ok(existing) if existing.name.as_deref() == Some(&spec.name) => existing,
-        Err(error) if !error.is_missing() => return Err(to_runtime_error("inspect", error)),
-        Ok(_) | Err(_) if spec.external => {
+    let existing = match find(engine, &spec.name).await? {
+        Some(existing) => existing,
+        None if spec.external => {
             return Err(RuntimeError::NotFound {
                 kind: "external network",
                 name: spec.name.clone(),
             });
         }
-        Ok(_) | Err(_) => {
-            create(engine, spec, labels).await?;
-            return remove_duplicates(engine, spec, labels).await;
+        None => {
+            let created = create(engine, spec, labels).await;
+            remove_duplicates(engine, spec, labels).await?;
+            let Err(error) = created else { return Ok(()) };
+            // The engine may have completed an earlier request in the meantime.
+            find(engine, &spec.name).await?.ok_or(error)?
         }
     };
     if spec.external {
@@ -81,7 +78,9 @@ pub(super) async fn ensure(
         return Ok(());
     }
     let containers = containers_in(engine, &spec.name).await;
-    let containers = containers.map_err(|error| to_runtime_error("list containers of", error))?;
+    let containers = containers.map_err(|error| {
+        engine.error(error, error_context("list containers of", "network", &spec.name))
+    })?;
     if !containers.is_empty() {
         return Err(RuntimeError::Conflict(format!(
             "network {} has to be recreated ({}), but is in use by {}; remove them first, for example with `fizz down`",
@@ -92,6 +91,15 @@ pub(super) async fn ensure(
     }
     remove(engine, &spec.name).await?;
     create(engine, spec, labels).await
+}
+
+async fn find(engine: &Engine, name: &str) -> Result<Option<NetworkInspect>, RuntimeError> {
+    match engine.with_timeout(QUERY_TIMEOUT, engine.client.inspect_network(name, None)).await {
+        // The engine also accepts the first characters of a network's id as its name.
+        Ok(found) => Ok((found.name.as_deref() == Some(name)).then_some(found)),
+        Err(error) if error.is_missing() => Ok(None),
+        Err(error) => Err(engine.error(error, error_context("inspect", "network", name))),
+    }
 }
 
 /// Removes all but one of a project's networks with the same name. Engines before 25.0 create such duplicates if a

@@ -29,36 +29,21 @@ pub(super) async fn ensure(
         Flavour::Podman if driver == "local" => mount_options(&spec.driver_options),
         Flavour::Docker | Flavour::Podman => spec.driver_options.clone(),
     };
-    match engine.with_timeout(QUERY_TIMEOUT, engine.client.inspect_volume(&spec.name)).await {
-        Ok(_) if spec.external => Ok(()),
-        Ok(existing) => {
-            let options: BTreeMap<String, String> = existing.options.into_iter().collect();
-            if existing.driver == driver && options == desired {
-                return Ok(());
-            }
-            let difference = if existing.driver == driver {
-                format!("different `driver_opts` ({})", differing_options(&options, &desired))
-            } else {
-                format!("driver {}, not {driver}", existing.driver)
-            };
-            Err(RuntimeError::Conflict(format!(
-                "volume {} already exists with {difference}; it contains data, so remove it manually (`fizz volume rm \
-                 {}`) or rename this volume",
-                spec.name, spec.name
-            )))
+    let existing = match find(engine, &spec.name).await? {
+        Some(_) if spec.external => return Ok(()),
+        Some(existing) => existing,
+        None if spec.external => {
+            return Err(RuntimeError::NotFound {
+                kind: "external volume",
+                name: spec.name.clone(),
+            });
         }
-        Err(error) if !error.is_missing() => {
-            Err(engine.error(error, error_context("inspect", "volume", &spec.name)))
-        }
-        Err(_) if spec.external => {
-            Err(RuntimeError::NotFound { kind: "external volume", name: spec.name.clone() })
-        }
-        Err(_) => {
+        None => {
             let all_labels = spec.labels.iter().chain(labels);
             let request = VolumeCreateRequest {
                 name: Some(spec.name.clone()),
                 driver: Some(driver.to_owned()),
-                driver_opts: Some(desired.into_iter().collect()),
+                driver_opts: Some(desired.clone().into_iter().collect()),
                 labels: Some(
                     all_labels.map(|(name, value)| (name.clone(), value.clone())).collect(),
                 ),
@@ -66,10 +51,33 @@ pub(super) async fn ensure(
             };
             let created =
                 engine.with_timeout(CHANGE_TIMEOUT, engine.client.create_volume(request)).await;
-            created
-                .map(drop)
-                .map_err(|error| engine.error(error, error_context("create", "volume", &spec.name)))
+            let Err(error) = created else { return Ok(()) };
+            let error = engine.error(error, error_context("create", "volume", &spec.name));
+            // The engine may have completed an earlier request in the meantime.
+            find(engine, &spec.name).await?.ok_or(error)?
         }
+    };
+    let options: BTreeMap<String, String> = existing.options.into_iter().collect();
+    if existing.driver == driver && options == desired {
+        return Ok(());
+    }
+    let difference = if existing.driver == driver {
+        format!("different `driver_opts` ({})", differing_options(&options, &desired))
+    } else {
+        format!("driver {}, not {driver}", existing.driver)
+    };
+    Err(RuntimeError::Conflict(format!(
+        "volume {} already exists with {difference}; it contains data, so remove it manually (`fizz volume rm {}`) or \
+         rename this volume",
+        spec.name, spec.name
+    )))
+}
+
+async fn find(engine: &Engine, name: &str) -> Result<Option<Volume>, RuntimeError> {
+    match engine.with_timeout(QUERY_TIMEOUT, engine.client.inspect_volume(name)).await {
+        Ok(found) => Ok(Some(found)),
+        Err(error) if error.is_missing() => Ok(None),
+        Err(error) => Err(engine.error(error, error_context("inspect", "volume", name))),
     }
 }
 
