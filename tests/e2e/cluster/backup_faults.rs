@@ -113,6 +113,32 @@ fn a_schedule_does_not_replace_a_backup_by_an_empty_one() {
 }
 
 #[test]
+fn a_schedule_does_not_back_up_the_files_below_a_disk_that_is_not_mounted() {
+    let shop = Shop::new(Nodes::standalone_on(1, EngineKind::Docker), &["a"]);
+    let (nodes, backup) = (&shop.nodes, ["volume", "backup", "/run/disk/db"]);
+    nodes.shell("a", "mkdir -p /run/disk/db && echo row > /run/disk/db/stale");
+    nodes.shell("a", "mount -t tmpfs disk /run/disk && mkdir /run/disk/db");
+    let extension = shop.extension("keep: 1, schedule: '* * * * *'");
+    let bind = format!("{{type: bind, source: /run/disk/db, target: /data, {extension}}}");
+    shop.up("a", &format!("{IDLE}    volumes: [{bind}]"), "");
+    shop.sh("a", "echo row > /data/table");
+    nodes.run("a", &["-p", "shop", "stop"]);
+    nodes.run("a", &backup);
+
+    nodes.shell("a", "umount --lazy /run/disk");
+    // A person may back up these files, but that expires nothing, even before the node has noticed the loss.
+    nodes.run("a", &backup);
+    wait_for_doctor(nodes, "a", "failed", "/run/disk/db");
+    let snapshots_with = |file: &str| {
+        let found: Vec<Value> =
+            serde_json::from_str(&shop.restic(&["find", "--json", file])).unwrap();
+        found.len()
+    };
+    assert_ne!(snapshots_with("table"), 0);
+    assert_eq!(snapshots_with("stale"), 1);
+}
+
+#[test]
 fn a_schedule_whose_server_does_not_answer_is_reported() {
     let shop = Shop::new(Nodes::standalone_on(1, EngineKind::Docker), &["a"]);
     let volume = extension("rest:http://127.0.0.1:1/typo", "schedule: '* * * * *'");
@@ -165,6 +191,32 @@ fn two_commands_rebuild_a_lost_cluster_with_its_data() {
     fs::rename(shop.path("repo"), shop.path("moved")).unwrap();
     let error = nodes.expect_error("b", &["volume", "backup", "shop_data"]);
     assert!(error.contains("is now missing"), "{error}");
+}
+
+#[test]
+fn replicas_with_volumes_of_the_same_name_each_get_their_own_data_back() {
+    let names = ["a", "b"];
+    let shop = Shop::new(Nodes::cluster(2, "docker"), &names);
+    let nodes = &shop.nodes;
+    shop.up("a", &(service() + "\n    deploy: {mode: global}"), &shop.extension(""));
+    for node in names {
+        nodes.retry_exec_in_service(node, "db", &format!("echo {node} > /data/table"));
+    }
+    nodes.run("a", &["-p", "shop", "stop"]);
+    for node in names {
+        nodes.run("a", &["volume", "backup", "shop_data", "--node", node]);
+        nodes.shell(node, "rm $(docker volume inspect -f '{{.Mountpoint}}' shop_data)/table");
+    }
+    nodes.wait_until("both volumes are lost", || {
+        let listed =
+            nodes.run_for_stderr("a", &["volume", "ls"]) + &nodes.run("a", &["volume", "ls"]);
+        names.iter().all(|node| listed.contains(&format!("on {node} had data, but is now empty")))
+    });
+    assert_eq!(nodes.run_json("a", &["volume", "restore", "--all"]).as_array().unwrap().len(), 2);
+    nodes.run("a", &["-p", "shop", "start", "--wait"]);
+    for node in names {
+        assert_eq!(nodes.retry_exec_in_service(node, "db", "cat /data/table"), node);
+    }
 }
 
 #[test]

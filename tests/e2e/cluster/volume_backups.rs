@@ -86,7 +86,7 @@ impl Shop {
     }
 
     /// Runs restic without Fizz.
-    fn restic(&self, args: &[&str]) -> String {
+    pub(super) fn restic(&self, args: &[&str]) -> String {
         let mut restic = Command::new("restic");
         restic.args(["--no-cache", "-r", &self.path("repo"), "-p", &self.path("password")]);
         stdout_of(restic.args(args))

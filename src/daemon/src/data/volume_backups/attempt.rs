@@ -87,7 +87,7 @@ impl Attempt<'_> {
         // The record may be absent or late. `fizz volume reset` renews its time.
         let is_used = record.is_some_and(|record| record.is_needed())
             || self.entry.had_files_after(record.map_or(WallTime(0), |record| record.since));
-        let policy = Policy { refuses_empty: self.is_scheduled && is_used };
+        let policy = Policy { requires_data: self.is_scheduled && is_used };
         let backup = create::create(self.context, self.source, &data, &target, policy).await?;
         self.entry.had_files = !data.is_empty().await?;
         Ok((target, backup))

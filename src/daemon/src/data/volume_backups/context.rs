@@ -41,6 +41,12 @@ impl Context {
         self.views.borrow().clone()
     }
 
+    /// Fails if what is at the source now is not the recorded data. The view may show a loss only seconds later.
+    pub(super) async fn verify_data(&self, source: &BackupSource) -> Result<(), BackupError> {
+        let recorded = source.record_name(&self.view());
+        self.daemon.data.verify(|name, _| name == recorded).await.map_err(BackupError::Other)
+    }
+
     /// Opens the requested repository, or else the one in the source's `x-fizz.backup`.
     pub(super) fn open(
         &self,

@@ -33,8 +33,8 @@ const HOOK_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 /// What a backup may contain.
 #[derive(Clone, Copy)]
 pub(super) struct Policy {
-    /// Whether the backup fails if the data is empty.
-    pub(super) refuses_empty: bool,
+    /// Whether the backup fails if the data is empty, or is not the recorded data.
+    pub(super) requires_data: bool,
 }
 
 /// A backup in progress.
@@ -83,10 +83,19 @@ pub(super) async fn create(
         },
     };
     let hook = configured.as_ref().and_then(|c| Some((&c.project.name, c.spec.before.as_ref()?)));
+    // A dump may fill empty data, so the passes decide about that.
+    if policy.requires_data && !data.is_empty().await? {
+        context.verify_data(source).await?;
+    }
     let summary = match hook {
         Some((project, hook)) => backup.with_dump(project, hook).await?,
         None => backup.with_pause().await?,
     };
+    if policy.requires_data
+        && let Err(error) = context.verify_data(source).await
+    {
+        return Err(backup.reject(&summary, error).await);
+    }
     let mut result = backup.result;
     (result.snapshot, result.bytes) = (summary.snapshot_id, summary.total_bytes_processed);
     Ok(result)
@@ -108,6 +117,7 @@ pub(super) async fn expire(
     if !has_files || source.lost_on(&view).contains(&view.me) {
         return Err(BackupError::Other("the data is empty or lost".to_owned()));
     }
+    context.verify_data(source).await?;
     Ok(target.restic.apply_retention(volume, host, &spec.keep).await?)
 }
 
@@ -246,7 +256,7 @@ impl Backup<'_> {
     }
 
     async fn check_not_empty(&self) -> Result<(), BackupError> {
-        if self.policy.refuses_empty && self.data.is_empty().await? {
+        if self.policy.requires_data && self.data.is_empty().await? {
             return Err(BackupError::Empty);
         }
         Ok(())
