@@ -1,9 +1,9 @@
-# What tests/run.sh, examples/demo.sh and packaging/build.sh need of the machine: a root shell, Debian's packages, a Rust
-# toolchain, and nothing left behind. Sourced, not run; the caller has `set -euo pipefail`.
+# Prepares the machine for tests/run.sh, examples/demo.sh and packaging/build.sh, and cleans up after them. This file is
+# sourced by a script that has `set -euo pipefail`.
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-# Rust that Cargo.toml asks for.
+# The Rust version that Cargo.toml requires.
 RUST_MIN=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
 
 die() {
@@ -15,7 +15,7 @@ need_root() {
     [[ $EUID -eq 0 ]] || die "needs root to run a Docker engine and make namespaces; run: sudo $0"
 }
 
-# need_disk GIB: the build and the images have room.
+# need_disk GIB: checks that there is enough disk space for the build and the images.
 need_disk() {
     local free_kib
     free_kib=$(df --output=avail -k . | tail -n 1)
@@ -24,7 +24,7 @@ need_disk() {
 }
 
 # need_packages COMMAND:PACKAGE...: installs the packages whose command or file is missing, and nothing
-# else. It looks twice: apt-get removes what the machine has in another version where that does not fit.
+# else. It checks twice, because apt-get may remove a package that conflicts with a new one.
 need_packages() {
     local missing=() pair look
     for look in 1 2 3; do
@@ -47,7 +47,7 @@ install_packages() {
     local log
     log=$(mktemp)
     export DEBIAN_FRONTEND=noninteractive
-    # Their services stay off (invoke-rc.d(8)), as what is needed of them is started by whoever needs it.
+    # The packages' services must not start (invoke-rc.d(8)). Tests start the servers that they need.
     local policy=/usr/sbin/policy-rc.d ours='#!/bin/sh
 # While Fizz installs packages
 exit 101' is_ours='' status=0
@@ -65,7 +65,7 @@ exit 101' is_ours='' status=0
     rm -f "$log"
 }
 
-# Whether a command, or a file by its whole path, is there. Images need a busybox without libraries.
+# Whether a command, or a file given by its absolute path, exists. Images need a statically linked busybox.
 is_there() {
     case $1 in
         /*) [[ -e $1 ]] ;;
@@ -114,7 +114,7 @@ own_target() {
     fi
 }
 
-# cargo_tool NAME VERSION: the path of a program from crates.io, which is built once into the user's cache.
+# cargo_tool NAME VERSION: prints the path of a tool from crates.io, which is built once into the user's cache.
 cargo_tool() {
     local root
     root="$(user_cache)/$1-$2"
@@ -125,7 +125,7 @@ cargo_tool() {
     echo "$root/bin/$1"
 }
 
-# What is made or downloaded once is there.
+# The cache for tools that are built or downloaded once.
 user_cache() {
     echo "${XDG_CACHE_HOME:-$(user_home)/.cache}/fizz"
 }
@@ -162,7 +162,7 @@ using() {
     done
 }
 
-# workplace NAME: a fresh folder in $work, after sweeping those of earlier runs that were killed.
+# workplace NAME: creates a directory as $work, after removing those of earlier runs that were killed.
 workplace() {
     local old
     for old in "${TMPDIR:-/tmp}/$1."*; do
@@ -175,7 +175,7 @@ workplace() {
     echo $$ >"$work/owner"
 }
 
-# For `trap finish EXIT`: ends the process group in $running, if there is one, and leaves no $work.
+# For `trap finish EXIT`: ends the process group in $running, if there is one, and removes $work.
 finish() {
     local status=$?
     trap - EXIT

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# The packages, as people install them: sudo tests/packages.sh [BINARY]
+# Tests the installation of the packages: sudo tests/packages.sh [BINARY]
 #
-# They are made of BINARY, target/debug/fizz if none is named. lintian and rpmlint look at them; then they are installed,
-# upgraded, removed and purged in folders, where no systemd runs. `tests/vm/run.sh package` has one, and containers.
+# The packages are built from BINARY (default: target/debug/fizz) and checked with lintian and rpmlint. Then they are
+# installed, upgraded, removed and purged in directories, without systemd. `tests/vm/run.sh package` tests with systemd.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/machine.sh"
 source "$(dirname "${BASH_SOURCE[0]}")/vm/image.sh"
@@ -10,7 +10,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/vm/image.sh"
 PACKAGES=(
     lintian:lintian rpmlint:rpmlint rpm:rpm rpm2cpio:rpm2cpio cpio:cpio mmdebstrap:mmdebstrap unshare:util-linux
 )
-# What dpkg and its scripts write down for themselves.
+# The bookkeeping files of dpkg and its scripts.
 NOT_OURS='^(var/(lib/(dpkg|systemd)|log|cache)|etc/(group|gshadow)-$|tmp|run|proc|dev)'
 
 running=
@@ -32,7 +32,7 @@ main() {
     echo "the packages are right"
 }
 
-# has_the_same DEB RPM: but for where each kind of system has its completions and licences.
+# has_the_same DEB RPM: compares the contents, except for the locations of completions and licences.
 has_the_same() {
     dpkg-deb --fsys-tarfile "$1" | tar -t | sed -n 's/^\.\(.*[^/]\)$/\1/p' |
         sed -e '/changelog/d' -e 's/vendor-completions/site-functions/' | sort >"$work/deb"
@@ -58,7 +58,7 @@ on_debian() {
     within "$root" dpkg --listfiles fizz | grep '/man1/fizz-up\.1' >/dev/null || die "the package has no manual pages"
     [[ -L $root/etc/systemd/system/multi-user.target.wants/fizz.service ]] || die "the service is not enabled"
 
-    # Nobody is asked where the package has the same configuration as before; where it has another, it is put beside.
+    # There must be no prompt if the packaged configuration is unchanged. A changed one is installed next to the existing one.
     sed -i 's/#name: kitchen/name: cellar/' "$config"
     within "$root" dpkg -i /tmp/fizz.deb
     grep -q ' name: cellar' "$config" || die "an upgrade took the configuration away"
@@ -78,7 +78,7 @@ on_debian() {
     ! within "$root" getent group fizz || die "purging leaves the group"
 }
 
-# next DEB NEW: the package once more, as a later version with another configuration.
+# next DEB NEW: rebuilds the package as a later version with another configuration.
 next() {
     dpkg-deb -R "$1" "$work/next"
     sed -i 's/^Version: .*/Version: 1000/' "$work/next/DEBIAN/control"
@@ -87,7 +87,7 @@ next() {
     rm -rf "$work/next"
 }
 
-# by_rpm RPM: into an empty folder, which has none of what it requires.
+# by_rpm RPM: installs it into an empty directory, without its dependencies.
 by_rpm() {
     local root=$work/empty
     mkdir "$root"
@@ -99,7 +99,7 @@ by_rpm() {
         die "erasing the package leaves other files than the changed configuration"
 }
 
-# within ROOT COMMAND...: has no network, and nobody on the terminal.
+# within ROOT COMMAND...: runs the command without a network and without a terminal.
 within() {
     local root=$1
     shift

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# examples/metrics on two nodes of this machine: sudo tests/prometheus.sh [BINARY]
+# Tests examples/metrics in a lab of two nodes: sudo tests/prometheus.sh [BINARY]
 #
-# promtool runs tests/alerts.yaml. Then BINARY, target/debug/fizz if none is named, deploys the example, and its Prometheus
-# must scrape both nodes and have an answer for every query of the dashboard. It is Debian's. Grafana is in no distribution:
-# a web server takes its place.
+# promtool runs tests/alerts.yaml. Then BINARY (default: target/debug/fizz) deploys the example with Debian's Prometheus,
+# which must scrape both nodes and return data for every query of the dashboard. No distribution has Grafana, so a web
+# server replaces it.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/machine.sh"
 
@@ -22,7 +22,7 @@ main() {
     trap leave EXIT
     trap 'exit 130' INT TERM HUP
 
-    # Installed, it would be a service of this machine.
+    # The package is only unpacked, as installing it would start a service on this machine.
     (cd "$work" && apt-get -q download prometheus && dpkg-deb -x prometheus_*.deb debian) >"$work/apt.log" 2>&1 || {
         cat "$work/apt.log" >&2
         die "Debian's package prometheus can't be had"
@@ -58,7 +58,7 @@ on() {
     "$fizz" lab exec "$1" -- "${@:2}" </dev/null
 }
 
-# The example's images, on both nodes.
+# Creates the example's images on both nodes.
 images() {
     local prometheus grafana root=$work/image
     prometheus=$(sed -n 's/^ *image: \(prom.*\)/\1/p' "$EXAMPLE/compose.yaml")
@@ -80,7 +80,7 @@ images() {
     on b docker load -q -i "$work/images.tar"
 }
 
-# A service whose update waits for a person, and which another machine uses.
+# A service whose update waits for a promotion, and which receives traffic from another machine.
 canary() {
     cat >"$work/web.yaml" <<'EOF'
 name: web
@@ -99,13 +99,13 @@ EOF
     on b curl -sS --retry 5 -o /dev/null "http://${nodes%%:*}:8080/passwd"
 }
 
-# Asks Prometheus as Grafana does, until all has come, while somebody uses a published port.
+# Runs the dashboard's queries until each returns data, while a client uses a published port.
 queries() {
     cat >"$work/queries.py" <<'EOF'
 import json, sys, time, urllib.parse, urllib.request
 
 PROMETHEUS, GRAFANA = "http://127.0.0.1:9090", "http://127.0.0.1:3000/api/health"
-# Has something to show only while something is wrong.
+# These have data only while something is wrong.
 QUIET = {"Ejected replicas"}
 
 

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# The checks and tests, from a bare Debian or Ubuntu with a Rust toolchain: sudo tests/run.sh [--all]
+# Runs the checks and tests on a fresh Debian or Ubuntu with a Rust toolchain: sudo tests/run.sh [--all]
 #
-# Without --all, what a change is tested by: everything but the tests that DEEP names, on Docker, and fewer seeds. With it,
-# everything at full depth, which takes twice as long. docs/testing.md says what is in which.
+# By default, it runs everything except the tests in DEEP, on Docker, with fewer seeds. With --all, it runs every test
+# on every runtime with all seeds, which takes much longer. docs/testing.md describes both forms.
 #
-# Installs the packages that are missing, builds once, and leaves nothing else behind. It ends with the slowest tests
-# and steps; the last line is the sum: `N passed, N failed`.
+# It installs missing packages, builds once, and leaves nothing else behind. It ends with a list of the slowest tests.
+# The last line is the total: `N passed, N failed`.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/machine.sh"
 
@@ -28,36 +28,38 @@ PACKAGES=(
     ganesha.nfsd:nfs-ganesha rpcbind:rpcbind smbd:samba
 )
 
-# Tests that only --all runs: each takes most of a minute or more, and another one finds the same kind of fault.
+# Tests that only --all runs. Each takes about a minute or more. Its comment says what covers the same code by default.
 DEEP=(
     # The simulator has these faults at all moments of a move, and another test moves SQLite.
     cluster::volume_moves::a_service_continues cluster::volume_moves::postgresql
-    # The simulator has failovers, and cluster::volume_moves:: copies and installs in the same way.
+    # The simulator has failovers, and cluster::volume_moves:: copies and installs data in the same way.
     cluster::standby:: cluster::lost_data::lost_data_fails_over
-    # Seeds are as good as others once the simulator has changed, and the short form runs 80 others.
+    # Old seeds are like any others once the simulator has changed, and the default run has 80 others.
     past_failures_do_not_recur
     # The other tests of cluster::volume_backups:: and those of storage::restic:: make and restore backups, too.
     cluster::volume_backups::a_schedule cluster::volume_backups::servers cluster::volume_backups::a_dead_nodes
     cluster::volume_backups::containers_are
     # These wait for a schedule or for restic's retries. cluster::backup_faults::a_missing has failing backups, too.
     cluster::backup_faults::a_schedule cluster::backup_faults::an_append_only
+    # cluster::backup_faults::two_commands restores all lost data, too.
+    cluster::backup_faults::replicas
     # The simulator has more faults, and more of them at once.
     cluster::faults::
-    # ingress::faults:: has the same crashes and hangs on one node, cluster::meshed::ingress:: the way between nodes.
+    # ingress::faults:: has the same crashes and hangs on one node, and cluster::meshed::ingress:: has traffic between nodes.
     cluster::meshed::failures:: cluster::meshed::draining::
-    # Three nodes do the same: cluster::replicas:: parts them, mesh:: listens to what is between them.
+    # Tests with three nodes: cluster::replicas:: has partitions, and mesh:: captures the traffic between nodes.
     cluster::meshed::five_nodes:: cluster::replicas::five_nodes
     # Another test orders ten certificates in the same way.
     cluster::http::orders::a_hundred
-    # The simulator parts clusters; cluster::meshed::a_daemon_that_restarts has the names of one node that is away.
+    # The simulator has partitions, and cluster::meshed::a_daemon_that_restarts resolves names while a node is offline.
     cluster::meshed::disconnected_node::
-    # cluster::stateful_services:: drains nodes, too; the simulator has rebalances and roll-backs.
+    # cluster::stateful_services:: drains nodes, too. The simulator has rebalances and rollbacks.
     cluster::replicas::a_node_is_drained
-    # topology::ingress has the parts that canaries get; other tests of meshed::published_ports:: have the connections.
+    # topology::ingress tests a canary's share of the traffic, and other tests of meshed::published_ports:: connect.
     cluster::meshed::published_ports::a_canary
     # The tests of the proxy replace it under load, and cluster::meshed::upgrade:: upgrades a cluster.
     cluster::meshed::http::an_upgrade
-    # cluster::images::an_image_that_is_built has the same way of an image, and the registry's own tests break transfers.
+    # cluster::images::an_image_that_is_built also distributes an image, and the registry's own tests interrupt transfers.
     cluster::images::copies_outlive cluster::images::each_engine cluster::images::an_image_is_pushed
     # scheduler::tests::devices and the node's tests have the rules, runtime::cdi and its users the specs.
     cluster::devices::
@@ -65,9 +67,9 @@ DEEP=(
     cluster::access::logs_and_stats cluster::locked_secrets::a_restarted_node
     # The other test of each file takes the same steps; the node's tests have a clone that other members ignore.
     cluster::from_compose::a_single_node cluster::machines::a_clone_that_boots
-    # daemon::disk::a_full_disk takes the same way.
+    # daemon::disk::a_full_disk runs the same code.
     daemon::disk::a_disk_that_became_read_only
-    # runtime:: is what an engine must do for Fizz, and runs on each of them.
+    # runtime:: tests what Fizz needs of an engine, and runs on each of them.
     cluster::meshed::on_containerd cluster::meshed::on_podman
     # ingress::forwarding:: runs with the firewall, too.
     cluster::meshed::ingress::with_the_firewall
@@ -90,9 +92,9 @@ main() {
     workplace fizz-test
     trap stop EXIT
     trap 'exit 130' INT TERM HUP
-    # What failed says where by itself; a hundred lines of runtime below it would hide the next one.
+    # A failure reports its own location. A hundred lines of backtrace would hide the next failure.
     export CARGO_TERM_COLOR=never RUST_BACKTRACE=0 CARGO_PROFILE_DEV_DEBUG=0
-    # A machine that builds once has no use for the files that speed up the next build.
+    # CI builds only once, so it needs no incremental cache.
     [[ -z ${CI:-} ]] || export CARGO_INCREMENTAL=0
     for name in "${DEEP[@]}"; do not_deep+=(--skip "$name"); done
     if [[ -n $all ]]; then at_full_depth; else skipped=("${not_deep[@]}"); fi
@@ -133,7 +135,7 @@ download_old_rsync() (
         [[ -n $version ]] && apt-get -q download "rsync=$version" && dpkg -x rsync_*.deb rsync && rsync/usr/bin/rsync --version
 )
 
-# End-to-end tests wait for engines and containers for much of their time, and the rest only computes.
+# End-to-end tests spend much of their time waiting for engines and containers, so the other tests run at the same time.
 short_run() {
     begin_beside other_tests other_builds
     end_to_end
@@ -141,8 +143,8 @@ short_run() {
     end_beside
 }
 
-# So many seeds are worth the time that an optimising compiler takes. That build comes last, as each build replaces
-# target/debug/fizz: so the daemons of the end-to-end tests are optimised, too.
+# With this many seeds, an optimised build saves time. It comes last because each build replaces target/debug/fizz,
+# so the daemons of the end-to-end tests are optimised, too.
 full_run() {
     begin_beside other_tests
     other_builds
@@ -155,7 +157,7 @@ full_run() {
     end_beside
 }
 
-# The test binaries but that of the end-to-end tests, and the licences.
+# Runs all test binaries except that of the end-to-end tests, and checks the licences.
 other_tests() {
     local binary name
     while read -r binary; do
@@ -163,7 +165,7 @@ other_tests() {
         if [[ $name == sim && -n $all ]]; then
             continue
         elif [[ $name == fizz* ]]; then
-            # Some give files away, and fill a small disk of their own.
+            # These run as root: some change the owners of files, or mount a small file system to fill it.
             tests "$name" "${TIMED[@]}" "$PWD/$binary" "${TIMES[@]}" "${skipped[@]}"
         else
             tests "$name" as_user "${TIMED[@]}" "$PWD/$binary" "${TIMES[@]}" "${skipped[@]}"
@@ -177,7 +179,7 @@ other_builds() {
     check "benches" measures
 }
 
-# What only --all checks. The simulator is last: it has no deadlines, and takes the time that other tests leave.
+# The checks that only --all runs. The simulator is last, as it has no deadlines and can use whatever CPU time is left.
 deep_checks() {
     check "bans and sources" cargo_deny
     check "vagrant" vagrantfile
@@ -195,7 +197,7 @@ binaries() {
     sed -nE 's/^ *Executable (unittests src\/lib\.rs|tests\/[a-z0-9]+(\/main)?\.rs).*\((.*)\)$/\3/p' "$work/build-and-lints.log"
 }
 
-# What tests read whose depth is a number.
+# Sets the numbers of seeds and cases for --all.
 at_full_depth() {
     export FIZZ_TEST_ALL=1 PROPTEST_CASES=1024
     export FIZZ_SIM_SEEDS="${FIZZ_SIM_SEEDS:-0..1000}" FIZZ_SIM_WORKLOAD_SEEDS="${FIZZ_SIM_WORKLOAD_SEEDS:-0..200}"
@@ -207,13 +209,13 @@ simulator() {
     as_user cargo test --locked --config profile.dev.opt-level=1 --config 'profile.dev.package."*".opt-level=0' --test sim "$@"
 }
 
-# Clippy compiles the crate itself: one pass over it gives the lints and the binaries. What it makes is less optimised
-# than rustc's, and tests are not optimised anyway.
+# Clippy is the compiler, so one pass gives both the lints and the binaries. Its output is less optimised than rustc's,
+# which does not matter for tests.
 build() {
     compiled cargo test --locked --no-run --tests
 }
 
-# What a change may break too, and only people run: benches, and tests in virtual machines.
+# Compiles the benches and the tests in virtual machines, which are only run by hand.
 measures() {
     compiled cargo test --locked --no-run --benches --test vm
 }
@@ -222,8 +224,8 @@ compiled() {
     as_user env RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings__CLIPPY_HACKERY__ "$@"
 }
 
-# The documents' own lints, and the examples in them. `cargo doc` would check every dependency once more; for the
-# examples, cargo hands rustdoc what the build has made, and that is enough for the documents too.
+# Runs rustdoc's lints and the examples in the documentation. `cargo doc` would check every dependency again. For the
+# examples, cargo passes the existing build to rustdoc, and the wrapper uses it for the lints, too.
 documents() {
     cat >"$work/rustdoc" <<'EOF'
 #!/usr/bin/env bash
@@ -234,7 +236,7 @@ for word in "$@"; do
     [[ $word == --test || $word == --test-run-directory || $before == --test-run-directory ]] || words+=("$word")
     before=$word
 done
-# Links to private items lead somewhere, because those are documented too.
+# Links to private items are valid, because those items are documented, too.
 rustdoc "${words[@]}" --document-private-items --out-dir target/doc -D warnings -A rustdoc::private_intra_doc_links
 exec rustdoc "$@"
 EOF
@@ -242,13 +244,13 @@ EOF
     compiled env RUSTDOC="$work/rustdoc" cargo test --locked --doc
 }
 
-# Starts engines in namespaces of their own, which takes root. Each test waits for engines and containers for half of its time.
+# Needs root, to start engines in their own namespaces. A test waits for half of its time, so two run on each core.
 end_to_end() {
     local -x RUST_TEST_THREADS=$((2 * $(nproc)))
     tests "e2e" "${TIMED[@]}" "$e2e" "${TIMES[@]}" "${not_deep[@]}"
 }
 
-# What Podman and containerd do otherwise than Docker. `daemon::` and the like speak to the engine as Docker's clients do.
+# Tests where Podman and containerd differ from Docker. `daemon::` and similar tests need Docker's API.
 other_engines() {
     local engine only=() alone=() name
     local -x RUST_TEST_THREADS=${RUST_TEST_THREADS:-$((2 * $(nproc)))}
@@ -267,13 +269,13 @@ other_engines() {
         tests "e2e on $engine" "${TIMED[@]}" FIZZ_E2E_RUNTIME=$engine "$e2e" "${TIMES[@]}" "${only[@]}"
         ((${#alone[@]} == 0)) || tests "alone on $engine" "${TIMED[@]}" FIZZ_E2E_RUNTIME=$engine \
             "$e2e" "${TIMES[@]}" --test-threads 1 "${alone[@]}"
-        # Apart from the others, which restart the test process on containerd and would leave these labs behind.
+        # These run separately: on containerd, the other tests restart the test process, which would leave these labs behind.
         [[ -z $all ]] || tests "labs on $engine" "${TIMED[@]}" FIZZ_E2E_RUNTIME=$engine "$e2e" "${TIMES[@]}" \
             cluster::devices:: cluster::network_volumes:: cluster::locked_secrets::locked_secrets
     done
 }
 
-# What needs most of the machine: the tests with the most nodes, and Podman, which starts a program for each call.
+# The tests that need most of the machine: those with the most nodes, and Podman, which starts a process for each call.
 deep_end_to_end() {
     local -x RUST_TEST_THREADS
     RUST_TEST_THREADS=$(nproc)
@@ -281,11 +283,11 @@ deep_end_to_end() {
     other_engines
 }
 
-# For each test's time, which the test runner tells only where it may do what is not stable.
+# The test runner reports each test's time only with unstable options.
 TIMED=(env RUSTC_BOOTSTRAP=1)
 TIMES=(-Z unstable-options --report-time)
 
-# The 20 slowest tests, and where they are.
+# Prints the 20 slowest tests.
 slowest() {
     echo "slowest tests:"
     sed -nE 's/^test (.*) \.\.\. .*<([0-9.]+)s>$/\2 \1/p' "$work"/*.log | sort -rn | sed -n 1,20p |
@@ -293,7 +295,7 @@ slowest() {
     echo
 }
 
-# begin_beside FUNCTION...: runs their steps, one after the other, beside other steps, which go first.
+# begin_beside FUNCTION...: runs the functions in order in the background, with a lower priority.
 begin_beside() {
     set -m
     (
@@ -306,7 +308,7 @@ begin_beside() {
     beside=$!
 }
 
-# Waits for them, and says how they went.
+# Waits for the background steps, and prints their results.
 end_beside() {
     local status=0
     wait "$beside" || status=$?
@@ -315,7 +317,7 @@ end_beside() {
     ((status == 0)) || count 0 1
 }
 
-# For EXIT: ends what runs beside, and clears up.
+# The EXIT trap: ends the running steps, and cleans up.
 stop() {
     local status=$?
     if [[ -n $beside ]]; then
@@ -327,13 +329,13 @@ stop() {
         wait "$running" || true
         remove_labs
     fi
-    # It exits with the status that it finds.
+    # `finish` exits with the status of the previous command.
     set +e
     (exit "$status")
     finish
 }
 
-# Labs outlive the process that made them. Those of the tests have its id in their names.
+# Labs outlive the process that created them. The name of a test's lab contains the id of that process.
 remove_labs() {
     local lab
     for lab in /run/fizz-lab/e2e-*; do
@@ -342,12 +344,12 @@ remove_labs() {
     done
 }
 
-# count PASSED FAILED: adds to the sum.
+# count PASSED FAILED: adds to the total.
 count() {
     echo "$1 $2" >>"$work/counts"
 }
 
-# Runs a command with its output in a log, says how it went and how long it took.
+# Runs a command with its output in a log, and prints its result and duration.
 step() {
     local name=$1 log="$work/${1// /-}.log" began=$SECONDS status=0
     shift
@@ -384,12 +386,12 @@ tests() {
         passed=$((passed + ${good:-0}))
         failed=$((failed + ${bad:-0}))
     done <<<"$counts"
-    # A runner that died did not count what killed it.
+    # A test runner that crashed has not counted the failure.
     ((status == 0 || failed > 0)) || failed=1
     count "$passed" "$failed"
 }
 
-# Whether all that is linked may be passed on: each part of its licence must be one that .config/deny.toml allows.
+# Checks that .config/deny.toml allows each part of the licence of every linked crate.
 licences() {
     local allowed line part status=0
     allowed=$(sed -n '/^allow = \[/,/^\]/s/^ *"\(.*\)",$/\1/p' .config/deny.toml | paste -sd '|')
@@ -406,14 +408,14 @@ licences() {
     return $status
 }
 
-# The whole of .config/deny.toml but advisories, which need a download and are checked by hand.
+# Checks all of .config/deny.toml except advisories, which need a download and are checked by hand.
 cargo_deny() {
     local deny
     deny=$(cargo_tool cargo-deny "$CARGO_DENY") || return
     as_user "$deny" --locked --config .config/deny.toml check licenses bans sources
 }
 
-# Whether vagrant/ is right, by Vagrant itself where the system has its package: not all have.
+# Validates vagrant/ with Vagrant if the distribution has its package, and otherwise checks only the syntax.
 vagrantfile() {
     # Within a condition a failure does not end a function by itself.
     bash -n vagrant/node.sh || return
@@ -423,7 +425,7 @@ vagrantfile() {
         return
     fi
     need_packages vagrant:vagrant /usr/share/doc/vagrant-libvirt:vagrant-libvirt
-    # It writes beside its file, and asks for the binary that the machines get.
+    # Vagrant writes next to the Vagrantfile, and needs the binary for the machines.
     mkdir "$work/vagrant"
     cp vagrant/{Vagrantfile,node.sh} "$work/vagrant/"
     (cd "$work/vagrant" && HOME=$work FIZZ_BINARY=$OLDPWD/target/debug/fizz FIZZ_CHECKOUT=$OLDPWD vagrant validate)

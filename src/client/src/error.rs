@@ -114,12 +114,12 @@ mod tests {
             title: "the model is not valid".into(),
             status: 422,
             detail: "2 services can't be read".into(),
-            hint: "mend them".into(),
+            hint: "correct the Compose file".into(),
             problems: vec!["services.a: x".into(), "services.b: y".into()],
         };
         assert_eq!(
             problem_text(&problem),
-            "2 services can't be read\n  services.a: x\n  services.b: y\n  hint: mend them"
+            "2 services can't be read\n  services.a: x\n  services.b: y\n  hint: correct the Compose file"
         );
     }
 }
