@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Runs the checks and tests on a fresh Debian or Ubuntu with a Rust toolchain: sudo tests/run.sh [--all]
 #
-# By default, it runs everything except the tests in DEEP, on Docker, with fewer seeds. With --all, it runs every test
-# on every runtime with all seeds, which takes much longer. docs/testing.md describes both forms.
+# By default, it runs everything except the tests in DEEP, on Docker, with fewer seeds. With --all, it adds those tests,
+# all seeds, and more tests on Podman and containerd, which takes much longer. docs/testing.md describes both forms.
 #
 # It installs missing packages, builds once, and leaves nothing else behind. It ends with a list of the slowest tests.
 # The last line is the total: `N passed, N failed`.
