@@ -124,7 +124,7 @@ impl Shop {
     /// Lets an adoption fail, and expects that the old containers are as they were.
     fn fail_to_adopt(&self) {
         let before = self.old_containers();
-        let broken = "services: {web: {command: ['false'], restart: 'no'}}";
+        let broken = "services: {web: {command: [sh, -c, 'sleep 2; false'], restart: 'no'}}";
         fs::write(self.folder.join("broken.yaml"), broken).unwrap();
         let args = ["--adopt", "-f", "compose.yaml", "-f", "broken.yaml"];
         self.expect_refusal(

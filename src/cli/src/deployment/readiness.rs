@@ -14,6 +14,10 @@ use crate::containers::{self, operation};
 /// like `minReadySeconds` in Kubernetes.
 const MIN_READY_MS: u64 = 1000;
 
+/// The same for an adoption, which removes the containers that a rollback needs. A busy node can take seconds to notice
+/// that a process has ended.
+const ADOPTION_MIN_READY_MS: u64 = 10_000;
+
 /// The state of a project at one time. It is empty if the project is not deployed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Snapshot {
@@ -130,10 +134,21 @@ pub(crate) fn ready(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionSta
 /// All selected services are ready, and their containers without a health check have run for [`MIN_READY_MS`].
 #[must_use]
 pub(crate) fn ready_and_stable(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
+    ready_for(snapshot, filter, MIN_READY_MS)
+}
+
+/// All selected services are ready, and their containers without a health check have run for
+/// [`ADOPTION_MIN_READY_MS`].
+#[must_use]
+pub(crate) fn adopted(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
+    ready_for(snapshot, filter, ADOPTION_MIN_READY_MS)
+}
+
+fn ready_for(snapshot: &Snapshot, filter: &ServiceFilter, min_ready_ms: u64) -> ConditionStatus {
     let is_just_started = |container: &Container| {
         container.state == ContainerState::Running
             && !container.one_off
-            && snapshot.taken_at.0.abs_diff(container.since_ms) < MIN_READY_MS
+            && snapshot.taken_at.0.abs_diff(container.since_ms) < min_ready_ms
     };
     let has_just_started = snapshot
         .services(filter)
@@ -392,6 +407,10 @@ pub(crate) mod tests {
             ready_and_stable(&snapshot_at(5001, started_at_5000("stopped")), &all),
             ConditionStatus::Done
         );
+        let adopted_at = |ms, state| adopted(&snapshot_at(ms, started_at_5000(state)), &all);
+        assert_eq!(adopted_at(14_900, "running"), ConditionStatus::Waiting);
+        assert_eq!(adopted_at(15_000, "running"), ConditionStatus::Done);
+        assert_eq!(adopted_at(5001, "healthy"), ConditionStatus::Done);
     }
 
     #[test]

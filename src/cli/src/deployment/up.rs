@@ -227,6 +227,7 @@ async fn wait_until_up(
     let timeout = args.wait_timeout.filter(|_| args.wait).map(Duration::from_secs);
     let condition = |snapshot: &Snapshot| match (args.no_start, args.wait) {
         (true, _) => readiness::created(snapshot, filter),
+        (false, true) if args.adopt => rollout_wait.check(snapshot, filter, readiness::adopted),
         (false, true) => rollout_wait.check(snapshot, filter, readiness::ready_and_stable),
         (false, false) => rollout_wait.check(snapshot, filter, readiness::started),
     };
