@@ -233,4 +233,8 @@ pub enum DataEffect {
     Lost,
     /// It is an anonymous volume, which does not move with its service.
     Anonymous,
+    /// It gets backups or standby copies, their settings change, or it is no longer disposable.
+    ProtectionChanged,
+    /// It has fewer backups or standby copies or none, or it becomes disposable.
+    ProtectionReduced,
 }

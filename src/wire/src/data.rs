@@ -120,5 +120,9 @@ text_enum! {
         OptionsDiffer = "options_differ",
         /// It is an anonymous volume, which does not move with its service.
         Anonymous = "anonymous",
+        /// It gets backups or standby copies, their settings change, or it is no longer disposable.
+        ProtectionChanged = "protection_changed",
+        /// It has fewer backups or standby copies or none, or it becomes disposable.
+        ProtectionReduced = "protection_reduced",
     }
 }

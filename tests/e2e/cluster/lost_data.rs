@@ -298,6 +298,54 @@ fn a_plan_says_what_happens_to_data() {
 }
 
 #[test]
+fn a_plan_says_how_the_protection_of_data_changes() {
+    let lab = Lab::start(1);
+    let write = |volume: &str, path: &str| {
+        let bind = format!("{{type: bind, source: /run/up, target: /u, x-fizz: {{{path}}}}}");
+        lab.write("db", &format!("'data:/d', {bind}"), &format!("data: {{x-fizz: {{{volume}}}}}"));
+        let compose = fs::read_to_string(&lab.file.0).unwrap();
+        fs::write(&lab.file.0, compose + "secrets: {key: {environment: PATH}}\n").unwrap();
+    };
+    let backup = |settings: &str| format!("backup: {{secrets: {{password: key}}, {settings}}}");
+    let expect = |volume: &str, path: &str, line: &str| {
+        write(volume, path);
+        lab.expect("a", "up --dry-run", true, &[line]);
+    };
+    lab.nodes.shell("a", "mkdir /run/up");
+    write("", "");
+    lab.expect("a", "up --wait", true, &[]);
+    expect("disposable: true", "", "! volume shop_data   becomes disposable");
+    expect("", "disposable: true", "! path /run/up   becomes disposable");
+    expect(
+        "standby: {every: 5s}",
+        "",
+        "~ volume shop_data   gets 1 standby copy, updated every 5s",
+    );
+    let manual = backup("to: /run/b");
+    expect(&manual, "", "~ volume shop_data   backups are added: to /run/b, only on request");
+
+    let yearly = |settings: &str| backup(&format!("schedule: '@yearly', {settings}"));
+    let deployed = yearly("to: /run/b, keep: 3");
+    write(&deployed, &manual);
+    lab.expect("a", "up --wait", true, &["~ path /run/up       backups are added"]);
+    expect(&deployed, &manual, "Plan for shop: no changes");
+    expect(&deployed, "", "! path /run/up   backups are turned off");
+    for (volume, line) in [
+        (
+            String::new(),
+            "! volume shop_data   backups are turned off; the existing ones stay in /run/b",
+        ),
+        (backup("to: /run/b, keep: 3"), "! volume shop_data   scheduled backups are turned off"),
+        (yearly("to: /run/b, keep: 2"), "! volume shop_data   fewer backups are kept"),
+        (yearly("to: /run/b, keep: {daily: 9}"), "! volume shop_data   fewer backups are kept"),
+        (yearly("to: /run/b"), "~ volume shop_data   backups change: to /run/b, on the schedule"),
+        (yearly("to: /run/c, keep: 3"), "; the existing ones stay in /run/b"),
+    ] {
+        expect(&volume, &manual, line);
+    }
+}
+
+#[test]
 fn lost_data_fails_over_to_its_standby_copy_which_down_removes() {
     let lab = Lab::start(3);
     lab.write("db", "'data:/d'", "data: {x-fizz: {standby: {every: 5s}}}");

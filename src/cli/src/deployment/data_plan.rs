@@ -123,7 +123,9 @@ pub(crate) fn lines(changes: &[DataChange], colour: bool) -> Vec<String> {
         let (style, mark) = match change.effect {
             DataEffect::StartsEmpty => (GREEN, "+"),
             DataEffect::Deleted => (RED, "-"),
+            DataEffect::ProtectionChanged => (YELLOW, "~"),
             DataEffect::LeftBehind
+            | DataEffect::ProtectionReduced
             | DataEffect::SecondWriter
             | DataEffect::Lost
             | DataEffect::OptionsDiffer
@@ -169,10 +171,14 @@ pub(crate) fn confirm(
 
 fn needs_confirmation(change: &DataChange) -> bool {
     match change.effect {
-        DataEffect::Lost | DataEffect::OptionsDiffer | DataEffect::Anonymous => false,
+        DataEffect::Lost
+        | DataEffect::OptionsDiffer
+        | DataEffect::Anonymous
+        | DataEffect::ProtectionChanged => false,
         DataEffect::StartsEmpty
         | DataEffect::LeftBehind
         | DataEffect::Deleted
+        | DataEffect::ProtectionReduced
         | DataEffect::SecondWriter
         | DataEffect::Other(_) => true,
     }

@@ -9,6 +9,7 @@ pub(super) mod existing;
 pub(super) mod findings;
 pub(super) mod loss;
 pub(super) mod plan;
+mod protection;
 pub(super) mod records;
 pub(super) mod report;
 pub(super) mod requests;

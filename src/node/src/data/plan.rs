@@ -1,5 +1,5 @@
-//! The part of a deployment's plan that is about data: what starts empty, is left behind, is lost, or gets a second
-//! writer.
+//! The part of a deployment's plan that is about data: what starts empty, is left behind, is lost, gets a second
+//! writer, or is protected differently.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +13,7 @@ use fizz_scheduler::MountedData;
 use super::{
     anonymous::anonymous_volumes,
     loss::{describe_data, explain_loss},
+    protection::protection_changes,
     users::{DataUsers, data_of},
 };
 use crate::{DataChange, DataEffect, store::Store};
@@ -43,6 +44,7 @@ pub(crate) fn data_changes(store: &Store, planned: &PlannedServices<'_>) -> Vec<
     changes.extend(planner.second_writers());
     changes.extend(planner.lost());
     changes.extend(planner.anonymous());
+    changes.extend(planner.protection());
     changes
 }
 
@@ -250,6 +252,18 @@ impl Planner<'_> {
                 last_backup: record.backup.last_success,
             })
         })
+    }
+
+    fn protection(&self) -> Vec<DataChange> {
+        let PlannedServices { project, applied, .. } = *self.planned;
+        let Some(parsed) = self.store.projects.get(&project.name) else { return vec![] };
+        let deployed: &ProjectSpec = &parsed.spec;
+        let kept =
+            deployed.services.values().map(|spec| (deployed, &**spec)).filter(|(_, spec)| {
+                !applied.contains(&spec.name) && !self.planned.is_removed(&spec.name)
+            });
+        let services = kept.chain(self.planned.specs().map(|spec| (project, spec)));
+        protection_changes(deployed, project, services)
     }
 
     /// The anonymous volumes in the file of services that are new in a cluster.
