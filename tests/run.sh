@@ -215,9 +215,9 @@ build() {
     compiled cargo test --locked --no-run --tests
 }
 
-# Compiles the benches and the tests in virtual machines, which are only run by hand.
+# Compiles the benches, the examples and the tests in virtual machines, which are only run by hand.
 measures() {
-    compiled cargo test --locked --no-run --benches --test vm
+    compiled cargo test --locked --no-run --benches --examples --test vm
 }
 
 compiled() {
