@@ -1,7 +1,7 @@
 //! The interface of container runtimes.
 //!
 //! Calls are idempotent: starting a running container, stopping a stopped one and removing a missing one succeed. A
-//! creation also succeeds while the engine is still working on the same request from a daemon that was killed. Every
+//! creation also succeeds if the engine has meanwhile completed the same request from a daemon that was killed. Every
 //! stream ends when its receiver is dropped.
 
 mod compose;

@@ -50,10 +50,10 @@ pub(super) async fn ensure(
         }
         None => {
             let created = create(engine, spec, labels).await;
-            remove_duplicates(engine, spec, labels).await?;
-            let Err(error) = created else { return Ok(()) };
+            let deduplicated = remove_duplicates(engine, spec, labels).await;
+            let Err(error) = created else { return deduplicated };
             // The engine may have completed an earlier request in the meantime.
-            find(engine, &spec.name).await?.ok_or(error)?
+            find(engine, &spec.name).await.ok().flatten().ok_or(error)?
         }
     };
     if spec.external {
