@@ -246,7 +246,7 @@ impl ApiError {
             }
             Self::Conflict(_) => (S::CONFLICT, K::Conflict, "invalid state", CHECK_STATE.into()),
             Self::ComposeProject { hint, .. } => compose_problem(hint),
-            Self::BackupFailed(_) => (S::CONFLICT, K::Conflict, "failed", SEE_BACKUPS.into()),
+            Self::BackupFailed(_) => (S::CONFLICT, K::Conflict, "failed", FIX_PROBLEM.into()),
             Self::NoOtherNode => (S::CONFLICT, K::Conflict, "no other node", CREATE_CLUSTER.into()),
             Self::NoMesh => (S::CONFLICT, K::Conflict, "no mesh", ENABLE_MESH.into()),
             Self::Certificate(refusal) => problem_with_hint(refusal, SEE_CERTIFICATES),
@@ -300,7 +300,7 @@ const SEE_DOCUMENT: &str = "see /v1/openapi.json for the valid requests";
 const LONGER_ID: &str = "use a longer prefix of the id, or the full name";
 const ADD_NODE: &str = "specify the node with `--node` or `?node=`";
 const ADD_SCOPE: &str = "specify the scope with `--project`, `--service` or `?scope=`";
-const SEE_BACKUPS: &str = "fix the cause, and run the command again";
+const FIX_PROBLEM: &str = "fix the problem and try again";
 const SEE_NODES: &str = "check the nodes with `fizz nodes`, then try again";
 const SEE_CERTIFICATES: &str = "check the certificates with `fizz cert ls`";
 const CREATE_ACCOUNT: &str = "create one with `fizz cert account --email ADDRESS`";
@@ -415,12 +415,9 @@ fn refusal_problem(refusal: &Refusal) -> ProblemType {
             "free up space on the disk of its `data_dir`, or make it writable; then try again"
                 .into(),
         ),
-        Refusal::Conflict(_) => (
-            S::CONFLICT,
-            K::Conflict,
-            "conflict with the current state",
-            "check the current state with `fizz ps --all`, then try again".into(),
-        ),
+        Refusal::Conflict(_) => {
+            (S::CONFLICT, K::Conflict, "conflict with the current state", FIX_PROBLEM.into())
+        }
     }
 }
 

@@ -157,7 +157,7 @@ fn read_identity_file(path: &Path) -> Result<Vec<BoxedIdentity>, CliError> {
 /// The content of a backup as text.
 #[must_use]
 pub(crate) fn listing(backup: &Backup) -> String {
-    let age = ago(now(), backup.created_ms);
+    let age = ago(now(), backup.created_ms).to_lowercase();
     let mut text =
         format!("Backup of cluster `{}`, made {age} by fizz {}\n\n", backup.cluster, backup.fizz);
     let projects = backup.projects.iter().map(|(name, project)| project_row(name, project));

@@ -104,8 +104,9 @@ fn start_text(started: &VolumeMove) -> String {
 
 /// The line about a move's progress, if there is anything to say.
 fn progress_text(volume_move: &VolumeMove) -> Option<String> {
-    let (sent, total) =
-        (decimal_bytes(volume_move.sent_bytes), decimal_bytes(volume_move.total_bytes));
+    let sent = decimal_bytes(volume_move.sent_bytes);
+    // The data can grow after it was measured.
+    let total = decimal_bytes(volume_move.total_bytes.max(volume_move.sent_bytes));
     match volume_move.state {
         MoveState::Copying if volume_move.pass == 0 => None,
         MoveState::Copying if volume_move.pass == 1 => Some(format!("Copying: {sent} of {total}")),

@@ -242,7 +242,8 @@ fn volumes_table(volumes: &[Volume]) -> String {
 fn backup_text(data: &Data) -> Option<String> {
     let success = data.last_backup_ms.map(|time| ago(now(), time));
     let Some(failed) = data.backup_failed_ms.map(|time| ago(now(), time)) else { return success };
-    Some(format!("failed {failed}; last success: {}", success.as_deref().unwrap_or("never")))
+    let success = success.as_deref().unwrap_or("never");
+    Some(format!("failed {failed}; last success: {success}").to_lowercase())
 }
 
 /// The standby copies of a volume with their ages, and the last failure. Other nodes keep these copies for the case

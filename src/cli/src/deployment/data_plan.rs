@@ -132,8 +132,9 @@ pub(crate) fn lines(changes: &[DataChange], colour: bool) -> Vec<String> {
             | DataEffect::Anonymous
             | DataEffect::Other(_) => (YELLOW, "!"),
         };
-        let backup =
-            change.last_backup_ms.map(|time| format!(" (last backup {})", ago(now(), time)));
+        let backup = change
+            .last_backup_ms
+            .map(|time| format!(" (last backup {})", ago(now(), time).to_lowercase()));
         let DataChange { subject, message, .. } = change;
         format!(
             "  {} {subject:width$}   {message}{}",
