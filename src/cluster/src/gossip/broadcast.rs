@@ -33,24 +33,32 @@ pub fn relay_targets(
     let member = |index: usize| ring.get((first + index) % ring.len()).copied();
     let subrange_count = FAN_OUT.min(count);
     let jitter = random.below(count.checked_div(subrange_count).unwrap_or(0));
+    let position = |index: usize| member(index).map(ring_position);
+    // A range cannot begin between two members that have the same position.
     let first_index = |subrange: usize| match subrange {
         0 => 0,
-        _ if subrange == subrange_count => count,
-        _ => count * subrange / subrange_count + jitter,
+        _ => (count * subrange / subrange_count + jitter..count)
+            .find(|index| position(*index) != position(index - 1))
+            .unwrap_or(count),
     };
-    let last_position = range.start.wrapping_add(range.length);
-    let relay = |subrange: usize| {
+    let mut targets = vec![];
+    for subrange in 0..subrange_count {
+        let end = first_index(subrange + 1);
         // This member needs no copy. If it is the first one of a range, the next one is the relay.
-        let mut members = (first_index(subrange)..first_index(subrange + 1)).filter_map(member);
-        let relay = members.find(|node| *node != me)?;
-        let last_position = match member(first_index(subrange + 1)) {
-            Some(next) if subrange + 1 < subrange_count => ring_position(next).wrapping_sub(1),
-            _ => last_position,
+        let mut members =
+            (first_index(subrange)..end).filter_map(member).filter(|node| *node != me);
+        let Some(relay) = members.next() else { continue };
+        let last_position = match position(end) {
+            Some(next) if end < count => next.wrapping_sub(1),
+            _ => range.start.wrapping_add(range.length),
         };
         let start = ring_position(relay);
-        Some((relay, RelayRange { start, length: last_position.wrapping_sub(start) }))
-    };
-    (0..subrange_count).filter_map(relay).collect()
+        targets.push((relay, RelayRange { start, length: last_position.wrapping_sub(start) }));
+        // The relay's range begins after its position, so it leaves out the other members at that position.
+        let left_out = members.take_while(|node| ring_position(*node) == start);
+        targets.extend(left_out.map(|node| (node, RelayRange::empty())));
+    }
+    targets
 }
 
 /// Splits a payload into fragments that each fit into a packet. A payload has membership updates, writes (changes to
@@ -113,17 +121,40 @@ mod tests {
         (copies, steps)
     }
 
+    fn expect_one_copy_for_each(ring: &[NodeId], origin: usize, seed: u64) {
+        let origin = ring[origin % ring.len()];
+        let (copies, _) = broadcast(ring, origin, seed);
+        assert!(copies.values().all(|number| *number == 1));
+        // The origin gets a copy, too, if it is not the first member of its range.
+        let receivers = copies.keys().filter(|node| **node != origin).count();
+        assert_eq!(receivers, ring.len() - 1);
+    }
+
     proptest! {
         #[test]
         fn every_other_member_gets_a_broadcast_exactly_once(count in 1..400_usize, seed: u64, origin: usize) {
-            let ring = ring(count, seed);
-            let origin = ring[origin % count];
-            let (copies, _) = broadcast(&ring, origin, seed);
-            prop_assert!(copies.values().all(|number| *number == 1));
-            // The origin gets a copy, too, if it is not the first member of its range.
-            let receivers = copies.keys().filter(|node| **node != origin).count();
-            prop_assert_eq!(receivers, count - 1);
+            expect_one_copy_for_each(&ring(count, seed), origin, seed);
         }
+
+        #[test]
+        fn members_with_equal_or_adjacent_positions_get_one_copy_too(
+            positions in prop::collection::vec(-40..40_i32, 1..200),
+            seed: u64,
+            origin: usize,
+        ) {
+            let id = |(position, number): (i32, u128)| NodeId(u128::from(position.cast_unsigned()) << 96 | number);
+            let mut ring: Vec<NodeId> = positions.into_iter().zip(0..).map(id).collect();
+            ring.sort();
+            expect_one_copy_for_each(&ring, origin, seed);
+        }
+    }
+
+    #[test]
+    fn random_ids_can_have_the_same_position() {
+        let seed = 17_922_495_854_748_153_337;
+        let ring = ring(117, seed);
+        assert!(ring.windows(2).any(|pair| ring_position(pair[0]) == ring_position(pair[1])));
+        expect_one_copy_for_each(&ring, 0, seed);
     }
 
     #[test]

@@ -5,8 +5,8 @@ use std::cmp::Ordering;
 
 use fizz_model::{NodeId, Random};
 
-/// A range of positions in the ring, which may wrap around. A position is the leading 32 bits of an id. If
-/// two members have the same position (a chance of one in four billion), one more copy is sent.
+/// A range of positions in the ring, which may wrap around. A position is the leading 32 bits of an id, so
+/// several members can have the same position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RelayRange {
     /// The position before the first one of the range.
@@ -16,12 +16,16 @@ pub struct RelayRange {
 }
 
 impl RelayRange {
-    /// The whole ring, beginning at a random member. Only the position before that member is left out, as a length
+    /// The whole ring, beginning at a random member. One position that no member has is left out, as a length
     /// cannot distinguish the whole ring from an empty range.
     #[must_use]
     pub fn all(ring: &[NodeId], random: &mut Random) -> Self {
         let first = ring.get(random.below(ring.len())).copied().map_or(0, ring_position);
-        Self { start: first.wrapping_sub(1), length: u32::MAX }
+        let mut start = first.wrapping_sub(1);
+        while ring.binary_search_by_key(&start, |node| ring_position(*node)).is_ok() {
+            start = start.wrapping_sub(1);
+        }
+        Self { start, length: u32::MAX }
     }
 
     /// The empty range, for a message that its receiver does not relay.
