@@ -121,10 +121,10 @@ impl Shop {
         }
     }
 
-    /// Lets an adoption fail, and expects that the old containers are as they were.
-    fn fail_to_adopt(&self) {
+    /// Lets an adoption fail because `web` has the given keys, and expects that the old containers are as they were.
+    fn fail_to_adopt(&self, web: &str) {
         let before = self.old_containers();
-        let broken = "services: {web: {command: [sh, -c, 'sleep 2; false'], restart: 'no'}}";
+        let broken = format!("services: {{web: {{{web}}}}}");
         fs::write(self.folder.join("broken.yaml"), broken).unwrap();
         let args = ["--adopt", "-f", "compose.yaml", "-f", "broken.yaml"];
         self.expect_refusal(
@@ -173,7 +173,7 @@ fn a_cluster_refuses_a_running_project_and_adopts_it_with_all_its_data() {
     assert_eq!(shop.old_containers(), before);
     assert_eq!(shop.nodes.run("a", &["ls", "-q"]), "");
 
-    shop.fail_to_adopt();
+    shop.fail_to_adopt("command: [sh, -c, 'sleep 2; false'], restart: 'no'");
     shop.expect_data(3);
     shop.up(&["--adopt"]);
     shop.expect_events("stop web, stop db, start db, start web");
@@ -189,7 +189,7 @@ fn a_single_node_continues_an_interrupted_adoption_and_never_runs_both_container
     let nodes = Nodes::standalone_on(1, EngineKind::Docker);
     nodes.load_busybox(&["a".to_owned()]);
     let shop = Shop::start(nodes, "a");
-    shop.fail_to_adopt();
+    shop.fail_to_adopt("command: ['false'], restart: always");
     let old_db = shop.docker(&["inspect", "-f", "{{.Id}}", "shop-db"]);
     shop.compose(&["stop"]);
     shop.expect_events("stop web, stop db");

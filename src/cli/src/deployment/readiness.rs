@@ -18,6 +18,10 @@ const MIN_READY_MS: u64 = 1000;
 /// that a process has ended.
 const ADOPTION_MIN_READY_MS: u64 = 10_000;
 
+/// The number of restarts after which an adoption gives up on a container that has exited again. The delays before
+/// these restarts add up to 25 seconds, in which a service that it needs can become ready.
+const ADOPTION_RESTARTS_MAX: u32 = 8;
+
 /// The state of a project at one time. It is empty if the project is not deployed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Snapshot {
@@ -138,10 +142,22 @@ pub(crate) fn ready_and_stable(snapshot: &Snapshot, filter: &ServiceFilter) -> C
 }
 
 /// All selected services are ready, and their containers without a health check have run for
-/// [`ADOPTION_MIN_READY_MS`].
+/// [`ADOPTION_MIN_READY_MS`]. A container that keeps exiting fails the condition, as the project is down until the
+/// adoption is rolled back.
 #[must_use]
 pub(crate) fn adopted(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
-    ready_for(snapshot, filter, ADOPTION_MIN_READY_MS)
+    let crash_loop =
+        snapshot.services(filter).filter(|service| !service.ready).find_map(|service| {
+            let container = snapshot.containers_of(&service.name).find(|container| {
+                is_current(service, container)
+                    && !containers::is_running(container)
+                    && ADOPTION_RESTARTS_MAX <= container.restarts
+            })?;
+            let Container { name, restarts, .. } = container;
+            let reason = format!("{name} keeps exiting, and was restarted {restarts} times");
+            Some(ConditionStatus::Failed { service: service.name.clone(), reason })
+        });
+    crash_loop.unwrap_or_else(|| ready_for(snapshot, filter, ADOPTION_MIN_READY_MS))
 }
 
 fn ready_for(snapshot: &Snapshot, filter: &ServiceFilter, min_ready_ms: u64) -> ConditionStatus {
@@ -411,6 +427,22 @@ pub(crate) mod tests {
         assert_eq!(adopted_at(14_900, "running"), ConditionStatus::Waiting);
         assert_eq!(adopted_at(15_000, "running"), ConditionStatus::Done);
         assert_eq!(adopted_at(5001, "healthy"), ConditionStatus::Done);
+    }
+
+    #[test]
+    fn an_adoption_gives_up_on_a_container_that_keeps_exiting() {
+        let status = |state: &str, fields: Value| {
+            let containers = vec![container("web", 1, state, fields)];
+            adopted(&snapshot(vec![service("web", json!({}))], containers), &ServiceFilter::new())
+        };
+        assert_eq!(status("failed", json!({"restarts": 7})), ConditionStatus::Waiting);
+        assert_eq!(status("running", json!({"restarts": 8})), ConditionStatus::Waiting);
+        let old = json!({"restarts": 8, "revision": "r0"});
+        assert_eq!(status("failed", old), ConditionStatus::Waiting);
+        let reason = "shop-web-1 keeps exiting, and was restarted 8 times".into();
+        let failed = ConditionStatus::Failed { service: "web".into(), reason };
+        assert_eq!(status("failed", json!({"restarts": 8})), failed);
+        assert_eq!(status("stopped", json!({"restarts": 8})), failed);
     }
 
     #[test]
