@@ -6,7 +6,9 @@
 use std::collections::BTreeSet;
 
 use fizz_model::WallTime;
-use fizz_wire::{Container, ContainerState, OperationKind, RolloutStage, Service, ServiceIntent};
+use fizz_wire::{
+    Container, ContainerState, OperationKind, RolloutStage, Service, ServiceIntent, ServiceMode,
+};
 
 use crate::containers::{self, operation};
 
@@ -169,12 +171,35 @@ fn ready_for(snapshot: &Snapshot, filter: &ServiceFilter, min_ready_ms: u64) -> 
     let has_just_started = snapshot
         .services(filter)
         .any(|service| snapshot.containers_of(&service.name).any(is_just_started));
+    let has_just_failed = snapshot.services(filter).any(|service| lacks_replica(snapshot, service));
     let status = ready(snapshot, filter);
-    if status == ConditionStatus::Done && has_just_started {
+    if status == ConditionStatus::Done && (has_just_started || has_just_failed) {
         ConditionStatus::Waiting
     } else {
         status
     }
+}
+
+/// Whether a replica of a long-running service is failing or between two runs. The service may still be reported as
+/// ready, because its containers are read after it.
+fn lacks_replica(snapshot: &Snapshot, service: &Service) -> bool {
+    let is_working = |container: &&Container| match container.state {
+        ContainerState::Running | ContainerState::Healthy | ContainerState::Other(_) => true,
+        ContainerState::Stopped => {
+            container.exit_code.is_none_or(|code| code == 0)
+                && operation::from_container(container).is_none()
+        }
+        ContainerState::Pending | ContainerState::Unhealthy | ContainerState::Failed => false,
+    };
+    let (working, others): (Vec<&Container>, Vec<&Container>) = snapshot
+        .containers_of(&service.name)
+        .filter(|container| is_current(service, container))
+        .partition(is_working);
+    service.intent == ServiceIntent::Run
+        && service.cron.is_none()
+        && matches!(service.mode, ServiceMode::Replicated | ServiceMode::Global)
+        && !others.is_empty()
+        && !has_enough(service, working.len())
 }
 
 /// All containers of the selected services were created, whether they run or not.
@@ -427,6 +452,30 @@ pub(crate) mod tests {
         assert_eq!(adopted_at(14_900, "running"), ConditionStatus::Waiting);
         assert_eq!(adopted_at(15_000, "running"), ConditionStatus::Done);
         assert_eq!(adopted_at(5001, "healthy"), ConditionStatus::Done);
+    }
+
+    #[test]
+    fn a_service_whose_container_has_ended_since_it_was_ready_is_not_stable() {
+        let statuses = |service_fields: Value, containers: Vec<Container>| {
+            let snapshot = snapshot(vec![service("web", service_fields)], containers);
+            [ready_and_stable, adopted].map(|condition| condition(&snapshot, &ServiceFilter::new()))
+        };
+        let done = [ConditionStatus::Done, ConditionStatus::Done];
+        for (state, fields) in [
+            ("failed", json!({"exit_code": 1})),
+            ("stopped", json!({"exit_code": 143})),
+            ("stopped", json!({"exit_code": 0, "doing": "restarting in 800ms"})),
+            ("pending", json!({})),
+            ("unhealthy", json!({})),
+        ] {
+            let ended = container("web", 1, state, fields);
+            let waiting = [ConditionStatus::Waiting, ConditionStatus::Waiting];
+            assert_eq!(statuses(json!({"ready": true}), vec![ended.clone()]), waiting, "{state}");
+            let replaced = vec![ended.clone(), container("web", 2, "healthy", json!({}))];
+            assert_eq!(statuses(json!({"ready": true}), replaced), done, "{state}");
+            let job = json!({"ready": true, "mode": "replicated-job"});
+            assert_eq!(statuses(job, vec![ended]), done, "{state}");
+        }
     }
 
     #[test]
