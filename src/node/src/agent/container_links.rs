@@ -9,7 +9,7 @@ use fizz_reconcile::{self as reconcile, SharedNamespaces};
 
 use super::{
     ContainerAgent,
-    local_container::{LocalContainer, NetworkConnection},
+    local_container::{LocalContainer, NetworkConnection, Operation},
 };
 use crate::store::Store;
 
@@ -63,8 +63,9 @@ impl ContainerAgent {
     ) -> Vec<(ServiceName, RuntimeId)> {
         let owner_of = |service: ServiceName| {
             let key = ServiceKey { project: project.clone(), service };
-            let oldest =
-                || created_containers_of(store, &key).min_by_key(|container| container.created);
+            let oldest = || {
+                self.created_containers_of(store, &key).min_by_key(|container| container.created)
+            };
             let owner = self.running_containers_of(store, &key).next().or_else(oldest);
             let id = owner?.runtime_id.clone()?;
             Some((key.service, id))
@@ -84,7 +85,7 @@ impl ContainerAgent {
             let mut containers: Vec<_> = self.running_containers_of(store, &key).collect();
             if containers.is_empty() {
                 // A container that is created before it may start is linked to created containers.
-                containers.extend(created_containers_of(store, &key));
+                containers.extend(self.created_containers_of(store, &key));
             }
             containers
                 .into_iter()
@@ -107,14 +108,20 @@ impl ContainerAgent {
                 && self.containers.get(&container.id).is_some_and(|container| container.alive)
         })
     }
-}
 
-/// This node's containers of a service that exist in the runtime.
-fn created_containers_of<'a>(
-    store: &'a Store,
-    key: &ServiceKey,
-) -> impl Iterator<Item = &'a Arc<ContainerRecord>> {
-    let containers =
-        store.containers.of_service(key).filter(|container| container.node == store.me);
-    containers.filter(|container| container.one_off.is_none() && container.runtime_id.is_some())
+    /// This node's containers of a service that exist in the runtime, and are not being removed.
+    fn created_containers_of<'a>(
+        &self,
+        store: &'a Store,
+        key: &ServiceKey,
+    ) -> impl Iterator<Item = &'a Arc<ContainerRecord>> {
+        let containers =
+            store.containers.of_service(key).filter(|container| container.node == store.me);
+        containers.filter(|container| {
+            let operation = self.containers.get(&container.id).and_then(|local| local.operation);
+            container.one_off.is_none()
+                && container.runtime_id.is_some()
+                && operation != Some(Operation::Remove)
+        })
+    }
 }

@@ -194,6 +194,23 @@ fn a_container_that_shares_a_namespace_is_recreated_when_the_owner_is_replaced_o
 }
 
 #[test]
+fn a_new_container_never_joins_the_namespace_of_one_that_is_being_removed() {
+    let services = |version: u32| {
+        json!({
+            "app": {"image": "app", "network_mode": "service:vpn"},
+            "vpn": {"image": format!("vpn:{version}")},
+        })
+    };
+    let mut harness = Harness::new();
+    harness.remove_dependents();
+    harness.up(services(1));
+    harness.advance(1_000);
+    harness.up(services(2));
+    assert_eq!(harness.running(), ["shop-app-1", "shop-vpn-1"]);
+    assert_eq!(harness.created_count(), 4);
+}
+
+#[test]
 fn services_with_a_dependency_cycle_can_be_removed() {
     let mut harness = Harness::new();
     harness.up(

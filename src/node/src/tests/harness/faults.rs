@@ -74,6 +74,11 @@ impl Harness {
         self.stops_hang = true;
     }
 
+    /// From now on, a removal also removes the containers that share the namespaces of the removed one, as on Podman.
+    pub(crate) fn remove_dependents(&mut self) {
+        self.removes_dependents = true;
+    }
+
     /// Disconnects a container from its networks. `can_reconnect`: whether the runtime can reconnect it.
     pub(crate) fn disconnect(&mut self, name: &str, can_reconnect: bool) {
         self.can_reconnect = can_reconnect;

@@ -52,6 +52,7 @@ pub(super) struct Harness {
     /// The images that were removed from the runtime.
     removed_images: BTreeSet<ImageId>,
     stops_hang: bool,
+    removes_dependents: bool,
     teardowns_fail: bool,
     can_reconnect: bool,
     hanging_stops: Vec<(ContainerId, RuntimeId)>,
@@ -125,6 +126,7 @@ impl Harness {
             failing_hooks: BTreeSet::new(),
             removed_images: BTreeSet::new(),
             stops_hang: false,
+            removes_dependents: false,
             teardowns_fail: false,
             can_reconnect: true,
             hanging_stops: vec![],
@@ -218,7 +220,7 @@ impl Harness {
                 let id = runtime_id.or_else(|| by_label.map(|c| c.runtime_id.clone()));
                 if let Some(id) = id {
                     self.log.push(format!("remove {id}"));
-                    self.containers.remove(&id);
+                    self.remove(&id);
                 }
                 self.finish_operation(container, Ok(()), None);
             }
@@ -235,6 +237,18 @@ impl Harness {
             }
             Effect::Inspect(container, id) => self.inspect(container, &id),
         }
+    }
+
+    fn remove(&mut self, id: &RuntimeId) {
+        self.containers.remove(id);
+        self.containers.retain(|_, other| {
+            let is_removed = self.removes_dependents && other.namespace_owners.contains(id);
+            if is_removed {
+                self.events
+                    .push_back(Event::ContainerObserved(other.container, Observation::default()));
+            }
+            !is_removed
+        });
     }
 
     /// Starts an existing container.
@@ -297,6 +311,10 @@ impl Harness {
         assert!(
             launch.spec.links.iter().all(|(service, _)| is_linked(service)),
             "a link leads nowhere"
+        );
+        assert!(
+            launch.namespace_owners.iter().all(|(_, owner)| self.containers.contains_key(owner)),
+            "{name} would join a container that was removed"
         );
         let pinned_image =
             launch.image.clone().filter(|image| !self.removed_images.contains(image));
