@@ -5,7 +5,7 @@ use std::{
     collections::BTreeMap,
     fs::{self, File},
     io,
-    os::unix::fs::MetadataExt,
+    os::unix::fs::{MetadataExt, PermissionsExt},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -195,11 +195,15 @@ impl Tree {
 
 fn mark_stale(path: &Path) -> io::Result<()> {
     let metadata = fs::symlink_metadata(path)?;
+    if !metadata.is_dir() && (!metadata.is_file() || 1 < metadata.nlink()) {
+        return fs::remove_file(path);
+    }
+    // rsync sets a wrong ACL on an entry from which it also removes the setuid, setgid or sticky bit.
+    if metadata.mode() & 0o7000 != 0 {
+        fs::set_permissions(path, fs::Permissions::from_mode(metadata.mode() & 0o777))?;
+    }
     if metadata.is_dir() {
         return Ok(());
-    }
-    if !metadata.is_file() || 1 < metadata.nlink() {
-        return fs::remove_file(path);
     }
     let (time, flags) = (TimeSpec::new(STALE_TIME, 0), UtimensatFlags::NoFollowSymlink);
     Ok(utimensat(AT_FDCWD, path, &TimeSpec::UTIME_OMIT, &time, flags)?)

@@ -209,3 +209,21 @@ fn random_trees_arrive_equal_at_the_first_attempt() {
         result.unwrap_or_else(|error| panic!("{pair:?}: {error}"));
     }
 }
+
+#[test]
+fn an_entry_that_loses_a_special_bit_gets_its_acl_at_the_first_attempt() {
+    for pair in rsync_pairs() {
+        let mut link = Link::new(pair);
+        create_tree(&link.source());
+        let change = |link: &Link, names: &[usize], change: Change| {
+            names.iter().for_each(|name| apply(&link.source(), *name, &change, false).unwrap());
+        };
+        change(&link, &[0, 1, 2, 3], Change::Mode(0o2750));
+        link.pass(PassKind::Full);
+        link.run_after_receiving("echo >> ../../../runs");
+        change(&link, &[0, 2], Change::Mode(0o750));
+        change(&link, &[0, 1, 2, 3], Change::Acl(1));
+        link.complete();
+        assert_eq!(fs::read(link.directory.join("runs")).unwrap().len(), 1);
+    }
+}
