@@ -9,6 +9,7 @@ use bollard::{
         RenameContainerOptions, StopContainerOptions, TopOptions,
     },
 };
+use bytes::Bytes;
 use fizz_model::{ContainerName, Millis, NodeId};
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, sleep};
@@ -49,12 +50,18 @@ pub(super) async fn inspect(
             engine.with_timeout(QUERY_TIMEOUT, engine.client.inspect_container(id, None)).await
         }
         Flavour::Podman => {
-            let response = engine.get(&format!("/containers/{id}/json")).await?;
+            let response = description(engine, id).await?;
             let response =
                 serde_json::from_slice(&response).and_then(podman::convert_inspect_response);
             response.map_err(|error| CallError::failed(format!("invalid response: {error}")))
         }
     }
+}
+
+/// The engine's description of a container, as JSON.
+async fn description(engine: &Engine, id: &str) -> Result<Bytes, CallError> {
+    let path = format!("/containers/{id}/json");
+    podman::read_containers(|| engine.get(&path)).await
 }
 
 pub(super) async fn list(
@@ -394,7 +401,7 @@ pub(super) async fn inspect_raw(
     engine: &Engine,
     id: &str,
 ) -> Result<serde_json::Value, RuntimeError> {
-    let response = engine.get(&format!("/containers/{id}/json")).await;
+    let response = description(engine, id).await;
     let response =
         response.map_err(|error| engine.error(error, error_context("inspect", "container", id)))?;
     serde_json::from_slice(&response).map_err(|error| RuntimeError::Failed {

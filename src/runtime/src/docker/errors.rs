@@ -71,6 +71,12 @@ impl CallError {
         self.status() == Some(404) || is_removed_during_call(self.message())
     }
 
+    /// Whether the engine could not read about a process, because the process had just ended.
+    pub(super) fn is_process_gone(&self) -> bool {
+        let message = self.message();
+        message.contains(" /proc/") && message.ends_with(": no such process")
+    }
+
     /// Converts the error into the one that the caller sees.
     pub(super) fn into_error(
         self,

@@ -11,7 +11,7 @@ use super::{
     errors::CallError,
     flavour::Flavour,
     http_client,
-    podman::docker_state,
+    podman::{docker_state, read_containers},
 };
 
 /// All containers, also stopped ones. `filter` is a name and a value, such as `("network", "shop_default")`.
@@ -27,7 +27,8 @@ pub(super) async fn list_containers(
             engine.with_timeout(QUERY_TIMEOUT, engine.client.list_containers(Some(options))).await
         }
         Flavour::Podman => {
-            let body = engine.with_timeout(QUERY_TIMEOUT, read_list(engine, filter)).await?;
+            let read = read_containers(|| read_list(engine, filter));
+            let body = engine.with_timeout(QUERY_TIMEOUT, read).await?;
             parse_podman_list(&body)
                 .map_err(|error| CallError::failed(format!("invalid response: {error}")))
         }

@@ -25,6 +25,9 @@ pub(super) const BUILT_LABEL: &str = "fizz.built";
 /// The exit code that Docker reports for a container that ran when the machine lost power.
 const POWER_LOSS_EXIT_CODE: i64 = 255;
 
+/// How often containers are read. A list fails for each container that ends while it is read.
+const READ_ATTEMPTS_MAX: usize = 5;
+
 /// The address in `extra_hosts` that stands for the node itself.
 pub(super) const HOST_GATEWAY: &str = "host-gateway";
 
@@ -88,6 +91,21 @@ pub(super) fn is_name_conflict(error: &CallError) -> bool {
 /// are removed first. Docker removes the container, and the others continue to run.
 pub(super) fn has_dependents(error: &CallError) -> bool {
     error.message().contains("has dependent containers")
+}
+
+/// Reads descriptions of containers, and reads again if a container's process ended during the call.
+///
+/// Podman before 4.4 then fails (containers/podman#16383), although the container still exists.
+pub(super) async fn read_containers<T, F: Future<Output = Result<T, CallError>>>(
+    read: impl Fn() -> F,
+) -> Result<T, CallError> {
+    for _ in 1..READ_ATTEMPTS_MAX {
+        match read().await {
+            Err(error) if error.is_process_gone() => {}
+            result => return result,
+        }
+    }
+    read().await
 }
 
 /// Environment variables without those that have no value: Podman would take their values from its service's
@@ -203,6 +221,25 @@ mod tests {
         };
         let chosen = select_port(&spec, port, port + 2, 1);
         assert_ne!(chosen, PublishedPorts::One(port), "it is in use");
+    }
+
+    /// The result of a read whose first calls fail with a message, and the number of calls.
+    async fn read_after(failures: usize, message: &str) -> (Result<(), CallError>, usize) {
+        let calls = std::cell::Cell::new(0);
+        let read = || async {
+            calls.set(calls.get() + 1);
+            if calls.get() > failures { Ok(()) } else { Err(CallError::failed(message)) }
+        };
+        (read_containers(read).await, calls.get())
+    }
+
+    #[tokio::test]
+    async fn containers_are_read_again_if_a_process_ended_during_the_call() {
+        let ended = "read /proc/616/cgroup: no such process";
+        assert_eq!(read_after(2, ended).await, (Ok(()), 3));
+        assert_eq!(read_after(99, ended).await, (Err(CallError::failed(ended)), READ_ATTEMPTS_MAX));
+        let other = "database is locked";
+        assert_eq!(read_after(1, other).await, (Err(CallError::failed(other)), 1));
     }
 
     #[test]

@@ -149,9 +149,7 @@ pub(super) async fn find(
     container: ContainerId,
 ) -> Result<Option<PauseContainer>, RuntimeError> {
     let name = container_name(container);
-    let found =
-        engine.with_timeout(QUERY_TIMEOUT, engine.client.inspect_container(&name, None)).await;
-    match found {
+    match containers::inspect(engine, &name).await {
         Ok(found) => {
             let pid = found.state.and_then(|state| state.pid).filter(|pid| *pid != 0);
             Ok(pid.zip(found.id).map(|(pid, id)| PauseContainer {
