@@ -18,6 +18,8 @@ pub struct ContainerView<'a> {
     pub time_in_state: Millis,
     /// Whether an operation on it is in progress.
     pub operation_pending: bool,
+    /// Whether that operation removes it.
+    pub is_being_removed: bool,
     /// Whether it waits for its restart backoff.
     pub backing_off: bool,
     /// Whether its process is alive. Its recorded state may be late.

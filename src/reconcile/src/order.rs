@@ -118,10 +118,9 @@ pub(super) fn missing_container(project: &Project<'_>, view: &ServiceView<'_>) -
         let is_created =
             view.containers.iter().filter(|container| container.record.node == project.me).any(
                 |container| {
-                    let may_be_removed = container.operation_pending && !container.alive;
                     container.record.one_off.is_none()
                         && container.record.runtime_id.is_some()
-                        && !may_be_removed
+                        && !container.is_being_removed
                 },
             );
         (!is_created).then(|| format!("{name} to be created").into())

@@ -77,6 +77,7 @@ fn container_view(record: &ContainerRecord) -> ContainerView<'_> {
         record,
         time_in_state: Millis(0),
         operation_pending: false,
+        is_being_removed: false,
         backing_off: false,
         alive: record.state.is_up(),
         is_job: true,
@@ -222,6 +223,22 @@ fn a_dependent_starts_although_the_node_of_its_completed_job_died() {
         wait_steps.into_iter().map(|(_, step)| step).next(),
         Some(Step::Wait(ContainerId(3), reason))
     );
+}
+
+#[test]
+fn a_container_is_not_created_while_the_owner_of_its_namespace_is_being_removed() {
+    let (record, owner) = (service(1), job());
+    let joining = spec("app", json!({"image": "app", "network_mode": "service:job"}));
+    let containers = [container(2, 1, ME, S::Running, None)];
+    let missing = |is_being_removed| {
+        let mut owner = service_view(&record, &owner, assignments(&[(1, ME)]), &containers);
+        owner.containers[0].is_being_removed = is_being_removed;
+        let project =
+            Project { me: ME, services: BTreeMap::from([("job".parse().unwrap(), owner)]) };
+        order::missing_container(&project, &service_view(&record, &joining, vec![], &[]))
+    };
+    assert_eq!(missing(false), None);
+    assert_eq!(missing(true).as_deref(), Some("job to be created"));
 }
 
 /// A scheduled service that runs every ten minutes.

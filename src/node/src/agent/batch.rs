@@ -153,6 +153,7 @@ impl ContainerAgent {
             time_in_state,
             operation_pending: local_container
                 .is_some_and(|container| container.is_busy(now.monotonic)),
+            is_being_removed: local_container.is_some_and(|container| container.is_being_removed()),
             backing_off: local_container
                 .is_some_and(|container| container.is_backing_off(now.monotonic)),
             alive: if is_own {

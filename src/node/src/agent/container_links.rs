@@ -9,7 +9,7 @@ use fizz_reconcile::{self as reconcile, SharedNamespaces};
 
 use super::{
     ContainerAgent,
-    local_container::{LocalContainer, NetworkConnection, Operation},
+    local_container::{LocalContainer, NetworkConnection},
 };
 use crate::store::Store;
 
@@ -95,33 +95,27 @@ impl ContainerAgent {
         links.collect()
     }
 
-    /// This node's containers of a service whose processes are alive.
+    /// This node's replicas of a service whose processes are alive.
     fn running_containers_of<'a>(
         &self,
         store: &'a Store,
         key: &ServiceKey,
     ) -> impl Iterator<Item = &'a Arc<ContainerRecord>> {
-        let containers =
-            store.containers.of_service(key).filter(|container| container.node == store.me);
-        containers.filter(|container| {
-            container.one_off.is_none()
-                && self.containers.get(&container.id).is_some_and(|container| container.alive)
-        })
+        self.created_containers_of(store, key)
+            .filter(|container| self.containers.get(&container.id).is_some_and(|local| local.alive))
     }
 
-    /// This node's containers of a service that exist in the runtime, and are not being removed.
+    /// This node's replicas of a service that exist in the runtime, and are not being removed.
     fn created_containers_of<'a>(
         &self,
         store: &'a Store,
         key: &ServiceKey,
     ) -> impl Iterator<Item = &'a Arc<ContainerRecord>> {
-        let containers =
-            store.containers.of_service(key).filter(|container| container.node == store.me);
-        containers.filter(|container| {
-            let operation = self.containers.get(&container.id).and_then(|local| local.operation);
-            container.one_off.is_none()
+        store.containers.of_service(key).filter(|container| {
+            container.node == store.me
+                && container.one_off.is_none()
                 && container.runtime_id.is_some()
-                && operation != Some(Operation::Remove)
+                && !self.containers.get(&container.id).is_some_and(LocalContainer::is_being_removed)
         })
     }
 }

@@ -120,6 +120,11 @@ impl LocalContainer {
         self.operation.is_some() || self.operation_backoff_until.is_some_and(|until| now < until)
     }
 
+    /// Whether the runtime is removing the container.
+    pub(super) fn is_being_removed(&self) -> bool {
+        self.operation == Some(Operation::Remove)
+    }
+
     /// Whether the container waits for its restart backoff.
     pub(super) fn is_backing_off(&self, now: MonotonicTime) -> bool {
         self.backoff_until.is_some_and(|until| now < until)
