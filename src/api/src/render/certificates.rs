@@ -77,7 +77,7 @@ fn certificate(
             "Fizz does not renew certificates that were added from files: add a new one with `fizz cert add`",
         ),
     };
-    let advice = failure.map(|failure| failure.problem.advice());
+    let advice = failure.map(|failure| failure.advice());
     let next_order =
         failure.map(|failure| failure.retry_at).or(issued.map(|issued| issued.renew_at));
     wire::Certificate {

@@ -16,12 +16,15 @@ use hyper::{
     header::{HOST, RETRY_AFTER},
     http::uri::Scheme,
 };
+use hyper_util::client::proxy::matcher::Matcher;
 use instant_acme::{BodyWrapper, BytesResponse};
-use tokio::{net::TcpStream, time::timeout};
+use tokio::time::timeout;
 use tokio_rustls::{
     TlsConnector,
     rustls::pki_types::{CertificateDer, ServerName, pem::PemObject},
 };
+
+use super::connect::connect;
 
 /// How long one request may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -71,7 +74,7 @@ impl HttpClient {
         let authority = uri.authority().filter(|_| uri.scheme() == Some(&Scheme::HTTPS));
         let authority = authority.ok_or("the ACME URL must start with `https://`")?;
         let host = authority.host().trim_matches(['[', ']']).to_owned();
-        let stream = TcpStream::connect((host.as_str(), uri.port_u16().unwrap_or(443))).await?;
+        let stream = connect(&uri, &Matcher::from_env()).await?;
         let stream = self.tls.connect(ServerName::try_from(host)?, stream).await?;
         request.headers_mut().insert(HOST, authority.as_str().parse()?);
         *request.uri_mut() = uri.path_and_query().map_or("/", |path| path.as_str()).parse()?;

@@ -30,7 +30,7 @@ pub(super) fn from_problem(problem: &Problem) -> OrderError {
     let detail = problem.detail.as_deref().unwrap_or(kind);
     let problem = match kind {
         // Pebble, the ACME test server of Let's Encrypt, uses other types for these two.
-        _ if detail.starts_with("Could not resolve") => OrderProblem::NoAddress,
+        _ if detail.to_lowercase().contains("could not resolve") => OrderProblem::NoAddress,
         _ if detail.starts_with("Failed to connect") => OrderProblem::PortClosed,
         "dns" => OrderProblem::NoAddress,
         "connection" => OrderProblem::PortClosed,

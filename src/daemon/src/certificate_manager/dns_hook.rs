@@ -3,20 +3,23 @@
 //! The job runs as with `fizz run JOB present NAME VALUE`, and afterwards with `cleanup`. These are the arguments of
 //! the `exec` provider of the ACME client lego, so that its scripts work unchanged.
 
-use std::{sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
+use fizz_certificates::acme::ChallengeDns;
 use fizz_cluster::state::ContainerRecord;
 use fizz_model::{ContainerId, HostName, NodeId, ServiceKey};
+use fizz_network::dns::read_resolvers;
 use fizz_node::{NodeView, Refusal, Request, Response, RunRequest};
 use fizz_runtime::LogsRequest;
 use futures_util::StreamExt;
 use serde_json::{Value, json};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use super::context::CertificateContext;
+use crate::mesh::RESOLV_CONF;
 
-/// How long one run may take, including the wait until the record is on all name servers.
+/// How long one run may take. The wait until the record is on all name servers ends at the same time.
 const RUN_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// How many of the last lines of a failed run are quoted, and how long the runtime may take for them.
@@ -39,17 +42,29 @@ pub(super) struct DnsRecord {
     /// The record's name, with a final dot.
     name: String,
     value: String,
+    dns: ChallengeDns,
 }
 
 impl DnsRecord {
-    pub(super) fn new(job: &ServiceKey, host: &HostName, value: String) -> Self {
+    /// The record for a host. As with lego, it belongs at the target if `_acme-challenge.HOST` is an alias.
+    pub(super) async fn new(job: &ServiceKey, host: &HostName, value: String) -> Self {
+        let dns = ChallengeDns::new(read_resolvers(Path::new(RESOLV_CONF)).unwrap_or_default());
         let name = format!("_acme-challenge.{}.", host.wildcard_domain().unwrap_or(host.as_str()));
-        Self { job: job.clone(), name, value }
+        Self { job: job.clone(), name: dns.follow_aliases(&name).await, value, dns }
     }
 
-    /// Publishes the record.
+    /// Publishes the record, and waits until its name servers have it.
     pub(super) async fn present(&self, context: &CertificateContext) -> Result<(), HookError> {
-        self.run(context, "present").await
+        let started = Instant::now();
+        self.run(context, "present").await?;
+        let limit = RUN_TIMEOUT.saturating_sub(started.elapsed());
+        if !self.dns.wait_for_record(&self.name, &self.value, limit).await {
+            warn!(
+                record = self.name,
+                "not all name servers have a challenge's DNS record; asking the CA anyway"
+            );
+        }
+        Ok(())
     }
 
     /// Removes the record.

@@ -27,6 +27,10 @@ const ORDER_TIMEOUT: Duration = Duration::from_millis(ORDER_TIME_MAX.0 - 30_000)
 /// locked (`fizz secret lock`).
 const REFUSAL_PAUSE: Duration = Duration::from_secs(10);
 
+/// The numbers of failures after which the next order follows within an hour of the first. These orders use one challenge
+/// only, as Let's Encrypt allows five failed challenges for a name in an hour.
+const QUICK_RETRIES: [u32; 2] = [1, 2];
+
 /// Why an order ended without a certificate.
 enum Abort {
     Failed(OrderError),
@@ -132,10 +136,16 @@ impl OrderJob {
 
     /// Orders with HTTP-01. If port 80 does not lead to a proxy, orders again with TLS-ALPN-01.
     async fn prove_by_proxy(&self, account: &Account) -> Result<Bundle, OrderError> {
+        let view = self.context.view();
+        let failure =
+            view.state.certificates().get(&self.key).and_then(|record| record.failure.as_ref());
+        let may_fall_back = failure.is_none_or(|failure| !QUICK_RETRIES.contains(&failure.count));
+        drop(view);
         let by_http = match self.begin(account, ChallengeKind::Http).await?.finish().await {
             Err(error)
-                if [OrderProblem::PortClosed, OrderProblem::WrongServer]
-                    .contains(&error.problem) =>
+                if may_fall_back
+                    && [OrderProblem::PortClosed, OrderProblem::WrongServer]
+                        .contains(&error.problem) =>
             {
                 error
             }
@@ -148,9 +158,15 @@ impl OrderJob {
             self.context.request(request).await.map_err(OrderError::other)?;
             self.confirm().await;
         }
-        // An answer of another server tells more than a closed port.
+        // TLS-ALPN-01 always fails behind a load balancer that terminates TLS, so its error is only a detail.
         order.finish().await.map_err(|by_tls| {
-            if by_tls.problem == OrderProblem::PortClosed { by_http } else { by_tls }
+            if by_tls.problem == OrderProblem::RateLimited {
+                return by_tls;
+            }
+            OrderError {
+                detail: format!("{by_http}; TLS-ALPN-01 also failed: {by_tls}"),
+                ..by_http
+            }
         })
     }
 
@@ -161,8 +177,8 @@ impl OrderJob {
     ) -> Result<Bundle, Abort> {
         let mut order = self.begin(account, ChallengeKind::Dns).await?;
         if let Some(challenge) = order.challenge().await? {
-            let record =
-                self.dns_record.insert(DnsRecord::new(hook, &self.key.name, challenge.dns_value));
+            let record = DnsRecord::new(hook, &self.key.name, challenge.dns_value).await;
+            let record = self.dns_record.insert(record);
             match record.present(&self.context).await {
                 Ok(()) => {}
                 Err(HookError::Elsewhere(node)) => {

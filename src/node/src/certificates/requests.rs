@@ -35,7 +35,7 @@ const BACKOFF_FIRST: Millis = Millis::from_secs(5 * 60);
 const BACKOFF_MAX: Millis = Millis::from_secs(6 * 3600);
 
 /// The most characters of a failure's text that are stored.
-const DETAIL_CHARS_MAX: usize = 600;
+const DETAIL_CHARS_MAX: usize = 1_500;
 
 /// Carries out a request about certificates.
 pub(crate) fn change_certificate(

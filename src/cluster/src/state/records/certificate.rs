@@ -75,6 +75,19 @@ pub struct OrderFailure {
     pub retry_at: WallTime,
 }
 
+impl OrderFailure {
+    /// What is wrong, and what to do, as text for users.
+    #[must_use]
+    pub fn advice(&self) -> &'static str {
+        // Let's Encrypt pauses a name after many failures, and reports that as a rate limit with a link.
+        if self.problem == OrderProblem::RateLimited && self.detail.contains("/unpause") {
+            return "the CA has paused orders for this name after too many failures, and waiting does not help: fix the \
+                    cause, open the link in the details, and run `fizz cert renew`";
+        }
+        self.problem.advice()
+    }
+}
+
 /// Why an order failed, by what the user must do about it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OrderProblem {
@@ -118,8 +131,8 @@ impl OrderProblem {
                  own certificate or CA with `fizz cert add`"
             }
             Self::DnsRecord => {
-                "the TXT record was not published: the `certificate.dns` job must exit with status 0 once the record is \
-                 on all name servers"
+                "the TXT record was not published: check that the `certificate.dns` job creates the record, and exits with \
+                 status 0"
             }
             Self::AuthorityUnreachable => {
                 "the CA is unreachable: allow the nodes to connect to the directory URL that `fizz cert account` shows"

@@ -1,0 +1,73 @@
+//! TCP connections to an ACME authority: directly, or through the proxy in `HTTPS_PROXY`.
+
+use std::{error::Error, time::Duration};
+
+use hyper::Uri;
+use hyper_util::client::{
+    legacy::connect::{HttpConnector, proxy::Tunnel},
+    proxy::matcher::Matcher,
+};
+use tokio::net::TcpStream;
+use tower::ServiceExt;
+
+/// How long all addresses of one family may take together.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Connects to the host of a URL. If a host has IPv6 and IPv4 addresses, both families are tried in parallel (RFC 8305).
+pub(super) async fn connect(
+    uri: &Uri,
+    proxies: &Matcher,
+) -> Result<TcpStream, Box<dyn Error + Send + Sync>> {
+    let mut connector = HttpConnector::new();
+    connector.enforce_http(false);
+    connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    let Some(proxy) = proxies.intercept(uri) else {
+        return Ok(connector.oneshot(uri.clone()).await?.into_inner());
+    };
+    if proxy.uri().scheme_str() != Some("http") {
+        return Err("the daemon's `HTTPS_PROXY` is not an `http://` URL".into());
+    }
+    let mut tunnel = Tunnel::new(proxy.uri().clone(), connector);
+    if let Some(credentials) = proxy.basic_auth() {
+        tunnel = tunnel.with_auth(credentials.clone());
+    }
+    let stream = tunnel.oneshot(uri.clone()).await;
+    Ok(stream.map_err(|error| format!("through the proxy {}: {error}", proxy.uri()))?.into_inner())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{
+        io::{AsyncReadExt, AsyncWriteExt},
+        net::TcpListener,
+    };
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_proxy_gets_the_connection_unless_the_host_is_exempt() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let proxies = Matcher::builder()
+            .https(format!("http://ann:secret@{address}"))
+            .no("127.0.0.1")
+            .build();
+        let proxy = async {
+            let (mut stream, mut head) = (listener.accept().await.unwrap().0, vec![]);
+            while !head.ends_with(b"\r\n\r\n") {
+                head.push(stream.read_u8().await.unwrap());
+            }
+            stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+            String::from_utf8(head).unwrap()
+        };
+        let uri = Uri::from_static("https://ca.invalid/directory");
+        let (stream, head) = tokio::join!(connect(&uri, &proxies), proxy);
+        assert_eq!(stream.unwrap().peer_addr().unwrap(), address);
+        assert!(
+            head.starts_with("CONNECT ca.invalid:443 ") && head.contains("Basic YW5uOnNlY3JldA=="),
+            "{head}"
+        );
+        // Nothing answers now, so a request for a tunnel would not return.
+        connect(&format!("https://{address}/").parse().unwrap(), &proxies).await.unwrap();
+    }
+}
