@@ -164,6 +164,12 @@ http:
   # trusted; those from other clients are replaced. Default: none.
   # --http-trusted-proxies, FIZZ_HTTP_TRUSTED_PROXIES
   #trusted_proxies: 10.0.0.0/8, 192.0.2.7
+  # Whether connections from the trusted proxies begin with a header of the PROXY protocol, version 1 or 2. Connections
+  # from these addresses that have no such header are closed. --http-proxy-protocol, FIZZ_HTTP_PROXY_PROTOCOL
+  proxy_protocol: false
+  # The path at which the proxy answers a load balancer's health checks with status 200, for all hosts. Default: none.
+  # --http-health-path, FIZZ_HTTP_HEALTH_PATH
+  #health_path: /fizz-health
 
 # Prometheus metrics. They are also available through the API.
 metrics:

@@ -57,6 +57,8 @@ DEEP=(
     cluster::replicas::a_node_is_drained
     # topology::ingress tests a canary's share of the traffic, and other tests of meshed::published_ports:: connect.
     cluster::meshed::published_ports::a_canary
+    # The node's tests have the order of such updates, and those of the proxy hold requests.
+    cluster::meshed::single_replica::
     # The tests of the proxy replace it under load, and cluster::meshed::upgrade:: upgrades a cluster.
     cluster::meshed::http::an_upgrade
     # cluster::images::an_image_that_is_built also distributes an image, and the registry's own tests interrupt transfers.
@@ -67,6 +69,8 @@ DEEP=(
     cluster::access::logs_and_stats cluster::locked_secrets::a_restarted_node
     # The other test of each file takes the same steps; the node's tests have a clone that other members ignore.
     cluster::from_compose::a_single_node cluster::machines::a_clone_that_boots
+    # It needs Traefik, which the distributions do not have. The tests of proxy_labels:: have its rules.
+    traefik::labels_are_never
     # daemon::disk::a_full_disk runs the same code.
     daemon::disk::a_disk_that_became_read_only
     # runtime:: tests what Fizz needs of an engine, and runs on each of them.
@@ -100,6 +104,7 @@ main() {
     if [[ -n $all ]]; then at_full_depth; else skipped=("${not_deep[@]}"); fi
 
     old_rsync
+    [[ -z $all ]] || find_traefik
 
     check "format" as_user cargo fmt --check
     step "build and lints" build || {
@@ -126,6 +131,18 @@ old_rsync() {
         export FIZZ_E2E_OLD_RSYNC=$work/rsync/usr/bin/rsync
     else
         echo "rsync $OLD_RSYNC, which apt-get can't download here; set FIZZ_E2E_OLD_RSYNC to its path" | tee -a "$work/untested" | sed 's/^/not tested: /'
+    fi
+}
+
+# Finds a Traefik to compare routes with. If micromamba is installed, it gets the one from conda-forge.
+find_traefik() {
+    export FIZZ_TEST_TRAEFIK=${FIZZ_TEST_TRAEFIK:-$(command -v traefik || true)}
+    [[ -z $FIZZ_TEST_TRAEFIK ]] || return 0
+    if micromamba create -y -q -r "$work/mamba" -p "$work/traefik" -c conda-forge 'traefik>=3,<4' >"$work/micromamba" 2>&1; then
+        FIZZ_TEST_TRAEFIK=$work/traefik/bin/traefik
+    else
+        skipped+=(--skip traefik::labels_are_never)
+        echo "labels compared with Traefik 3; set FIZZ_TEST_TRAEFIK to the path of its binary" | tee -a "$work/untested" | sed 's/^/not tested: /'
     fi
 }
 

@@ -6,6 +6,7 @@
 //! | `/upgrade` | Status 101, and then all bytes that arrive |
 //! | `/hang` | None |
 //! | `/close` | None; the connection is closed |
+//! | `/auth` | With the cookie `session=ann`, status 200 and the user in headers. Otherwise like the others, as a redirect |
 //! | others | The request line, the headers, an empty line and the body |
 
 use std::{
@@ -66,9 +67,10 @@ async fn serve(stream: tokio::net::TcpStream, counts: Arc<Counts>) {
     counts.open.fetch_add(1, SeqCst);
     let mut start = [0; 3];
     let _ = (stream.set_nodelay(true), stream.peek(&mut start).await);
+    let port = stream.local_addr().unwrap().port();
     let service = service_fn(|request| {
         counts.requests.fetch_add(1, SeqCst);
-        respond(request)
+        respond(request, port)
     });
     let io = TokioIo::new(stream);
     let _ = if start == *b"PRI" {
@@ -79,9 +81,10 @@ async fn serve(stream: tokio::net::TcpStream, counts: Arc<Counts>) {
     counts.open.fetch_sub(1, SeqCst);
 }
 
-async fn respond(request: Request<Incoming>) -> io::Result<Response<Body>> {
-    let response =
-        Response::builder().header("server", "backend").header("keep-alive", "timeout=5");
+async fn respond(request: Request<Incoming>, port: u16) -> io::Result<Response<Body>> {
+    let response = Response::builder().header("server", "backend").header("x-backend", port);
+    let response = response.header("keep-alive", "timeout=5");
+    let has_session = request.headers().get("cookie").is_some_and(|cookie| cookie == "session=ann");
     let response = match request.uri().path() {
         "/echo" => response.body(Body(request.into_body().boxed())),
         "/upgrade" => {
@@ -95,7 +98,15 @@ async fn respond(request: Request<Incoming>) -> io::Result<Response<Body>> {
         }
         "/hang" => std::future::pending().await,
         "/close" => return Err(io::ErrorKind::ConnectionAborted.into()),
-        _ => {
+        "/auth" if has_session => {
+            response.header("remote-user", "ann").header("x-forwarded-user", "ann").body(full(""))
+        }
+        path => {
+            let response = if path == "/auth" {
+                response.status(302).header("location", "/login")
+            } else {
+                response
+            };
             let (head, body) = request.into_parts();
             let mut text = format!("{} {} {:?}\n", head.method, head.uri, head.version);
             for (name, value) in &head.headers {

@@ -2,7 +2,10 @@
 
 use std::sync::atomic::Ordering::SeqCst;
 
-use fizz::{model::spec::BackendProtocol, proxy::Route};
+use fizz::{
+    model::spec::BackendProtocol,
+    proxy::{Route, WithoutBackend},
+};
 use http_body_util::BodyExt;
 use hyper::{Request, body::Frame};
 use tokio::{
@@ -125,4 +128,68 @@ async fn each_connection_with_the_proxy_protocol_names_its_client() {
     backend.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
     assert!(read_head(&mut client).await.starts_with("HTTP/1.1 204"));
     assert_eq!(in_time(backend.read(&mut header)).await.unwrap(), 0);
+}
+
+#[tokio::test]
+async fn a_request_is_held_until_a_replica_accepts_it_or_the_service_is_stopped() {
+    for is_stopped in [false, true] {
+        let mut proxy = Proxy::start([Route {
+            without_backend: WithoutBackend::Hold,
+            ..route(&[unused_address()])
+        }])
+        .await;
+        let mut client = Client::http1(proxy.http).await;
+        let update = async {
+            let has_failed =
+                async || proxy.supervisor.client().stats().await.unwrap().routes[0].retries == 1;
+            wait_until(has_failed).await;
+            proxy.routes.routes[0].backends.clear();
+            proxy.apply().await;
+            match is_stopped {
+                true => proxy.routes.routes[0].without_backend = WithoutBackend::Fail,
+                false => {
+                    proxy.routes.routes[0].backends =
+                        route(&[Backend::start().await.address]).backends
+                }
+            }
+            proxy.apply().await;
+        };
+        let (response, _) = tokio::join!(
+            client.send(Request::builder().method("POST"), "/echo", full("order")),
+            update
+        );
+        let body = in_time(response.unwrap().collect()).await.unwrap().to_bytes();
+        let expected = if is_stopped {
+            "503 Service Unavailable: the service has no ready replica\n"
+        } else {
+            "order"
+        };
+        assert_eq!(body, expected);
+    }
+}
+
+#[tokio::test]
+async fn the_response_of_a_backend_that_refuses_an_upload_and_closes_reaches_the_client() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let proxy = Proxy::start([route(&[listener.local_addr().unwrap()])]).await;
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            read_head(&mut stream).await;
+            stream
+                .write_all(
+                    b"HTTP/1.1 413 Too Large\r\nconnection: close\r\ncontent-length: 0\r\n\r\n",
+                )
+                .await
+                .unwrap();
+        }
+    });
+    let body = vec![0; 8 << 20];
+    for _ in 0..60 {
+        let (mut reader, mut writer) = TcpStream::connect(proxy.http).await.unwrap().into_split();
+        let head =
+            format!("PUT / HTTP/1.1\r\nhost: site.test\r\ncontent-length: {}\r\n\r\n", body.len());
+        writer.write_all(head.as_bytes()).await.unwrap();
+        let (_, response) = tokio::join!(writer.write_all(&body), read_head(&mut reader));
+        assert!(response.starts_with("HTTP/1.1 413"), "{response}");
+    }
 }

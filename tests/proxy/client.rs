@@ -175,3 +175,11 @@ pub(crate) async fn handshake(
 ) -> io::Result<TlsStream<TcpStream>> {
     in_time(connector.connect(name.try_into().unwrap(), TcpStream::connect(address).await?)).await
 }
+
+/// Asserts that a text has these lines.
+#[track_caller]
+pub(crate) fn assert_lines(text: &str, expected: &[&str]) {
+    for line in expected {
+        assert!(text.lines().any(|other| other == *line), "no `{line}` in\n{text}");
+    }
+}

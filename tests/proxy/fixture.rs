@@ -81,7 +81,7 @@ impl Proxy {
         let (http, https) = (unused_address(), unused_address());
         let name = format!("fizz-proxy-{}-{}", std::process::id(), http.port());
         let directory = std::env::temp_dir().join(name);
-        let routes = Routes { routes: routes.into(), https_port: 443, trusted_proxies: vec![] };
+        let routes = Routes { routes: routes.into(), https_port: 443, ..Routes::default() };
         let supervisor = Supervisor::new(PROGRAM, &directory);
         Self { supervisor, directory, http, https, routes, certificates: None }
     }

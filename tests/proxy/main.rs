@@ -8,6 +8,8 @@ mod corpus;
 mod fixture;
 
 mod backends;
+mod filters;
 mod lifecycle;
 mod requests;
 mod tls;
+mod traefik;

@@ -14,16 +14,10 @@ use tokio::{
 
 use crate::{
     backend::Backend,
-    client::{Client, exchange, full, get, next_frame, read_head, streamed},
+    client::{Client, assert_lines, exchange, full, get, next_frame, read_head, streamed},
     corpus,
     fixture::{Proxy, in_time, route, wait_until},
 };
-
-fn assert_lines(text: &str, expected: &[&str]) {
-    for line in expected {
-        assert!(text.lines().any(|other| other == *line), "no `{line}` in\n{text}");
-    }
-}
 
 #[tokio::test]
 async fn forwarding_headers_are_believed_only_from_trusted_proxies() {
@@ -56,6 +50,7 @@ async fn forwarding_headers_are_believed_only_from_trusted_proxies() {
             "x-forwarded-for: 192.0.2.1, 127.0.0.1",
             "x-forwarded-proto: https",
             "x-real-ip: 192.0.2.1",
+            "forwarded: for=192.0.2.1;host=\"Site.test:81\";proto=https",
         ],
     );
 }
@@ -258,4 +253,25 @@ async fn requests_are_counted_and_logged_also_if_the_client_resets() {
     assert_eq!((stats.unrouted, stats.routes[0].responses), (1, [0, 1, 0, 1, 1]));
     assert_eq!(stats.routes[0].duration_buckets.iter().sum::<u64>(), 3);
     assert_eq!(client.log(2, false).await.unwrap().count().await, 2);
+}
+
+#[tokio::test]
+async fn a_load_balancer_names_its_client_by_the_proxy_protocol_and_has_a_health_endpoint() {
+    let mut proxy = Proxy::new([route(&[Backend::start().await.address])]);
+    proxy.routes.trusted_proxies = vec!["192.0.2.9".to_owned()];
+    (proxy.routes.proxy_protocol, proxy.routes.health_path) = (true, Some("/up".to_owned()));
+    proxy.apply().await;
+    let header = "PROXY TCP4 192.0.2.1 192.0.2.2 4711 80\r\n";
+    let request = "GET / HTTP/1.0\r\nhost: site.test\r\nx-forwarded-for: 192.0.2.7\r\n\r\n";
+    let untrusted = exchange(proxy.http, format!("{header}{request}")).await;
+    assert!(untrusted.starts_with("HTTP/1.1 400"), "{untrusted}");
+
+    proxy.routes.trusted_proxies = vec!["127.0.0.0/8".to_owned()];
+    proxy.apply().await;
+    assert_lines(
+        &exchange(proxy.http, format!("{header}{request}")).await,
+        &["x-forwarded-for: 192.0.2.1"],
+    );
+    assert_lines(&exchange(proxy.http, "PROXY UNKNOWN\r\nGET /up HTTP/1.0\r\n\r\n").await, &["ok"]);
+    assert_eq!(exchange(proxy.http, "GET / HTTP/1").await, "", "the header is required");
 }

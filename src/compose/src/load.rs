@@ -4,7 +4,7 @@
 //! Loading is a pure function of the request and the files. The request has the environment variables and the working
 //! directory.
 
-use std::path::PathBuf;
+use std::{collections::BTreeSet, path::PathBuf};
 
 use super::{
     check::check_partly_loaded,
@@ -210,10 +210,36 @@ fn select_services(loaded: &mut LoadedProject, request: &LoadRequest, reader: &m
         && !reader.problems.has_errors()
     {
         active.extend(selected.iter().cloned());
+        read_files_of_inactive_proxies(reader, model, &loaded.environment, &active);
         proxy_labels::derive_routes(model, &active, &selected, &mut reader.problems);
     }
     if !options.all_services {
         selection.apply(model, &selected);
+    }
+}
+
+/// Reads the `env_file`s and `label_file`s of proxies that a profile turns off, as they can restrict access to other
+/// services. Docker Compose would not read them, so a file that cannot be read is no error. The service then keeps its
+/// keys for the files.
+fn read_files_of_inactive_proxies(
+    reader: &mut Reader<'_>,
+    model: &mut Node,
+    environment: &Environment,
+    active: &BTreeSet<String>,
+) {
+    let proxies = tree_query::section(model, "services")
+        .filter(|(name, service)| !active.contains(*name) && proxy_labels::is_proxy(service));
+    let proxies: BTreeSet<String> = proxies.map(|(name, _)| name.to_owned()).collect();
+    if proxies.is_empty() {
+        return;
+    }
+    let (mut with_files, empty) = (model.clone(), reader.problems.empty_for_same_files());
+    let problems = std::mem::replace(&mut reader.problems, empty);
+    variables::read_service_files(reader, &mut with_files, environment, |name| {
+        proxies.contains(name)
+    });
+    if !std::mem::replace(&mut reader.problems, problems).has_errors() {
+        *model = with_files;
     }
 }
 

@@ -103,8 +103,8 @@ fn profiles_of(service: &Node) -> impl Iterator<Item = &str> {
         .filter_map(Node::as_text)
 }
 
-/// The requested services and their direct and indirect dependencies, among them the DNS hooks of their HTTP routes:
-/// the jobs that publish DNS records for ACME challenges.
+/// The requested services and their direct and indirect dependencies, among them the services that their HTTP routes
+/// need.
 fn with_dependencies(
     root: &Node,
     requested: &[String],
@@ -128,8 +128,9 @@ fn with_dependencies(
         if !selected.insert(name.to_owned()) {
             continue;
         }
-        let hooks = services.get(name).into_iter().flat_map(|service| http::dns_hooks(service));
-        pending.extend(hooks.filter(|hook| active.contains(*hook)));
+        let needed =
+            services.get(name).into_iter().flat_map(|service| http::needed_services(service));
+        pending.extend(needed.filter(|service| active.contains(*service)));
         let dependencies =
             services.get(name).and_then(|service| service.get("depends_on")?.as_map());
         for (dependency, entry) in dependencies.into_iter().flatten() {

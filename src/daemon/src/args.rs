@@ -126,6 +126,14 @@ pub struct DaemonArgs {
     #[arg(long, value_name = "RANGES", env = "FIZZ_HTTP_TRUSTED_PROXIES")]
     pub http_trusted_proxies: Option<String>,
 
+    /// Whether trusted proxies use the PROXY protocol
+    #[arg(long, value_name = "BOOL", env = "FIZZ_HTTP_PROXY_PROTOCOL")]
+    pub http_proxy_protocol: Option<bool>,
+
+    /// Path at which the proxy answers a load balancer's health checks
+    #[arg(long, value_name = "PATH", env = "FIZZ_HTTP_HEALTH_PATH")]
+    pub http_health_path: Option<String>,
+
     /// Address and port on which to serve Prometheus metrics
     #[arg(long, value_name = "IP:PORT", env = "FIZZ_METRICS_LISTEN", value_parser = parse_socket_address)]
     pub metrics_listen: Option<SocketAddr>,

@@ -16,6 +16,8 @@ pub struct HttpFacts {
     pub error: Option<String>,
     /// Why the proxy does not listen, for each such address.
     pub unbound: Vec<String>,
+    /// The services with routes that run only on other nodes, in networks that this node cannot reach.
+    pub unreachable_services: Vec<String>,
     /// The certificates with a problem that the user must fix.
     pub certificates: Vec<CertificateProblem>,
 }
@@ -52,7 +54,17 @@ pub(super) fn check(facts: &FactResult<HttpFacts>) -> Check {
             .fix("remove the other proxy, or choose other ports with `http.listen` and `http.listen_tls`")
             .fix("to keep the other proxy, set `http.enabled: false`")
     });
-    let findings = failed.chain(unbound).chain(facts.certificates.iter().map(certificate_finding));
+    let unreachable = facts.unreachable_services.iter().map(|service| {
+        let project = service.split('/').next().unwrap_or_default();
+        Finding::warning(format!("this node responds with 503 to requests for {service}"))
+            .why("the service runs only on other nodes and outside the mesh, as it does if it was deployed before the cluster existed")
+            .fix(format!("run `fizz network migrate {project}`, or deploy the project again"))
+            .fix("if it uses `network_mode`, send its requests only to the nodes that run it")
+    });
+    let findings = failed
+        .chain(unbound)
+        .chain(unreachable)
+        .chain(facts.certificates.iter().map(certificate_finding));
     let noun = if facts.routes == 1 { "route" } else { "routes" };
     let summary = format!("the proxy is listening and serves {} {noun}", facts.routes);
     Check::new(NAME, summary, findings.collect())

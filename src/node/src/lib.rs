@@ -48,7 +48,7 @@ pub use data::{
     loss::{describe_data, describe_loss, explain_loss, ways_out_of_loss},
 };
 pub use deployments::{
-    http_routes::{HTTP_ROUTES, route_conflicts},
+    http_routes::{HTTP_ROUTES, ROUTE_FILTERS, route_conflicts},
     rollout::rollback_target,
 };
 pub use effect::{Activity, ApiEvent, Effect, EventSubject, Fetch, Launch, SetSecretsKey};

@@ -2,8 +2,12 @@
 
 use std::{collections::BTreeMap, fmt, net::SocketAddr};
 
-use fizz_model::spec::{BackendProtocol, HeaderEdits, PathMatch, RouteTls};
+use fizz_model::spec::{
+    BackendProtocol, HeaderEdits, HttpRoute, PathMatch, RouteFilters, RouteTls, ThirdPartyProxy,
+};
 use serde::{Deserialize, Serialize};
+
+use crate::limits::STALL_TIMEOUT;
 
 /// The scheme of a listening socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -43,9 +47,13 @@ pub struct Routes {
     pub https_port: u16,
     /// The address ranges of proxies in front of this one, as `10.0.0.0/8`. Their `X-Forwarded-*` headers are believed.
     pub trusted_proxies: Vec<String>,
+    /// Whether connections from those proxies begin with a header of the PROXY protocol.
+    pub proxy_protocol: bool,
+    /// The path at which the proxy itself answers the health checks of a load balancer, for all hosts.
+    pub health_path: Option<String>,
 }
 
-/// A route with its backends. [`HttpRoute`](fizz_model::spec::HttpRoute) explains the fields that both types have.
+/// A route with its backends. [`HttpRoute`] explains the fields that both types have.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Route {
     /// The route's name in metrics and logs: its host and path.
@@ -72,12 +80,62 @@ pub struct Route {
     pub request_headers: HeaderEdits,
     /// Changes to the headers of responses.
     pub response_headers: HeaderEdits,
-    /// The address ranges of the clients that are allowed. If empty, all are.
+    /// Access restrictions, redirects and other changes to requests and responses.
+    pub filters: RouteFilters,
+    /// The address ranges of the clients that the service allows on all its routes. If empty, all are allowed.
     pub allow: Vec<String>,
     /// Whether the backend is selected by the client's address.
     pub affinity: bool,
     /// The replicas that get new requests.
     pub backends: Vec<Backend>,
+    /// The replicas of the service for forward authentication.
+    pub auth_backends: Vec<Backend>,
+    /// What becomes of requests while no backend accepts them.
+    pub without_backend: WithoutBackend,
+    /// The same for the service for forward authentication.
+    pub without_auth_backend: WithoutBackend,
+}
+
+impl Route {
+    /// The route of a service, which is given as `PROJECT/SERVICE`. It has no backends yet.
+    #[must_use]
+    pub fn new(service: String, route: &HttpRoute) -> Self {
+        let default_timeout_ms = match route.source {
+            // These proxies wait for a response without a limit.
+            Some(ThirdPartyProxy::Traefik | ThirdPartyProxy::Caddy) => {
+                Some(STALL_TIMEOUT.as_secs() * 1_000)
+            }
+            Some(ThirdPartyProxy::NginxProxy) | None => None,
+        };
+        Self {
+            name: route.name(),
+            service,
+            host: route.host.as_ref().map(ToString::to_string),
+            path: route.path.clone(),
+            tls: route.tls,
+            protocol: route.protocol,
+            strip: route.strip.clone(),
+            timeout_ms: route.timeout.map(|timeout| timeout.0).or(default_timeout_ms),
+            proxy_protocol: route.proxy_protocol,
+            basic_auth: route.basic_auth.clone(),
+            request_headers: route.request_headers.clone(),
+            response_headers: route.response_headers.clone(),
+            filters: route.filters.clone(),
+            ..Self::default()
+        }
+    }
+}
+
+/// What becomes of a request that no backend accepts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WithoutBackend {
+    /// It fails.
+    #[default]
+    Fail,
+    /// It waits for a while, because the service should be running.
+    Hold,
+    /// It fails, and the client is told that the service runs on nodes whose containers this node cannot reach.
+    ReportUnreachable,
 }
 
 /// A replica's port.

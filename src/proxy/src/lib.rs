@@ -24,7 +24,9 @@ mod server;
 mod process;
 
 pub use client::Client;
-pub use config::{Backend, Certificate, Certificates, Listen, Route, Routes, Scheme};
+pub use config::{
+    Backend, Certificate, Certificates, Listen, Route, Routes, Scheme, WithoutBackend,
+};
 pub use process::{control_socket, serve};
 pub use report::{DURATION_BOUNDS_MS, LogEntry, RouteStats, Stats};
 pub use server::check_certificate;

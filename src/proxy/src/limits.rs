@@ -52,6 +52,13 @@ pub(super) const PENDING_RESETS_MAX: usize = STREAMS_MAX as usize;
 /// The streams of a connection that the proxy resets for errors of the client (CVE-2025-8671).
 pub(super) const STREAM_ERRORS_MAX: usize = 1_024;
 
+// Filters.
+
+/// The clients whose requests a route's rate limit counts separately.
+pub(super) const RATE_LIMITED_CLIENTS_MAX: usize = 10_000;
+/// The size below which a response is not worth compressing.
+pub(super) const COMPRESSED_BYTES_MIN: u64 = 1_024;
+
 // Passwords.
 
 /// The passwords that are hashed at a time, and those that are hashed or wait for it.
@@ -79,6 +86,11 @@ pub(super) const H2C_SILENCE_TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) const BULK_SILENCE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The body of a small request. It fits in a socket's receive buffer, even if the backend does not read.
 pub(super) const SMALL_BODY_BYTES_MAX: u64 = 32 * 1024;
+/// How long after the beginning of an outage a route's requests are held, and how many of them.
+pub(super) const HOLD_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const HELD_REQUESTS_MAX: usize = 1_000;
+/// The pause between two attempts of a held request.
+pub(super) const HOLD_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a backend that failed is avoided.
 pub(super) const EJECTION_TIME: Duration = Duration::from_secs(5);
 /// The idle connections of one worker to one backend, and how long they are kept.

@@ -168,6 +168,9 @@ pub struct Plan {
     /// What happens to data.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub data: Vec<super::DataChange>,
+    /// The HTTP routes that become reachable, or whose access restrictions change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routes: Vec<super::HttpRoute>,
 }
 
 /// Why a part of a model can't be deployed.

@@ -78,6 +78,15 @@ pub struct HttpRoute {
     pub from: Option<String>,
     /// The service that receives its requests instead, because it has a route for the same requests.
     pub shadowed_by: Option<String>,
+    /// Why it denies all its requests, if it does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub denied: Option<String>,
+    /// Whether clients need a password, or a session with a service for forward authentication.
+    #[serde(default)]
+    pub login: bool,
+    /// The address ranges that clients must be in. If empty, all addresses are allowed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub allow: Vec<String>,
 }
 
 /// The HTTP proxy of a node.
@@ -101,6 +110,9 @@ pub struct HttpProxy {
     pub unrouted: u64,
     /// The requests of each route, since its process started.
     pub routes: Vec<HttpTraffic>,
+    /// The services with routes that run only on other nodes, in networks that this node can't reach.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unreachable_services: Vec<String>,
 }
 
 /// An address of a proxy.

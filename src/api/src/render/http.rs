@@ -1,6 +1,9 @@
 //! Lists the HTTP routes of services, from a [`NodeView`].
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use fizz_cluster::{
     state::CertificateId,
@@ -8,7 +11,7 @@ use fizz_cluster::{
 };
 use fizz_model::{
     HostName, ServiceKey, WallTime,
-    spec::{PathMatch, RouteTls},
+    spec::{PathMatch, ProjectSpec, RouteTls},
 };
 use fizz_node::{CertificateSource, NodeView};
 use fizz_wire as wire;
@@ -24,32 +27,64 @@ pub(crate) fn http_routes(view: &NodeView, now: WallTime) -> Vec<wire::HttpRoute
         }
     }
     let states = certificate_states(view, now);
-    let wire_route = |deployed: DeployedRoute<'_>| {
-        let route = deployed.route;
-        let host_with_tls = route.host.as_ref().filter(|_| route.tls.serves_https());
-        wire::HttpRoute {
-            name: route.name(),
-            host: route.host.as_ref().map(ToString::to_string),
-            path: route.path.as_str().to_owned(),
-            path_match: match route.path {
-                PathMatch::Segments(_) => wire::PathMatch::Segments,
-                PathMatch::Prefix(_) => wire::PathMatch::Prefix,
-                PathMatch::Exact(_) => wire::PathMatch::Exact,
-            },
-            tls: match route.tls {
-                RouteTls::Redirect => wire::RouteTls::Redirect,
-                RouteTls::Optional => wire::RouteTls::Optional,
-                RouteTls::Off => wire::RouteTls::Off,
-            },
-            service: deployed.service.to_string(),
-            port: route.port,
-            replicas: replicas.get(&deployed.service).copied().unwrap_or(0),
-            certificate: host_with_tls.and_then(|host| states.get(host)).cloned(),
-            from: route.source.map(|source| source.as_str().to_owned()),
-            shadowed_by: deployed.shadowed_by.map(|service| service.to_string()),
-        }
+    let with_state = |deployed: DeployedRoute<'_>| wire::HttpRoute {
+        replicas: replicas.get(&deployed.service).copied().unwrap_or(0),
+        certificate: deployed.route.certificate_host().and_then(|host| states.get(host)).cloned(),
+        ..wire_route(&deployed)
     };
-    deployed_routes(&view.projects).into_iter().map(wire_route).collect()
+    deployed_routes(&view.projects).into_iter().map(with_state).collect()
+}
+
+/// The routes of a planned project that can forward requests, and are new or have other access restrictions than before.
+pub(crate) fn opened_routes(view: &NodeView, planned: &Arc<ProjectSpec>) -> Vec<wire::HttpRoute> {
+    let routes_of = |project: &Arc<ProjectSpec>| -> Vec<wire::HttpRoute> {
+        let projects = [(project.name.clone(), Arc::clone(project))].into();
+        deployed_routes(&projects)
+            .iter()
+            .filter(|deployed| deployed.route.forwards())
+            .map(wire_route)
+            .collect()
+    };
+    let exposure = |route: &wire::HttpRoute| {
+        let kinds = [route.path_match.to_string(), route.tls.to_string()];
+        (route.name.clone(), route.service.clone(), kinds, route.login, route.allow.clone())
+    };
+    let current = view.projects.get(&planned.name).map(routes_of).unwrap_or_default();
+    let current: BTreeSet<_> = current.iter().map(exposure).collect();
+    routes_of(planned).into_iter().filter(|route| !current.contains(&exposure(route))).collect()
+}
+
+/// A route without the state of its replicas and its certificate.
+fn wire_route(deployed: &DeployedRoute<'_>) -> wire::HttpRoute {
+    let route = deployed.route;
+    let of_service = deployed.spec.x_fizz.ingress.iter().flat_map(|ingress| &ingress.allow);
+    wire::HttpRoute {
+        name: route.name(),
+        host: route.host.as_ref().map(ToString::to_string),
+        path: route.path.as_str().to_owned(),
+        path_match: match route.path {
+            PathMatch::Segments(_) => wire::PathMatch::Segments,
+            PathMatch::Prefix(_) => wire::PathMatch::Prefix,
+            PathMatch::Exact(_) => wire::PathMatch::Exact,
+        },
+        tls: match route.tls {
+            RouteTls::Redirect => wire::RouteTls::Redirect,
+            RouteTls::Optional => wire::RouteTls::Optional,
+            RouteTls::Off => wire::RouteTls::Off,
+        },
+        service: deployed.service.to_string(),
+        port: route.port,
+        replicas: 0,
+        certificate: None,
+        from: route.source.map(|source| source.as_str().to_owned()),
+        shadowed_by: deployed.shadowed_by.as_ref().map(ToString::to_string),
+        denied: route.filters.deny.clone(),
+        login: route.needs_login(),
+        allow: match route.filters.allow.is_empty() {
+            true => of_service.map(ToString::to_string).collect(),
+            false => route.filters.allow.clone(),
+        },
+    }
 }
 
 /// The state of the certificate that each host is served with.

@@ -17,7 +17,7 @@ pub use certificates::certificates;
 pub(super) use cluster_images::{cluster_images, stored_image};
 pub(super) use containers::{container, definition, log_line, stats};
 pub(super) use data::all_data;
-pub(super) use http::http_routes;
+pub(super) use http::{http_routes, opened_routes};
 pub(super) use nodes::{member_status, node, nodes, token};
 pub(super) use plan::{plan, plan_error};
 pub(super) use resources::{image, volume};

@@ -46,6 +46,7 @@ pub(crate) fn plan(view: &NodeView, project: String, planned: DeploymentPlan) ->
         errors: planned.errors.into_iter().map(plan_error).collect(),
         unplaced: planned.unplaced.into_iter().map(plan_error).collect(),
         warnings: vec![],
+        routes: vec![],
         data: planned.data.into_iter().map(super::data::data_change).collect(),
     }
 }

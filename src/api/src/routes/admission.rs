@@ -51,6 +51,8 @@ pub(super) async fn deploy(
         Trust::Trusted => Vec::new(),
         Trust::Confined => find_violations(app, project, &request, spec).await?,
     };
+    let opened_routes =
+        spec.map(|spec| render::opened_routes(&app.backend.view(), spec)).unwrap_or_default();
     if parsed_compose.is_some() {
         request.model = Value::Null;
     }
@@ -89,6 +91,7 @@ pub(super) async fn deploy(
     planned.errors.extend(violations);
     let version = planned.version;
     let mut plan = render::plan(&app.backend.view(), project.to_string(), *planned);
+    plan.routes = opened_routes;
     plan.data.extend(other_options.into_iter().flatten());
     plan.warnings = routes_warning.into_iter().chain(warnings).map(render::plan_error).collect();
     Ok(wire::Deployed { version, plan, event })

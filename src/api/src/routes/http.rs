@@ -52,6 +52,7 @@ pub(super) async fn proxies(
     let mut proxies: Vec<_> = lists.into_iter().flat_map(|(_, list)| list).chain([own]).collect();
     for proxy in &mut proxies {
         proxy.routes.retain(|traffic| app.is_service_visible(&traffic.service));
+        proxy.unreachable_services.retain(|service| app.is_service_visible(service));
         for listener in proxy
             .listeners
             .iter_mut()

@@ -9,30 +9,41 @@ use fizz_cluster::{
 };
 use fizz_compose::{
     problem::Problems,
-    remove_derived_routes,
+    remove_derived_filters, remove_derived_routes,
     tree::{Path, Position},
 };
 use fizz_model::{
     ServiceKey, WallTime,
     spec::{ProjectSpec, ServiceSpec},
 };
-use fizz_node::{CertificateSource, FieldError, HTTP_ROUTES, NodeView, route_conflicts};
+use fizz_node::{
+    CertificateSource, FieldError, HTTP_ROUTES, NodeView, ROUTE_FILTERS, route_conflicts,
+};
 use fizz_wire::HttpListenerState;
 use serde_json::Value;
 
 use crate::app::App;
 
 /// Removes the routes derived from the labels for other proxies (Traefik, Caddy, nginx-proxy), if some nodes are too
-/// old to read routes. So a project with such labels can still be deployed during an upgrade.
+/// old to read routes, or their filters if nodes are too old for those. So a project with such labels can still be
+/// deployed during an upgrade.
 pub(super) fn leave_out_derived_routes(
     state: &ClusterState,
     model: &mut Value,
 ) -> Option<FieldError> {
-    let error = state.supports(HTTP_ROUTES).err()?;
-    let message = format!(
-        "proxy labels are not converted to routes yet, because {error}; deploy again after the upgrade"
-    );
-    remove_derived_routes(model).then(|| FieldError::new(&["services"], message))
+    let (has_changed, consequence, error) = match state.supports(HTTP_ROUTES) {
+        Err(error) => {
+            (remove_derived_routes(model), "proxy labels are not converted to routes yet", error)
+        }
+        Ok(()) => {
+            let error = state.supports(ROUTE_FILTERS).err()?;
+            let consequence =
+                "some routes from proxy labels lack a feature, or refuse all requests";
+            (remove_derived_filters(model), consequence, error)
+        }
+    };
+    let message = format!("{consequence}, because {error}; deploy again after the upgrade");
+    has_changed.then(|| FieldError::new(&["services"], message))
 }
 
 /// The services of a project that would take a port of the proxy, and with it the requests of all projects.
@@ -64,7 +75,7 @@ pub(super) async fn warnings(app: &App, project: &Arc<ProjectSpec>) -> Vec<Field
         .services
         .values()
         .map(AsRef::as_ref)
-        .filter(|service| !service.x_fizz.http.is_empty())
+        .filter(|service| service.x_fizz.forwarding_routes().next().is_some())
         .collect();
     let (mut warnings, addresses) = (vec![], app.backend.http.addresses());
     let mut free_ports = addresses.len();
@@ -139,8 +150,8 @@ fn certificate_warnings(
 ) -> Vec<FieldError> {
     let (mut warnings, mut given_advice) = (vec![], BTreeSet::new());
     for service in routed {
-        for route in service.x_fizz.http.iter().filter(|route| route.tls.serves_https()) {
-            let Some(host) = &route.host else { continue };
+        for route in &service.x_fizz.http {
+            let Some(host) = route.certificate_host() else { continue };
             let stored = view.state.certificates().get(&CertificateId::managed(host));
             // The job that publishes DNS records for ACME challenges.
             let hook = route

@@ -1,10 +1,13 @@
 //! The plan of a deployment as text. Like `terraform plan`, it shows users what would change before it is applied.
 
-use fizz_wire::{FieldChange, Plan, PlannedAction, ServicePlan};
+use fizz_wire::{FieldChange, HttpRoute, Plan, PlannedAction, ServicePlan};
 use serde_json::Value;
 
 use super::{data_plan, placement_notes, plan_reasons};
-use crate::output::{BOLD, FAINT, GREEN, Output, ProgressMode, RED, Style, YELLOW, styled};
+use crate::{
+    networking::http::url,
+    output::{BOLD, FAINT, GREEN, Output, ProgressMode, RED, Style, YELLOW, styled},
+};
 
 /// Variables whose names contain one of these words are hidden.
 const SECRET_WORDS: [&str; 11] = [
@@ -50,6 +53,9 @@ pub(crate) fn text(plan: &Plan, colour: bool) -> String {
     for service in plan.services.iter().filter(|plan| plan.action != PlannedAction::Keep) {
         lines.extend(service_lines(service, colour));
     }
+    lines.extend(
+        plan.routes.iter().map(|route| marked_line(colour, GREEN, '+', &route_text(route))),
+    );
     if !plan.orphans.is_empty() {
         lines.push(format!(
             "  orphaned services are kept: {} (remove them with --remove-orphans)",
@@ -112,6 +118,18 @@ fn service_lines(service: &ServicePlan, colour: bool) -> Vec<String> {
     let warning = plan_reasons::rollback_warning(service);
     lines.extend(warning.map(|text| format!("    {}", marked_line(colour, RED, '!', &text))));
     lines
+}
+
+/// A route that becomes reachable, and who can use it.
+fn route_text(route: &HttpRoute) -> String {
+    let access = match (route.login, route.allow.join(", ").as_str()) {
+        (false, "") => "open to everyone".to_owned(),
+        (true, "") => "needs a login".to_owned(),
+        (false, ranges) => format!("open to {ranges}"),
+        (true, ranges) => format!("needs a login, from {ranges}"),
+    };
+    let service = route.service.rsplit('/').next().unwrap_or_default();
+    format!("route {} to {service}: {access}", url(route))
 }
 
 /// A service's replicas before and after, if they are worth a note.

@@ -81,7 +81,10 @@ fn routes_table(routes: &[HttpRoute], proxies: &[HttpProxy]) -> String {
         });
         [
             url(route),
-            format!("{}:{}", route.service, route.port),
+            match route.denied {
+                Some(_) => format!("{} (denied)", route.service),
+                None => format!("{}:{}", route.service, route.port),
+            },
             route.replicas.to_string(),
             route.certificate.as_ref().map_or_else(|| "-".to_owned(), ToString::to_string),
             requests.to_string(),
@@ -93,7 +96,7 @@ fn routes_table(routes: &[HttpRoute], proxies: &[HttpProxy]) -> String {
 }
 
 /// A route as a URL. `*` ends a `path_prefix`, and `$` a `path_exact`.
-fn url(route: &HttpRoute) -> String {
+pub(crate) fn url(route: &HttpRoute) -> String {
     let scheme = match route.tls {
         RouteTls::Redirect | RouteTls::Other(_) => "https",
         RouteTls::Optional => "http(s)",
@@ -118,7 +121,13 @@ fn problems(routes: &[HttpRoute], proxies: &[HttpProxy]) -> Vec<String> {
         ))
     });
     let mut problems: Vec<String> = shadowed.collect();
-    for HttpProxy { node_name, listeners, error, .. } in proxies {
+    for HttpProxy { node_name, listeners, error, unreachable_services, .. } in proxies {
+        problems.extend(unreachable_services.iter().map(|service| {
+            format!(
+                "{node_name} responds with 503 for {service}, which runs only on other nodes and outside the mesh; run \
+                 `fizz doctor` for a fix"
+            )
+        }));
         let unbound =
             listeners.iter().filter(|listener| listener.state != HttpListenerState::Listening);
         problems.extend(unbound.map(|listener| {

@@ -34,7 +34,7 @@ pub struct DeployedRoute<'a> {
 
 /// The routes (`x-fizz.http` in Compose files) of all deployed services, by their hosts and paths. Of several routes
 /// for the same requests, one that a user has written wins over one derived from the labels of a proxy such as Traefik,
-/// and else that of the first service.
+/// then one that denies the requests, and else that of the first service.
 #[must_use]
 pub fn deployed_routes(
     projects: &BTreeMap<ProjectName, Arc<ProjectSpec>>,
@@ -49,7 +49,9 @@ pub fn deployed_routes(
     }
     let mut all = vec![];
     for mut routes in by_host.into_values() {
-        routes.sort_by_key(|deployed| (&deployed.route.path, deployed.route.source.is_some()));
+        routes.sort_by_key(|DeployedRoute { route, .. }| {
+            (&route.path, route.source.is_some(), route.forwards())
+        });
         let first_of_host = all.len();
         for mut deployed in routes {
             let is_winner = |earlier: &&DeployedRoute<'_>| {
@@ -132,19 +134,40 @@ impl<'a> HttpBackends<'a> {
     /// The backends of a route.
     #[must_use]
     pub fn pool(&self, deployed: &DeployedRoute<'_>) -> Pool {
-        let service = self.state.services().get(&deployed.service).map(AsRef::as_ref);
+        // A replica of another version listens at the port that the route had in that version.
+        self.pool_at(&deployed.service, deployed.spec, |spec| {
+            let own =
+                spec.x_fizz.forwarding_routes().find(|route| route.conflicts_with(deployed.route));
+            own.unwrap_or(deployed.route).port
+        })
+    }
+
+    /// Whether a service has running replicas, but this node reaches none of them.
+    #[must_use]
+    pub fn is_out_of_reach(&self, key: &ServiceKey, spec: &ServiceSpec) -> bool {
+        let is_reached = |container: &&ContainerRecord| {
+            container.node == self.me || self.address(container, spec).is_some()
+        };
+        self.replicas.get(key).is_some_and(|replicas| !replicas.iter().any(is_reached))
+    }
+
+    /// The replicas of a service, each at the port that `port_of` returns for the spec of its version.
+    #[must_use]
+    pub fn pool_at(
+        &self,
+        key: &ServiceKey,
+        current: &ServiceSpec,
+        port_of: impl Fn(&ServiceSpec) -> u16,
+    ) -> Pool {
+        let service = self.state.services().get(key).map(AsRef::as_ref);
         let mut builder = PoolBuilder::default();
-        for &container in self.replicas.get(&deployed.service).into_iter().flatten() {
-            let template = self.templates.get(&(deployed.service.clone(), container.template_hash));
-            let spec = template.map_or(deployed.spec, AsRef::as_ref);
+        for &container in self.replicas.get(key).into_iter().flatten() {
+            let template = self.templates.get(&(key.clone(), container.template_hash));
+            let spec = template.map_or(current, AsRef::as_ref);
             let Some(address) = self.address(container, spec) else { continue };
-            // A replica of another version listens at the port that the route had in that version.
-            let own_route = template.and_then(|spec| {
-                spec.x_fizz.http.iter().find(|route| route.conflicts_with(deployed.route))
-            });
-            let (node, port) = (container.node, own_route.unwrap_or(deployed.route).port);
+            let (node, port) = (container.node, port_of(spec));
             let is_reachable = self.mesh.is_none_or(|mesh| mesh.reaches(node));
-            let replica = Replica { container, service, spec: Some(deployed.spec), is_reachable };
+            let replica = Replica { container, service, spec: Some(current), is_reachable };
             builder.add(
                 replica,
                 Backend { container: container.id, address, port, node, ipv6: false },

@@ -156,10 +156,16 @@ fn check_hosts(project: &ProjectSpec, owners: &ResourceOwners, problems: &mut Pr
         let path =
             Path::default().key("services").key(service.name.as_str()).key("x-fizz").key("http");
         for (index, route) in service.x_fizz.http.iter().enumerate() {
+            let auth_project =
+                route.filters.forward_auth.as_ref().and_then(|auth| auth.project.as_ref());
             let reason = match route.host.as_ref().map(owner_of) {
                 None => "a route without a host matches all hosts; specify one".to_owned(),
                 Some(Some((host, owner))) => {
                     format!("project `{owner}` has routes for `{host}`; use another host")
+                }
+                Some(None) if auth_project.is_some_and(|other| other != project.name.as_str()) => {
+                    "`forward_auth` names a service of another project; use one of this project"
+                        .to_owned()
                 }
                 Some(None) => continue,
             };

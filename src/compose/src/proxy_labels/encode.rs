@@ -1,16 +1,19 @@
 //! Writes the HTTP routes that were derived from labels for other proxies into a model (the merged tree of a Compose
-//! project) as `x-fizz.http`, and removes them from it.
+//! project) as `x-fizz.http`.
 
 use fizz_model::{
     HostName,
-    spec::{BackendProtocol, HttpRoute, PathMatch, ThirdPartyProxy},
+    spec::{BackendProtocol, HttpRoute, PathMatch, RouteFilters, ThirdPartyProxy},
 };
 use serde_json::{Value as Json, json};
 
 use crate::{
     json::to_tree,
     tree::{Entry, Map, Node, Value},
-    x_fizz::http::values::{PROTOCOLS, TLS_MODES},
+    x_fizz::http::{
+        filters::SAME_SITE,
+        values::{PROTOCOLS, TLS_MODES},
+    },
 };
 
 /// Sets `x-fizz.http` of a service.
@@ -41,7 +44,7 @@ fn encode(route: &HttpRoute) -> Json {
     let entries = [
         ("host", json!(route.host.as_ref().map(HostName::as_str))),
         (path_key, json!((route.path != PathMatch::default()).then(|| route.path.as_str()))),
-        ("port", json!(route.port)),
+        ("port", json!(route.forwards().then_some(route.port))),
         ("protocol", json!(protocol)),
         ("tls", json!(keyword(&TLS_MODES, route.tls))),
         ("strip", json!(route.strip)),
@@ -50,37 +53,82 @@ fn encode(route: &HttpRoute) -> Json {
         ("response_headers", json!(route.response_headers)),
         ("from", json!(route.source.map(ThirdPartyProxy::as_str))),
     ];
-    let is_set = |value: &Json| ![Json::Null, json!([]), json!({})].contains(value);
-    entries.into_iter().filter(|(_, value)| is_set(value)).collect()
+    mapping(entries.into_iter().chain(encode_filters(&route.filters)))
+}
+
+fn encode_filters(filters: &RouteFilters) -> [(&'static str, Json); 11] {
+    let seconds = |seconds: Option<u64>| json!(seconds.map(|seconds| format!("{seconds}s")));
+    let rate_limit = filters.rate_limit.map(|limit| {
+        json!({"requests": limit.requests, "period": format!("{}ms", limit.period_ms), "burst": limit.burst})
+    });
+    let redirects = filters.redirects.iter().map(|redirect| {
+        let (from, to) = (json!(redirect.pattern), json!(redirect.replacement));
+        mapping([("from", from), ("to", to), ("permanent", json!(redirect.is_permanent))])
+    });
+    let cors = filters.cors.as_ref().map(|cors| {
+        mapping([
+            ("origins", json!(cors.origins)),
+            ("methods", json!(cors.methods)),
+            ("headers", json!(cors.headers)),
+            ("expose_headers", json!(cors.expose_headers)),
+            ("credentials", json!(cors.credentials)),
+            ("max_age", seconds(cors.max_age_seconds)),
+        ])
+    });
+    let forward_auth = filters.forward_auth.as_ref().map(|auth| {
+        mapping([
+            ("service", json!(auth.service)),
+            ("port", json!(auth.port)),
+            ("path", json!(auth.path)),
+            ("copy_headers", json!(auth.copy_headers)),
+        ])
+    });
+    let sticky = filters.sticky.as_ref().map(|cookie| {
+        mapping([
+            ("cookie", json!(cookie.name)),
+            ("same_site", json!(keyword(&SAME_SITE, cookie.same_site.as_str()))),
+            ("max_age", seconds(cookie.max_age_seconds)),
+        ])
+    });
+    [
+        ("deny", json!(filters.deny)),
+        ("allow", json!(filters.allow)),
+        ("rate_limit", json!(rate_limit)),
+        ("redirect", redirects.collect()),
+        ("cors", json!(cors)),
+        ("max_body_size", json!(filters.body_bytes_max)),
+        ("forward_auth", json!(forward_auth)),
+        ("raw_path", json!(filters.raw_path)),
+        ("add_prefix", json!(filters.add_prefix)),
+        ("sticky", json!(sticky)),
+        ("compress", json!(filters.compress)),
+    ]
+}
+
+/// A mapping of the entries that are neither empty nor false.
+fn mapping(entries: impl IntoIterator<Item = (&'static str, Json)>) -> Json {
+    let unset = [Json::Null, json!([]), json!({}), json!(false)];
+    entries.into_iter().filter(|(_, value)| !unset.contains(value)).collect()
 }
 
 fn keyword<T: Copy + PartialEq>(keywords: &[(&'static str, T)], value: T) -> Option<&'static str> {
     keywords.iter().find(|(_, other)| *other == value).map(|(keyword, _)| *keyword)
 }
 
-/// Removes the routes that were derived from labels from a canonical model, for nodes that do not know `x-fizz.http`.
-/// An `http` without routes is removed too, and then an `x-fizz` without keys. Returns whether the model has changed.
-pub fn remove_derived_routes(model: &mut Json) -> bool {
-    let services = model.get_mut("services").and_then(Json::as_object_mut);
-    let mut has_changed = false;
-    for service in services.into_iter().flatten().filter_map(|(_, service)| service.as_object_mut())
-    {
-        let Some(fizz_settings) = service.get_mut("x-fizz").and_then(Json::as_object_mut) else {
-            continue;
-        };
-        let Some(http) = fizz_settings.get_mut("http") else { continue };
-        let is_derived = |route: &Json| route.get("from").is_some_and(|source| !source.is_null());
-        if let Some(routes) = http.as_array_mut() {
-            has_changed |= routes.iter().any(is_derived);
-            routes.retain(|route| !is_derived(route));
-        }
-        if is_derived(http) || http.is_null() || http.as_array().is_some_and(Vec::is_empty) {
-            has_changed = true;
-            fizz_settings.shift_remove("http");
-            if fizz_settings.is_empty() {
-                service.shift_remove("x-fizz");
-            }
+/// Removes a flag from the top-level `x-fizz`, and returns whether it was true. It matters only while the project is
+/// loaded, and nodes with an older release do not know it. An invalid value stays, so that decoding reports it.
+pub(super) fn take_project_flag(model: &mut Node, key: &str) -> bool {
+    let Some(root) = model.as_map_mut() else { return false };
+    let Some(settings) = root.get_mut("x-fizz").and_then(|entry| entry.node.as_map_mut()) else {
+        return false;
+    };
+    let flag =
+        settings.get(key).and_then(|entry| entry.node.as_text()?.to_ascii_lowercase().parse().ok());
+    if flag.is_some() {
+        settings.remove(key);
+        if settings.is_empty() {
+            root.remove("x-fizz");
         }
     }
-    has_changed
+    flag.unwrap_or(false)
 }

@@ -137,6 +137,13 @@ impl<'a> Warnings<'a> {
         self.0.insert(label, message);
     }
 
+    /// Like [`Self::refuse`], unless the label has a warning already.
+    pub(super) fn refuse_unless_warned(&mut self, unsupported: Unsupported<'a>) {
+        if !self.0.contains_key(&unsupported.label) {
+            self.refuse(unsupported);
+        }
+    }
+
     /// Warns that the port of a route is a guess. The proxies can read the ports of an image; loading cannot.
     pub(super) fn guess_port(&mut self, label: Label<'a>, port: u16, setting: &str) {
         let message = format!(

@@ -6,23 +6,28 @@
 //! Two invariants hold:
 //!
 //! - Labels cause warnings only. Every derived route is valid, so a file that Docker Compose loads still loads.
-//! - What Fizz does not understand may restrict access, unless it is known to be harmless. Its requests get no route, and
-//!   no other route takes them to the same service.
+//! - Labels never expose more than the original proxy did. What Fizz does not understand may restrict access, unless it
+//!   is known to be harmless, and its requests are denied ([`verdict`]).
 
+mod auth_service;
 mod caddy;
 mod claim;
 mod encode;
 mod label;
+mod matcher;
 mod nginx;
+mod older_nodes;
+mod original_proxy;
 mod resolve;
 mod traefik;
+mod verdict;
 
 use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet},
 };
 
-pub use encode::remove_derived_routes;
+pub use older_nodes::{remove_derived_filters, remove_derived_routes};
 
 use fizz_model::{
     registry::is_proxy_image,
@@ -35,28 +40,55 @@ use super::{
     tree::{Node, Path},
     tree_query,
     x_fizz::http::{
-        self,
+        self, TRUST_LABELS,
         values::{self, ROUTES_MAX},
     },
 };
-use claim::{Action, Findings};
-use label::Service;
+use claim::{Action, Claim, Findings};
+use label::{Service, Warnings};
+use resolve::{Resolver, Routes, TooManyCells};
 
 /// The ports that Fizz's proxy listens on.
 const PROXY_PORTS: [u16; 2] = [80, 443];
 
+/// The proxies, in the order in which their labels are preferred.
+const SOURCES: [ThirdPartyProxy; 3] =
+    [ThirdPartyProxy::Traefik, ThirdPartyProxy::Caddy, ThirdPartyProxy::NginxProxy];
+
+/// Whether a service runs one of the proxies. Its `env_file`s and `label_file`s matter even if it is not active.
+pub(super) fn is_proxy(service: &Node) -> bool {
+    service.get("image").and_then(Node::as_text).is_some_and(is_proxy_image)
+}
+
 /// Adds `x-fizz.http` to the `active` services (those that the profiles enable) that have labels of a proxy instead.
 /// Warns about the labels of the `selected` ones.
-///
-/// A service whose labels give no route gets an empty list. So the printed model loads as the same model, even if it
-/// lacks the service whose labels were the reason.
 pub(super) fn derive_routes(
     model: &mut Node,
     active: &BTreeSet<String>,
     selected: &BTreeSet<String>,
     problems: &mut Problems,
 ) {
-    let routes = read_project(model, active, selected, problems);
+    let trusts_labels = encode::take_project_flag(model, TRUST_LABELS);
+    let services = tree_query::section(model, "services").map(|(name, node)| Service {
+        name,
+        node,
+        is_active: active.contains(name),
+    });
+    let name = model.get("name").and_then(Node::as_text).unwrap_or_default();
+    let project = Project { name, services: services.collect(), trusts_labels };
+    let mut warnings = Warnings::default();
+    let routes = project.routes(&mut warnings).unwrap_or_else(|TooManyCells| {
+        let message = format!(
+            "labels create no HTTP routes: a project is limited to {ROUTES_MAX}; use wildcards, or split the project"
+        );
+        problems.warn(model.position, Path::default().key("services"), message);
+        BTreeMap::new()
+    });
+    for (label, message) in
+        warnings.into_messages().filter(|(label, _)| selected.contains(label.service))
+    {
+        problems.warn(label.position, label.path(), message);
+    }
     tree_query::visit_each(model, "services.*", &mut |service, path| {
         if let Some(routes) = path.last_key().and_then(|name| routes.get(name)) {
             encode::set_routes(service, routes);
@@ -64,54 +96,125 @@ pub(super) fn derive_routes(
     });
 }
 
-/// The derived routes by service.
-fn read_project(
-    model: &Node,
-    active: &BTreeSet<String>,
-    selected: &BTreeSet<String>,
-    problems: &mut Problems,
-) -> BTreeMap<String, Vec<HttpRoute>> {
-    let services: Vec<Service<'_>> = tree_query::section(model, "services")
-        .map(|(name, node)| Service { name, node, is_active: active.contains(name) })
-        .collect();
-    let labelled: Vec<(Service<'_>, ThirdPartyProxy)> = services
-        .iter()
-        .filter(|service| service.takes_derived_routes())
-        .filter_map(|service| Some((*service, label_source(*service)?)))
-        .collect();
-    if labelled.is_empty() || services.iter().copied().any(is_project_proxy) {
-        return BTreeMap::new();
-    }
-    let labelled_for = |source| -> Vec<Service<'_>> {
-        labelled.iter().filter(|(_, other)| *other == source).map(|(service, _)| *service).collect()
-    };
-    let project = model.get("name").and_then(Node::as_text).unwrap_or_default();
-    let mut findings = Findings::default();
-    traefik::read(project, &services, &labelled_for(ThirdPartyProxy::Traefik), &mut findings);
-    caddy::read(&services, &labelled_for(ThirdPartyProxy::Caddy), &mut findings);
-    nginx::read(&services, &labelled_for(ThirdPartyProxy::NginxProxy), &mut findings);
+/// A project with all its services, also those that are not active.
+struct Project<'a> {
+    name: &'a str,
+    services: Vec<Service<'a>>,
+    /// Whether the user has confirmed that the files of the original proxy restrict nothing.
+    trusts_labels: bool,
+}
 
-    let has_overflowed = findings.has_overflowed();
-    drop_unroutable(&services, &mut findings);
-    let Findings { claims, mut warnings } = findings;
-    let written = written_routes(&services);
-    let mut routes = resolve::resolve(claims, &written, &mut warnings);
-    if has_overflowed || ROUTES_MAX < written.len() + routes.values().map(Vec::len).sum::<usize>() {
-        let message = format!(
-            "labels create no HTTP routes: a project is limited to {ROUTES_MAX}; use wildcards, or split the project"
-        );
-        problems.warn(model.position, Path::default().key("services"), message);
-        routes.clear();
+impl<'a> Project<'a> {
+    /// The derived routes by service.
+    fn routes(
+        &self,
+        warnings: &mut Warnings<'a>,
+    ) -> Result<BTreeMap<String, Vec<HttpRoute>>, TooManyCells> {
+        let mut by_service: BTreeMap<String, Vec<HttpRoute>> = BTreeMap::new();
+        let is_labelled = |service: &Service<'_>| {
+            service.takes_derived_routes() && label_source(*service).is_some()
+        };
+        if !self.services.iter().any(is_labelled)
+            || self.services.iter().copied().any(is_project_proxy)
+        {
+            return Ok(by_service);
+        }
+        let mut routes = written_routes(&self.services);
+        let written = routes.len();
+        for source in SOURCES {
+            let claims = self.claims(source, warnings)?;
+            let proxies = original_proxy::services_of(&self.services, source);
+            if proxies.iter().any(|proxy| proxy.is_active) {
+                // The requests still go through that proxy.
+                continue;
+            }
+            let routable = self.services.iter().filter(|service| {
+                unroutable_reason(**service).is_none()
+                    && label_source(**service).is_none_or(|own| own == source)
+            });
+            let routable: BTreeSet<&str> = routable.map(|service| service.name).collect();
+            if !proxies.is_empty() {
+                // The printed model lacks the proxy. If it is loaded, the labels must not get routes for that reason.
+                let denied = claims.iter().filter(|claim| matches!(claim.action, Action::Deny(_)));
+                let denied = denied.filter(|claim| routable.contains(claim.service));
+                by_service.extend(denied.map(|claim| (claim.service.to_owned(), Vec::new())));
+            }
+            let derived = Resolver { source, taken: &routes, routable: &routable, warnings }
+                .resolve(claims)?;
+            routes.extend(derived);
+        }
+        if ROUTES_MAX < routes.len() {
+            return Err(TooManyCells);
+        }
+        for (service, route) in routes.into_iter().skip(written) {
+            by_service.entry(service.to_owned()).or_default().push(route);
+        }
+        Ok(by_service)
     }
-    for (label, message) in
-        warnings.into_messages().filter(|(label, _)| selected.contains(label.service))
-    {
-        problems.warn(label.position, label.path(), message);
+
+    /// What one proxy does according to the labels. Claims that Fizz must not follow are turned into denials.
+    fn claims(
+        &self,
+        source: ThirdPartyProxy,
+        warnings: &mut Warnings<'a>,
+    ) -> Result<Vec<Claim<'a>>, TooManyCells> {
+        let mut findings = Findings::default();
+        let proxies = original_proxy::services_of(&self.services, source);
+        let unread = match source {
+            ThirdPartyProxy::Traefik => {
+                traefik::read(self.name, &self.services, &mut findings);
+                proxies.iter().copied().find_map(traefik::unread_settings)
+            }
+            ThirdPartyProxy::Caddy => {
+                caddy::read(&self.services, &mut findings);
+                proxies.iter().copied().find_map(original_proxy::unread_files)
+            }
+            ThirdPartyProxy::NginxProxy => {
+                nginx::read(&self.services, &mut findings);
+                proxies.iter().copied().find_map(original_proxy::unread_files)
+            }
+        };
+        if findings.has_overflowed() {
+            return Err(TooManyCells);
+        }
+        let private = proxies.iter().copied().find_map(original_proxy::private_reason);
+        let obstacle = private.or(unread.filter(|_| !self.trusts_labels));
+        let by_name: BTreeMap<&str, Service<'a>> =
+            self.services.iter().map(|service| (service.name, *service)).collect();
+        let has_other_labels = |name: &str| {
+            by_name
+                .get(name)
+                .and_then(|service| label_source(*service))
+                .is_some_and(|own| own != source)
+        };
+        let Findings { mut claims, warnings: mut found } = findings;
+        for claim in &mut claims {
+            let target = by_name.get(claim.service).and_then(|service| unroutable_reason(*service));
+            let other_labels = has_other_labels(claim.label.service)
+                .then_some("the service has labels for another proxy");
+            if let (Some(reason), Action::Forward(_) | Action::Deny(_)) =
+                (obstacle.as_deref(), &claim.action)
+            {
+                claim.action = Action::Deny(claim.label.unsupported(reason));
+            } else if let (Some(reason), Action::Forward(_)) =
+                (target.or(other_labels), &claim.action)
+            {
+                claim.action = Action::Deny(claim.label.unsupported(reason));
+            }
+            if let Action::Deny(unsupported) = &claim.action {
+                found.refuse(unsupported.clone());
+            }
+        }
+        // The labels of other services can still deny requests, but the user does not expect routes from them.
+        let is_read =
+            |name: &str| by_name.get(name).is_some_and(|service| service.takes_derived_routes());
+        for (label, message) in found.into_messages() {
+            if is_read(label.service) && !has_other_labels(label.service) {
+                warnings.add(label, message);
+            }
+        }
+        Ok(claims)
     }
-    for (service, _) in &labelled {
-        routes.entry(service.name).or_default();
-    }
-    routes.into_iter().map(|(name, routes)| (name.to_owned(), routes)).collect()
 }
 
 /// The proxy whose labels a service has. Variables are last, as some programs read `VIRTUAL_HOST` themselves.
@@ -128,36 +231,25 @@ fn label_source(service: Service<'_>) -> Option<ThirdPartyProxy> {
 /// Whether a service takes the project's requests itself, so that the labels are meant for it. Fizz's proxy either cannot
 /// listen then, or would open to everyone what the project serves on other ports.
 fn is_project_proxy(service: Service<'_>) -> bool {
-    let is_reachable = !service.items("ports").is_empty()
-        || service.node.get("network_mode").and_then(Node::as_text) == Some("host");
+    let is_reachable =
+        !service.items("ports").is_empty() || original_proxy::has_host_network(service);
     service.is_active
         && (PROXY_PORTS.into_iter().any(|port| service.publishes(port))
-            || (is_reachable && is_proxy_image(service.image_name())))
+            || (is_reachable && is_proxy(service.node)))
 }
 
-/// Removes the claims that forward to services that cannot have derived routes.
-fn drop_unroutable(services: &[Service<'_>], findings: &mut Findings<'_>) {
-    let reason = |service: &Service<'_>| match service.takes_derived_routes() {
+/// Why a service cannot have derived routes, if it cannot.
+fn unroutable_reason(service: Service<'_>) -> Option<&'static str> {
+    match service.takes_derived_routes() {
         true => values::unroutable_reason(service.node),
         false => Some(
             "its target service has its own routes in `x-fizz.http`, or is not in an active profile",
         ),
-    };
-    let reasons: BTreeMap<&str, &str> =
-        services.iter().filter_map(|service| Some((service.name, reason(service)?))).collect();
-    let Findings { claims, warnings } = findings;
-    claims.retain(|claim| {
-        let reason =
-            reasons.get(claim.service).filter(|_| matches!(claim.action, Action::Forward(_)));
-        if let Some(reason) = reason {
-            warnings.refuse(claim.label.unsupported(*reason));
-        }
-        reason.is_none()
-    });
+    }
 }
 
 /// The routes in `x-fizz.http` of the active services. Their problems are reported when the project is decoded.
-fn written_routes<'a>(services: &[Service<'a>]) -> Vec<(&'a str, HttpRoute)> {
+fn written_routes<'a>(services: &[Service<'a>]) -> Routes<'a> {
     let problems = RefCell::default();
     let routes_of = |service: &Service<'a>| {
         let name = service.name;

@@ -1,7 +1,10 @@
 //! Reads the variables of nginx-proxy and its ACME companion into [`Claim`]s: what nginx-proxy would do with which
 //! requests. These become routes of Fizz's own HTTP proxy.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+};
 
 use fizz_model::{
     HostName,
@@ -9,8 +12,9 @@ use fizz_model::{
 };
 
 use super::{
-    claim::{Action, Claim, Findings, Requests, Scheme},
+    claim::{Action, Claim, Findings, Scheme},
     label::{Label, Service, Unsupported, Warnings},
+    matcher::{Matcher, host_rank},
 };
 use crate::{tree::Node, x_fizz::http::values};
 
@@ -39,12 +43,8 @@ pub(super) fn has_variables(service: Service<'_>) -> bool {
     })
 }
 
-/// Reads the variables of the `labelled` services.
-pub(super) fn read<'a>(
-    services: &[Service<'a>],
-    labelled: &[Service<'a>],
-    findings: &mut Findings<'a>,
-) {
+/// Reads the variables of the active services.
+pub(super) fn read<'a>(services: &[Service<'a>], findings: &mut Findings<'a>) {
     let variables = services.iter().flat_map(|service| service.variables());
     let lists = variables.filter(|variable| CERTIFICATE_HOSTS.contains(&variable.name));
     let certified: BTreeSet<HostName> =
@@ -52,7 +52,7 @@ pub(super) fn read<'a>(
     let mounts = services.iter().flat_map(|service| service.items("volumes"));
     let mut targets = mounts.filter_map(|mount| mount.get("target").and_then(Node::as_text));
     let has_password_files = targets.any(|target| target.starts_with("/etc/nginx/htpasswd"));
-    for service in labelled {
+    for service in services.iter().filter(|service| service.is_active && has_variables(**service)) {
         read_service(*service, &certified, has_password_files, findings);
     }
 }
@@ -65,18 +65,29 @@ fn read_service<'a>(
 ) {
     let variables = service.variables().filter(|variable| !variable.value.is_empty());
     let variables: Variables<'a> = variables.map(|variable| (variable.name, variable)).collect();
-    let route = match variables.get("VIRTUAL_HOST") {
-        Some(hosts) if has_password_files => Err(hosts.unsupported(
+    if let Some(&label) = variables.get("VIRTUAL_HOST_MULTIPORTS") {
+        // Its hosts are in a YAML document. Each word of that may be one.
+        let words = label
+            .value
+            .split(|symbol: char| !symbol.is_ascii_alphanumeric() && !"*.-_".contains(symbol));
+        let hosts = words.filter(|word| word.contains('.')).filter_map(|word| word.parse().ok());
+        let action = Action::Deny(label.unsupported("Fizz reads only `VIRTUAL_HOST`"));
+        let matcher = Rc::new(Matcher::Any(hosts.map(Matcher::Host).collect()));
+        let (service, scheme, priority) = (service.name, Scheme::Https, i64::MAX);
+        return findings.add(Claim { label, service, matcher, scheme, priority, action });
+    }
+    let label = variables["VIRTUAL_HOST"];
+    let checked = match has_password_files {
+        true => Err(label.unsupported(
             "the files in `/etc/nginx/htpasswd` may restrict access, and Fizz does not read them",
         )),
-        _ => check_access(service, &variables)
-            .and_then(|()| route(service, &variables, &mut findings.warnings)),
+        false => check_host_access(service, &variables),
     };
-    // All routes of a service come from these variables, so there is none that could bypass a refused one.
-    let (label, route) = match route {
-        Ok(route) => route,
-        Err(unsupported) => return findings.warnings.refuse(unsupported),
-    };
+    // What cannot be limited to one path is denied for the whole host, whichever services have its other paths.
+    let path = checked.and_then(|()| path(&variables));
+    let route =
+        path.clone().and_then(|path| route(service, &variables, &path, &mut findings.warnings));
+    let action = route.map_or_else(Action::Deny, |route| Action::Forward(Rc::new(route.into())));
     for host in label.list() {
         let Ok(host) = host.parse::<HostName>() else {
             findings.warnings.refuse(
@@ -84,19 +95,22 @@ fn read_service<'a>(
             );
             continue;
         };
-        let schemes = schemes(&variables, certified.contains(&host));
-        let requests = Requests { host: Some(host), path: route.path.clone() };
+        // nginx prefers the most specific host, and then the longest path.
+        let length =
+            path.as_ref().map_or(i32::MAX, |path| i32::try_from(path.as_str().len()).unwrap_or(0));
+        let priority = i64::from(host_rank(Some(&host))) << 32 | i64::from(length);
+        let schemes = match action {
+            Action::Deny(_) => &[Scheme::Https],
+            Action::Forward(_) | Action::Redirect => schemes(&variables, certified.contains(&host)),
+        };
+        let matcher = Rc::new(Matcher::of(Some(host), path.clone().unwrap_or_default()));
+        if schemes == [Scheme::Https] && matches!(action, Action::Forward(_)) {
+            let (matcher, scheme, action) = (Rc::clone(&matcher), Scheme::Http, Action::Redirect);
+            findings.add(Claim { label, service: service.name, matcher, scheme, priority, action });
+        }
         for &scheme in schemes {
-            // nginx prefers the same route as Fizz does, so all have the same priority.
-            let (requests, action) = (requests.clone(), Action::Forward(Box::new(route.clone())));
-            findings.add(Claim {
-                label,
-                service: service.name,
-                requests,
-                scheme,
-                priority: 0,
-                action,
-            });
+            let (matcher, action) = (Rc::clone(&matcher), action.clone());
+            findings.add(Claim { label, service: service.name, matcher, scheme, priority, action });
         }
     }
     for (name, reason) in IGNORED {
@@ -110,16 +124,12 @@ fn read_service<'a>(
     }
 }
 
-/// Checks that nginx-proxy serves the service to everyone, on the usual ports.
-fn check_access<'a>(
+/// Checks that the service does not move its hosts to other ports, or make them require certificates of clients.
+fn check_host_access<'a>(
     service: Service<'a>,
     variables: &Variables<'a>,
 ) -> Result<(), Unsupported<'a>> {
-    let usual = [
-        ("NETWORK_ACCESS", "external"),
-        ("EXTERNAL_HTTP_PORT", "80"),
-        ("EXTERNAL_HTTPS_PORT", "443"),
-    ];
+    let usual = [("EXTERNAL_HTTP_PORT", "80"), ("EXTERNAL_HTTPS_PORT", "443")];
     let mut unusual =
         usual.iter().filter_map(|(name, usual)| variables.get(name).filter(|v| v.value != *usual));
     let verifies_clients = |label: &Label<'_>| {
@@ -133,28 +143,31 @@ fn check_access<'a>(
     }
 }
 
-/// `VIRTUAL_HOST`, and the route for each of its hosts.
+fn path<'a>(variables: &Variables<'a>) -> Result<PathMatch, Unsupported<'a>> {
+    let Some(path) = variables.get("VIRTUAL_PATH") else { return Ok(PathMatch::default()) };
+    values::check_path(path.value).map_err(|_| path.unsupported("it is not a plain path"))?;
+    Ok(values::normalise_path(PathMatch::Prefix(path.value.to_owned())))
+}
+
+/// The route for each of the service's hosts.
 fn route<'a>(
     service: Service<'a>,
     variables: &Variables<'a>,
+    path: &PathMatch,
     warnings: &mut Warnings<'a>,
-) -> Result<(Label<'a>, HttpRoute), Unsupported<'a>> {
-    if let Some(variable) = variables.get("VIRTUAL_HOST_MULTIPORTS") {
-        return Err(variable.unsupported("Fizz reads only `VIRTUAL_HOST`"));
+) -> Result<HttpRoute, Unsupported<'a>> {
+    if let Some(access) =
+        variables.get("NETWORK_ACCESS").filter(|access| access.value != "external")
+    {
+        return Err(access.unsupported("it may restrict access, and routes are open to everyone"));
     }
     let hosts = variables["VIRTUAL_HOST"];
     let mut route =
         HttpRoute { source: Some(ThirdPartyProxy::NginxProxy), ..HttpRoute::new(None, 80) };
-    if let Some(path) = variables.get("VIRTUAL_PATH") {
-        values::check_path(path.value).map_err(|_| path.unsupported("it is not a plain path"))?;
-        route.path = values::normalise_path(PathMatch::Prefix(path.value.to_owned()));
-    }
-    match variables.get("VIRTUAL_DEST").filter(|dest| dest.value != route.path.as_str()) {
-        Some(dest) if dest.value == "/" => {
-            route.strip = values::prefix_to_strip(route.path.as_str())
-        }
-        Some(dest) => return Err(dest.unsupported("a route can remove a prefix, but not add one")),
-        None => {}
+    if let Some(dest) = variables.get("VIRTUAL_DEST").filter(|dest| dest.value != path.as_str()) {
+        values::check_path(dest.value).map_err(|_| dest.unsupported("it is not a plain path"))?;
+        route.strip = values::prefix_to_strip(path.as_str());
+        route.filters.add_prefix = values::prefix_to_strip(dest.value);
     }
     if let Some(protocol) = variables.get("VIRTUAL_PROTO") {
         route.protocol = match protocol.value {
@@ -181,7 +194,7 @@ fn route<'a>(
         (None, []) => warnings.guess_port(hosts, route.port, "VIRTUAL_PORT"),
         (None, _) => {}
     }
-    Ok((hosts, route))
+    Ok(route)
 }
 
 /// The schemes by which a host's requests are forwarded. nginx-proxy serves HTTPS if it has a certificate.

@@ -9,7 +9,7 @@ pub(super) mod http;
 mod keys;
 pub(super) mod volume;
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::collections::BTreeMap;
 
 use fizz_model::{
     NodeName, Schedule, ServiceName, TimeZone,
@@ -18,14 +18,16 @@ use fizz_model::{
         MissedRunPolicy, NetworkPartitionMode, ProjectFizzSettings, ServiceFizzSettings, TcpCheck,
     },
 };
-use ipnet::IpNet;
 
 use super::decode::{cursor::Cursor, declared_names::DeclaredNames, text};
+use http::TRUST_LABELS;
 use keys::mapping_with_keys;
 
 /// Decodes `x-fizz` of the top level.
 pub(super) fn project(cursor: &Cursor<'_>) -> ProjectFizzSettings {
-    let cursor = mapping_with_keys(cursor, &["partition"]);
+    let cursor = mapping_with_keys(cursor, &["partition", TRUST_LABELS]);
+    // It has had its effect when the project was loaded.
+    cursor.key(TRUST_LABELS).flag();
     ProjectFizzSettings { partition: partition(&cursor) }
 }
 
@@ -122,10 +124,6 @@ fn affinities(
 /// How the connections to a service's published ports are balanced and filtered.
 fn ingress(cursor: &Cursor<'_>) -> Option<IngressSpec> {
     let cursor = mapping_with_keys(cursor, &["affinity", "allow", "drain", "local_first"]);
-    let parse_range = |text: &str| {
-        let parse_address = || text.parse::<IpAddr>().ok().map(IpNet::from);
-        text.parse::<IpNet>().ok().or_else(parse_address).map(|network| network.trunc())
-    };
     cursor.is_set().then(|| IngressSpec {
         local_first: cursor.key("local_first").flag().unwrap_or(false),
         affinity: cursor
@@ -136,7 +134,9 @@ fn ingress(cursor: &Cursor<'_>) -> Option<IngressSpec> {
             let cursor = cursor.key("allow");
             let ranges = cursor.items().into_iter();
             ranges
-                .filter_map(|cursor| cursor.parse("a range such as `192.0.2.0/24`", parse_range))
+                .filter_map(|cursor| {
+                    cursor.parse("a range such as `192.0.2.0/24`", http::values::address_range)
+                })
                 .collect()
         },
         drain: cursor.key("drain").parse("a duration such as `30s`", text::duration),

@@ -142,6 +142,8 @@ pub(super) struct HttpFile {
     pub(super) listen_tls: Option<SocketAddr>,
     pub(super) redirect_port: Option<u16>,
     pub(super) trusted_proxies: Option<String>,
+    pub(super) proxy_protocol: Option<bool>,
+    pub(super) health_path: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]

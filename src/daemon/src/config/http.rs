@@ -20,6 +20,10 @@ pub struct HttpSettings {
     pub redirect_port: u16,
     /// The proxies in front of this one, whose `X-Forwarded-*` headers are believed.
     pub trusted_proxies: Vec<IpNet>,
+    /// Whether connections from those proxies begin with a header of the PROXY protocol.
+    pub proxy_protocol: bool,
+    /// The path at which the proxy answers the health checks of a load balancer.
+    pub health_path: Option<String>,
 }
 
 impl HttpSettings {
@@ -32,7 +36,29 @@ impl HttpSettings {
             listen_tls: args.http_listen_tls.or(file.listen_tls).unwrap_or(any(443)),
             redirect_port: args.http_redirect_port.or(file.redirect_port).unwrap_or(443),
             trusted_proxies: parse_ranges(&trusted_proxies.unwrap_or_default())?,
+            proxy_protocol: args.http_proxy_protocol.or(file.proxy_protocol).unwrap_or(false),
+            health_path: args
+                .http_health_path
+                .clone()
+                .or(file.health_path)
+                .filter(|path| !path.is_empty()),
         };
+        if settings.proxy_protocol && settings.trusted_proxies.is_empty() {
+            let message = "`http.proxy_protocol` applies only to trusted proxies; list the addresses of the load balancer in \
+                           `http.trusted_proxies`";
+            return Err(ConfigError::Invalid(message.to_owned()));
+        }
+        let is_plain = |path: &str| {
+            path.starts_with('/')
+                && !path.contains("//")
+                && path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_".contains(&byte))
+        };
+        if let Some(path) = settings.health_path.as_ref().filter(|path| !is_plain(path)) {
+            let message = format!(
+                "`http.health_path`: `{path}` is not a plain path; use one like `/fizz-health`"
+            );
+            return Err(ConfigError::Invalid(message));
+        }
         let (port, tls_port) = (settings.listen.port(), settings.listen_tls.port());
         if [port, tls_port, settings.redirect_port].contains(&0) || port == tls_port {
             let message = "`http.listen` and `http.listen_tls` must use different ports, and no `http` port may be 0";

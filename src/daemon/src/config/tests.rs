@@ -91,6 +91,8 @@ fn the_example_has_every_key() {
         listen_tls: Some(_),
         redirect_port: Some(_),
         trusted_proxies: Some(_),
+        proxy_protocol: Some(_),
+        health_path: Some(_),
     } = http
     else {
         panic!("{http:?}")

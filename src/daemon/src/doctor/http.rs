@@ -28,7 +28,11 @@ pub(super) async fn facts(http: &HttpController, view: &NodeView, now: WallTime)
     };
     HttpFacts {
         is_enabled: status.enabled,
-        routes: deployed_routes(&view.projects).len(),
+        routes: deployed_routes(&view.projects)
+            .iter()
+            .filter(|deployed| deployed.route.forwards())
+            .count(),
+        unreachable_services: status.unreachable_services.clone(),
         error: status.error.clone(),
         unbound: unbound.iter().map(|listener| listener.summary()).collect(),
         certificates: in_use.filter_map(problem).collect(),

@@ -66,6 +66,8 @@ struct ProxyState {
     error: Option<String>,
     /// Whether the update failed, but a proxy still runs with an earlier configuration.
     is_outdated: bool,
+    /// The services with routes whose replicas it cannot reach.
+    unreachable_services: BTreeSet<String>,
 }
 
 /// Stops the proxy that a daemon has left running.
@@ -192,6 +194,7 @@ impl HttpLoop {
             listeners,
             error,
             is_outdated,
+            unreachable_services: routes::unreachable_services(&self.routes),
         }
     }
 

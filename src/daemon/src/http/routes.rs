@@ -2,18 +2,24 @@
 
 use std::{collections::BTreeSet, net::SocketAddr};
 
-use fizz_cluster::topology::{DeployedRoute, HttpBackends, Pool, TopologyView, deployed_routes};
-use fizz_model::NodeId;
+use fizz_cluster::{
+    state::DesiredState,
+    topology::{DeployedRoute, HttpBackends, Pool, TopologyView, deployed_routes},
+};
+use fizz_model::{
+    NodeId, ServiceKey,
+    spec::{ForwardAuth, ServiceSpec},
+};
 use fizz_node::NodeView;
-use fizz_proxy::{Backend, Route, Routes};
+use fizz_proxy::{Backend, Route, Routes, WithoutBackend};
 
 use crate::config::HttpSettings;
 
-/// The routes of this node's proxy. There are none if it is disabled.
+/// The routes of this node's proxy. There are none if it is disabled, or would only deny requests.
 pub(super) fn desired(view: &NodeView, settings: &HttpSettings) -> Routes {
     let mut deployed = deployed_routes(&view.projects);
     deployed.retain(|deployed| deployed.shadowed_by.is_none());
-    if deployed.is_empty() || !settings.enabled {
+    if !deployed.iter().any(|deployed| deployed.route.forwards()) || !settings.enabled {
         return Routes::default();
     }
     let unreachable: BTreeSet<NodeId> = view.unreachable().collect();
@@ -22,37 +28,84 @@ pub(super) fn desired(view: &NodeView, settings: &HttpSettings) -> Routes {
         .map(|plan| TopologyView::new(plan, view.me, &view.state, &view.projects, &unreachable));
     let backends =
         HttpBackends::new(view.me, &view.state, &view.old_specs_with_routes, mesh.as_ref());
-    let routes = deployed.iter().map(|deployed| route(deployed, &backends.pool(deployed), view.me));
+    let routes = deployed.iter().map(|deployed| route(deployed, &backends, view));
     Routes {
         routes: routes.collect(),
         https_port: settings.redirect_port,
         trusted_proxies: settings.trusted_proxies.iter().map(ToString::to_string).collect(),
+        proxy_protocol: settings.proxy_protocol,
+        health_path: settings.health_path.clone(),
     }
 }
 
-fn route(deployed: &DeployedRoute<'_>, pool: &Pool, me: NodeId) -> Route {
-    let route = deployed.route;
+fn route(deployed: &DeployedRoute<'_>, backends: &HttpBackends<'_>, view: &NodeView) -> Route {
+    let route = Route::new(deployed.service.to_string(), deployed.route);
+    if !deployed.route.forwards() {
+        return route;
+    }
     let ingress = deployed.spec.x_fizz.ingress.clone().unwrap_or_default();
+    let auth = deployed.route.filters.forward_auth.as_ref();
+    let (auth_backends, without_auth_backend) = auth
+        .and_then(|auth| auth_backends(auth, &deployed.service, backends, view))
+        .unwrap_or_default();
+    Route {
+        allow: ingress.allow.iter().map(ToString::to_string).collect(),
+        affinity: ingress.affinity,
+        backends: weighted(&backends.pool(deployed), view.me),
+        without_backend: without_backend(&deployed.service, deployed.spec, backends, view),
+        auth_backends,
+        without_auth_backend,
+        ..route
+    }
+}
+
+/// What becomes of requests for a service while none of its replicas accepts them.
+fn without_backend(
+    key: &ServiceKey,
+    spec: &ServiceSpec,
+    backends: &HttpBackends<'_>,
+    view: &NodeView,
+) -> WithoutBackend {
+    let record = view.state.services().get(key);
+    if backends.is_out_of_reach(key, spec) {
+        WithoutBackend::ReportUnreachable
+    } else if record
+        .is_some_and(|record| record.desired_state == DesiredState::Run && record.replicas != 0)
+    {
+        WithoutBackend::Hold
+    } else {
+        WithoutBackend::Fail
+    }
+}
+
+/// The replicas of the service for forward authentication, if it is deployed, and what happens without them.
+fn auth_backends(
+    auth: &ForwardAuth,
+    routed: &ServiceKey,
+    backends: &HttpBackends<'_>,
+    view: &NodeView,
+) -> Option<(Vec<Backend>, WithoutBackend)> {
+    let project = auth.project.as_deref().unwrap_or(routed.project.as_str()).parse().ok()?;
+    let key = ServiceKey { project, service: auth.service.parse().ok()? };
+    let spec = view.projects.get(&key.project)?.services.get(&key.service)?;
+    let pool = backends.pool_at(&key, spec, |_| auth.port);
+    Some((weighted(&pool, view.me), without_backend(&key, spec, backends, view)))
+}
+
+fn weighted(pool: &Pool, me: NodeId) -> Vec<Backend> {
     let weights = pool.weights_on(me);
     let backends = pool.active.iter().map(|backend| Backend {
         address: SocketAddr::from((backend.address, backend.port)),
         weight: weights.get(backend).copied().unwrap_or(0),
     });
-    Route {
-        name: route.name(),
-        service: deployed.service.to_string(),
-        host: route.host.as_ref().map(ToString::to_string),
-        path: route.path.clone(),
-        tls: route.tls,
-        protocol: route.protocol,
-        strip: route.strip.clone(),
-        timeout_ms: route.timeout.map(|timeout| timeout.0),
-        proxy_protocol: route.proxy_protocol,
-        basic_auth: route.basic_auth.clone(),
-        request_headers: route.request_headers.clone(),
-        response_headers: route.response_headers.clone(),
-        allow: ingress.allow.iter().map(ToString::to_string).collect(),
-        affinity: ingress.affinity,
-        backends: backends.collect(),
-    }
+    backends.collect()
+}
+
+/// The services whose replicas this node cannot reach.
+pub(super) fn unreachable_services(routes: &Routes) -> BTreeSet<String> {
+    let routes = routes
+        .routes
+        .iter()
+        .filter(|route| route.without_backend == WithoutBackend::ReportUnreachable);
+    routes.map(|route| route.service.clone()).collect()
 }

@@ -27,7 +27,7 @@ impl api::Http for HttpController {
 
     fn status(&self) -> BoxFuture<'_, wire::HttpProxy> {
         Box::pin(async move {
-            let ProxyState { process, listeners, error, .. } = self.0.state();
+            let ProxyState { process, listeners, error, unreachable_services, .. } = self.0.state();
             let mut status = wire::HttpProxy {
                 node: self.0.me.to_string(),
                 node_name: self.0.name.to_string(),
@@ -35,6 +35,7 @@ impl api::Http for HttpController {
                 process,
                 listeners,
                 error,
+                unreachable_services: unreachable_services.into_iter().collect(),
                 ..wire::HttpProxy::default()
             };
             if process.is_some() {

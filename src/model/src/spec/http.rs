@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::RouteFilters;
 use crate::{HostName, Millis, ServiceName};
 
 /// An HTTP route of a service.
@@ -31,6 +32,8 @@ pub struct HttpRoute {
     pub request_headers: HeaderEdits,
     /// Changes to the headers of responses.
     pub response_headers: HeaderEdits,
+    /// Access restrictions, redirects and other changes to requests and responses.
+    pub filters: RouteFilters,
     /// `certificate.dns`: the job that publishes the DNS records of the ACME challenge for the host's certificate.
     pub dns_hook: Option<ServiceName>,
     /// `from`: the third-party proxy, such as Traefik, whose labels the route was derived from. `None`: the user has
@@ -54,6 +57,7 @@ impl HttpRoute {
             basic_auth: BTreeMap::new(),
             request_headers: HeaderEdits::new(),
             response_headers: HeaderEdits::new(),
+            filters: RouteFilters::default(),
             dns_hook: None,
             source: None,
         }
@@ -64,6 +68,25 @@ impl HttpRoute {
     pub fn name(&self) -> String {
         let path = if self.path == PathMatch::default() { "" } else { self.path.as_str() };
         format!("{}{path}", self.host.as_ref().map_or("*", HostName::as_str))
+    }
+
+    /// Whether it can forward requests. Otherwise it only keeps wider routes from getting them.
+    #[must_use]
+    pub fn forwards(&self) -> bool {
+        self.filters.deny.is_none()
+    }
+
+    /// The host that needs a certificate because of this route. A route that denies all requests needs none: its name
+    /// may be private, and public CAs publish the names in their certificates.
+    #[must_use]
+    pub fn certificate_host(&self) -> Option<&HostName> {
+        self.host.as_ref().filter(|_| self.tls.serves_https() && self.forwards())
+    }
+
+    /// Whether clients need a password or a session.
+    #[must_use]
+    pub fn needs_login(&self) -> bool {
+        !self.basic_auth.is_empty() || self.filters.forward_auth.is_some()
     }
 
     /// Whether both routes are for the same requests, so that only one of them can get these.

@@ -9,6 +9,7 @@ mod x_fizz;
 mod file_server;
 mod health;
 mod http;
+mod http_filters;
 mod limits;
 mod mount;
 mod network_mode;
@@ -28,6 +29,7 @@ pub use deploy::{
 pub use file_server::{FileProtocol, FileServer};
 pub use health::{HealthSpec, HealthTest};
 pub use http::{BackendProtocol, HeaderEdits, HttpRoute, PathMatch, RouteTls, ThirdPartyProxy};
+pub use http_filters::{Cors, ForwardAuth, RateLimit, Redirect, RouteFilters, StickyCookie};
 pub use limits::{
     BlkioSpec, ByteRate, DeviceRequest, DeviceSpec, IoRate, IoWeight, ResourceLimits, Ulimit,
 };

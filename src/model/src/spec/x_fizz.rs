@@ -53,6 +53,11 @@ pub struct ServiceFizzSettings {
 }
 
 impl ServiceFizzSettings {
+    /// The routes that can forward requests to the service.
+    pub fn forwarding_routes(&self) -> impl Iterator<Item = &HttpRoute> {
+        self.http.iter().filter(|route| route.forwards())
+    }
+
     /// Whether the data at a path in the container is scratch data.
     #[must_use]
     pub fn is_disposable(&self, target: &str) -> bool {

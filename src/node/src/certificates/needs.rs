@@ -161,9 +161,7 @@ impl NodeView {
             BTreeMap::new();
         for deployed in deployed_routes(&self.projects) {
             let route = deployed.route;
-            let Some(host) = route.host.as_ref().filter(|_| route.tls.serves_https()) else {
-                continue;
-            };
+            let Some(host) = route.certificate_host() else { continue };
             let (services, dns_hook) = hosts.entry(host.clone()).or_default();
             let project = deployed.service.project.clone();
             let own_hook = route.dns_hook.clone().map(|service| ServiceKey { project, service });

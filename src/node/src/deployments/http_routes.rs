@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use fizz_cluster::state::{EncodingVersion, Feature};
 use fizz_model::{
     ServiceName,
-    spec::{HttpRoute, ProjectSpec, ServiceSpec},
+    spec::{HttpRoute, ProjectSpec, RouteFilters, ServiceSpec},
 };
 
 use crate::{FieldError, store::Store};
@@ -14,6 +14,13 @@ use crate::{FieldError, store::Store};
 /// Fizz releases that do not read version 5 of the replicated state's encoding cannot decode a service with routes.
 pub const HTTP_ROUTES: Feature =
     Feature { name: "HTTP routes", encoding_version: EncodingVersion(5), first_release: "0.2" };
+
+/// Releases that do not read version 7 refuse a route with a key that sets a filter.
+pub const ROUTE_FILTERS: Feature = Feature {
+    name: "redirects, limits and other filters of HTTP routes",
+    encoding_version: EncodingVersion(7),
+    first_release: "0.3",
+};
 
 /// Errors for routes that some nodes cannot read, or that conflict with those of other projects. A conflict with a
 /// route from container labels, such as Traefik's, is no error: these labels may be meant for another proxy.
@@ -25,7 +32,11 @@ pub(super) fn route_errors(
     let services = selected.iter().filter_map(|service| project.services.get(service));
     let mut errors = vec![];
     for service in services.filter(|service| !service.x_fizz.http.is_empty()) {
-        if let Err(error) = store.state.supports(HTTP_ROUTES) {
+        let has_filters =
+            service.x_fizz.http.iter().any(|route| route.filters != RouteFilters::default());
+        if let Err(error) =
+            store.state.supports(if has_filters { ROUTE_FILTERS } else { HTTP_ROUTES })
+        {
             errors.push(route_error(service, error.to_string()));
         }
         let deployed = store.projects.iter().map(|(_, parsed)| &parsed.spec);

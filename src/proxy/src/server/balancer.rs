@@ -59,8 +59,7 @@ impl WeightedBackend {
     /// The rendezvous score for a client; the lowest wins. Scores are exponentially distributed with the share as their
     /// rate, so a backend wins in proportion to its share. They are integers, so that all nodes agree.
     fn score(&self, client: IpAddr) -> u64 {
-        let backend = self.upstream.endpoint.address;
-        let hash = hash_address(hash_address(backend.port().into(), backend.ip()), client);
+        let hash = hash_address(backend_id(self.upstream.endpoint.address), client);
         (negative_log2(hash) << 24) / self.share()
     }
 }
@@ -70,6 +69,19 @@ impl Balancer {
     /// do not favour the first backend.
     pub(super) fn new(backends: Vec<WeightedBackend>, round_robin_counter: u64) -> Self {
         Self { backends, round_robin_counter: AtomicU64::new(round_robin_counter) }
+    }
+
+    /// The backend with an id, unless it has just failed.
+    pub(super) fn find(
+        &self,
+        id: u64,
+        tried: Option<SocketAddr>,
+        now: Instant,
+    ) -> Option<&Arc<Upstream>> {
+        let mut usable =
+            self.backends.iter().filter(|backend| backend.tier(tried, now) < Tier::Ejected);
+        let backend = usable.find(|backend| backend_id(backend.upstream.endpoint.address) == id)?;
+        Some(&backend.upstream)
     }
 
     /// Returns `None` only if there is no backend at all.
@@ -102,6 +114,11 @@ impl Balancer {
             point < end
         })
     }
+}
+
+/// A number for a backend that is the same on all nodes.
+pub(super) fn backend_id(address: SocketAddr) -> u64 {
+    hash_address(address.port().into(), address.ip())
 }
 
 fn hash_address(seed: u64, address: IpAddr) -> u64 {

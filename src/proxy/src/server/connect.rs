@@ -1,12 +1,8 @@
 //! New connections to backends: TCP, the PROXY protocol, TLS, and hyper's client.
 
-use std::{
-    io,
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
+use fizz_io::early_response::ClientStream;
 use fizz_model::spec::BackendProtocol;
 use futures_util::future::Either;
 use hyper::{
@@ -19,6 +15,7 @@ use tokio::{io::AsyncWriteExt, net::TcpStream};
 use tokio_rustls::TlsConnector;
 
 use super::{
+    proxy_protocol,
     transport::{self, Io},
     upload::Upload,
 };
@@ -78,14 +75,17 @@ impl Connection {
         let mut stream = TcpStream::connect(endpoint.address).await?;
         tcp::configure(&stream, usage.silence_timeout())?;
         if endpoint.proxy_protocol {
-            stream.write_all(&proxy_header(client.0, client.1)).await?;
+            stream.write_all(&proxy_protocol::header(client.0, client.1)?).await?;
         }
+        // A backend may refuse an upload and close the connection. Its response must not be lost to the failed write.
         let connection = match endpoint.protocol {
-            BackendProtocol::Http => Self::http1(transport::boxed(stream), usage).await,
+            BackendProtocol::Http => {
+                Self::http1(transport::boxed(ClientStream::new(stream)), usage).await
+            }
             BackendProtocol::H2c => Self::http2(transport::boxed(stream)).await,
             BackendProtocol::Https => {
                 let stream = tls.connect(endpoint.address.ip().into(), stream).await?;
-                Self::http1(transport::boxed(stream), usage).await
+                Self::http1(transport::boxed(ClientStream::new(stream)), usage).await
             }
         };
         connection.map_err(io::Error::other)
@@ -153,24 +153,4 @@ impl Connection {
             }
         }
     }
-}
-
-/// The header of version 2 of HAProxy's PROXY protocol (proxy-protocol.txt, section 2.2).
-fn proxy_header(source: SocketAddr, destination: SocketAddr) -> Vec<u8> {
-    const SIGNATURE_AND_COMMAND: &[u8] = b"\r\n\r\n\0\r\nQUIT\n\x21";
-    const TCP4_AND_LENGTH: &[u8] = &[0x11, 0, 12];
-    const TCP6_AND_LENGTH: &[u8] = &[0x21, 0, 36];
-
-    let ipv6_octets = |address| match address {
-        IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
-        IpAddr::V6(address) => address.octets(),
-    };
-    let addresses = match (source.ip(), destination.ip()) {
-        (IpAddr::V4(from), IpAddr::V4(to)) => {
-            [TCP4_AND_LENGTH, &from.octets(), &to.octets()].concat()
-        }
-        (from, to) => [TCP6_AND_LENGTH, &ipv6_octets(from), &ipv6_octets(to)].concat(),
-    };
-    let ports = [source.port(), destination.port()].map(u16::to_be_bytes);
-    [SIGNATURE_AND_COMMAND, &addresses, ports.as_flattened()].concat()
 }

@@ -17,6 +17,7 @@ use tokio::{
 use super::{
     downstream::{Activity, ConnectionPermit, Downstream},
     handler::Handler,
+    proxy_protocol,
     state::Server,
     tls::{ALPN_ACME, ALPN_HTTP2},
     transport::{self, Io},
@@ -42,10 +43,10 @@ pub(crate) async fn serve_connection(
     permit: ConnectionPermit,
     scheme: Scheme,
     stream: std::net::TcpStream,
-    peer: SocketAddr,
+    mut peer: SocketAddr,
 ) {
     let Ok(local) = stream.local_addr() else { return };
-    let handshake = timeout(HANDSHAKE_TIMEOUT, handshake(server, scheme, stream));
+    let handshake = timeout(HANDSHAKE_TIMEOUT, handshake(server, scheme, stream, &mut peer));
     let Ok(Ok(Some((io, protocol)))) = handshake.await else { return };
     let downstream = Arc::new(Downstream::new(permit, scheme, peer, local));
     match protocol {
@@ -54,13 +55,18 @@ pub(crate) async fn serve_connection(
     }
 }
 
-/// Returns `None` after an ACME TLS-ALPN-01 challenge, which ends with the handshake.
+/// Returns `None` after an ACME TLS-ALPN-01 challenge, which ends with the handshake. If the peer is a load balancer that
+/// uses the PROXY protocol, its client becomes the peer.
 async fn handshake(
     server: &Server,
     scheme: Scheme,
     stream: std::net::TcpStream,
+    peer: &mut SocketAddr,
 ) -> io::Result<Option<(Io, Protocol)>> {
-    let stream = TcpStream::from_std(stream)?;
+    let mut stream = TcpStream::from_std(stream)?;
+    if server.router.load().expects_proxy_header(peer.ip().to_canonical()) {
+        *peer = Box::pin(proxy_protocol::read_source(&mut stream)).await?.unwrap_or(*peer);
+    }
     if scheme == Scheme::Http {
         // The preface of HTTP/2 looks like a request with this reserved method (RFC 9113, section 3.4).
         let mut start = [0; 4];

@@ -1,6 +1,6 @@
 //! The reasons for which the proxy answers a request in place of a backend.
 
-use std::{error::Error as _, fmt::Write, io, iter};
+use std::{error::Error as _, fmt::Write, io, iter, sync::Arc, time::Duration};
 
 use hyper::StatusCode;
 
@@ -19,6 +19,13 @@ pub(super) enum Error {
     Unauthorized,
     #[error("the client's address is not allowed")]
     Forbidden,
+    #[error("{0}")]
+    Denied(Arc<str>),
+    #[error("the request's body is larger than the route allows")]
+    BodyTooLarge,
+    /// The client may send its next request after this time.
+    #[error("the client has sent too many requests")]
+    RateLimited(Duration),
     #[error("no route matches this host and path")]
     NoRoute,
     #[error("this proxy does not support tunnels")]
@@ -37,6 +44,12 @@ pub(super) enum Error {
     UnexpectedUpgrade,
     #[error("the service has no ready replica")]
     NoBackend,
+    #[error(
+        "the service runs only on other nodes, in a network that this node can't reach; run `fizz doctor` on this node"
+    )]
+    Unreachable,
+    #[error("the authentication service did not respond")]
+    AuthService(#[source] Box<Self>),
     #[error("the replica did not respond in time")]
     ResponseTimeout,
 }
@@ -48,16 +61,19 @@ impl Error {
                 StatusCode::BAD_REQUEST
             }
             Self::Unauthorized => StatusCode::UNAUTHORIZED,
-            Self::Forbidden => StatusCode::FORBIDDEN,
+            Self::Forbidden | Self::Denied(_) => StatusCode::FORBIDDEN,
+            Self::BodyTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             Self::NoRoute => StatusCode::NOT_FOUND,
             Self::ConnectMethod => StatusCode::METHOD_NOT_ALLOWED,
             Self::UploadTimeout => StatusCode::REQUEST_TIMEOUT,
-            Self::TooManyPasswords => StatusCode::TOO_MANY_REQUESTS,
+            Self::TooManyPasswords | Self::RateLimited(_) => StatusCode::TOO_MANY_REQUESTS,
             Self::TransferCoding => StatusCode::NOT_IMPLEMENTED,
             Self::Connect(_) | Self::Backend(_) | Self::UnexpectedUpgrade => {
                 StatusCode::BAD_GATEWAY
             }
-            Self::NoBackend => StatusCode::SERVICE_UNAVAILABLE,
+            Self::NoBackend | Self::Unreachable | Self::AuthService(_) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
             Self::ResponseTimeout => StatusCode::GATEWAY_TIMEOUT,
         }
     }

@@ -6,20 +6,22 @@ use futures_util::future::BoxFuture;
 use hyper::{
     Method, Request, Response, StatusCode, Uri, Version,
     body::{Body, Incoming},
-    header::{AUTHORIZATION, CONNECTION, HeaderValue, LOCATION, TRANSFER_ENCODING},
+    header::{AUTHORIZATION, CONNECTION, HeaderValue, ORIGIN, TRANSFER_ENCODING},
     http::request::Parts,
     service::Service,
 };
 use tokio::time::Instant;
 
 use super::{
+    compress, cors,
     downstream::{Downstream, OpenRequest},
     error::Error,
-    forward::{Forward, with_path},
+    forward::Forward,
     headers::{self, Origin},
     host::Host,
-    path,
+    path, redirect,
     response::{self, Content, ResponseBody},
+    route::Route,
     router::Router,
     state::Server,
     telemetry::Record,
@@ -67,6 +69,12 @@ async fn handle(
         let omit = |content| if is_head && !is_http1 { Content::Text("".into()) } else { content };
         response::for_error(&error).map(omit)
     });
+    if let Some((route, origin)) = exchange.cors.take().map(|cors| *cors)
+        && let Some(policy) = &route.filters.cors
+    {
+        // Errors of the proxy get these headers too. Otherwise a page would see only that its request has failed.
+        cors::add_headers(policy, origin, response.headers_mut());
+    }
     exchange.record.status = response.status().as_u16();
     if must_close && is_http1 && response.status() != StatusCode::SWITCHING_PROTOCOLS {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -80,6 +88,8 @@ struct Exchange {
     record: Record,
     uri: Uri,
     host: Option<Host>,
+    /// The route and the request's `Origin` header, if the route has a CORS policy.
+    cors: Option<Box<(Arc<Route>, Option<HeaderValue>)>>,
 }
 
 impl Exchange {
@@ -96,7 +106,7 @@ impl Exchange {
             backend: None,
             error: None,
         };
-        Self { server, record, uri: head.uri.clone(), host: None }
+        Self { server, record, uri: head.uri.clone(), host: None, cors: None }
     }
 
     async fn respond(
@@ -116,25 +126,54 @@ impl Exchange {
         if let Some(answer) = answer_challenge(server, &router, &host.name, path) {
             return Ok(response::text(StatusCode::OK, answer));
         }
+        if router.health_path.as_deref() == Some(path) {
+            return Ok(response::text(StatusCode::OK, "ok\n".to_owned()));
+        }
         let route = Arc::clone(router.find(downstream.scheme, &host.name, path)?);
         self.record.route = Some(Arc::clone(&route.counters));
-        if !route.allows(origin.client) {
-            return Err(Error::Forbidden);
-        }
+        route.check_client(origin.client)?;
         if origin.scheme == Scheme::Http && !route.tls.forwards_http() {
-            return redirect(&host.name, router.https_port, &self.uri);
+            return redirect::to_https(&host.name, router.https_port, &self.uri);
         }
         // A slow request must not keep a whole routing table alive.
         drop(router);
+        let filters = &route.filters;
+        if filters.cors.is_some() {
+            self.cors = Some(Box::new((Arc::clone(&route), head.headers.get(ORIGIN).cloned())));
+        }
+        if let Some(limit) = filters.rate_limit {
+            route.history.rate_limiter.admit(limit, origin.client, self.record.started)?;
+        }
+        if let Some(redirects) = &route.redirects
+            && let Some(response) =
+                redirects.respond(&head.method, (origin.scheme, host), &self.uri, path)?
+        {
+            return Ok(response);
+        }
+        // Browsers send no credentials with a preflight request.
+        if let Some(response) =
+            filters.cors.as_ref().and_then(|policy| cors::answer_preflight(policy, &head))
+        {
+            return Ok(response);
+        }
+        if filters.body_bytes_max.is_some_and(|bytes| bytes < body.size_hint().lower()) {
+            return Err(Error::BodyTooLarge);
+        }
         if !route.basic_auth.is_empty() {
             let credentials = head.headers.get(AUTHORIZATION);
             Box::pin(server.authenticator.check(&route.basic_auth, credentials)).await?;
         }
 
+        let accepts_gzip = filters.compress && compress::is_accepted(&head);
         let backend = &mut self.record.backend;
         let forward = Forward { server, downstream, route: &route, origin, host, path, backend };
         let mut response = forward.run(head, body).await?;
-        route.response_headers.apply(response.headers_mut());
+        if filters.compress {
+            let encoder = compress::begin(response.status(), response.headers_mut(), accepts_gzip);
+            if let Content::Backend { gzip, .. } = response.body_mut() {
+                *gzip = encoder;
+            }
+        }
         Ok(response)
     }
 }
@@ -170,17 +209,4 @@ fn answer_challenge(server: &Server, router: &Router, host: &str, path: &str) ->
     }
     let certificates = server.certificates.load();
     Some(format!("{token}.{}", certificates.config.account_thumbprint.as_ref()?))
-}
-
-/// Status 308 keeps the method and the body (RFC 9110, section 15.4.9).
-fn redirect(host: &str, https_port: u16, uri: &Uri) -> Result<Response<Content>, Error> {
-    let target = with_path(uri, uri.path())?;
-    let location = match (host, https_port) {
-        ("", _) => return Err(Error::InvalidHost),
-        (_, 443) => format!("https://{host}{target}"),
-        (_, port) => format!("https://{host}:{port}{target}"),
-    };
-    let mut response = response::text(StatusCode::PERMANENT_REDIRECT, String::new());
-    response.headers_mut().insert(LOCATION, location.try_into().map_err(|_| Error::InvalidPath)?);
-    Ok(response)
 }

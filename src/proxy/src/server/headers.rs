@@ -10,6 +10,7 @@ use hyper::{
     header::{
         CONNECTION, CONTENT_LENGTH, COOKIE, FORWARDED, HeaderName, HeaderValue, TRANSFER_ENCODING,
     },
+    http::uri::Authority,
 };
 
 use super::{auth::Ranges, downstream::Downstream, host::Host};
@@ -140,22 +141,26 @@ impl Origin {
     /// Tells the backend about the client. The forwarding headers of a peer that is not trusted must have been removed.
     pub(super) fn add_headers(self, headers: &mut HeaderMap, downstream: &Downstream, host: &Host) {
         let peer = &downstream.peer_header;
-        let (open, close): (&[u8], &[u8]) =
-            if downstream.peer.is_ipv6() { (b"\"[", b"]\"") } else { (b"", b"") };
-        let (authority, scheme) =
-            (host.authority.as_bytes(), downstream.scheme.as_str().as_bytes());
-        let forwarded =
-            [b"for=", open, peer.as_bytes(), close, b";host=\"", authority, b"\";proto=", scheme]
-                .concat();
-        if self.is_relayed {
+        let client = if self.is_relayed {
             append(headers, &X_FORWARDED_FOR, peer.as_bytes());
-            append(headers, &FORWARDED, &forwarded);
-            set(headers, &X_REAL_IP, self.client.to_string().into_bytes());
+            HeaderValue::try_from(self.client.to_string()).unwrap_or_else(|_| peer.clone())
         } else {
             headers.insert(&X_FORWARDED_FOR, peer.clone());
-            set(headers, &FORWARDED, forwarded);
-            headers.insert(&X_REAL_IP, peer.clone());
-        }
+            peer.clone()
+        };
+        // Frameworks prefer `Forwarded`, and differ in which element they read. Most load balancers pass on whatever
+        // the client has written there. So it gets one element, which agrees with the other headers.
+        let (open, close): (&[u8], &[u8]) =
+            if self.client.is_ipv6() { (b"\"[", b"]\"") } else { (b"", b"") };
+        let is_authority = |text: &&[u8]| Authority::try_from(*text).is_ok();
+        let authority = elements(headers, &X_FORWARDED_HOST).next().filter(is_authority);
+        let (authority, scheme) =
+            (authority.unwrap_or(host.authority.as_bytes()), self.scheme.as_str().as_bytes());
+        let forwarded =
+            [b"for=", open, client.as_bytes(), close, b";host=\"", authority, b"\";proto=", scheme]
+                .concat();
+        set(headers, &FORWARDED, forwarded);
+        headers.insert(&X_REAL_IP, client);
         // The port that the client has used, which a port forwarding may have changed since.
         let port = || match (host.port, self.scheme) {
             (Some(port), _) => port.into(),

@@ -3,6 +3,8 @@
 
 use std::borrow::Cow;
 
+use hyper::{Uri, http::uri::PathAndQuery};
+
 use super::error::Error;
 
 /// Decodes the escapes of unreserved characters, writes the others in upper case, escapes what is not ASCII, merges
@@ -48,6 +50,26 @@ pub(super) fn lenient_reading(path: &str) -> Result<Option<String>, Error> {
     let is_directory = segments.last() == Some(&"");
     segments.retain(|segment| !segment.is_empty());
     Ok(Some(join(segments, is_directory)))
+}
+
+/// Checks a path that is forwarded as the client wrote it. A backend that does not resolve dot segments would read
+/// `/admin/../public` as a path of another route.
+pub(super) fn check_raw(path: &str) -> Result<(), Error> {
+    let has_dots =
+        decode(path, |byte| byte == b'.')?.split('/').any(|segment| matches!(segment, "." | ".."));
+    if has_dots { Err(Error::AmbiguousPath) } else { Ok(()) }
+}
+
+/// The path and the query of a URI, with another path.
+pub(super) fn with_path(uri: &Uri, path: &str) -> Result<PathAndQuery, Error> {
+    let target = match (uri.path_and_query(), uri.query()) {
+        (Some(same), _) if path == uri.path() && same.as_str().starts_with('/') => {
+            return Ok(same.clone());
+        }
+        (_, Some(query)) => format!("{path}?{query}"),
+        (_, None) => path.to_owned(),
+    };
+    target.try_into().map_err(|_| Error::InvalidPath)
 }
 
 fn join(mut segments: Vec<&str>, is_directory: bool) -> String {

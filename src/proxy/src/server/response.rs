@@ -10,15 +10,15 @@ use http_body_util::Full;
 use hyper::{
     Response, StatusCode,
     body::{Body, Frame, Incoming, SizeHint},
-    header::{CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE},
+    header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE},
 };
 
-use super::{downstream::OpenRequest, error::Error, upstream::Lease};
+use super::{compress::Gzip, downstream::OpenRequest, error::Error, upstream::Lease};
 
 #[derive(Debug)]
 pub(super) enum Content {
     Text(Full<Bytes>),
-    Backend { body: Incoming, _lease: Lease },
+    Backend { body: Incoming, gzip: Option<Box<Gzip>>, _lease: Lease },
 }
 
 pub(super) fn text(status: StatusCode, text: String) -> Response<Content> {
@@ -33,6 +33,8 @@ pub(super) fn for_error(error: &Error) -> Response<Content> {
     if matches!(error, Error::Unauthorized) {
         let challenge = HeaderValue::from_static(r#"Basic realm="restricted", charset="UTF-8""#);
         response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+    } else if let Error::RateLimited(wait) = error {
+        response.headers_mut().insert(RETRY_AFTER, (wait.as_secs() + 1).into());
     }
     response
 }
@@ -56,8 +58,13 @@ impl Body for ResponseBody {
             Content::Text(text) => {
                 Pin::new(text).poll_frame(context).map_err(|never| match never {})
             }
-            Content::Backend { body, .. } => {
-                let frame = ready!(Pin::new(body).poll_frame(context));
+            Content::Backend { body, gzip, .. } => {
+                let mut poll_body =
+                    |context: &mut Context<'_>| Pin::new(&mut *body).poll_frame(context);
+                let frame = ready!(match gzip {
+                    Some(gzip) => gzip.poll_frame(context, poll_body),
+                    None => poll_body(context),
+                });
                 self.request.downstream().record_progress();
                 Poll::Ready(frame)
             }
@@ -67,13 +74,14 @@ impl Body for ResponseBody {
     fn is_end_stream(&self) -> bool {
         match &self.content {
             Content::Text(text) => text.is_end_stream(),
-            Content::Backend { body, .. } => body.is_end_stream(),
+            Content::Backend { body, gzip, .. } => gzip.is_none() && body.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.content {
             Content::Text(text) => text.size_hint(),
+            Content::Backend { gzip: Some(_), .. } => SizeHint::default(),
             Content::Backend { body, .. } => body.size_hint(),
         }
     }

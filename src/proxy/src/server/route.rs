@@ -1,13 +1,17 @@
 //! A route in the form that requests use: parsed, and linked to its backends and counters.
 
-use std::{borrow::Cow, collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
+use std::{borrow::Cow, collections::BTreeMap, mem, net::IpAddr, sync::Arc, time::Duration};
 
-use fizz_model::spec::{BackendProtocol, PathMatch, RouteTls};
+use fizz_model::spec::{BackendProtocol, PathMatch, RouteFilters, RouteTls};
 
 use super::{
-    auth::Ranges, balancer::Balancer, error::Error, headers::Edits, path, telemetry::Counters,
+    auth::Ranges, balancer::Balancer, error::Error, headers::Edits, hold::Outage, path,
+    rate_limit::RateLimiter, redirect::Redirects, telemetry::Counters,
 };
-use crate::{config, limits::RESPONSE_TIMEOUT};
+use crate::{
+    config::{self, WithoutBackend},
+    limits::RESPONSE_TIMEOUT,
+};
 
 /// [`config::Route`] explains the fields.
 #[derive(Debug)]
@@ -20,20 +24,47 @@ pub(super) struct Route {
     pub(super) basic_auth: BTreeMap<String, String>,
     pub(super) request_headers: Edits,
     pub(super) response_headers: Edits,
+    /// Without `deny` and `redirects`, which have their own fields.
+    pub(super) filters: RouteFilters,
+    /// `None` if the route has no redirects.
+    pub(super) redirects: Option<Redirects>,
     pub(super) affinity: bool,
     pub(super) balancer: Balancer,
+    pub(super) auth_balancer: Balancer,
+    pub(super) without_backend: WithoutBackend,
+    pub(super) without_auth_backend: WithoutBackend,
     pub(super) counters: Arc<Counters>,
+    pub(super) history: Arc<History>,
+    deny: Option<Arc<str>>,
     /// Without a final slash.
     strip: Option<String>,
-    /// `None`: all clients are allowed.
-    allow: Option<Ranges>,
+    /// A client must be in each of these lists.
+    allow_lists: Vec<Ranges>,
+}
+
+/// What a route remembers of recent requests. It is kept when the configuration changes.
+#[derive(Debug, Default)]
+pub(super) struct History {
+    pub(super) rate_limiter: RateLimiter,
+    outage: Outage,
+    auth_outage: Outage,
 }
 
 impl Route {
-    pub(super) fn new(route: config::Route, balancer: Balancer, counters: Arc<Counters>) -> Self {
+    /// `balancers` are those of the service, and of the service for forward authentication.
+    pub(super) fn new(
+        mut route: config::Route,
+        [balancer, auth_balancer]: [Balancer; 2],
+        counters: Arc<Counters>,
+        history: Arc<History>,
+    ) -> Self {
         let normalize =
             |path: &str| path::normalize(path).unwrap_or(Cow::Borrowed(path)).into_owned();
         let strip = route.strip.map(|prefix| normalize(&prefix).trim_end_matches('/').to_owned());
+        let redirects = Redirects::compile(mem::take(&mut route.filters.redirects));
+        let invalid = redirects.is_err().then(|| "the route has an invalid redirect".to_owned());
+        let allow_lists =
+            [&route.allow, &route.filters.allow].into_iter().filter(|list| !list.is_empty());
         Self {
             host: route.host,
             path: match &route.path {
@@ -47,30 +78,79 @@ impl Route {
             basic_auth: route.basic_auth,
             request_headers: Edits::parse(&route.request_headers),
             response_headers: Edits::parse(&route.response_headers),
+            allow_lists: allow_lists.map(|list| Ranges::parse(list)).collect(),
+            deny: route.filters.deny.take().or(invalid).map(Arc::from),
+            filters: route.filters,
+            redirects: redirects.ok().filter(|redirects| !redirects.is_empty()),
             affinity: route.affinity,
             balancer,
+            auth_balancer,
+            without_backend: route.without_backend,
+            without_auth_backend: route.without_auth_backend,
             counters,
+            history,
             strip: strip.filter(|prefix| !prefix.is_empty()),
-            allow: (!route.allow.is_empty()).then(|| Ranges::parse(&route.allow)),
         }
     }
 
-    pub(super) fn allows(&self, client: IpAddr) -> bool {
-        self.allow.as_ref().is_none_or(|ranges| ranges.contains(client))
+    /// Checks that the route takes requests from an address.
+    pub(super) fn check_client(&self, client: IpAddr) -> Result<(), Error> {
+        match &self.deny {
+            Some(reason) => Err(Error::Denied(Arc::clone(reason))),
+            None if self.allow_lists.iter().all(|ranges| ranges.contains(client)) => Ok(()),
+            None => Err(Error::Forbidden),
+        }
     }
 
-    /// Whether some clients are refused.
+    pub(super) fn needs_login(&self) -> bool {
+        !self.basic_auth.is_empty() || self.filters.forward_auth.is_some()
+    }
+
+    /// Whether some requests are not forwarded.
     pub(super) fn is_restricted(&self) -> bool {
-        self.allow.is_some() || !self.basic_auth.is_empty()
+        self.deny.is_some()
+            || !self.allow_lists.is_empty()
+            || self.redirects.is_some()
+            || self.needs_login()
+    }
+
+    /// The outage of its service, or of its service for forward authentication.
+    pub(super) fn outage(&self, is_auth: bool) -> &Outage {
+        if is_auth { &self.history.auth_outage } else { &self.history.outage }
     }
 
     /// Whether a request that was prepared for this route can go to the backends of the other.
     pub(super) fn is_continued_by(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.counters, &other.counters)
             && (&self.path, self.tls, self.protocol) == (&other.path, other.tls, other.protocol)
+            && other.deny.is_none()
     }
 
-    /// Splits a normalized path into the prefix that is removed, and the path for the backend. The prefix ends within a
+    /// The prefix that is removed from a request's path, and the path for the backend.
+    pub(super) fn backend_path<'a>(
+        &self,
+        normalized: &'a str,
+        raw: &'a str,
+    ) -> Result<(Option<&str>, Cow<'a, str>), Error> {
+        let mut stripped = self.strip(normalized)?;
+        let mut path = normalized;
+        if self.filters.raw_path && raw != normalized {
+            path::check_raw(raw)?;
+            let is_stripped = stripped.is_some();
+            (path, stripped) = (raw, self.strip(raw)?);
+            if stripped.is_some() != is_stripped {
+                return Err(Error::AmbiguousPath);
+            }
+        }
+        let (prefix, path) =
+            stripped.map_or((None, Cow::Borrowed(path)), |(prefix, rest)| (Some(prefix), rest));
+        Ok(match &self.filters.add_prefix {
+            Some(added) => (prefix, Cow::Owned(format!("{added}{path}"))),
+            None => (prefix, path),
+        })
+    }
+
+    /// Splits a path into the prefix that is removed, and the path for the backend. The prefix ends within a
     /// segment only if the route's path can.
     pub(super) fn strip<'a>(&self, path: &'a str) -> Result<Option<(&str, Cow<'a, str>)>, Error> {
         let Some(prefix) = self.strip.as_deref() else { return Ok(None) };

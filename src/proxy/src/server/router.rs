@@ -1,7 +1,9 @@
 //! The table of routes. It is immutable; the next one inherits its upstreams (the backends with their connection pools)
 //! and counters.
 
-use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeMap, net::IpAddr, sync::Arc};
+
+use fizz_model::spec::BackendProtocol;
 
 use super::{
     auth::Ranges,
@@ -10,7 +12,7 @@ use super::{
     error::Error,
     host::HostMap,
     path,
-    route::Route,
+    route::{History, Route},
     telemetry::Counters,
     upstream::Upstream,
 };
@@ -24,8 +26,11 @@ pub(super) struct Router {
     pub(super) upstreams: BTreeMap<Endpoint, Arc<Upstream>>,
     /// By the route's name and service.
     pub(super) counters: BTreeMap<(String, String), Arc<Counters>>,
+    histories: BTreeMap<(String, String), Arc<History>>,
     pub(super) https_port: u16,
     pub(super) trusted_proxies: Ranges,
+    proxy_protocol: bool,
+    pub(super) health_path: Option<String>,
 }
 
 impl Router {
@@ -33,6 +38,8 @@ impl Router {
         let mut router = Self {
             https_port: config.https_port,
             trusted_proxies: Ranges::parse(&config.trusted_proxies),
+            proxy_protocol: config.proxy_protocol,
+            health_path: config.health_path,
             ..Self::default()
         };
         let link = |route| Arc::new(router.link(route, previous, workers));
@@ -50,21 +57,32 @@ impl Router {
 
     fn link(&mut self, route: config::Route, previous: &Self, workers: usize) -> Route {
         let key = (route.name.clone(), route.service.clone());
+        let history =
+            inherit(&mut self.histories, &previous.histories, key.clone(), |_| History::default());
         let counters = inherit(&mut self.counters, &previous.counters, key, |(name, service)| {
             Counters::new(name.clone(), service.clone())
         });
-        let weighted = |backend: &config::Backend| {
-            let (protocol, proxy_protocol) = (route.protocol, route.proxy_protocol);
-            let endpoint = Endpoint { address: backend.address, protocol, proxy_protocol };
-            let upstream =
-                inherit(&mut self.upstreams, &previous.upstreams, endpoint, |endpoint| {
-                    Upstream::new(*endpoint, workers)
-                });
-            WeightedBackend { upstream, weight: backend.weight }
-        };
-        let balancer =
-            Balancer::new(route.backends.iter().map(weighted).collect(), counters.requests());
-        Route::new(route, balancer, counters)
+        let balancers = [
+            (&route.backends, route.protocol, route.proxy_protocol),
+            (&route.auth_backends, BackendProtocol::Http, false),
+        ];
+        let balancers = balancers.map(|(backends, protocol, proxy_protocol)| {
+            let weighted = |backend: &config::Backend| {
+                let endpoint = Endpoint { address: backend.address, protocol, proxy_protocol };
+                let upstream =
+                    inherit(&mut self.upstreams, &previous.upstreams, endpoint, |endpoint| {
+                        Upstream::new(*endpoint, workers)
+                    });
+                WeightedBackend { upstream, weight: backend.weight }
+            };
+            Balancer::new(backends.iter().map(weighted).collect(), counters.requests())
+        });
+        Route::new(route, balancers, counters, history)
+    }
+
+    /// Whether the connections of a peer begin with a header of the PROXY protocol.
+    pub(super) fn expects_proxy_header(&self, peer: IpAddr) -> bool {
+        self.proxy_protocol && self.trusted_proxies.contains(peer)
     }
 
     /// The route of a request with a normalized path.

@@ -2,15 +2,17 @@
 //! routes of Fizz's own HTTP proxy.
 
 mod directive;
+mod filters;
 mod site;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{collections::BTreeMap, rc::Rc};
 
-use fizz_model::{HostName, spec::PathMatch};
+use fizz_model::{HostName, registry::is_proxy_image, spec::PathMatch};
 
 use super::{
-    claim::{Action, Claim, Findings, Requests, Scheme},
+    claim::{Action, Claim, Findings, Scheme},
     label::Service,
+    matcher::{Matcher, host_rank},
 };
 use directive::Directive;
 
@@ -21,22 +23,17 @@ pub(super) fn has_labels(service: Service<'_>) -> bool {
     service.labels().any(|label| directive::is_caddy_label(label.name))
 }
 
-/// Reads the sites of the `labelled` services. The blocks of all active services with the same address are one site, so
-/// the directives of one service can restrict access to another.
-pub(super) fn read<'a>(
-    services: &[Service<'a>],
-    labelled: &[Service<'a>],
-    findings: &mut Findings<'a>,
-) {
-    let labelled: BTreeSet<&str> = labelled.iter().map(|service| service.name).collect();
-    let active = services.iter().filter(|service| service.is_active);
+/// Reads the sites of the active services. All blocks with the same address are one site, so the directives of one
+/// service can restrict access to another.
+pub(super) fn read<'a>(services: &[Service<'a>], findings: &mut Findings<'a>) {
+    let active =
+        services.iter().filter(|service| service.is_active || is_proxy_image(service.image_name()));
     let blocks: Vec<Directive<'a>> =
         active.flat_map(|service| Directive::blocks(*service)).collect();
     let mut sites: BTreeMap<Address, Vec<&Directive<'a>>> = BTreeMap::new();
     for block in &blocks {
         let is_site = !block.value.is_empty() && !block.value.starts_with('(');
-        let is_read = labelled.contains(block.label.service);
-        if !is_site && is_read {
+        if !is_site {
             findings.warnings.ignore(
                 block.label,
                 "its block has no address, and Fizz does not read global options or snippets",
@@ -45,22 +42,19 @@ pub(super) fn read<'a>(
         for text in block.value.split([',', ' ']).filter(|text| is_site && !text.is_empty()) {
             match parse_address(text) {
                 Some(address) => sites.entry(address).or_default().push(block),
-                None if is_read => {
+                None => {
                     findings.warnings.refuse(
                         block
                             .label
                             .unsupported(format!("`{text}` is not a host on port 80 or 443")),
                     );
                 }
-                None => {}
             }
         }
     }
     for (address, blocks) in &sites {
-        if !findings.has_overflowed()
-            && blocks.iter().any(|block| labelled.contains(block.label.service))
-        {
-            read_site(address, blocks, &labelled, findings);
+        if !findings.has_overflowed() {
+            read_site(address, blocks, services, findings);
         }
     }
 }
@@ -68,40 +62,49 @@ pub(super) fn read<'a>(
 fn read_site<'a>(
     (host, scheme): &Address,
     blocks: &[&Directive<'a>],
-    labelled: &BTreeSet<&str>,
+    services: &[Service<'a>],
     findings: &mut Findings<'a>,
 ) {
-    let claims: Vec<_> = match site::routes(blocks, &mut findings.warnings) {
+    let claims: Vec<_> = match site::routes(blocks, services, &mut findings.warnings) {
         Ok(routes) => routes
             .into_iter()
-            .filter(|(label, _)| labelled.contains(label.service))
-            .map(|(label, route)| (label, route.path.clone(), Action::Forward(Box::new(route))))
+            .map(|(label, mut route)| {
+                (label, std::mem::take(&mut route.path), Action::Forward(Rc::new(route.into())))
+            })
             .collect(),
         Err(unsupported) => {
             let (name, service) = (unsupported.label.name, unsupported.label.service);
-            for block in blocks.iter().filter(|block| block.label.service != service) {
-                let reason = format!(
-                    "Fizz does not support `{name}` of `{service}`, which is for the same site"
-                );
-                findings.warnings.refuse(block.label.unsupported(reason));
-            }
-            // Caddy may restrict access to the site, so `Protect` keeps routes from taking its requests to these
-            // services.
-            findings.warnings.refuse(unsupported);
-            blocks
-                .iter()
-                .map(|block| (block.label, PathMatch::default(), Action::Protect))
-                .collect()
+            let reason = format!(
+                "Fizz does not support `{name}` of `{service}`, which is for the same site"
+            );
+            let denial = |block: &&Directive<'a>| {
+                let is_own = block.label.service == service;
+                let cause =
+                    if is_own { unsupported.clone() } else { block.label.unsupported(&reason) };
+                (block.label, PathMatch::default(), Action::Deny(cause))
+            };
+            blocks.iter().map(denial).collect()
         }
     };
+    let rank = i64::from(host_rank(host.as_ref())) << 32;
+    if let (Some(host), Scheme::Https, Some((label, _, Action::Forward(_)))) =
+        (host, scheme, claims.first())
+    {
+        // Caddy redirects the host, unless it has its own site for HTTP.
+        let (matcher, service) = (Rc::new(Matcher::Host(host.clone())), label.service);
+        let (scheme, action) = (Scheme::Http, Action::Redirect);
+        findings.add(Claim { label: *label, service, matcher, scheme, priority: rank, action });
+    }
     for (label, path, action) in claims {
         // Caddy chooses the site with the most specific host. Inside it, it prefers the same path as Fizz does.
-        let requests = Requests { host: host.clone(), path };
-        let priority = requests.host_rank().into();
+        let (is_exact, length, _) = path.precedence();
+        let length = i64::try_from(length).unwrap_or_default();
+        let priority = rank | i64::from(is_exact) << 31 | length;
+        let matcher = Rc::new(Matcher::of(host.clone(), path));
         findings.add(Claim {
             label,
             service: label.service,
-            requests,
+            matcher,
             scheme: *scheme,
             priority,
             action,

@@ -3,11 +3,16 @@
 //! Caddy runs directives in an order of its own, and matches paths without regard to case. So a directive that is not
 //! understood can affect any request of the site, and then the whole site gets no routes.
 
-use fizz_model::spec::{BackendProtocol, HeaderEdits, HttpRoute, PathMatch, ThirdPartyProxy};
+use fizz_model::spec::{
+    BackendProtocol, HeaderEdits, HttpRoute, PathMatch, StickyCookie, ThirdPartyProxy,
+};
 
-use super::directive::{Directive, first_word};
+use super::{
+    directive::{Directive, first_word},
+    filters,
+};
 use crate::{
-    proxy_labels::label::{Label, Unsupported, Warnings},
+    proxy_labels::label::{Label, Service, Unsupported, Warnings},
     x_fizz::http::values::{self, PROTOCOLS},
 };
 
@@ -18,6 +23,7 @@ const TUNING: [&str; 6] =
 /// The routes of a site, without their hosts, each with its `reverse_proxy`. A site can have blocks in several services.
 pub(super) fn routes<'a>(
     blocks: &[&Directive<'a>],
+    services: &[Service<'a>],
     warnings: &mut Warnings<'a>,
 ) -> Result<Vec<(Label<'a>, HttpRoute)>, Unsupported<'a>> {
     let mut shared = HttpRoute { source: Some(ThirdPartyProxy::Caddy), ..HttpRoute::new(None, 0) };
@@ -27,7 +33,14 @@ pub(super) fn routes<'a>(
             match directive.name {
                 "basic_auth" | "basicauth" => add_users(directive, &mut shared)?,
                 "header" => add_response_headers(directive, &mut shared.response_headers, warnings),
-                "encode" | "log" => {
+                "encode" => shared.filters.compress = true,
+                "forward_auth" | "rate_limit" | "redir" | "request_body" | "rewrite" => {
+                    filters::add(directive, services, &mut shared)
+                        .ok_or_else(|| unknown(directive))?;
+                }
+                "abort" | "respond"
+                    if filters::add_allow_list(block, directive, &mut shared).is_some() => {}
+                "log" => {
                     warnings.ignore(directive.label, "Fizz's proxy does not support this directive")
                 }
                 "tls" if directive.children().all(|option| option.name != "client_auth") => {
@@ -42,14 +55,27 @@ pub(super) fn routes<'a>(
         }
     }
     let mut routes = Vec::new();
+    if let ([], [block, ..]) = (&handlers[..], blocks)
+        && !shared.filters.redirects.is_empty()
+    {
+        // The site only redirects, so no request reaches the port.
+        routes.push((block.label, HttpRoute { port: values::DEFAULT_PORT, ..shared.clone() }));
+    }
     for (block, handler) in handlers {
         let (matcher, arguments) = handler.split_matcher();
+        let mut route = shared.clone();
         let (proxy, upstreams, stripped) = match handler.name {
+            // Caddy rewrites a site's paths before it chooses a handler.
+            _ if matcher.is_some() && route.filters.add_prefix.is_some() => {
+                return Err(unknown(handler));
+            }
             "reverse_proxy" => (handler, arguments, None),
-            "handle" | "handle_path" | "route" if arguments.is_empty() => inner_proxy(handler)?,
+            "handle" | "handle_path" | "route" if arguments.is_empty() => {
+                inner_proxy(handler, &mut route)?
+            }
             _ => return Err(unknown(handler)),
         };
-        let route = reverse_proxy(proxy, upstreams, shared.clone(), warnings)?;
+        let route = reverse_proxy(proxy, upstreams, route, warnings)?;
         let paths = paths(block, matcher).ok_or_else(|| {
             handler
                 .label
@@ -71,9 +97,11 @@ fn unknown<'a>(directive: &Directive<'a>) -> Unsupported<'a> {
     ))
 }
 
-/// The one `reverse_proxy` in a block, its upstreams, and the prefix of a `uri strip_prefix` beside it.
+/// The one `reverse_proxy` in a block, its upstreams, and the prefix of a `uri strip_prefix` beside it. A `rewrite`
+/// is added to the route.
 fn inner_proxy<'a, 'b>(
     block: &'b Directive<'a>,
+    route: &mut HttpRoute,
 ) -> Result<(&'b Directive<'a>, &'a str, Option<&'a str>), Unsupported<'a>> {
     let (mut proxy, mut stripped) = (None, None);
     for directive in block.children() {
@@ -86,6 +114,9 @@ fn inner_proxy<'a, 'b>(
                     && values::check_path(prefix).is_ok() =>
             {
                 stripped = Some(prefix);
+            }
+            ("rewrite", None, _) if block.name == "handle_path" => {
+                filters::add(directive, &[], route).ok_or_else(|| unknown(directive))?;
             }
             _ => return Err(unknown(directive)),
         }
@@ -163,6 +194,11 @@ fn reverse_proxy<'a>(
                         _ => warnings.ignore(setting.label, "routes do not support this setting"),
                     }
                 }
+            }
+            "lb_policy" if first_word(option.value).0 == "cookie" => {
+                let name = values::token(first_word(first_word(option.value).1).0);
+                let cookie = route.filters.sticky.insert(StickyCookie::default());
+                cookie.name = name.unwrap_or_else(|| "lb".to_owned());
             }
             name if TUNING.iter().any(|prefix| name.starts_with(prefix)) => {
                 warnings.ignore(

@@ -44,7 +44,7 @@ fn users_and_headers_hold_for_all_services_of_a_site() {
         "api": service("caddy=a\ncaddy.reverse_proxy=/api* {{upstreams}}\ncaddy.reverse_proxy.header_up=-Cookie"),
         "web": service(&format!("caddy=a\ncaddy.basic_auth.ann={BCRYPT}\ncaddy.header.X-A=\"b c\"\ncaddy.encode=gzip")),
     }));
-    outcome.assert(&["api a/api 80 redirect"], &["caddy.encode: is ignored"]);
+    outcome.assert(&["api a/api 80 redirect"], &[]);
     let route = &outcome.http("api")[0];
     assert_eq!(route["basic_auth"], json!([format!("ann:{BCRYPT}")]));
     assert_eq!(
@@ -69,6 +69,51 @@ fn a_directive_that_is_not_understood_leaves_its_site_without_routes() {
             "api": service("caddy=a.test\ncaddy.reverse_proxy=/api/* {{upstreams}}"),
             "web": service(&format!("{sites}\n{labels}")),
         }))
-        .assert(&[], &["for the same site", "`https://*.test/`", "creates no route: "]);
+        .assert(
+            &["web *.test 80 redirect", "web a.test deny redirect"],
+            &["for the same site", "does not apply to `https://a.test/`", "creates no route: "],
+        );
     }
+}
+
+#[test]
+fn directives_become_filters() {
+    let limit = "caddy.rate_limit.zone=a\ncaddy.rate_limit.zone.key={remote_host}\ncaddy.rate_limit.zone.events=5\ncaddy.rate_limit.zone.window=1s";
+    let auth = "caddy.forward_auth=web:9091\ncaddy.forward_auth.uri=/verify\ncaddy.forward_auth.copy_headers=A B";
+    for (labels, key, value) in [
+        ("caddy.encode=zstd gzip", "compress", json!(true)),
+        ("caddy.request_body.max_size=2000", "max_body_size", json!(2000)),
+        ("caddy.rewrite=* /b{uri}", "add_prefix", json!("/b")),
+        ("caddy.@out.not=remote_ip 10.0.0.0/8\ncaddy.abort=@out", "allow", json!(["10.0.0.0/8"])),
+        ("caddy.@out.not.client_ip=::1\ncaddy.respond=@out 403", "allow", json!(["::1/128"])),
+        (
+            "caddy.reverse_proxy.lb_policy=cookie",
+            "sticky",
+            json!({"cookie": "lb", "same_site": "lax"}),
+        ),
+        (limit, "rate_limit", json!({"requests": 5, "period": "1000ms", "burst": 5})),
+        (
+            auth,
+            "forward_auth",
+            json!({"service": "web", "port": 9091, "path": "/verify", "copy_headers": ["a", "b"]}),
+        ),
+    ] {
+        let outcome = Outcome::of_labels(&format!(
+            "caddy=a\ncaddy.reverse_proxy={{{{upstreams}}}}\n{labels}"
+        ));
+        outcome.assert(&["web a 80 redirect"], &[]);
+        assert_eq!(outcome.http("web")[0][key], value, "{labels}");
+    }
+}
+
+#[test]
+fn a_site_can_consist_of_a_redirect() {
+    let outcome = Outcome::of_labels("caddy=a\ncaddy.redir=https://www.{host}{uri} permanent");
+    outcome.assert(&["web a 80 redirect"], &[]);
+    let redirect = &outcome.http("web")[0]["redirect"][0];
+    let pattern = fizz_model::spec::Redirect::compile(redirect["from"].as_str().unwrap()).unwrap();
+    assert_eq!(
+        pattern.replace("https://a:443/b?c", redirect["to"].as_str().unwrap()),
+        "https://www.a/b?c"
+    );
 }

@@ -2,12 +2,14 @@
 
 mod caddy;
 mod nginx;
+mod original_proxy;
 mod traefik;
+mod traefik_middlewares;
 
 use proptest::prelude::*;
 use serde_json::{Value as Json, json};
 
-use super::remove_derived_routes;
+use super::{remove_derived_filters, remove_derived_routes};
 use crate::{
     LoadOptions, LoadRequest, LoadedProject, check,
     diff::template_hash,
@@ -22,7 +24,13 @@ use crate::{
 const BCRYPT: &str = "$2y$05$aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
 
 fn load_text(text: &str, request: LoadRequest) -> LoadedProject {
-    let files = MemoryFiles([("/p/compose.yaml".into(), text.into())].into());
+    load_files(text, &[], request)
+}
+
+fn load_files(text: &str, others: &[(&str, &str)], request: LoadRequest) -> LoadedProject {
+    let files = others.iter().copied().chain([("compose.yaml", text)]);
+    let files =
+        MemoryFiles(files.map(|(name, text)| (format!("/p/{name}").into(), text.into())).collect());
     load(&LoadRequest { working_dir: "/p".into(), ..request }, &files).unwrap()
 }
 
@@ -34,12 +42,17 @@ struct Outcome {
 
 impl Outcome {
     /// Loads a project with these services. Asserts that it is valid, and that its printed model loads as the same one.
-    fn of(mut services: Json) -> Self {
-        for service in services.as_object_mut().unwrap().values_mut() {
+    fn of(services: Json) -> Self {
+        Self::of_project(json!({"services": services}), &[])
+    }
+
+    /// The same for a whole Compose file, with other files beside it.
+    fn of_project(mut project: Json, others: &[(&str, &str)]) -> Self {
+        for service in project["services"].as_object_mut().unwrap().values_mut() {
             service.as_object_mut().unwrap().entry("image").or_insert(json!("app"));
         }
-        let text = serde_json::to_string_pretty(&json!({"services": services})).unwrap();
-        let loaded = load_text(&text.replace('$', "$$"), LoadRequest::default());
+        let text = serde_json::to_string_pretty(&project).unwrap();
+        let loaded = load_files(&text.replace('$', "$$"), others, LoadRequest::default());
         let mut problems = Problems::default();
         check(&loaded.model, &mut problems);
         assert_eq!(problems.to_string(), "");
@@ -58,7 +71,8 @@ impl Outcome {
         &self.model["services"][service]["x-fizz"]["http"]
     }
 
-    /// Asserts the routes of all services, each as `SERVICE HOST PATH PORT TLS`, and a part of each warning.
+    /// Asserts the routes of all services, each as `SERVICE HOST PATH PORT TLS`, and a part of each warning. A route
+    /// that denies its requests has `deny` as its port.
     #[track_caller]
     fn assert(&self, routes: &[&str], warnings: &[&str]) {
         let mut actual = Vec::new();
@@ -69,7 +83,7 @@ impl Outcome {
                 actual.push(format!(
                     "{name} {}{path} {} {}",
                     text("host"),
-                    route["port"],
+                    route.get("port").map_or("deny".to_owned(), Json::to_string),
                     text("tls")
                 ));
             }
@@ -117,7 +131,7 @@ services:
       - traefik.tcp.routers.db.rule=HostSNI(`*`)
   db:
     image: db
-    labels: [traefik.http.middlewares.small.compress=true]
+    labels: [traefik.http.middlewares.small.retry.attempts=2]
 ";
 
 #[test]
@@ -164,7 +178,7 @@ fn written_routes_come_before_labels() {
 #[test]
 fn of_two_services_with_the_same_rule_the_first_gets_the_route() {
     Outcome::of(json!({"a": service("R.a.rule=Host(`a`)"), "b": service("R.b.rule=Host(`a`)")}))
-        .assert(&["a a 8080 off"], &["matches the same requests"]);
+        .assert(&["a a 8080 off"], &["other labels get"]);
 }
 
 #[test]
@@ -191,7 +205,13 @@ fn labels_are_left_to_a_proxy_of_the_project() {
 #[test]
 fn a_job_gets_no_routes_from_labels() {
     let job = with(service("R.a.rule=Host(`a`)"), "x-fizz", json!({"job": {}}));
-    Outcome::of(json!({"web": job})).assert(&[], &["is a job"]);
+    let outcome = Outcome::of(json!({"web": job}));
+    outcome.assert(&[], &["is a job"]);
+    assert_eq!(
+        outcome.model["services"]["web"]["x-fizz"],
+        json!({"job": {}}),
+        "there is no empty `http`"
+    );
 }
 
 #[test]
@@ -223,12 +243,27 @@ fn derived_routes_can_be_removed_again() {
     assert!(!remove_derived_routes(&mut model));
 }
 
+#[test]
+fn for_older_nodes_a_route_loses_its_filters_but_never_becomes_more_open() {
+    let route = |key: &str| json!({"host": key, "port": 1, "from": "traefik", key: true});
+    let written = json!({"host": "a", "port": 1, "deny": true});
+    let mut model = json!({"services": {"a": {"x-fizz": {"http": [route("compress"), route("deny"), written]}}}});
+    assert!(remove_derived_filters(&mut model));
+    let routes = &model["services"]["a"]["x-fizz"]["http"];
+    assert_eq!(routes[0], json!({"host": "compress", "port": 1, "from": "traefik"}));
+    assert!(routes[1]["deny"].is_null() && routes[1]["basic_auth"].is_array());
+    assert_eq!(routes[2], written);
+    Outcome::of(model["services"].take());
+}
+
 /// A label of some proxy, with a value that may be invalid.
 const ANY_LABEL: &str = concat!(
     r#"R\.[ab]\.rule=!?(Host|PathPrefix|Path|HostRegexp)\(`(a|/|/a|/a/|\*\.a|\.\+|é)`\)( (&&|\|\|) PathPrefix\(`/[a/]?`\))?"#,
     r"|R\.[ab]\.(tls=true|entrypoints=(web|websecure|web,https|lan)|middlewares=[mn]|service=s|priority=[0-9])",
     r"|S\.s\.loadbalancer\.server\.(port|scheme)=(0|81|h2c)?",
     r"|M\.[mn]\.(stripprefix\.prefixes|chain\.middlewares|headers\.customrequestheaders\.(a|te|é))=[/am,é]{0,3}",
+    r"|M\.[mn]\.(addprefix\.prefix|redirectregex\.(regex|replacement)|ratelimit\.(average|period)|ipallowlist\.sourcerange|compress)=(/a?|0|1|\(|::1)",
+    r"|caddy(_1)?\.(redir|rewrite|encode)=(\* )?/a?(\{uri\})?",
     r"|caddy(_1)?=(http://)?[ab]?(:80)?",
     r"|caddy(_1)?\.(handle_path\.)?reverse_proxy=(/a?\*? )?\{\{upstreams( 0| 81| https)?\}\}",
     r"|caddy(_1)?\.(handle_path|header)=[/a* -]{0,4}",

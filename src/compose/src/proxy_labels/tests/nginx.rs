@@ -44,16 +44,32 @@ fn what_may_restrict_access_or_is_not_understood_gives_no_route() {
         "EXTERNAL_HTTPS_PORT=8443",
         "VIRTUAL_PROTO=fastcgi",
         "VIRTUAL_PATH=~^/a",
-        "VIRTUAL_DEST=/b",
+        "VIRTUAL_DEST=b",
         "VIRTUAL_PORT=http",
-        "VIRTUAL_HOST_MULTIPORTS={}",
+        "VIRTUAL_HOST_MULTIPORTS={a.test:{}}",
     ] {
         let (name, _) = variable.split_once('=').unwrap();
-        project(&format!("VIRTUAL_HOST=a {variable}"))
-            .assert(&[], &[&format!("{name}: creates no route")]);
+        project(&format!("VIRTUAL_HOST=a.test {variable}"))
+            .assert(&["web a.test deny redirect"], &[&format!("{name}: creates no route")]);
     }
     let proxy =
         with(json!({"profiles": ["old"]}), "volumes", json!(["./users:/etc/nginx/htpasswd"]));
     Outcome::of(json!({"web": service("VIRTUAL_HOST=a"), "proxy": proxy}))
-        .assert(&[], &["htpasswd"]);
+        .assert(&["web a deny redirect"], &["htpasswd"]);
+}
+
+#[test]
+fn client_certificates_are_required_for_a_whole_host_and_an_internal_network_for_one_path() {
+    let project = |api: Json| {
+        Outcome::of(json!({"api": api, "web": service("VIRTUAL_HOST=a LETSENCRYPT_HOST=a")}))
+    };
+    let label = json!(["com.github.nginx-proxy.nginx-proxy.ssl_verify_client=on"]);
+    project(with(service("VIRTUAL_HOST=a VIRTUAL_PATH=/api"), "labels", label)).assert(
+        &["api a deny redirect"],
+        &["ssl_verify_client: creates no route", "may restrict all"],
+    );
+    project(service("VIRTUAL_HOST=a VIRTUAL_PATH=/api NETWORK_ACCESS=internal")).assert(
+        &["web a 8080 redirect", "web a/api deny redirect"],
+        &["NETWORK_ACCESS", "does not apply"],
+    );
 }

@@ -2,22 +2,24 @@
 
 use std::collections::BTreeMap;
 
-use fizz_model::spec::BackendProtocol;
+use fizz_model::spec::{BackendProtocol, HttpRoute, StickyCookie};
 
 use super::objects::{self, Options};
 use crate::{
     proxy_labels::label::{Label, Service, Unsupported, Warnings},
-    x_fizz::http::values::{self, PROTOCOLS},
+    x_fizz::http::{
+        filters::SAME_SITE,
+        values::{self, PROTOCOLS},
+    },
 };
 
 /// Prefixes of the options that only tune the balancing.
-const HARMLESS: [&str; 7] = [
+const HARMLESS: [&str; 6] = [
     "loadbalancer.healthcheck",
     "loadbalancer.passhostheader",
     "loadbalancer.responseforwarding",
     "loadbalancer.server.weight",
     "loadbalancer.serverstransport",
-    "loadbalancer.sticky",
     "loadbalancer.strategy",
 ];
 
@@ -83,12 +85,13 @@ impl<'a> Backends<'a> {
 }
 
 impl<'a> Backend<'a> {
-    /// The container's port and its protocol. `rule` is the label that is warned about if the port is a guess.
-    pub(super) fn endpoint(
+    /// Sets a route's port, protocol and affinity. `rule` is the label that is warned about if the port is a guess.
+    pub(super) fn configure(
         &self,
+        route: &mut HttpRoute,
         rule: Label<'a>,
         warnings: &mut Warnings<'a>,
-    ) -> Result<(u16, BackendProtocol), Unsupported<'a>> {
+    ) -> Result<(), Unsupported<'a>> {
         let (mut port, mut protocol) = (None, BackendProtocol::default());
         for (option, label) in &self.options {
             match option.as_str() {
@@ -101,6 +104,15 @@ impl<'a> Backend<'a> {
                         .1;
                 }
                 "loadbalancer.passhostheader" if label.is_true() => {}
+                "loadbalancer.sticky" | "loadbalancer.sticky.cookie" if !label.is_true() => {}
+                _ if option.starts_with("loadbalancer.sticky") => {
+                    set_cookie_option(
+                        route.filters.sticky.get_or_insert_default(),
+                        option,
+                        *label,
+                        warnings,
+                    );
+                }
                 _ if HARMLESS.iter().any(|prefix| option.starts_with(prefix)) => {
                     warnings
                         .ignore(*label, "Fizz uses its own load balancing across healthy replicas");
@@ -124,6 +136,30 @@ impl<'a> Backend<'a> {
             }
             lowest
         });
-        Ok((port, protocol))
+        (route.port, route.protocol) = (port, protocol);
+        Ok(())
+    }
+}
+
+fn set_cookie_option<'a>(
+    cookie: &mut StickyCookie,
+    option: &str,
+    label: Label<'a>,
+    warnings: &mut Warnings<'a>,
+) {
+    let applied = match option.strip_prefix("loadbalancer.sticky.cookie.") {
+        None | Some("httponly" | "secure") => Some(()),
+        Some("name") => values::token(label.value).map(|name| cookie.name = name),
+        Some("maxage") => label.value.parse::<u32>().ok().map(|seconds| {
+            cookie.max_age_seconds = (seconds != 0).then_some(seconds.into());
+        }),
+        Some("samesite") => {
+            let known = SAME_SITE.iter().find(|(name, _)| label.value.eq_ignore_ascii_case(name));
+            known.map(|(_, value)| cookie.same_site = (*value).to_owned())
+        }
+        Some(_) => None,
+    };
+    if applied.is_none() {
+        warnings.ignore(label, "the route's cookie does not support this option or value");
     }
 }

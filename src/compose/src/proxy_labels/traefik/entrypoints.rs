@@ -5,13 +5,15 @@
 
 use std::collections::BTreeMap;
 
-use super::objects::Options;
+use super::{objects::Options, settings::settings};
 use crate::{
     proxy_labels::{
         claim::Scheme,
         label::{Label, Service},
+        original_proxy::{has_host_network, is_public_port, is_wildcard_address},
     },
     tree::Node,
+    x_fizz::http::values,
 };
 
 const HTTP_NAMES: [&str; 4] = ["http", "insecure", "web", "webinsecure"];
@@ -25,12 +27,21 @@ pub(super) struct Listener {
     pub(super) redirects: bool,
     /// The middlewares of the entry point, which come before those of the router.
     pub(super) middlewares: Vec<String>,
+    /// Whether the entry point forwards paths as clients write them.
+    pub(super) keeps_raw_paths: bool,
+    /// Whether Traefik has the router on the wrong port for its scheme, and the user is assumed to have meant HTTPS.
+    pub(super) is_assumed: bool,
 }
 
 #[derive(Default)]
 struct EntryPoint {
     /// `None` if it is not the public port for HTTP or HTTPS.
     scheme: Option<Scheme>,
+    /// Whether its settings have been read. Otherwise only its name is known.
+    is_known: bool,
+    /// Whether it may require certificates of clients.
+    has_tls_options: bool,
+    keeps_raw_paths: bool,
     has_tls: bool,
     is_default: bool,
     redirects: bool,
@@ -45,18 +56,19 @@ pub(super) struct StaticConfig {
 }
 
 impl StaticConfig {
-    pub(super) fn of(services: &[Service<'_>]) -> Self {
+    /// The configuration of the project's services for Traefik.
+    pub(super) fn of(proxies: &[Service<'_>]) -> Self {
         let mut config = Self { entry_points: BTreeMap::new(), exposes_by_default: true };
-        for service in services.iter().filter(|service| service.image_name() == "traefik") {
-            for (name, value) in settings(*service) {
-                config.set(&name, &value, *service);
+        for proxy in proxies {
+            for (name, value) in settings(*proxy) {
+                config.set(&name, &value, *proxy);
             }
         }
         config
     }
 
     fn set(&mut self, setting: &str, value: &str, traefik: Service<'_>) {
-        let is_true = !value.eq_ignore_ascii_case("false");
+        let is_true = !["false", "f", "0"].iter().any(|text| value.eq_ignore_ascii_case(text));
         let (name, option) = match setting.splitn(3, '.').collect::<Vec<_>>()[..] {
             ["providers", _, "exposedbydefault"] => return self.exposes_by_default = is_true,
             ["entrypoints", name, option] => (name, option),
@@ -65,15 +77,19 @@ impl StaticConfig {
         let entry_point =
             self.entry_points.entry(name.to_owned()).or_insert_with(|| EntryPoint::named(name));
         match option {
-            "address" => entry_point.scheme = public_scheme(name, value, traefik),
+            "address" => {
+                (entry_point.scheme, entry_point.is_known) =
+                    (public_scheme(name, value, traefik), true);
+            }
             "asdefault" => entry_point.is_default = is_true,
             "http.redirections.entrypoint.to" => entry_point.redirects = true,
-            "http.middlewares" => {
+            "http.sanitizepath" => entry_point.keeps_raw_paths = !is_true,
+            // Traefik joins the values of a repeated flag, and `middlewares[0]` names one element.
+            _ if option.starts_with("http.middlewares") => {
                 let names = value.split(',').map(str::trim).filter(|name| !name.is_empty());
-                entry_point.middlewares = names.map(str::to_owned).collect();
+                entry_point.middlewares.extend(names.map(str::to_owned));
             }
-            // TLS options can require certificates of clients.
-            "http.tls.options" if value != "default" => entry_point.scheme = None,
+            "http.tls.options" if value != "default" => entry_point.has_tls_options = true,
             _ if option.starts_with("http.tls") => entry_point.has_tls = is_true,
             _ => {}
         }
@@ -90,18 +106,16 @@ impl StaticConfig {
         for name in &names {
             let by_name = EntryPoint::named(name);
             let entry_point = self.entry_points.get(&name.to_ascii_lowercase()).unwrap_or(&by_name);
-            match entry_point.scheme {
-                Some(scheme) => listeners.push(entry_point.listener(scheme)),
+            match entry_point.listener(has_tls) {
+                Some(listener) => listeners.push(listener),
                 None => others.push(*name),
             }
         }
         if names.is_empty() {
             listeners = self.default_listeners(has_tls);
         }
-        if has_tls && listeners.iter().any(|listener| listener.scheme == Scheme::Https) {
-            listeners.retain(|listener| listener.scheme == Scheme::Https);
-        } else if has_tls {
-            listeners.iter_mut().for_each(|listener| listener.scheme = Scheme::Https);
+        if listeners.iter().any(|listener| !listener.is_assumed) {
+            listeners.retain(|listener| !listener.is_assumed);
         }
         listeners.sort_by_key(|listener| listener.scheme);
         listeners.dedup();
@@ -111,19 +125,18 @@ impl StaticConfig {
     /// The listeners of a router that names no entry points.
     fn default_listeners(&self, has_tls: bool) -> Vec<Listener> {
         if self.entry_points.is_empty() {
-            return vec![EntryPoint::default().listener(Scheme::Http)];
+            let scheme = Some(if has_tls { Scheme::Https } else { Scheme::Http });
+            return EntryPoint { scheme, ..EntryPoint::default() }
+                .listener(has_tls)
+                .into_iter()
+                .collect();
         }
         let has_defaults = self.entry_points.values().any(|entry_point| entry_point.is_default);
         let defaults = self
             .entry_points
             .values()
             .filter(|entry_point| entry_point.is_default || !has_defaults);
-        let listener = |entry_point: &EntryPoint| {
-            let scheme = entry_point.scheme?;
-            (scheme == Scheme::Http || has_tls || entry_point.has_tls)
-                .then(|| entry_point.listener(scheme))
-        };
-        defaults.filter_map(listener).collect()
+        defaults.filter_map(|entry_point| entry_point.listener(has_tls)).collect()
     }
 }
 
@@ -139,40 +152,40 @@ impl EntryPoint {
         Self { scheme, ..Self::default() }
     }
 
-    fn listener(&self, scheme: Scheme) -> Listener {
-        Listener { scheme, redirects: self.redirects, middlewares: self.middlewares.clone() }
+    /// The listener for a router, unless the entry point may be private.
+    fn listener(&self, router_has_tls: bool) -> Option<Listener> {
+        let (scheme, is_assumed) = match self.scheme.filter(|_| !self.has_tls_options)? {
+            Scheme::Http if router_has_tls || self.has_tls => (Scheme::Https, true),
+            Scheme::Http => (Scheme::Http, false),
+            Scheme::Https => (Scheme::Https, self.is_known && !self.has_tls && !router_has_tls),
+        };
+        let Self { redirects, keeps_raw_paths, .. } = *self;
+        Some(Listener {
+            scheme,
+            redirects,
+            middlewares: self.middlewares.clone(),
+            keeps_raw_paths,
+            is_assumed,
+        })
     }
 }
 
-/// The settings in the flags and variables of Traefik's service, sorted by their names in lower case.
-fn settings(traefik: Service<'_>) -> BTreeMap<String, String> {
-    let variables = traefik.variables().filter_map(|variable| {
-        Some((variable.name.strip_prefix("TRAEFIK_")?.replace('_', "."), variable.value))
-    });
-    let words: Vec<&str> = traefik.items("command").iter().filter_map(Node::as_text).collect();
-    let flags = words.iter().enumerate().filter_map(|(index, word)| {
-        let flag = word.strip_prefix("--")?;
-        let next = words.get(index + 1).copied().filter(|next| !next.starts_with('-'));
-        let (name, value) = flag.split_once('=').unwrap_or((flag, next.unwrap_or("true")));
-        Some((name.to_owned(), value))
-    });
-    variables
-        .chain(flags)
-        .map(|(name, value)| (name.to_ascii_lowercase(), value.to_owned()))
-        .collect()
-}
-
-/// The scheme of an entry point by the node's port that leads to it. `None` if it listens on one address only.
+/// The scheme of an entry point by the node's port that leads to it. `None` unless it is reachable on all addresses.
 fn public_scheme(name: &str, address: &str, traefik: Service<'_>) -> Option<Scheme> {
-    let is_wildcard = |host: &str| ["", "0.0.0.0", "::", "[::]"].contains(&host);
     let (host, port) = address.trim_end_matches("/tcp").rsplit_once(':')?;
-    let text =
-        |item: &'_ Node, key| item.get(key).and_then(Node::as_text).unwrap_or_default().to_owned();
-    let mapping = traefik.items("ports").iter().find(|item| text(item, "target") == port);
-    if !is_wildcard(host) || mapping.is_some_and(|item| !is_wildcard(&text(item, "host_ip"))) {
-        return None;
-    }
-    match mapping.map_or_else(|| port.to_owned(), |item| text(item, "published")).as_str() {
+    let published = if has_host_network(traefik) {
+        port
+    } else {
+        let mut ports = traefik
+            .items("ports")
+            .iter()
+            .filter(|item| values::is_tcp(item) && is_public_port(item));
+        let mapping =
+            ports.find(|item| item.get("target").and_then(Node::as_text) == Some(port))?;
+        mapping.get("published").and_then(Node::as_text).unwrap_or_default()
+    };
+    match published {
+        _ if !is_wildcard_address(host) => None,
         "80" => Some(Scheme::Http),
         "443" => Some(Scheme::Https),
         _ => EntryPoint::named(name).scheme,

@@ -1,9 +1,12 @@
 //! Reads Traefik's `headers` middleware into the header changes of a route of Fizz's own HTTP proxy.
 
-use fizz_model::spec::{HeaderEdits, HttpRoute};
+use fizz_model::spec::{Cors, HeaderEdits, HttpRoute};
 
 use super::objects::Options;
-use crate::{proxy_labels::label::Warnings, x_fizz::http::values};
+use crate::{
+    proxy_labels::label::{Label, Warnings},
+    x_fizz::http::values,
+};
 
 /// Options that set a response header to a fixed value if they are true.
 const SWITCHES: [(&str, &str, &str); 3] = [
@@ -33,14 +36,19 @@ const TLS_OPTIONS: [&str; 5] = [
     "headers.stsseconds",
 ];
 
-/// Prefixes of the options that restrict no access, so that ignoring them is safe.
-const HARMLESS: [&str; 5] = [
-    "headers.accesscontrol",
-    "headers.addvaryheader",
-    "headers.hostsproxyheaders",
-    "headers.isdevelopment",
-    "headers.ssl",
+/// The options for cross-origin resource sharing.
+const CORS_OPTIONS: [&str; 6] = [
+    "headers.accesscontrolalloworiginlist",
+    "headers.accesscontrolallowmethods",
+    "headers.accesscontrolallowheaders",
+    "headers.accesscontrolexposeheaders",
+    "headers.accesscontrolallowcredentials",
+    "headers.accesscontrolmaxage",
 ];
+
+/// Prefixes of the options that restrict no access, so that ignoring them is safe.
+const HARMLESS: [&str; 4] =
+    ["headers.accesscontrol", "headers.hostsproxyheaders", "headers.isdevelopment", "headers.ssl"];
 
 /// Adds the header changes of a middleware to those of the middlewares before it. The error says what is not supported.
 pub(super) fn apply<'a>(
@@ -49,13 +57,15 @@ pub(super) fn apply<'a>(
     warnings: &mut Warnings<'a>,
 ) -> Result<(), String> {
     let mut response = security_headers(options)?;
+    let cors = cors(options);
     for (option, label) in options {
         let (edits, name) = match option.splitn(3, '.').collect::<Vec<_>>()[..] {
             ["headers", "customrequestheaders", name] => (&mut route.request_headers, name),
             ["headers", "customresponseheaders", name] => (&mut response, name),
-            _ if is_security_option(option) => continue,
+            _ if is_security_option(option) || option == "headers.addvaryheader" => continue,
+            _ if cors.is_some() && CORS_OPTIONS.contains(&option.as_str()) => continue,
             _ if HARMLESS.iter().any(|prefix| option.starts_with(prefix)) => {
-                warnings.ignore(*label, "routes only set and remove headers");
+                warnings.ignore(*label, "routes do not support this option here");
                 continue;
             }
             _ => return Err(format!("has the unsupported option `{option}`")),
@@ -69,7 +79,28 @@ pub(super) fn apply<'a>(
     // A response passes the middlewares in reverse, so the first one overrides the others.
     response.append(&mut route.response_headers);
     route.response_headers = response;
+    route.filters.cors = route.filters.cors.take().or(cors);
     Ok(())
+}
+
+/// The CORS policy, if the middleware has a valid one with a list of origins.
+fn cors(options: &Options<'_>) -> Option<Cors> {
+    let [origins, methods, headers, expose_headers, credentials, max_age] =
+        CORS_OPTIONS.map(|option| options.get(option).copied());
+    let list = |label: Option<Label<'_>>, parse: fn(&str) -> Option<String>| {
+        label.into_iter().flat_map(Label::list).map(parse).collect::<Option<Vec<_>>>()
+    };
+    let origins = list(origins, values::origin).filter(|origins| !origins.is_empty())?;
+    Some(Cors {
+        methods: list(methods, values::token)?,
+        headers: list(headers, values::token)?,
+        expose_headers: list(expose_headers, values::token)?,
+        // Browsers send no credentials to `*`.
+        credentials: credentials.is_some_and(Label::is_true)
+            && !origins.iter().any(|origin| origin == "*"),
+        max_age_seconds: max_age.and_then(|label| label.value.parse::<u32>().ok()).map(u64::from),
+        origins,
+    })
 }
 
 fn is_security_option(option: &str) -> bool {

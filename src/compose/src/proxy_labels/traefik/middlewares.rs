@@ -1,21 +1,15 @@
 //! Reads Traefik's middlewares into the settings of a route of Fizz's own HTTP proxy. All services of a project share
 //! them.
 
-use std::collections::{BTreeMap, btree_map};
-
-use fizz_model::{
-    HostName,
-    spec::{HttpRoute, PathMatch, ThirdPartyProxy},
-};
+use fizz_model::spec::{HttpRoute, Redirect, ThirdPartyProxy};
 
 use super::{
-    headers,
-    objects::{self, Options},
-    redirects::RegexRedirect,
+    access, headers,
+    objects::{self, Definitions, Options},
 };
 use crate::{
     proxy_labels::{
-        claim::Requests,
+        claim::Forwarding,
         label::{Label, Service, Warnings},
     },
     x_fizz::http::values,
@@ -25,62 +19,34 @@ use crate::{
 const MIDDLEWARES_MAX: usize = 64;
 
 /// The kinds of middlewares that neither restrict access nor change which resource a request is for.
-const HARMLESS: [&str; 5] = ["circuitbreaker", "compress", "contenttype", "errors", "retry"];
+const HARMLESS: [&str; 4] = ["circuitbreaker", "contenttype", "errors", "retry"];
 
 /// What the middlewares of a router do together.
 pub(super) struct Pipeline {
-    /// The users and the header changes, in a route that has no port yet.
-    pub(super) route: HttpRoute,
+    /// Its route has no port yet.
+    pub(super) forwarding: Forwarding,
     /// Whether requests by HTTP are redirected to HTTPS.
     pub(super) redirects: bool,
-    /// The first of these prefixes that a path has is removed.
-    prefixes: Vec<String>,
-    /// The redirects that routes leave out.
-    regex_redirects: Vec<RegexRedirect>,
 }
 
-impl Pipeline {
-    /// Checks that these requests can do without the pipeline's `redirectregex`.
-    pub(super) fn check_redirects(&self, requests: &Requests) -> Result<(), String> {
-        let strip = self.strip(&requests.path).ok().flatten();
-        if self
-            .regex_redirects
-            .iter()
-            .any(|redirect| redirect.may_restrict(requests, strip.as_deref()))
-        {
-            let host = requests.host.as_ref().map_or("*", HostName::as_str);
-            let path = requests.path.as_str();
-            return Err(format!("its `redirectregex` may restrict access to `{host}{path}`"));
-        }
-        Ok(())
-    }
-
-    /// The prefix that is removed from these paths. It is an error if that is not the same one for all of them.
-    pub(super) fn strip(&self, paths: &PathMatch) -> Result<Option<String>, String> {
-        let path = paths.as_str();
-        let mut prefixes = self
-            .prefixes
-            .iter()
-            .filter(|prefix| path.starts_with(*prefix) || paths.matches(prefix));
-        match (prefixes.next(), prefixes.next()) {
-            (Some(prefix), _) if path.starts_with(prefix) => Ok(values::prefix_to_strip(prefix)),
-            (prefix, None) => Ok(prefix.cloned()),
-            (_, Some(_)) => {
-                Err("its middleware strips several prefixes; a route strips only one".to_owned())
-            }
-        }
-    }
+/// The middlewares of a project, and the services that they can refer to.
+pub(super) struct Middlewares<'a> {
+    definitions: Definitions<'a>,
+    services: Vec<Service<'a>>,
 }
-
-/// The middlewares of a project by name. `None`: services define it differently, and Traefik uses none of these.
-pub(super) struct Middlewares<'a>(BTreeMap<String, Option<Options<'a>>>);
 
 impl<'a> Middlewares<'a> {
     /// The definitions of active services replace those of the others.
     pub(super) fn of(services: &[Service<'a>]) -> Self {
-        let mut middlewares = definitions(services.iter().filter(|service| !service.is_active));
-        middlewares.append(&mut definitions(services.iter().filter(|service| service.is_active)));
-        Self(middlewares)
+        let defined_by = |is_active| {
+            objects::definitions(
+                services.iter().filter(|service| service.is_active == is_active),
+                "middlewares",
+            )
+        };
+        let mut definitions = defined_by(false);
+        definitions.append(&mut defined_by(true));
+        Self { definitions, services: services.to_vec() }
     }
 
     /// Combines middlewares in their order. The error says which one is not supported.
@@ -90,12 +56,11 @@ impl<'a> Middlewares<'a> {
         warnings: &mut Warnings<'a>,
     ) -> Result<Pipeline, String> {
         let route = HttpRoute { source: Some(ThirdPartyProxy::Traefik), ..HttpRoute::new(None, 0) };
-        let mut pipeline =
-            Pipeline { route, redirects: false, prefixes: Vec::new(), regex_redirects: Vec::new() };
+        let mut pipeline = Pipeline { forwarding: route.into(), redirects: false };
         let mut pending: Vec<&str> = references.iter().rev().copied().collect();
         for _ in 0..=MIDDLEWARES_MAX {
             let Some(reference) = pending.pop() else { return Ok(pipeline) };
-            let result = match self.0.get(&objects::local_name(reference)) {
+            let result = match self.definitions.get(&objects::local_name(reference)) {
                 None => Err("is not defined in the labels of this project".to_owned()),
                 Some(None) => Err("has several different definitions".to_owned()),
                 Some(Some(options)) => {
@@ -104,7 +69,7 @@ impl<'a> Middlewares<'a> {
                             pending.extend(chain.list().collect::<Vec<_>>().into_iter().rev());
                             Ok(())
                         }
-                        None => apply(options, &mut pipeline, warnings),
+                        None => apply(options, &self.services, &mut pipeline, warnings),
                     }
                 }
             };
@@ -118,28 +83,11 @@ impl<'a> Middlewares<'a> {
     }
 }
 
-fn definitions<'a: 'b, 'b>(
-    services: impl Iterator<Item = &'b Service<'a>>,
-) -> BTreeMap<String, Option<Options<'a>>> {
-    let values = |options: &Options<'a>| -> Vec<(String, &str)> {
-        options.iter().map(|(option, label)| (option.clone(), label.value)).collect()
-    };
-    let mut definitions = BTreeMap::new();
-    for (name, options) in services.flat_map(|service| objects::objects(*service, "middlewares")) {
-        match definitions.entry(name) {
-            btree_map::Entry::Vacant(entry) => drop(entry.insert(Some(options))),
-            btree_map::Entry::Occupied(mut entry) => {
-                entry.get_mut().take_if(|earlier| values(earlier) != values(&options));
-            }
-        }
-    }
-    definitions
-}
-
 /// Adds a middleware to a pipeline. The error says what is not supported.
 fn apply<'a>(
     options: &Options<'a>,
-    pipeline: &mut Pipeline,
+    services: &[Service<'a>],
+    Pipeline { forwarding, redirects }: &mut Pipeline,
     warnings: &mut Warnings<'a>,
 ) -> Result<(), String> {
     let mut kinds = options.keys().filter_map(|option| option.split('.').next());
@@ -147,23 +95,52 @@ fn apply<'a>(
     if kinds.any(|other| other != kind) {
         return Err("combines several middleware types".to_owned());
     }
+    let has_changed_path =
+        !forwarding.prefixes.is_empty() || forwarding.route.filters.add_prefix.is_some();
+    let (route, value) =
+        (&mut forwarding.route, |option| options.get(option).map(|label| label.value));
     match kind {
-        "basicauth" => basic_auth(options, &mut pipeline.route, warnings),
-        "headers" => {
-            pipeline.redirects |=
-                options.get("headers.sslredirect").is_some_and(|label| label.is_true());
-            headers::apply(options, &mut pipeline.route, warnings)
+        // Fizz's proxy changes the path last, and only once.
+        "forwardauth" | "redirectregex" | "replacepathregex" | "stripprefix"
+        | "stripprefixregex"
+            if has_changed_path =>
+        {
+            Err("follows a middleware that changes the path".to_owned())
         }
-        "redirectregex" => redirect_regex(options, pipeline, warnings),
+        "addprefix" => {
+            let prefix = plain_path(value("addprefix.prefix").unwrap_or_default())?;
+            let added = prefix.trim_end_matches('/').to_owned()
+                + &route.filters.add_prefix.take().unwrap_or_default();
+            route.filters.add_prefix = values::prefix_to_strip(&added);
+            Ok(())
+        }
+        "basicauth" => access::basic_auth(options, route, warnings),
+        "buffering" => access::buffering(options, route, warnings),
+        "compress" => {
+            route.filters.compress = true;
+            let settings = options.iter().filter(|(option, _)| *option != kind);
+            settings.for_each(|(_, label)| {
+                warnings.ignore(*label, "routes compress all text with gzip")
+            });
+            Ok(())
+        }
+        "forwardauth" => access::forward_auth(options, services, route, warnings),
+        "headers" => {
+            *redirects |= options.get("headers.sslredirect").is_some_and(|label| label.is_true());
+            headers::apply(options, route, warnings)
+        }
+        "ipallowlist" | "ipwhitelist" => access::allow_list(options, route),
+        "ratelimit" => access::rate_limit(options, route),
+        "redirectregex" => redirect_regex(options, route),
         "redirectscheme" => {
-            let value = |option| options.get(option).map(|label: &Label<'_>| label.value);
-            pipeline.redirects = true;
+            *redirects = true;
             match (value("redirectscheme.scheme"), value("redirectscheme.port")) {
                 (Some("https"), None | Some("443")) => Ok(()),
                 _ => Err("redirects to something other than HTTPS on port 443".to_owned()),
             }
         }
-        "stripprefix" | "stripprefixregex" => strip_prefix(options, pipeline),
+        "replacepathregex" => replace_prefix(options, forwarding),
+        "stripprefix" | "stripprefixregex" => strip_prefix(options, forwarding),
         _ if HARMLESS.contains(&kind) => {
             options.values().for_each(|label| {
                 warnings.ignore(*label, format!("Fizz's proxy does not support `{kind}`"))
@@ -174,67 +151,61 @@ fn apply<'a>(
     }
 }
 
-fn basic_auth<'a>(
-    options: &Options<'a>,
-    route: &mut HttpRoute,
-    warnings: &mut Warnings<'a>,
-) -> Result<(), String> {
-    if !route.basic_auth.is_empty() {
-        return Err("is the router's second `basicauth`".to_owned());
-    }
-    for (option, label) in options {
-        match option.as_str() {
-            "basicauth.users" => {
-                let users = label.list().map(values::parse_user).collect::<Result<_, _>>();
-                route.basic_auth = users.map_err(|rule| format!("has an invalid user ({rule})"))?;
-            }
-            "basicauth.removeheader" => {
-                route
-                    .request_headers
-                    .extend(label.is_true().then(|| ("authorization".to_owned(), None)));
-            }
-            "basicauth.realm" => warnings.ignore(*label, "routes can't set a realm"),
-            _ => return Err(format!("has the unsupported option `{option}`")),
-        }
-    }
-    if route.basic_auth.is_empty() { Err("has no users".to_owned()) } else { Ok(()) }
-}
-
-fn redirect_regex<'a>(
-    options: &Options<'a>,
-    pipeline: &mut Pipeline,
-    warnings: &mut Warnings<'a>,
-) -> Result<(), String> {
+fn redirect_regex(options: &Options<'_>, route: &mut HttpRoute) -> Result<(), String> {
     let is_known = |option: &str| {
         matches!(option.strip_prefix("redirectregex."), Some("regex" | "replacement" | "permanent"))
     };
     if let Some(option) = options.keys().find(|option| !is_known(option)) {
         return Err(format!("has `{option}`, which is not `regex`, `replacement` or `permanent`"));
     }
-    let unsupported = || "Fizz's proxy does not support `redirectregex`".to_owned();
-    let regex = options.get("redirectregex.regex").ok_or_else(unsupported)?;
-    let replacement = options.get("redirectregex.replacement").map_or("", |label| label.value);
-    let redirect = RegexRedirect::parse(regex.value, replacement).ok_or_else(unsupported)?;
-    pipeline.regex_redirects.push(redirect);
-    warnings.ignore(*regex, "routes redirect only from HTTP to HTTPS");
+    let text = |option| options.get(option).map_or("", |label| label.value).to_owned();
+    let redirect = Redirect {
+        pattern: text("redirectregex.regex"),
+        replacement: text("redirectregex.replacement"),
+        is_permanent: options.get("redirectregex.permanent").is_some_and(|label| label.is_true()),
+    };
+    values::check_redirect(&redirect)?;
+    route.filters.redirects.push(redirect);
     Ok(())
 }
 
-fn strip_prefix(options: &Options<'_>, pipeline: &mut Pipeline) -> Result<(), String> {
-    if !pipeline.prefixes.is_empty() {
-        return Err("is the router's second `stripprefix`".to_owned());
+fn plain_path(path: &str) -> Result<&str, String> {
+    values::check_path(path).map(|()| path).map_err(|_| format!("`{path}` is not a plain path"))
+}
+
+/// A regular expression that matches only itself.
+fn literal_path(regex: &str) -> Result<&str, String> {
+    match regex.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_".contains(&byte)) {
+        true => plain_path(regex),
+        false => Err(format!("`{regex}` is not a plain path")),
     }
+}
+
+fn strip_prefix(options: &Options<'_>, forwarding: &mut Forwarding) -> Result<(), String> {
     let list = |option| options.get(option).copied().into_iter().flat_map(Label::list);
-    let is_literal = |regex: &str| {
-        regex.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_".contains(&byte))
-    };
-    if let Some(regex) = list("stripprefixregex.regex").find(|regex| !is_literal(regex)) {
-        return Err(format!("strips `{regex}`, which is not a plain path"));
+    let regexes =
+        list("stripprefixregex.regex").map(|regex| literal_path(regex.trim_start_matches('^')));
+    for prefix in list("stripprefix.prefixes").map(plain_path).chain(regexes) {
+        forwarding.prefixes.push(prefix?.to_owned());
     }
-    for prefix in list("stripprefix.prefixes").chain(list("stripprefixregex.regex")) {
-        values::check_path(prefix)
-            .map_err(|_| format!("strips `{prefix}`, which is not a plain path"))?;
-        pipeline.prefixes.push(prefix.to_owned());
+    if forwarding.prefixes.is_empty() { Err("has no prefixes".to_owned()) } else { Ok(()) }
+}
+
+/// A `replacepathregex` of the form `^/OLD/(.*)` with the replacement `/NEW/$1`.
+fn replace_prefix(options: &Options<'_>, forwarding: &mut Forwarding) -> Result<(), String> {
+    let parts = || {
+        let regex = options.get("replacepathregex.regex")?.value.trim_end_matches('$');
+        let replacement = options.get("replacepathregex.replacement")?.value;
+        let old = regex.strip_prefix('^')?.strip_suffix("(.*)")?;
+        let new = replacement.strip_suffix("$1").or_else(|| replacement.strip_suffix("${1}"))?;
+        let keeps_slash =
+            (old.ends_with('/') && new.ends_with('/')) || (!old.ends_with('/') && new.is_empty());
+        keeps_slash.then_some((old, new))
+    };
+    let (old, new) = parts().ok_or("does more than replace a prefix")?;
+    forwarding.prefixes.push(literal_path(old)?.to_owned());
+    if !new.is_empty() {
+        literal_path(new)?.trim_end_matches('/').clone_into(&mut forwarding.replacement);
     }
     Ok(())
 }

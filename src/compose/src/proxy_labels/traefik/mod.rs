@@ -1,29 +1,34 @@
 //! Reads the labels for Traefik 2 and 3, of its Docker and Swarm providers, into [`Claim`]s: what Traefik would do with
 //! which requests. These become routes of Fizz's own HTTP proxy.
 //!
-//! Where Traefik may restrict access in a way that Fizz cannot, a claim keeps routes from taking the requests to one
-//! service ([`Action::Protect`]) or to any ([`Action::Deny`]). A *listener* is an entry point with a scheme, a
-//! *backend* is a Traefik service, and a *pipeline* is the combined effect of a router's middlewares.
+//! Where Traefik may restrict access in a way that Fizz cannot, the claim denies the requests. A *listener* is an entry
+//! point with a scheme, a *backend* is a Traefik service, and a *pipeline* is the combined effect of a router's
+//! middlewares.
 
+mod access;
 mod backends;
 mod entrypoints;
 mod headers;
 mod middlewares;
 mod objects;
-mod redirects;
 mod rule;
+mod settings;
 
-use fizz_model::spec::HttpRoute;
+use std::rc::Rc;
+
+use fizz_model::spec::ThirdPartyProxy;
 
 use super::{
-    claim::{Action, Claim, Findings, Requests, Scheme},
+    claim::{Action, Claim, Findings, Scheme},
     label::{Label, Service, Unsupported, Warnings},
+    original_proxy,
 };
 use backends::{Backend, Backends};
 use entrypoints::{Listener, StaticConfig};
 use middlewares::{Middlewares, Pipeline};
-use objects::Options;
+use objects::{Definitions, Options};
 use rule::Rule;
+pub(super) use settings::unread_settings;
 
 /// Whether a service has labels for Traefik, and does not turn them off.
 pub(super) fn has_labels(service: Service<'_>) -> bool {
@@ -38,28 +43,40 @@ fn is_enabled(service: Service<'_>) -> Option<bool> {
         .map(|(_, label)| label.is_true())
 }
 
-/// Reads the routers of the `labelled` services.
-pub(super) fn read<'a>(
-    project: &str,
-    services: &[Service<'a>],
-    labelled: &[Service<'a>],
-    findings: &mut Findings<'a>,
-) {
+/// Reads the routers of the active services, and those of Traefik's own service.
+pub(super) fn read<'a>(project: &str, services: &[Service<'a>], findings: &mut Findings<'a>) {
+    let proxies = original_proxy::services_of(services, ThirdPartyProxy::Traefik);
+    let is_read = |service: &&Service<'a>| {
+        has_labels(**service)
+            && (service.is_active || proxies.iter().any(|proxy| proxy.name == service.name))
+    };
+    let labelled: Vec<Service<'a>> = services.iter().filter(is_read).copied().collect();
     let reader = Reader {
-        config: StaticConfig::of(services),
+        config: StaticConfig::of(&proxies),
+        routers: objects::definitions(labelled.iter(), "routers"),
         middlewares: Middlewares::of(services),
         backends: Backends::of(project, services),
     };
-    for &service in labelled {
-        if !is_enabled(service).unwrap_or(reader.config.exposes_by_default) {
-            continue;
-        }
-        if let Err(unsupported) = check_labels(service, &mut findings.warnings) {
-            findings.warnings.refuse(unsupported);
-            continue;
-        }
-        for options in objects::objects(service, "routers").values() {
-            reader.read_router(options, findings);
+    for service in labelled {
+        let is_exposed = is_enabled(service).unwrap_or(reader.config.exposes_by_default);
+        let checked = check_labels(service, &mut findings.warnings);
+        checked.clone().unwrap_or_else(|unsupported| findings.warnings.refuse(unsupported));
+        for (name, options) in objects::objects(service, "routers") {
+            let first = findings.claims.len();
+            reader.read_router(&options, findings);
+            for claim in &mut findings.claims[first..] {
+                if !is_exposed {
+                    let reason = "Traefik exposes only services with `traefik.enable=true`";
+                    (claim.action, claim.priority) =
+                        (Action::Deny(claim.label.unsupported(reason)), i64::MIN);
+                } else if let Err(unsupported) = &checked {
+                    claim.action = Action::Deny(unsupported.clone());
+                } else if reader.routers.get(&name).is_some_and(Option::is_none) {
+                    let reason =
+                        "another service defines this router differently, so Traefik uses neither";
+                    claim.action = Action::Deny(claim.label.unsupported(reason));
+                }
+            }
         }
     }
 }
@@ -97,6 +114,7 @@ fn check_labels<'a>(
 /// What all routers of a project refer to.
 struct Reader<'a> {
     config: StaticConfig,
+    routers: Definitions<'a>,
     middlewares: Middlewares<'a>,
     backends: Backends<'a>,
 }
@@ -128,24 +146,20 @@ impl<'a> Reader<'a> {
             rule: rule::parse(label.value),
             backend: self.backends.find(options, label),
         };
-        if let Some(reason) =
-            router.rule.unsupported.as_ref().filter(|_| router.rule.alternatives.is_empty())
-        {
+        if let Some(reason) = &router.rule.unsupported {
             findings.warnings.refuse(label.unsupported(reason));
         }
         let (listeners, other_entry_points) = self.config.listeners(options);
         let entry_points = options.get("entrypoints").copied().unwrap_or(label);
         let names = other_entry_points.join("`, `");
         if listeners.is_empty() {
+            let names = if names.is_empty() { names } else { format!(" (`{names}`)") };
             let reason = format!(
-                "its entry points (`{names}`) may be private, and routes are public on ports 80 and 443"
+                "its entry points{names} may be private, and routes are public on ports 80 and 443"
             );
-            findings.warnings.refuse(entry_points.unsupported(reason));
+            let claim = router.claim(Scheme::Https, Action::Deny(entry_points.unsupported(reason)));
             // A router with the same rule on a public entry point is meant to be public, so it has the higher priority.
-            for requests in &router.rule.alternatives {
-                let claim = router.claim(requests, Scheme::Https, Action::Protect);
-                findings.add(Claim { priority: claim.priority.saturating_sub(1), ..claim });
-            }
+            findings.add(Claim { priority: claim.priority.saturating_sub(1), ..claim });
         } else if !names.is_empty() {
             findings.warnings.add(
                 entry_points,
@@ -153,30 +167,36 @@ impl<'a> Reader<'a> {
             );
         }
         for listener in &listeners {
-            self.read_listener(&router, listener, findings);
+            let action = self.action(&router, listener, &mut findings.warnings);
+            let mut claim = router.claim(listener.scheme, action);
+            if listener.is_assumed && !matches!(claim.action, Action::Deny(_)) {
+                // It must not take requests from the routers that Traefik really has for this scheme.
+                claim.priority =
+                    claim.priority.clamp(i32::MIN.into(), i32::MAX.into()) + i64::MIN / 2;
+            }
+            findings.add(claim);
         }
     }
 
-    /// Adds the claims of a router for the requests that arrive by one listener.
-    fn read_listener(
+    /// What a router does with the requests that arrive by one listener.
+    fn action(
         &self,
         router: &Router<'a, '_>,
         listener: &Listener,
-        findings: &mut Findings<'a>,
-    ) {
-        let pipeline = self.pipeline(router, listener, &mut findings.warnings);
+        warnings: &mut Warnings<'a>,
+    ) -> Action<'a> {
+        let pipeline = self.pipeline(router, listener, warnings);
         let redirects =
             listener.redirects || pipeline.as_ref().is_ok_and(|pipeline| pipeline.redirects);
-        for requests in &router.rule.alternatives {
-            let action = if redirects && listener.scheme == Scheme::Http {
-                router.rule.unsupported.is_none().then_some(Action::Redirect)
-            } else {
-                router.action(&pipeline, requests, &mut findings.warnings)
-            };
-            action
-                .into_iter()
-                .for_each(|action| findings.add(router.claim(requests, listener.scheme, action)));
+        if redirects && listener.scheme == Scheme::Http {
+            return Action::Redirect;
         }
+        let forwarding = pipeline.and_then(|Pipeline { mut forwarding, .. }| {
+            router.backend.clone()?.configure(&mut forwarding.route, router.label, warnings)?;
+            forwarding.route.filters.raw_path = listener.keeps_raw_paths;
+            Ok(forwarding)
+        });
+        forwarding.map_or_else(Action::Deny, |forwarding| Action::Forward(Rc::new(forwarding)))
     }
 
     /// What happens to requests before they are forwarded. An error means that access may be restricted.
@@ -214,48 +234,7 @@ impl<'a> Reader<'a> {
 }
 
 impl<'a> Router<'a, '_> {
-    /// What becomes of requests that are not redirected. `None`: they get no route, and wider routes may have them.
-    fn action(
-        &self,
-        pipeline: &Result<Pipeline, Unsupported<'a>>,
-        requests: &Requests,
-        warnings: &mut Warnings<'a>,
-    ) -> Option<Action> {
-        let pipeline = pipeline.as_ref().map_err(Clone::clone).and_then(|pipeline| {
-            let checked = pipeline.check_redirects(requests);
-            checked.map(|()| pipeline).map_err(|reason| self.label.unsupported(reason))
-        });
-        let route = pipeline.clone().and_then(|pipeline| self.route(pipeline, requests, warnings));
-        match route {
-            Ok(route) => return Some(Action::Forward(Box::new(route))),
-            Err(unsupported) => warnings.refuse(unsupported),
-        }
-        let restricts =
-            self.rule.matches_clients || !pipeline.is_ok_and(|p| p.route.basic_auth.is_empty());
-        match (&self.backend, self.options.get("service").map(|label| label.value)) {
-            (_, Some("noop@internal")) => Some(Action::Deny),
-            (Ok(_), _) | (_, None | Some("api@internal")) => restricts.then_some(Action::Protect),
-            // A backend that is defined elsewhere can lead to any service.
-            (Err(_), Some(_)) => restricts.then_some(Action::Deny),
-        }
-    }
-
-    fn route(
-        &self,
-        pipeline: &Pipeline,
-        requests: &Requests,
-        warnings: &mut Warnings<'a>,
-    ) -> Result<HttpRoute, Unsupported<'a>> {
-        if let Some(reason) = &self.rule.unsupported {
-            return Err(self.label.unsupported(reason));
-        }
-        let strip =
-            pipeline.strip(&requests.path).map_err(|reason| self.label.unsupported(reason))?;
-        let (port, protocol) = self.backend.clone()?.endpoint(self.label, warnings)?;
-        Ok(HttpRoute { port, protocol, strip, ..pipeline.route.clone() })
-    }
-
-    fn claim(&self, requests: &Requests, scheme: Scheme, action: Action) -> Claim<'a> {
+    fn claim(&self, scheme: Scheme, action: Action<'a>) -> Claim<'a> {
         let priority = self.options.get("priority").and_then(|label| label.value.parse().ok());
         // By default, the longer rule has the higher priority.
         let rule_length = i64::try_from(self.label.value.len()).unwrap_or(i64::MAX);
@@ -265,7 +244,7 @@ impl<'a> Router<'a, '_> {
                 .backend
                 .as_ref()
                 .map_or(self.label.service, |backend| backend.service.name),
-            requests: requests.clone(),
+            matcher: Rc::clone(&self.rule.matcher),
             scheme,
             priority: priority.filter(|priority| *priority != 0).unwrap_or(rule_length),
             action,

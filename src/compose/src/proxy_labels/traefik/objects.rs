@@ -1,11 +1,14 @@
 //! Groups the labels `traefik.http.KIND.NAME.OPTION` into routers, services and middlewares.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map};
 
 use crate::proxy_labels::label::{Label, Service};
 
 /// The labels of a router, service or middleware, by the names of their options in lower case.
 pub(super) type Options<'a> = BTreeMap<String, Label<'a>>;
+
+/// The objects of one kind by name. `None`: services define it differently, and Traefik uses none of these.
+pub(super) type Definitions<'a> = BTreeMap<String, Option<Options<'a>>>;
 
 /// The labels of a service for Traefik, with their names in lower case and without `traefik.`.
 pub(super) fn labels(service: Service<'_>) -> impl Iterator<Item = (String, Label<'_>)> {
@@ -26,6 +29,26 @@ pub(super) fn objects<'a>(service: Service<'a>, kind: &str) -> BTreeMap<String, 
         }
     }
     objects
+}
+
+/// The objects of one kind that several services define.
+pub(super) fn definitions<'a: 'b, 'b>(
+    services: impl Iterator<Item = &'b Service<'a>>,
+    kind: &str,
+) -> Definitions<'a> {
+    let values = |options: &Options<'a>| -> Vec<(String, &str)> {
+        options.iter().map(|(option, label)| (option.clone(), label.value)).collect()
+    };
+    let mut definitions = BTreeMap::new();
+    for (name, options) in services.flat_map(|service| objects(*service, kind)) {
+        match definitions.entry(name) {
+            btree_map::Entry::Vacant(entry) => drop(entry.insert(Some(options))),
+            btree_map::Entry::Occupied(mut entry) => {
+                entry.get_mut().take_if(|earlier| values(earlier) != values(&options));
+            }
+        }
+    }
+    definitions
 }
 
 /// The name that a reference has in labels. One with another provider, such as `@file`, keeps it, and matches no label.

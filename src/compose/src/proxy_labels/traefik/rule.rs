@@ -1,13 +1,18 @@
-//! Parses the rule of a router, in the syntax of Traefik 2 or 3, into the sets of requests that it matches.
+//! Parses the rule of a router, in the syntax of Traefik 2 or 3.
 
-use fizz_model::spec::PathMatch;
+use std::rc::Rc;
 
-use crate::{proxy_labels::claim::Requests, x_fizz::http::values};
+use fizz_model::{
+    HostName,
+    spec::{PathMatch, Redirect},
+};
+
+use crate::{proxy_labels::matcher::Matcher, x_fizz::http::values};
 
 /// The maximum depth of parentheses and negations.
 const DEPTH_MAX: usize = 16;
-/// The maximum number of alternatives in a rule. Each `&&` can multiply them.
-const ALTERNATIVES_MAX: usize = 256;
+/// The maximum number of hosts, paths and other conditions in a rule.
+const CONDITIONS_MAX: usize = 256;
 
 /// Regular expressions that match any host.
 const ANY_HOST: [&str; 2] = [".+", ".*"];
@@ -18,80 +23,71 @@ const ANY_LABEL: [&str; 6] =
 /// A parsed rule.
 #[derive(Debug)]
 pub(super) struct Rule {
-    /// The requests that it matches. A part that is not understood counts as matching all requests.
-    pub(super) alternatives: Vec<Requests>,
-    /// Why the rule is not understood, if it is not.
+    pub(super) matcher: Rc<Matcher>,
+    /// Why a part of the rule is not understood, if it is not.
     pub(super) unsupported: Option<String>,
-    /// Whether it looks at the client's address.
-    pub(super) matches_clients: bool,
 }
 
 pub(super) fn parse(text: &str) -> Rule {
-    let mut parser = Parser { rest: text, unsupported: None, matches_clients: false };
-    let alternatives = parser.disjunction(0).filter(|_| parser.rest.trim().is_empty());
-    let alternatives = alternatives.unwrap_or_else(|| {
+    let mut parser = Parser { rest: text, unsupported: None, conditions: 0 };
+    let matcher = parser.disjunction(0).filter(|_| parser.rest.trim().is_empty());
+    let matcher = matcher.unwrap_or_else(|| {
         parser.unsupported =
-            Some(format!("it is not a valid rule with at most {ALTERNATIVES_MAX} alternatives"));
-        vec![Requests::default()]
+            Some(format!("it is not a valid rule with at most {CONDITIONS_MAX} conditions"));
+        Matcher::Unknown
     });
-    if alternatives.is_empty() {
-        parser.unsupported = Some("no request can match it".to_owned());
-    }
-    Rule { alternatives, unsupported: parser.unsupported, matches_clients: parser.matches_clients }
+    Rule { matcher: Rc::new(matcher), unsupported: parser.unsupported }
 }
 
 /// A recursive descent parser. Its methods return `None` for invalid syntax and beyond the limits.
 struct Parser<'a> {
     rest: &'a str,
     unsupported: Option<String>,
-    matches_clients: bool,
+    conditions: usize,
 }
 
 impl<'a> Parser<'a> {
-    fn disjunction(&mut self, depth: usize) -> Option<Vec<Requests>> {
-        let mut alternatives = self.conjunction(depth)?;
+    fn disjunction(&mut self, depth: usize) -> Option<Matcher> {
+        let mut parts = vec![self.conjunction(depth)?];
         while self.accept("||") {
-            alternatives.extend(self.conjunction(depth)?);
-            alternatives = bounded(alternatives)?;
+            parts.push(self.conjunction(depth)?);
         }
-        Some(alternatives)
+        Some(Matcher::Any(parts))
     }
 
-    fn conjunction(&mut self, depth: usize) -> Option<Vec<Requests>> {
-        let mut alternatives = self.operand(depth)?;
+    fn conjunction(&mut self, depth: usize) -> Option<Matcher> {
+        let mut parts = vec![self.operand(depth)?];
         while self.accept("&&") {
-            let others = self.operand(depth)?;
-            let pairs =
-                alternatives.iter().flat_map(|a| others.iter().filter_map(|b| a.intersection(b)));
-            alternatives = bounded(pairs.take(ALTERNATIVES_MAX + 1).collect())?;
+            parts.push(self.operand(depth)?);
         }
-        Some(alternatives)
+        Some(Matcher::All(parts))
     }
 
-    fn operand(&mut self, depth: usize) -> Option<Vec<Requests>> {
+    fn operand(&mut self, depth: usize) -> Option<Matcher> {
         if DEPTH_MAX < depth {
             return None;
         }
         if self.accept("!") {
-            self.operand(depth + 1)?;
-            return Some(vec![self.unknown("routes do not support `!`".to_owned())]);
+            return Some(Matcher::Not(Box::new(self.operand(depth + 1)?)));
         }
         if self.accept("(") {
-            let alternatives = self.disjunction(depth + 1)?;
-            return self.accept(")").then_some(alternatives);
+            let matcher = self.disjunction(depth + 1)?;
+            return self.accept(")").then_some(matcher);
         }
         let (name, rest) = self.rest.split_once('(')?;
         self.rest = rest;
         let name =
             Some(name.trim()).filter(|name| name.bytes().all(|byte| byte.is_ascii_alphabetic()))?;
         let mut alternatives = Vec::new();
-        loop {
+        while self.conditions < CONDITIONS_MAX {
+            self.conditions += 1;
             let argument = self.string()?;
-            alternatives.push(self.matcher(name, argument));
+            alternatives.push(self.condition(name, argument));
             if !self.accept(",") {
-                return self.accept(")").then_some(alternatives).and_then(bounded);
+                return self.accept(")").then_some(Matcher::Any(alternatives));
             }
         }
+        None
     }
 
     /// A string in backticks, or in double quotes without escapes.
@@ -108,122 +104,155 @@ impl<'a> Parser<'a> {
         rest.is_some()
     }
 
-    fn matcher(&mut self, name: &str, argument: &str) -> Requests {
-        let path = |kind: fn(String) -> PathMatch| {
-            let path = values::check_path(argument).ok().map(|()| kind(argument.to_owned()));
-            path.map(|path| Requests { host: None, path: values::normalise_path(path) })
-        };
-        let requests = match name.to_ascii_lowercase().as_str() {
-            "host" | "hostheader" => host(argument),
+    fn condition(&mut self, name: &str, argument: &str) -> Matcher {
+        let not_plain =
+            || format!("\"{argument}\" in `{name}` is not a plain host, wildcard or path");
+        let matcher = match name.to_ascii_lowercase().as_str() {
+            "host" | "hostheader" => argument.parse().ok().map(Matcher::Host),
             "hostregexp" => host_pattern(argument),
-            "path" => path(PathMatch::Exact),
-            "pathprefix" => path(PathMatch::Prefix),
-            other => {
-                self.matches_clients |= other == "clientip";
-                return self.unknown(format!("routes match hosts and paths, not `{name}`"));
+            "path" => path(argument, PathMatch::Exact),
+            "pathprefix" => path(argument, PathMatch::Prefix),
+            "pathregexp" => path_pattern(argument),
+            _ => {
+                self.unsupported
+                    .get_or_insert(format!("routes match hosts and paths, not `{name}`"));
+                return Matcher::Unknown;
             }
         };
-        requests.unwrap_or_else(|| {
-            self.unknown(format!(
-                "\"{argument}\" in `{name}` is not a plain host, wildcard or path"
-            ))
-        })
-    }
-
-    /// Records a part that is not understood.
-    fn unknown(&mut self, reason: String) -> Requests {
-        self.unsupported.get_or_insert(reason);
-        Requests::default()
+        if matches!(matcher, None | Some(Matcher::HostPattern { name: None, .. } | Matcher::Any(_)))
+        {
+            self.unsupported.get_or_insert_with(not_plain);
+        }
+        matcher.unwrap_or(Matcher::Unknown)
     }
 }
 
-fn bounded(alternatives: Vec<Requests>) -> Option<Vec<Requests>> {
-    (alternatives.len() <= ALTERNATIVES_MAX).then_some(alternatives)
+/// Traefik 2 has `{name}` in paths. The rule then matches some of the paths that begin with the text before it.
+fn path(text: &str, kind: fn(String) -> PathMatch) -> Option<Matcher> {
+    match text.split_once('{') {
+        Some((prefix, _)) => some_paths_with(prefix),
+        None => plain_path(text, kind),
+    }
 }
 
-fn host(name: &str) -> Option<Requests> {
-    Some(Requests { host: Some(name.parse().ok()?), path: PathMatch::default() })
+fn plain_path(path: &str, kind: fn(String) -> PathMatch) -> Option<Matcher> {
+    values::check_path(path).ok()?;
+    Some(Matcher::Path(values::normalise_path(kind(path.to_owned()))))
 }
 
-/// The hosts of a `HostRegexp` that is a wildcard: `{name:.+}.example.com` in Traefik 2, `^.+\.example\.com$` in Traefik 3.
-fn host_pattern(pattern: &str) -> Option<Requests> {
-    let (first_label, domain) = match pattern.strip_prefix('{') {
+fn some_paths_with(prefix: &str) -> Option<Matcher> {
+    Some(Matcher::Any(vec![Matcher::All(vec![
+        plain_path(prefix, PathMatch::Prefix)?,
+        Matcher::Unknown,
+    ])]))
+}
+
+/// A `PathRegexp` that begins with `^` and a plain path.
+fn path_pattern(pattern: &str) -> Option<Matcher> {
+    let pattern = pattern.strip_prefix('^').filter(|pattern| !pattern.contains('|'))?;
+    let is_plain = |symbol: char| symbol.is_ascii_alphanumeric() || "/-_".contains(symbol);
+    let (prefix, rest) =
+        pattern.split_at(pattern.find(|symbol| !is_plain(symbol)).unwrap_or(pattern.len()));
+    match rest {
+        "" | ".*" | ".*$" => plain_path(prefix, PathMatch::Prefix),
+        "$" => plain_path(prefix, PathMatch::Exact),
+        // These make the last character of the prefix optional.
+        _ if rest.starts_with(['?', '*', '{']) => {
+            some_paths_with(&prefix[..prefix.len().checked_sub(1)?])
+        }
+        _ => some_paths_with(prefix),
+    }
+}
+
+/// A `HostRegexp`: a template such as `{name:.+}.example.com` in Traefik 2, or a regular expression in Traefik 3.
+fn host_pattern(pattern: &str) -> Option<Matcher> {
+    let pattern = match pattern.strip_prefix('{') {
         Some(template) => {
-            let (variable, domain) = template.split_once('}')?;
-            (
-                variable.split_once(':').map_or("[^.]+", |(_, expression)| expression),
-                domain.to_owned(),
-            )
+            let (variable, domain) =
+                template.rsplit_once('}').filter(|(variable, _)| !variable.contains('}'))?;
+            let expression = variable.split_once(':').map_or("[^.]+", |(_, expression)| expression);
+            let is_plain = ANY_HOST.contains(&expression) || ANY_LABEL.contains(&expression);
+            let expression =
+                if is_plain { expression.to_owned() } else { format!("(?:{expression})") };
+            format!("^{expression}{}$", domain.replace('.', "\\."))
         }
-        None => {
-            let expression = pattern.trim_start_matches('^').trim_end_matches('$');
-            let (first_label, domain) =
-                expression.split_at(expression.find("\\.").unwrap_or(expression.len()));
-            (first_label, domain.replace("\\.", "."))
+        None if pattern.contains(":[") || pattern.contains(":.") || pattern.contains(".{") => {
+            return None;
         }
+        None => pattern.to_owned(),
     };
-    let is_any_host = ANY_HOST.contains(&first_label);
-    if domain.is_empty() && is_any_host {
-        Some(Requests::default())
-    } else if is_any_host || ANY_LABEL.contains(&first_label) {
-        host(&format!("*{domain}"))
-    } else {
-        host(&format!("{first_label}{domain}")).filter(|_| !pattern.contains(['{', '*']))
+    let expression = pattern.trim_start_matches('^').trim_end_matches('$');
+    let (first_label, domain) =
+        expression.split_at(expression.find("\\.").unwrap_or(expression.len()));
+    let is_deep = ANY_HOST.contains(&first_label);
+    if is_deep && domain.is_empty() {
+        return Some(Matcher::All(Vec::new()));
     }
+    let is_wildcard = is_deep || ANY_LABEL.contains(&first_label);
+    let name =
+        format!("{}{}", if is_wildcard { "*" } else { first_label }, domain.replace("\\.", "."));
+    let name = name.parse::<HostName>().ok().filter(|_| is_wildcard || !expression.contains('*'));
+    let is_anchored = pattern.starts_with('^') && pattern.ends_with('$');
+    let regex = Rc::new(Redirect::compile(&pattern).ok()?);
+    Some(Matcher::HostPattern {
+        regex,
+        is_wider_than_name: name.is_none() || is_deep || !is_anchored,
+        name,
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::proxy_labels::matcher::Match::{self, Maybe, No, Yes};
 
-    fn alternatives(rule: &Rule) -> String {
-        let describe = |Requests { host, path }: &Requests| {
-            let end = if matches!(path, PathMatch::Exact(_)) { "$" } else { "" };
-            format!("{}{}{end}", host.as_ref().map_or("", |host| host.as_str()), path.as_str())
-        };
-        rule.alternatives.iter().map(describe).collect::<Vec<_>>().join(" ")
+    /// Evaluates a rule for the cell `HOST/PREFIX`, or `HOST/PATH$`.
+    fn evaluate(rule: &Rule, cell: &str) -> Match {
+        let (host, path) = cell.split_at(cell.find('/').unwrap());
+        let exact = path.strip_suffix('$').map(|path| PathMatch::Exact(path.to_owned()));
+        let path = exact.unwrap_or_else(|| PathMatch::Prefix(path.to_owned()));
+        rule.matcher.matches(host.parse().ok().as_ref(), Some(&path))
     }
 
     #[test]
-    fn a_rule_becomes_alternatives_of_host_and_path() {
-        for (text, expected) in [
-            ("Host(`A.test`)", "a.test/"),
-            ("Host(\"a\", `b`) && PathPrefix(`/x`,`/y`)", "a/x a/y b/x b/y"),
-            ("Host(`a`) || Host(`b`) && Path(`/x`)", "a/ b/x$"),
-            (" ( Host(`a`)||Host(`b`) ) && Path( `/` ) ", "a/$ b/$"),
-            ("PathPrefix(`/x`) && (PathPrefix(`/x/y`) || Path(`/z`))", "/x/y"),
-            ("HostRegexp(`{any:.+}`) || HostRegexp(`^.+$`)", "/ /"),
-            ("HostRegexp(`{name}.a.test`, `b.test`)", "*.a.test/ b.test/"),
-            (r"HostRegexp(`^[a-z0-9-]+\.a\.test$`)", "*.a.test/"),
+    fn a_rule_of_hosts_and_paths_matches_a_cell_wholly_or_not_at_all() {
+        for (text, matched, unmatched) in [
+            ("Host(`A.test`)", "a.test/x", "/"),
+            ("Host(\"a\", `b`) && PathPrefix(`/x`,`/y`)", "b/y", "b/"),
+            ("Host(`a`) || Host(`b`) && Path(`/x`)", "b/x$", "b/x"),
+            (" ( Host(`a`)||Host(`b`) ) && Path( `/` ) ", "a/$", "a/"),
+            ("Host(`a`) && !PathPrefix(`/x`)", "a/y", "a/xy"),
+            ("HostRegexp(`{name}.a.test`, `b.test`)", "*.a.test/", "x.y.a.test/"),
+            (r"HostRegexp(`^[a-z0-9-]+\.a\.test$`)", "x.a.test/", "/"),
+            (r"HostRegexp(`^.+\.a\.test$`)", "x.y.a.test/", "*.b.test/"),
+            ("HostRegexp(`{any:.+}`) && PathRegexp(`^/x/.*`)", "/x/", "/x$"),
         ] {
             let rule = parse(text);
-            assert_eq!(
-                (alternatives(&rule).as_str(), rule.unsupported),
-                (expected, None),
-                "{text}"
-            );
+            assert_eq!([evaluate(&rule, matched), evaluate(&rule, unmatched)], [Yes, No], "{text}");
+            assert_eq!(rule.unsupported, None, "{text}");
         }
     }
 
     #[test]
-    fn a_part_that_is_not_understood_matches_all_requests() {
+    fn a_part_that_is_not_understood_may_match_any_request() {
         let hosts: Vec<String> =
-            (0..=ALTERNATIVES_MAX).map(|index| format!("Host(`h{index}`)")).collect();
-        for (text, expected) in [
-            ("Host(`a`) && !PathPrefix(`/x`)", "a/"),
-            ("Host(`a`) && Method(`GET`) && Path(`/x`)", "a/x$"),
-            ("Host(`a`) && Path(`/{id:[0-9]+}`)", "a/"),
-            (r"HostRegexp(`^(a|b)\.test$`)", "/"),
-            ("Host(``)", "/"),
-            ("Host(`a`) && Host(`b`)", ""),
-            ("Host('a')", "/"),
-            ("Host(`a`) Path(`/x`)", "/"),
-            ("", "/"),
-            (&"(".repeat(100_000), "/"),
-            (&hosts.join("||"), "/"),
+            (0..=CONDITIONS_MAX).map(|index| format!("Host(`h{index}`)")).collect();
+        for (text, cells) in [
+            ("Host(`a`) && !Method(`GET`)", [Maybe, Maybe, No]),
+            ("Host(`a`) || Method(`GET`)", [Yes, Yes, Maybe]),
+            ("Host(`a`) && Path(`/x/{id:[0-9]+}`)", [No, Maybe, No]),
+            ("PathRegexp(`^/x/y?`)", [No, Maybe, No]),
+            ("PathRegexp(`^/y|/z`)", [Maybe; 3]),
+            (r"HostRegexp(`^(a|b)$`)", [Yes, Yes, Maybe]),
+            ("Host(``)", [Maybe; 3]),
+            ("Host('a')", [Maybe; 3]),
+            ("Host(`a`) Path(`/x`)", [Maybe; 3]),
+            ("", [Maybe; 3]),
+            (&"(".repeat(100_000), [Maybe; 3]),
+            (&hosts.join("||"), [Maybe; 3]),
         ] {
             let rule = parse(text);
-            assert_eq!(alternatives(&rule), expected, "{text}");
+            assert_eq!(["a/", "a/x/", "/"].map(|cell| evaluate(&rule, cell)), cells, "{text}");
             assert!(rule.unsupported.is_some(), "{text}");
         }
     }

@@ -1,22 +1,27 @@
 //! Decodes `x-fizz.http`, the HTTP routes of a service, and checks the routes of a project against each other.
 
+pub(crate) mod filters;
+mod readers;
 pub(crate) mod values;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use fizz_model::{
     HostName, Millis, ServiceName,
-    spec::{HeaderEdits, HttpRoute, PathMatch, RouteTls, ServiceSpec, ThirdPartyProxy},
+    spec::{
+        HeaderEdits, HttpRoute, PathMatch, RouteFilters, RouteTls, ServiceSpec, ThirdPartyProxy,
+    },
 };
 
 use crate::{
     decode::{cursor::Cursor, text},
     tree::Node,
 };
-use values::{PROTOCOLS, ROUTES_MAX, TLS_MODES};
+use readers::{FindService, checked_path, one_or_many};
+use values::{DEFAULT_PORT, PROTOCOLS, ROUTES_MAX, TLS_MODES};
 
 /// The keys of a route, in the order in which they are printed.
-pub(crate) const ROUTE_KEYS: [&str; 15] = [
+pub(crate) const ROUTE_KEYS: [&str; 27] = [
     "host",
     "path",
     "path_prefix",
@@ -24,21 +29,31 @@ pub(crate) const ROUTE_KEYS: [&str; 15] = [
     "port",
     "protocol",
     "tls",
+    "deny",
+    "allow",
+    "basic_auth",
+    "forward_auth",
+    "rate_limit",
+    "max_body_size",
+    "redirect",
+    "redirect_from",
     "strip",
+    "add_prefix",
+    "raw_path",
     "timeout",
     "proxy_protocol",
-    "basic_auth",
+    "sticky",
     "request_headers",
     "response_headers",
+    "cors",
+    "compress",
     "certificate",
     "from",
 ];
 
-/// The port of a route without `port`, if its service declares none.
-const DEFAULT_PORT: u16 = 80;
-
-/// Looks up the service that a value names.
-type FindService<'a> = &'a dyn Fn(&Cursor<'_>) -> Option<ServiceName>;
+/// The key in the top-level `x-fizz` by which the user confirms that the files of the proxy that the project's labels
+/// were written for restrict nothing.
+pub(crate) const TRUST_LABELS: &str = "trust_labels";
 
 /// Decodes the routes of a service.
 pub(crate) fn routes(service: &Cursor<'_>, find_service: FindService<'_>) -> Vec<HttpRoute> {
@@ -50,25 +65,49 @@ pub(crate) fn routes(service: &Cursor<'_>, find_service: FindService<'_>) -> Vec
         cursor.error(format!("{reason}; remove the routes"));
     }
     let ports: Vec<u16> = values::container_ports(service).into_iter().collect();
-    items.iter().filter_map(|item| route(item, &ports, find_service)).collect()
+    let decoded: Vec<_> =
+        items.iter().filter_map(|item| Some((route(item, &ports, find_service)?, item))).collect();
+    let aliases: Vec<_> = decoded
+        .iter()
+        .flat_map(|(route, item)| aliases(&item.key("redirect_from"), route))
+        .collect();
+    decoded.into_iter().map(|(route, _)| route).chain(aliases).collect()
 }
 
-/// The services that the routes of a service name in `certificate.dns`. These *DNS hooks* are jobs that publish DNS
-/// records for ACME challenges.
-pub(crate) fn dns_hooks(service: &Node) -> impl Iterator<Item = &str> {
+/// The routes that redirect the hosts in `redirect_from` to that of a route.
+fn aliases(cursor: &Cursor<'_>, route: &HttpRoute) -> Vec<HttpRoute> {
+    let items = one_or_many(cursor);
+    let Some(target) = route.host.as_ref().filter(|host| host.wildcard_domain().is_none()) else {
+        if !items.is_empty() {
+            cursor.error("needs a `host` without `*` to redirect to; add one");
+        }
+        return Vec::new();
+    };
+    let alias = |host| HttpRoute {
+        path: route.path.clone(),
+        tls: route.tls,
+        dns_hook: route.dns_hook.clone(),
+        filters: RouteFilters {
+            redirects: vec![values::redirect_to_host(target)],
+            ..RouteFilters::default()
+        },
+        ..HttpRoute::new(Some(host), route.port)
+    };
+    items.iter().filter_map(host).map(alias).collect()
+}
+
+/// The services of its project that the routes of a service need: those for `forward_auth`, and the jobs in
+/// `certificate.dns` that publish DNS records for ACME challenges.
+pub(crate) fn needed_services(service: &Node) -> impl Iterator<Item = &str> {
     let http = service.get("x-fizz").and_then(|fizz_settings| fizz_settings.get("http"));
     let routes =
         http.into_iter().flat_map(|node| node.as_list().unwrap_or(std::slice::from_ref(node)));
-    routes.filter_map(|route| route.get("certificate")?.get("dns")?.as_text())
-}
-
-/// The items of a list, or a value that stands for a list of one.
-fn one_or_many<'a>(cursor: &'a Cursor<'_>) -> Vec<Cursor<'a>> {
-    match cursor.node().map(Node::as_list) {
-        None => Vec::new(),
-        Some(None) => vec![*cursor],
-        Some(Some(_)) => cursor.items(),
-    }
+    let needed = routes.flat_map(|route| {
+        let auth = route.get("forward_auth").filter(|auth| auth.get("project").is_none());
+        let hook = route.get("certificate").and_then(|certificate| certificate.get("dns"));
+        [auth.and_then(|auth| auth.get("service")), hook]
+    });
+    needed.flatten().filter_map(Node::as_text)
 }
 
 fn route(cursor: &Cursor<'_>, ports: &[u16], find_service: FindService<'_>) -> Option<HttpRoute> {
@@ -77,7 +116,19 @@ fn route(cursor: &Cursor<'_>, ports: &[u16], find_service: FindService<'_>) -> O
         return Some(HttpRoute { path, ..HttpRoute::new(Some(host), port(cursor, ports)?) });
     }
     cursor.allow_only(&ROUTE_KEYS);
-    let (host, path, port) = (host(&cursor.key("host")), path(cursor), port(cursor, ports));
+    let filters = filters::decode(cursor, find_service);
+    // A route that answers all requests itself needs no port.
+    let redirects_all = cursor
+        .key("redirect")
+        .node()
+        .is_some_and(|node| node.as_list().is_none() && node.get("from").is_none());
+    let needs_port = (filters.deny.is_none() && !redirects_all) || cursor.key("port").is_set();
+    let port = if needs_port {
+        port(cursor, ports)
+    } else {
+        Some(ports.first().copied().unwrap_or(DEFAULT_PORT))
+    };
+    let (host, path) = (host(&cursor.key("host")), path(cursor));
     let has_host = cursor.key("host").is_set();
     // A route for any host has no certificate of its own, so by default it does not send clients to HTTPS.
     let default_tls = if has_host { RouteTls::Redirect } else { RouteTls::Optional };
@@ -98,6 +149,7 @@ fn route(cursor: &Cursor<'_>, ports: &[u16], find_service: FindService<'_>) -> O
         basic_auth: users(&cursor.key("basic_auth")),
         request_headers: header_edits(&cursor.key("request_headers")),
         response_headers: header_edits(&cursor.key("response_headers")),
+        filters,
         dns_hook: dns_hook(&cursor.key("certificate"), has_host, tls, find_service),
         source: cursor.key("from").keyword(&sources.map(|source| (source.as_str(), source))),
     };
@@ -138,11 +190,6 @@ fn path(route: &Cursor<'_>) -> Option<PathMatch> {
     }
     let cursor = route.key(key);
     checked_path(&cursor, cursor.text()?).map(kind).map(values::normalise_path)
-}
-
-fn checked_path(cursor: &Cursor<'_>, path: &str) -> Option<String> {
-    let report = |rule| cursor.error(format!("`{path}` is not a path; {rule}"));
-    values::check_path(path).map_err(report).ok().map(|()| path.to_owned())
 }
 
 /// The port of a route: its own, else the only one that its service declares.
@@ -262,7 +309,7 @@ pub(crate) fn check_project(root: &Cursor<'_>, services: &BTreeMap<ServiceName, 
                 earlier.push((name, route));
                 continue;
             };
-            // Items with errors have no route, and then the indices differ.
+            // Items with errors have no route, and those with `redirect_from` have several. The indices then differ.
             let cursor = items.get(index).filter(|_| items.len() == routes.len()).unwrap_or(&list);
             let message = format!(
                 "service `{owner}` already has a route for `{}{}`, and a request can go to only one; remove one, or \

@@ -62,6 +62,7 @@ fn every_key_of_a_route_is_read() {
          response_headers: {{Server: ''}}, certificate: {{dns: hook}}, from: caddy}}"
     );
     let expected = HttpRoute {
+        filters: RouteFilters::default(),
         host: Some("*.a.test".parse().unwrap()),
         path: PathMatch::Prefix("/v1/".to_owned()),
         tls: RouteTls::Optional,
@@ -99,6 +100,20 @@ fn the_port_is_the_only_tcp_port_of_the_service() {
 }
 
 #[test]
+fn redirects_keep_the_path_and_the_query() {
+    let routes =
+        decoded("[{host: a, redirect_from: www.a}, {host: b, redirect: 'https://c/$$d/'}]");
+    let target = |index: usize, url: &str| {
+        let redirect = &routes[index].filters.redirects[0];
+        let pattern = fizz_model::spec::Redirect::compile(&redirect.pattern).unwrap();
+        (routes[index].name(), pattern.replace(url, &redirect.replacement).into_owned())
+    };
+    assert_eq!(routes[0], route_to("a"));
+    assert_eq!(target(1, "https://b/x?y"), ("b".into(), "https://c/$d/x?y".into()));
+    assert_eq!(target(2, "https://www.a:8443/x?y"), ("www.a".into(), "https://a:8443/x?y".into()));
+}
+
+#[test]
 fn an_invalid_route_is_an_error_with_its_line() {
     let costly = format!("{{basic_auth: 'ann:$$2y$$15$${}'}}", "a".repeat(53));
     let twice = format!("{{basic_auth: ['ann:{SHA}', 'ann:{SHA}']}}");
@@ -125,6 +140,24 @@ fn an_invalid_route_is_an_error_with_its_line() {
         ("{request_headers: {'a b': 1}}", "in its name"),
         ("{response_headers: {a: \"b\\r\\nc: d\"}}", "one line"),
         ("{response_headers: {a: 1, A: 2}}", "listed twice"),
+        ("{allow: []}", "is empty"),
+        ("{allow: ''}", "is missing or empty"),
+        ("{allow: [10.0.0.0/33]}", "not an address or a range"),
+        ("{rate_limit: {burst: 1}}", "requests: is missing"),
+        ("{rate_limit: {requests: 1, period: 0s}}", "from `1ms`"),
+        ("{max_body_size: 0}", "above 0"),
+        ("{redirect: example.com}", "not a URL"),
+        ("{redirect: {from: '(', to: /}}", "invalid regular expression"),
+        ("{redirect: {from: a}}", "to: is missing"),
+        ("{redirect_from: b}", "needs a `host`"),
+        ("[b, {host: a, redirect_from: b}]", "already has a route for `b/`"),
+        ("{cors: {origins: 'https://a/'}}", "without a path"),
+        ("{cors: {origins: '*', credentials: true}}", "do not accept `*`"),
+        ("{forward_auth: {service: '', port: 1}}", "service: is missing"),
+        ("{forward_auth: {service: gone, port: 1}}", "no service `gone`"),
+        ("{forward_auth: {service: hook}}", "port: is missing"),
+        ("{forward_auth: {service: hook, port: 1, copy_headers: TE}}", "can change"),
+        ("{sticky: {cookie: 'a;b'}}", "not a name"),
         ("{host: a, certificate: a.pem}", "fizz cert add"),
         ("{host: a, certificate: {dns: gone}}", "no service `gone`"),
         ("{host: a, tls: off, certificate: {dns: hook}}", "an HTTPS route"),

@@ -1,14 +1,20 @@
 //! The values of HTTP routes: paths, users, headers and ports. Routes under `x-fizz.http` and those that are derived
 //! from labels for other proxies, such as Traefik, follow the same rules.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, net::IpAddr};
 
-use fizz_model::spec::{BackendProtocol, PathMatch, RouteTls};
+use fizz_model::{
+    HostName, Millis,
+    spec::{BackendProtocol, PathMatch, Redirect, RouteTls},
+};
+use ipnet::IpNet;
 
-use crate::{decode::text, tree::Node};
+use crate::{decode::text, tree::Node, units};
 
 /// The maximum number of routes in a project.
 pub(crate) const ROUTES_MAX: usize = 2000;
+/// The port of a route without `port`, if its service declares none.
+pub(crate) const DEFAULT_PORT: u16 = 80;
 /// The maximum length of a path, and of a header's name or value.
 const TEXT_BYTES_MAX: usize = 4096;
 /// The highest cost of a bcrypt hash, which is Caddy's default. It takes a second to check, in a proxy that all projects
@@ -102,12 +108,11 @@ pub(crate) fn is_framing_header(name: &str) -> bool {
 
 /// Checks a change of a header whose name is in lower case (RFC 9110, section 5). The error is the rule that it breaks.
 pub(crate) fn check_header(name: &str, value: Option<&str>) -> Result<(), &'static str> {
-    let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
     let is_value = |value: &str| {
         value.len() <= TEXT_BYTES_MAX
             && value.bytes().all(|byte| byte.is_ascii_graphic() || b" \t".contains(&byte))
     };
-    if !(1..=TEXT_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_token) {
+    if token(name).is_none() {
         Err("use letters, digits and `-` in its name")
     } else if is_framing_header(name) {
         Err("it controls message framing, so only the proxy sets it; remove it")
@@ -115,6 +120,80 @@ pub(crate) fn check_header(name: &str, value: Option<&str>) -> Result<(), &'stat
         Err("use one line of at most 4096 ASCII characters as its value")
     } else {
         Ok(())
+    }
+}
+
+/// A name of a header, a method or a cookie (RFC 9110, section 5.6.2).
+pub(crate) fn token(text: &str) -> Option<String> {
+    let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
+    ((1..=TEXT_BYTES_MAX).contains(&text.len()) && text.bytes().all(is_token))
+        .then(|| text.to_owned())
+}
+
+/// The name of a header that a route can change, in lower case.
+pub(crate) fn header_name(text: &str) -> Option<String> {
+    token(&text.to_ascii_lowercase()).filter(|name| !is_framing_header(name))
+}
+
+/// A path with an optional query.
+pub(crate) fn request_target(text: &str) -> Option<String> {
+    let is_valid = |byte: u8| byte.is_ascii_graphic() && !b"\"#<>\\^`{|}".contains(&byte);
+    (text.starts_with('/') && text.len() <= TEXT_BYTES_MAX && text.bytes().all(is_valid))
+        .then(|| text.to_owned())
+}
+
+/// `*`, or `SCHEME://HOST[:PORT]` as browsers send it.
+pub(crate) fn origin(text: &str) -> Option<String> {
+    let is_authority = |rest: &str| {
+        !rest.is_empty()
+            && rest.bytes().all(|byte| byte.is_ascii_graphic() && !b"/*,".contains(&byte))
+    };
+    let is_origin = text
+        .split_once("://")
+        .is_some_and(|(scheme, rest)| token(scheme).is_some() && is_authority(rest));
+    (text == "*" || is_origin).then(|| text.to_ascii_lowercase())
+}
+
+/// A range of addresses, or one address.
+pub(crate) fn address_range(text: &str) -> Option<IpNet> {
+    let address = || text.parse::<IpAddr>().ok().map(IpNet::from);
+    text.parse::<IpNet>().ok().or_else(address).map(|network| network.trunc())
+}
+
+/// The maximum size of a request's body.
+pub(crate) fn body_size(text: &str) -> Option<u64> {
+    u64::try_from(units::parse_bytes(text)?).ok().filter(|bytes| *bytes != 0)
+}
+
+/// The period of a rate limit.
+pub(crate) fn rate_period(text: &str) -> Option<Millis> {
+    text::duration(text).filter(|period| (1..=24 * 3_600_000).contains(&period.0))
+}
+
+/// The redirect that puts a URL in front of a request's path and query.
+pub(crate) fn redirect_to_base(url: &str, is_permanent: bool) -> Redirect {
+    let replacement = format!("{}${{1}}", url.trim_end_matches('/').replace('$', "$$"));
+    Redirect { pattern: "^https?://[^/]*(.*)$".to_owned(), replacement, is_permanent }
+}
+
+/// The permanent redirect that changes only the host of a request's URL.
+pub(crate) fn redirect_to_host(host: &HostName) -> Redirect {
+    let replacement = format!("${{1}}{host}${{2}}");
+    Redirect { pattern: "^(https?://)[^/:]*(.*)$".to_owned(), replacement, is_permanent: true }
+}
+
+/// Checks a redirect. The error says what is wrong with it.
+pub(crate) fn check_redirect(redirect: &Redirect) -> Result<(), String> {
+    let Redirect { pattern, replacement, .. } = redirect;
+    if !(1..=TEXT_BYTES_MAX).contains(&replacement.len())
+        || !replacement.bytes().all(|byte| byte.is_ascii_graphic())
+    {
+        return Err("has an invalid target; use at most 4096 visible ASCII characters, and percent-encode others".to_owned());
+    }
+    match Redirect::compile(pattern) {
+        Ok(_) if !pattern.is_empty() => Ok(()),
+        Ok(_) => Err("has an empty pattern; write a regular expression".to_owned()),
+        Err(error) => Err(format!("has an invalid regular expression: {error}")),
     }
 }
 
