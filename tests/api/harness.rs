@@ -22,8 +22,8 @@ use fizz::{
         RuntimeState, WallTime,
     },
     node::{
-        ApiEvent, Effect, Event, EventSubject, Failure, Launch, Node, NodeView, Now, Observation,
-        RequestId,
+        ApiEvent, Effect, Event, EventSubject, Failure, HealthCheckResult, Launch, Node, NodeView,
+        Now, Observation, RequestId,
     },
     runtime::Docker,
     state::{ClusterState, NodeRecord, SealedSecret, WriterId},
@@ -290,7 +290,6 @@ impl SimulatedNode {
     ) -> Option<Event> {
         match effect {
             Effect::Persist(_)
-            | Effect::Probe { .. }
             | Effect::Inspect(..)
             | Effect::Send { .. }
             | Effect::Fetch(_)
@@ -301,6 +300,10 @@ impl SimulatedNode {
             | Effect::FetchLockKey(_)
             | Effect::SetSecretsKey(_)
             | Effect::LeftCluster => None,
+            Effect::Probe { container, .. } => {
+                let result = HealthCheckResult { passed: true, output: "".into() };
+                Some(Event::HealthChecked(container, Some(result)))
+            }
             Effect::Reply(id, response) => {
                 // The client may have closed its connection.
                 if let Some(reply) = replies.remove(&id) {
@@ -370,6 +373,7 @@ fn observed_container(launch: &Launch, now: WallTime) -> ObservedContainer {
         networks: None,
         ports: vec![],
         namespace_owners: vec![],
+        writes_volumes: false,
     }
 }
 

@@ -97,5 +97,6 @@ pub(crate) fn created_container(
         networks: None,
         ports: vec![],
         namespace_owners: vec![],
+        writes_volumes: false,
     }
 }

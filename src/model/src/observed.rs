@@ -57,6 +57,8 @@ pub struct ObservedContainer {
     pub ports: Vec<ObservedPort>,
     /// The containers whose namespaces it shares.
     pub namespace_owners: Vec<RuntimeId>,
+    /// Whether it can write to volumes, including those that its image declares.
+    pub writes_volumes: bool,
 }
 
 impl ObservedContainer {

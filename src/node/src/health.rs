@@ -7,7 +7,7 @@
 
 use fizz_model::{
     Millis, MonotonicTime,
-    spec::{HealthSpec, HealthTest},
+    spec::{HealthSpec, HealthTest, HttpRoute, TcpCheck},
 };
 
 // Defaults for what neither the service nor the image sets.
@@ -15,6 +15,22 @@ const INTERVAL: Millis = Millis::from_secs(30);
 const TIMEOUT: Millis = Millis::from_secs(30);
 const START_INTERVAL: Millis = Millis::from_secs(5);
 const RETRIES: u32 = 3;
+
+// The check of a routed port.
+const PORT_START_PERIOD: Millis = Millis::from_secs(120);
+const PORT_START_INTERVAL: Millis = Millis(250);
+const PORT_INTERVAL: Millis = Millis::from_secs(2);
+
+/// What the results of a check decide.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// Whether the container is healthy, as long as it runs.
+    Health,
+    /// When the container is ready. There are no more checks after that, and it is never replaced.
+    Readiness,
+    /// The same, but the port may be a wrong guess, so the container also counts as ready after the start period.
+    ReadinessHint,
+}
 
 /// A health check in which the defaults are filled in.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +49,8 @@ pub struct HealthCheck {
     pub start_period: Millis,
     /// The time between checks in the start period.
     pub start_interval: Millis,
+    /// What its results decide.
+    pub purpose: Purpose,
 }
 
 /// What the result of a check means for the container's health.
@@ -60,6 +78,8 @@ pub struct Monitor {
     /// When the next check is due; `None` while one runs.
     due: Option<MonotonicTime>,
     has_verdict: bool,
+    /// Whether no more checks are needed.
+    is_finished: bool,
 }
 
 impl HealthCheck {
@@ -97,7 +117,27 @@ impl HealthCheck {
             failed_after: failed_after.unwrap_or(retries.saturating_mul(2)).max(retries),
             start_period: duration(|spec| spec.start_period, Millis(0)),
             start_interval: duration(|spec| spec.start_interval, START_INTERVAL),
+            purpose: Purpose::Health,
         })
+    }
+
+    /// The check of a container that has no other: it is ready when the port of its HTTP route accepts connections.
+    #[must_use]
+    pub fn of_route(route: &HttpRoute) -> Self {
+        Self {
+            test: HealthTest::Tcp(TcpCheck { port: route.port }),
+            interval: PORT_INTERVAL,
+            timeout: PORT_INTERVAL,
+            retries: 1,
+            failed_after: u32::MAX,
+            start_period: PORT_START_PERIOD,
+            start_interval: PORT_START_INTERVAL,
+            purpose: if route.source.is_some() {
+                Purpose::ReadinessHint
+            } else {
+                Purpose::Readiness
+            },
+        }
     }
 }
 
@@ -113,6 +153,7 @@ impl Monitor {
             failures: 0,
             due: None,
             has_verdict: false,
+            is_finished: false,
         };
         monitor.due = Some(started + monitor.interval(started));
         monitor
@@ -135,6 +176,7 @@ impl Monitor {
             failures: 0,
             due: Some(now),
             has_verdict: false,
+            is_finished: false,
         }
     }
 
@@ -150,10 +192,10 @@ impl Monitor {
         self.has_verdict
     }
 
-    /// When the next check is due; `None` while one runs.
+    /// When the next check is due; `None` while one runs, and if no more are needed.
     #[must_use]
     pub fn due(&self) -> Option<MonotonicTime> {
-        self.due
+        self.due.filter(|_| !self.is_finished)
     }
 
     /// Marks a check as running.
@@ -169,6 +211,8 @@ impl Monitor {
     /// Ends a check with a result.
     pub fn record_result(&mut self, passed: bool, now: MonotonicTime) -> Verdict {
         let is_in_start_period = self.is_in_start_period(now);
+        let passed =
+            passed || (self.check.purpose == Purpose::ReadinessHint && !is_in_start_period);
         let verdict = if passed {
             (self.is_starting, self.failures) = (false, 0);
             Verdict::Passed
@@ -185,6 +229,7 @@ impl Monitor {
             }
         };
         self.due = Some(now + self.interval(now));
+        self.is_finished = passed && self.check.purpose != Purpose::Health;
         self.has_verdict |= verdict != Verdict::Undecided;
         verdict
     }

@@ -32,6 +32,8 @@ pub struct ContainerView<'a> {
     /// For a singleton, a service that must never run twice: whether this node has been in contact with a majority of
     /// the nodes without a gap since the container last ran here.
     pub has_kept_quorum: bool,
+    /// Whether it is known to write to volumes, such as those that its image declares. Only its own node knows.
+    pub writes_volumes: bool,
     /// The state of the containers whose namespaces it shares.
     pub shared_namespaces: SharedNamespaces,
 }

@@ -97,9 +97,17 @@ fn update_spec<'a>(view: &ServiceView<'a>) -> &'a UpdateSpec {
     view.record.update_spec(&view.spec.deploy)
 }
 
-/// Whether the update order is `stop-first`.
+/// Whether the update order has the old container stop first.
 pub(super) fn prefers_stop_first(view: &ServiceView<'_>) -> bool {
-    update_spec(view).order == UpdateOrder::StopFirst
+    match update_spec(view).order {
+        UpdateOrder::StopFirst => true,
+        UpdateOrder::StartFirst => false,
+        // A new container takes over the volumes that the image declares.
+        UpdateOrder::StartFirstIfIndependent => {
+            view.spec.container.shares_resources()
+                || view.containers.iter().any(|container| container.writes_volumes)
+        }
+    }
 }
 
 /// Whether the old container must stop first regardless of the update order, because two containers of a replica cannot

@@ -83,6 +83,7 @@ fn container_view(record: &ContainerRecord) -> ContainerView<'_> {
         is_job: true,
         waits_for_attach: false,
         has_kept_quorum: false,
+        writes_volumes: false,
         shared_namespaces: SharedNamespaces::Unchanged,
     }
 }

@@ -11,15 +11,22 @@ use fizz_model::{
 
 use super::{cursor::Cursor, text};
 
-pub(super) fn decode(service: &Cursor<'_>) -> DeploySpec {
+/// `has_routes`: whether the HTTP proxy forwards requests to the service.
+pub(super) fn decode(service: &Cursor<'_>, has_routes: bool) -> DeploySpec {
+    let order =
+        if has_routes { UpdateOrder::StartFirstIfIndependent } else { UpdateOrder::StopFirst };
     let cursor = service.key("deploy");
+    let update_config = update(&cursor.key("update_config"), true, order);
+    // If the user has ruled out two containers at once, a rollback does not run two either.
+    let rollback_order =
+        if update_config.order == UpdateOrder::StopFirst { UpdateOrder::StopFirst } else { order };
     DeploySpec {
         mode: mode(service, &cursor),
         labels: cursor.key("labels").pairs(),
         placement: placement(&cursor.key("placement")),
         restart: restart(service, &cursor.key("restart_policy")),
-        update: update(&cursor.key("update_config"), true),
-        rollback: update(&cursor.key("rollback_config"), false),
+        update: update_config,
+        rollback: update(&cursor.key("rollback_config"), false, rollback_order),
     }
 }
 
@@ -115,8 +122,8 @@ fn short_restart_policy(cursor: &Cursor<'_>) -> RestartSpec {
 }
 
 /// Decodes `update_config` or `rollback_config`. A failed rollback cannot be rolled back.
-fn update(cursor: &Cursor<'_>, can_roll_back: bool) -> UpdateSpec {
-    let defaults = UpdateSpec::default();
+fn update(cursor: &Cursor<'_>, can_roll_back: bool, order: UpdateOrder) -> UpdateSpec {
+    let defaults = UpdateSpec { order, ..UpdateSpec::default() };
     let duration = |key: &str| cursor.key(key).parse("a duration such as `10s`", text::duration);
     let actions = [
         ("pause", FailureAction::Pause),

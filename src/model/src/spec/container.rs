@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{
     health::HealthSpec,
     limits::ResourceLimits,
-    mount::{FileMount, Mount},
+    mount::{FileMount, Mount, MountKind},
     network_mode::NetworkMode,
     port::PortSpec,
     security::Security,
@@ -113,6 +113,32 @@ impl ContainerSpec {
     #[must_use]
     pub fn uses_overlay(&self, project_uses_overlay: bool) -> bool {
         project_uses_overlay && matches!(self.network, NetworkMode::Networks(_))
+    }
+
+    /// Whether two containers of this spec would use the same files, devices or addresses. Volumes that only the image
+    /// declares are not known here.
+    #[must_use]
+    pub fn shares_resources(&self) -> bool {
+        let is_shared = |mount: &Mount| match mount.kind {
+            MountKind::Volume { .. } | MountKind::Bind(_) => !mount.read_only,
+            MountKind::Tmpfs { .. } | MountKind::Image { .. } => false,
+        };
+        let has_fixed_address = match &self.network {
+            NetworkMode::Networks(networks) => networks.values().any(|network| {
+                network.ipv4.or(network.ipv6).is_some()
+                    || network.mac_address.is_some()
+                    || !network.link_local.is_empty()
+            }),
+            NetworkMode::Host | NetworkMode::Service(_) | NetworkMode::Container(_) => true,
+            NetworkMode::None | NetworkMode::Bridge | NetworkMode::Named(_) => false,
+        };
+        let has_devices =
+            !self.resources.devices.is_empty() || !self.resources.device_requests.is_empty();
+        self.mounts.iter().any(is_shared)
+            || !self.volumes_from.is_empty()
+            || has_devices
+            || has_fixed_address
+            || self.mac_address.is_some()
     }
 
     /// The fixed host ports that only one container on a node can have. A port that all nodes publish is not among

@@ -142,6 +142,8 @@ pub enum UpdateOrder {
     StopFirst,
     /// The new container starts first.
     StartFirst,
+    /// The default for a service with HTTP routes: the new container starts first if the two would share nothing.
+    StartFirstIfIndependent,
 }
 
 impl Default for UpdateSpec {

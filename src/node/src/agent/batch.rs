@@ -164,6 +164,7 @@ impl ContainerAgent {
             is_job: store.projects.is_job_container(record),
             waits_for_attach: local_container.is_some_and(|container| container.waits_for_attach),
             has_kept_quorum: local_container.is_some_and(|container| container.has_kept_quorum),
+            writes_volumes: local_container.is_some_and(|container| container.writes_volumes),
             shared_namespaces: local_container.map_or(
                 SharedNamespaces::Unchanged,
                 |local_container| {

@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use fizz_model::{
     ContainerEvent, ContainerId, ContainerState, Millis, MonotonicTime, ProjectName, ServiceName,
+    spec::HealthTest,
 };
 
 use super::{ContainerAgent, local_container::REPLACEMENT_BACKOFF_MIN};
@@ -17,12 +18,20 @@ use crate::{
 };
 
 impl ContainerAgent {
-    /// The health check of a container, from its service's spec and its image.
+    /// The health check of a container, from its service's spec and its image. If these have none and do not disable it,
+    /// a replica with an HTTP route is checked for whether it listens.
     pub(super) fn health_check_of(&self, store: &Store, id: ContainerId) -> Option<HealthCheck> {
         let record = store.state.container(id)?;
         let image = self.containers.get(&id).and_then(|container| container.image_health.as_ref());
         let spec = store.projects.spec_of_template(&record.service, record.template_hash)?;
-        HealthCheck::new(spec.container.health.as_ref(), image, spec.x_fizz.failed_after)
+        let own = spec.container.health.as_ref();
+        HealthCheck::new(own, image, spec.x_fizz.failed_after).or_else(|| {
+            let is_disabled = own.is_some_and(|health| health.test == Some(HealthTest::Disabled));
+            // A route with redirects may answer all its requests itself, and then its port means nothing.
+            let route =
+                spec.x_fizz.forwarding_routes().find(|route| route.filters.redirects.is_empty());
+            route.filter(|_| !is_disabled && record.one_off.is_none()).map(HealthCheck::of_route)
+        })
     }
 
     /// Starts the health monitor of a container whose process has just started.

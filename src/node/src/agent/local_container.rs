@@ -74,6 +74,8 @@ pub(super) struct LocalContainer {
     pub(super) started_at: WallTime,
     /// The containers whose namespaces it shares.
     pub(super) namespace_owners: Vec<RuntimeId>,
+    /// Whether it can write to volumes, including those that its image declares.
+    pub(super) writes_volumes: bool,
     /// The state of its connections to the runtime's networks.
     pub(super) network_connection: NetworkConnection,
     /// When the last process ended, as the runtime reports it.

@@ -212,6 +212,7 @@ impl ContainerAgent {
                 let local_container = self.containers.entry(id);
                 local_container.image_health = image_health.or(local_container.image_health.take());
                 local_container.namespace_owners.clone_from(&observed.namespace_owners);
+                local_container.writes_volumes = observed.writes_volumes;
                 local_container.is_outside_runtime_networks = observed.networks.is_none();
                 // In the overlay network, this node allocates addresses and ports, not the runtime.
                 let is_in_overlay = local_container.address.is_some();

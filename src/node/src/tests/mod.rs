@@ -3,6 +3,7 @@
 mod requests;
 mod network_connection;
 mod rollbacks;
+mod routed_services;
 mod commands;
 mod cron;
 mod deployments;

@@ -133,6 +133,7 @@ fn a_stopped_container_whose_address_is_recorded_nowhere_gets_one_before_it_star
     let _update = state.write(Change::IpAllocation(allocation, None), now.wall);
     let mut restored = Node::new(ME, own_record, state, 2).with_cluster(cluster_config(), now);
     let stopped = ObservedContainer {
+        writes_volumes: false,
         runtime_id: RuntimeId("db".into()),
         name: launch.name.to_string(),
         container: launch.container,

@@ -106,6 +106,13 @@ pub(super) struct ContainerMount {
     pub(super) mount: serde_json::Value,
 }
 
+impl ContainerMount {
+    pub(super) fn is_writable_volume(&self) -> bool {
+        let mut options = self.mount["options"].as_array().into_iter().flatten();
+        self.volume.is_some() && !options.any(|option| option == "ro")
+    }
+}
+
 /// How output is logged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -7,8 +7,8 @@ use super::{
     connect::Connection,
     errors::error_context,
     metadata::{
-        self, ContainerMetadata, EXIT_STATUS_LABEL, ExitStatus, STARTED_LABEL, find, name, task,
-        wall_time,
+        self, ContainerMetadata, ContainerMount, EXIT_STATUS_LABEL, ExitStatus, STARTED_LABEL,
+        find, name, task, wall_time,
     },
     reap::{exit_status, reap},
 };
@@ -67,6 +67,7 @@ fn observed(container: &Container, state: RuntimeState) -> Option<ObservedContai
         command: metadata.command.join(" "),
         state,
         created: wall_time(container.created_at),
+        writes_volumes: metadata.mounts.iter().any(ContainerMount::is_writable_volume),
         namespace_owners: metadata.namespace_owners(),
         ..container_from_labels(|name| container.labels.get(name).map(String::as_str))?
     })

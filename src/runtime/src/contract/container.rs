@@ -31,6 +31,7 @@ pub(crate) fn container_from_labels<'a>(
         networks: None,
         ports: Vec::new(),
         namespace_owners: Vec::new(),
+        writes_volumes: false,
     })
 }
 

@@ -44,6 +44,10 @@ pub(super) fn observed_container(response: ContainerInspectResponse) -> Option<O
         networks: is_connected.then_some(names),
         ports: ports(settings.ports.unwrap_or_default()),
         namespace_owners: namespace_owners(host, label(labels::SANDBOX)),
+        // Only a volume has a name.
+        writes_volumes: response.mounts.iter().flatten().any(|mount| {
+            mount.name.as_ref().is_some_and(|name| !name.is_empty()) && mount.rw != Some(false)
+        }),
         ..container_from_labels(label)?
     })
 }

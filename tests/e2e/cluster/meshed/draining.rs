@@ -97,6 +97,16 @@ pub(super) fn http_get(address: SocketAddr, page: &str) -> std::io::Result<Strin
 /// Runs `work` while clients outside send requests to a port of every node, to the fast and to the slow page. Expects that none of the
 /// requests fails. `work` gets the number of responses so far.
 pub(super) fn expect_no_failures_while(nodes: &Nodes, port: u16, work: impl FnOnce(&AtomicUsize)) {
+    expect_no_failures_through(nodes, &NODES, port, work);
+}
+
+/// The same, with requests to these nodes only.
+pub(super) fn expect_no_failures_through(
+    nodes: &Nodes,
+    servers: &[&str],
+    port: u16,
+    work: impl FnOnce(&AtomicUsize),
+) {
     // With few source ports, connections to different nodes often have the same one.
     nodes.shell("d", "echo 40000 40099 > /proc/sys/net/ipv4/ip_local_port_range");
     let (netns, state) = (nodes.open_netns("d"), RequestState::default());
@@ -105,14 +115,14 @@ pub(super) fn expect_no_failures_while(nodes: &Nodes, port: u16, work: impl FnOn
         format!("{address}:{port}").parse().unwrap()
     };
     // `up --wait` returns before every node has configured its port.
-    for node in NODES {
+    for node in servers {
         let target = address(node);
         nodes.wait_until(&format!("port {port} answers on {node}"), || {
             in_netns(&netns, || http_get(target, "quick")).is_ok_and(|body| has_version(&body))
         });
     }
     let failures: Vec<String> = thread::scope(|scope| {
-        let clients: Vec<ScopedJoinHandle<'_, Vec<String>>> = NODES
+        let clients: Vec<ScopedJoinHandle<'_, Vec<String>>> = servers
             .iter()
             .flat_map(|node| [(address(node), "quick"), (address(node), "slow")])
             .map(|(address, page)| {

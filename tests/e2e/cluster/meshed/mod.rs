@@ -13,6 +13,7 @@ mod ingress;
 pub(super) mod nat;
 mod netns_client;
 mod published_ports;
+mod single_replica;
 mod upgrade;
 
 use std::{

@@ -31,8 +31,9 @@ impl ExecutorState {
 
     async fn drain_connections(&self, container: ContainerId, drain: Millis) {
         self.context.member_context.withdraw_endpoint(container).await;
-        // Without another replica, new clients are refused while this one drains, so it stops at once.
-        if !self.has_other_serving_replica(container) {
+        // Without another replica, new clients are refused while this one drains, so it stops at once. But the HTTP
+        // proxy holds new requests meanwhile.
+        if !self.has_other_serving_replica(container) && !self.has_routes(container) {
             return;
         }
         let Ok(namespace) = self.network_namespace_path(container).await else { return };
@@ -75,6 +76,14 @@ impl ExecutorState {
         let is_serving =
             |replica: &ContainerRecord| replica.one_off.is_none() && view.is_serving(replica);
         replicas.any(|replica| replica.id != container && is_serving(replica))
+    }
+
+    /// Whether the HTTP proxy forwards requests to the container's service.
+    fn has_routes(&self, container: ContainerId) -> bool {
+        let view = self.context.view.borrow();
+        let key = view.state.container(container).map(|record| &record.service);
+        let spec = key.and_then(|key| view.projects.get(&key.project)?.services.get(&key.service));
+        spec.is_some_and(|spec| spec.x_fizz.forwarding_routes().next().is_some())
     }
 
     async fn has_connections(&self, namespace: &Path) -> bool {

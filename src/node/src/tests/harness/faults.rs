@@ -31,6 +31,11 @@ impl Harness {
         self.now.monotonic = end;
     }
 
+    /// Gives all new containers a volume, as `VOLUME` in their images does.
+    pub(crate) fn declare_volumes_in_images(&mut self) {
+        self.images_have_volumes = true;
+    }
+
     /// Sets whether the health checks of a service pass.
     pub(crate) fn set_healthy(&mut self, service: &str, is_healthy: bool) {
         self.healthy.insert(service.to_owned(), is_healthy);

@@ -53,6 +53,7 @@ pub(super) struct Harness {
     removed_images: BTreeSet<ImageId>,
     stops_hang: bool,
     removes_dependents: bool,
+    images_have_volumes: bool,
     teardowns_fail: bool,
     can_reconnect: bool,
     hanging_stops: Vec<(ContainerId, RuntimeId)>,
@@ -127,6 +128,7 @@ impl Harness {
             removed_images: BTreeSet::new(),
             stops_hang: false,
             removes_dependents: false,
+            images_have_volumes: false,
             teardowns_fail: false,
             can_reconnect: true,
             hanging_stops: vec![],
@@ -323,6 +325,7 @@ impl Harness {
             name,
             image: pinned_image.unwrap_or(created.image),
             namespace_owners: launch.namespace_owners.iter().map(|(_, id)| id.clone()).collect(),
+            writes_volumes: self.images_have_volumes,
             ..created
         };
         self.containers.insert(id.clone(), observed);
