@@ -66,8 +66,10 @@ fn decide_scheme<'a, 'b>(claims: &[&'b Claim<'a>], cell: &Cell, scheme: Scheme) 
     let is_bypassed = |(rival, found): &&(&Claim<'a>, Match)| match &rival.action {
         Action::Forward(other) => {
             let other = other.route_for(&cell.path);
-            // Another service, or another port, may be a login proxy.
-            let is_same_target = (rival.service, other.port) == (winner.service, route.port);
+            // Another service or port may be a login proxy, and another path may be one that the original proxy hides.
+            let is_same_target = (rival.service, other.port) == (winner.service, route.port)
+                && (&other.strip, &other.filters.add_prefix)
+                    == (&route.strip, &route.filters.add_prefix);
             !(is_same_target || *found == Match::Yes) || !has_restrictions_of(&route, &other)
         }
         Action::Redirect | Action::Deny(_) => true,

@@ -125,6 +125,8 @@ fn a_rule_that_is_not_understood_is_harmless_only_if_it_leads_where_the_wider_ro
     project("Header(`Upgrade`, `websocket`)").assert(&["web a 8080 off"], &["not `Header`"]);
     project(&format!("Method(`POST`)\nR.x.middlewares=m\nM.m.basicauth.users=ann:{BCRYPT}"))
         .assert(&["web a deny off"], &["not `Method`", "other labels get or may restrict"]);
+    project("Method(`POST`)\nR.site.middlewares=m\nM.m.stripprefix.prefixes=/x")
+        .assert(&["web a 8080 off", "web a/x deny off"], &["not `Method`", "does not apply to"]);
     let other = service("R.x.rule=Host(`a`) && Path(`/x`) && Method(`POST`)");
     Outcome::of(json!({"other": other, "web": service("R.site.rule=Host(`a`)")}))
         .assert(&["web a 8080 off", "web a/x deny off"], &["not `Method`", "does not apply to"]);
