@@ -148,6 +148,7 @@ fn an_invalid_route_is_an_error_with_its_line() {
         ("{max_body_size: 0}", "above 0"),
         ("{redirect: example.com}", "not a URL"),
         ("{redirect: {from: '(', to: /}}", "invalid regular expression"),
+        (&format!("{{redirect: {{from: a, to: '{}'}}}}", "$$0".repeat(17)), "too many `$`"),
         ("{redirect: {from: a}}", "to: is missing"),
         ("{redirect_from: b}", "needs a `host`"),
         ("[b, {host: a, redirect_from: b}]", "already has a route for `b/`"),

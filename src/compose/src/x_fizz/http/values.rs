@@ -17,6 +17,8 @@ pub(crate) const ROUTES_MAX: usize = 2000;
 pub(crate) const DEFAULT_PORT: u16 = 80;
 /// The maximum length of a path, and of a header's name or value.
 const TEXT_BYTES_MAX: usize = 4096;
+/// The maximum number of references to groups in the target of a redirect. Each can copy the whole URL.
+const GROUP_REFERENCES_MAX: usize = 16;
 /// The highest cost of a bcrypt hash, which is Caddy's default. It takes a second to check, in a proxy that all projects
 /// share.
 const BCRYPT_COST_MAX: u8 = 14;
@@ -189,6 +191,9 @@ pub(crate) fn check_redirect(redirect: &Redirect) -> Result<(), String> {
         || !replacement.bytes().all(|byte| byte.is_ascii_graphic())
     {
         return Err("has an invalid target; use at most 4096 visible ASCII characters, and percent-encode others".to_owned());
+    }
+    if GROUP_REFERENCES_MAX < replacement.matches('$').count() {
+        return Err(format!("has too many `$` in its target; use at most {GROUP_REFERENCES_MAX}"));
     }
     match Redirect::compile(pattern) {
         Ok(_) if !pattern.is_empty() => Ok(()),
