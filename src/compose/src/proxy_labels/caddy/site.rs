@@ -56,10 +56,20 @@ pub(super) fn routes<'a>(
     }
     let mut routes = Vec::new();
     if let ([], [block, ..]) = (&handlers[..], blocks)
-        && !shared.filters.redirects.is_empty()
+        && blocks.iter().flat_map(|block| block.children()).any(redirects_all_paths)
     {
         // The site only redirects, so no request reaches the port.
         routes.push((block.label, HttpRoute { port: values::DEFAULT_PORT, ..shared.clone() }));
+    }
+    let mut directives = blocks.iter().flat_map(|block| block.children());
+    if let Some(redirect) = directives.find(|directive| directive.name == "redir")
+        && handlers.is_empty()
+        && routes.is_empty()
+    {
+        // A route would forward the other paths, which Caddy does not.
+        return Err(redirect
+            .label
+            .unsupported("it redirects only some paths of a site that has no `reverse_proxy`"));
     }
     for (block, handler) in handlers {
         let (matcher, arguments) = handler.split_matcher();
@@ -88,6 +98,10 @@ pub(super) fn routes<'a>(
         }
     }
     Ok(routes)
+}
+
+fn redirects_all_paths(directive: &Directive<'_>) -> bool {
+    directive.name == "redir" && directive.split_matcher().0.is_none()
 }
 
 fn unknown<'a>(directive: &Directive<'a>) -> Unsupported<'a> {

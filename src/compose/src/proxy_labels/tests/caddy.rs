@@ -117,3 +117,9 @@ fn a_site_can_consist_of_a_redirect() {
         "https://www.a/b?c"
     );
 }
+
+#[test]
+fn a_site_that_only_redirects_some_paths_forwards_no_others() {
+    Outcome::of_labels("caddy=a\ncaddy.redir=/old https://b/new")
+        .assert(&["web a deny redirect"], &["redirects only some paths"]);
+}
