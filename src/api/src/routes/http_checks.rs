@@ -75,7 +75,7 @@ pub(super) async fn warnings(app: &App, project: &Arc<ProjectSpec>) -> Vec<Field
         .services
         .values()
         .map(AsRef::as_ref)
-        .filter(|service| service.x_fizz.forwarding_routes().next().is_some())
+        .filter(|service| !service.x_fizz.http.is_empty())
         .collect();
     let (mut warnings, addresses) = (vec![], app.backend.http.addresses());
     let mut free_ports = addresses.len();
