@@ -44,6 +44,11 @@ impl<'a> Cursor<'a> {
         self.node.is_some()
     }
 
+    /// Whether this mapping has a key, even if its value is null.
+    pub(crate) fn has_key(&self, key: &str) -> bool {
+        self.node.and_then(Node::as_map).is_some_and(|map| map.get(key).is_some())
+    }
+
     /// The value as it is in the tree.
     pub(crate) fn node(&self) -> Option<&'a Node> {
         self.node

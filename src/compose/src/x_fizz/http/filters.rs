@@ -41,6 +41,11 @@ const DENIED: &str = "the route denies all requests";
 /// Decodes the filters of a route. Where a key restricts access, an empty value is an error: a variable that is not set
 /// must not open the route.
 pub(super) fn decode(route: &Cursor<'_>, find_service: FindService<'_>) -> RouteFilters {
+    for key in ["deny", "allow", "forward_auth"] {
+        if route.has_key(key) && !route.key(key).is_set() {
+            route.key(key).error("has no value; add one, or remove the key to allow all requests");
+        }
+    }
     let add_prefix = route.key("add_prefix");
     let add_prefix = add_prefix.string().and_then(|prefix| checked_path(&add_prefix, &prefix));
     RouteFilters {

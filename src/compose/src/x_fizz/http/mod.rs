@@ -117,6 +117,10 @@ fn route(cursor: &Cursor<'_>, ports: &[u16], find_service: FindService<'_>) -> O
     }
     cursor.allow_only(&ROUTE_KEYS);
     let filters = filters::decode(cursor, find_service);
+    // This is no error, because deployments of earlier releases may have it.
+    if cursor.has_key("basic_auth") && one_or_many(&cursor.key("basic_auth")).is_empty() {
+        cursor.key("basic_auth").warn("lists no users, so the route requires no password");
+    }
     // A route that answers all requests itself needs no port.
     let redirects_all = cursor
         .key("redirect")

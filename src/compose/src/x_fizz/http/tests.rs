@@ -141,6 +141,9 @@ fn an_invalid_route_is_an_error_with_its_line() {
         ("{response_headers: {a: \"b\\r\\nc: d\"}}", "one line"),
         ("{response_headers: {a: 1, A: 2}}", "listed twice"),
         ("{allow: []}", "is empty"),
+        ("{allow: null}", "allow: has no value"),
+        ("{deny: null}", "deny: has no value"),
+        ("{forward_auth: null}", "forward_auth: has no value"),
         ("{allow: ''}", "is missing or empty"),
         ("{allow: [10.0.0.0/33]}", "not an address or a range"),
         ("{rate_limit: {burst: 1}}", "requests: is missing"),
@@ -174,6 +177,14 @@ fn an_invalid_route_is_an_error_with_its_line() {
             "{http}: {problems}"
         );
         assert!(!problems.contains("hunter2"), "{problems}");
+    }
+}
+
+#[test]
+fn basic_auth_without_users_is_warned_about() {
+    for http in ["{basic_auth: null}", "{basic_auth: []}"] {
+        let (project, problems) = check_files(&[&file("expose: [80]", http)], &[]);
+        assert!(project.is_some() && problems.contains("lists no users"), "{problems}");
     }
 }
 
