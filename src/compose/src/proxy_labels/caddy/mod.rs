@@ -7,7 +7,7 @@ mod site;
 
 use std::{collections::BTreeMap, rc::Rc};
 
-use fizz_model::{HostName, registry::is_proxy_image, spec::PathMatch};
+use fizz_model::{registry::is_proxy_image, spec::PathMatch};
 
 use super::{
     claim::{Action, Claim, Findings, Scheme},
@@ -15,9 +15,7 @@ use super::{
     matcher::{Matcher, host_rank},
 };
 use directive::Directive;
-
-/// The address of a site. `None` is any host.
-type Address = (Option<HostName>, Scheme);
+use site::Address;
 
 pub(super) fn has_labels(service: Service<'_>) -> bool {
     service.labels().any(|label| directive::is_caddy_label(label.name))
@@ -60,12 +58,12 @@ pub(super) fn read<'a>(services: &[Service<'a>], findings: &mut Findings<'a>) {
 }
 
 fn read_site<'a>(
-    (host, scheme): &Address,
+    address @ (host, scheme): &Address,
     blocks: &[&Directive<'a>],
     services: &[Service<'a>],
     findings: &mut Findings<'a>,
 ) {
-    let claims: Vec<_> = match site::routes(blocks, services, &mut findings.warnings) {
+    let claims: Vec<_> = match site::routes(address, blocks, services, &mut findings.warnings) {
         Ok(routes) => routes
             .into_iter()
             .map(|(label, mut route)| {

@@ -3,8 +3,9 @@
 //! Caddy runs directives in an order of its own, and matches paths without regard to case. So a directive that is not
 //! understood can affect any request of the site, and then the whole site gets no routes.
 
-use fizz_model::spec::{
-    BackendProtocol, HeaderEdits, HttpRoute, PathMatch, StickyCookie, ThirdPartyProxy,
+use fizz_model::{
+    HostName,
+    spec::{BackendProtocol, HeaderEdits, HttpRoute, PathMatch, StickyCookie, ThirdPartyProxy},
 };
 
 use super::{
@@ -12,9 +13,15 @@ use super::{
     filters,
 };
 use crate::{
-    proxy_labels::label::{Label, Service, Unsupported, Warnings},
+    proxy_labels::{
+        claim::Scheme,
+        label::{Label, Service, Unsupported, Warnings},
+    },
     x_fizz::http::values::{self, PROTOCOLS},
 };
+
+/// The address of a site. `None` is any host.
+pub(super) type Address = (Option<HostName>, Scheme);
 
 /// Prefixes of the options of `reverse_proxy` that only tune the balancing.
 const TUNING: [&str; 6] =
@@ -22,6 +29,7 @@ const TUNING: [&str; 6] =
 
 /// The routes of a site, without their hosts, each with its `reverse_proxy`. A site can have blocks in several services.
 pub(super) fn routes<'a>(
+    address: &Address,
     blocks: &[&Directive<'a>],
     services: &[Service<'a>],
     warnings: &mut Warnings<'a>,
@@ -34,6 +42,10 @@ pub(super) fn routes<'a>(
                 "basic_auth" | "basicauth" => add_users(directive, &mut shared)?,
                 "header" => add_response_headers(directive, &mut shared.response_headers, warnings),
                 "encode" => shared.filters.compress = true,
+                // A route would forward the requests whose URL its redirect does not change.
+                "redir" if redirects_to_itself(directive, address) => {
+                    return Err(directive.label.unsupported("it redirects the site to itself"));
+                }
                 "forward_auth" | "rate_limit" | "redir" | "request_body" | "rewrite" => {
                     filters::add(directive, services, &mut shared)
                         .ok_or_else(|| unknown(directive))?;
@@ -54,23 +66,10 @@ pub(super) fn routes<'a>(
             }
         }
     }
+    if handlers.is_empty() {
+        return routes_without_upstream(blocks, shared);
+    }
     let mut routes = Vec::new();
-    if let ([], [block, ..]) = (&handlers[..], blocks)
-        && blocks.iter().flat_map(|block| block.children()).any(redirects_all_paths)
-    {
-        // The site only redirects, so no request reaches the port.
-        routes.push((block.label, HttpRoute { port: values::DEFAULT_PORT, ..shared.clone() }));
-    }
-    let mut directives = blocks.iter().flat_map(|block| block.children());
-    if let Some(redirect) = directives.find(|directive| directive.name == "redir")
-        && handlers.is_empty()
-        && routes.is_empty()
-    {
-        // A route would forward the other paths, which Caddy does not.
-        return Err(redirect
-            .label
-            .unsupported("it redirects only some paths of a site that has no `reverse_proxy`"));
-    }
     for (block, handler) in handlers {
         let (matcher, arguments) = handler.split_matcher();
         let mut route = shared.clone();
@@ -100,8 +99,35 @@ pub(super) fn routes<'a>(
     Ok(routes)
 }
 
+/// The route of a site that only redirects, if it does. No request reaches the route's port.
+fn routes_without_upstream<'a>(
+    blocks: &[&Directive<'a>],
+    route: HttpRoute,
+) -> Result<Vec<(Label<'a>, HttpRoute)>, Unsupported<'a>> {
+    let directives = || blocks.iter().flat_map(|block| block.children());
+    match (blocks, directives().find(|directive| directive.name == "redir")) {
+        ([], _) | (_, None) => Ok(Vec::new()),
+        ([block, ..], Some(_)) if directives().any(redirects_all_paths) => {
+            Ok(vec![(block.label, HttpRoute { port: values::DEFAULT_PORT, ..route })])
+        }
+        // A route would forward the other paths, which Caddy does not.
+        (_, Some(redirect)) => Err(redirect
+            .label
+            .unsupported("it redirects only some paths of a site that has no `reverse_proxy`")),
+    }
+}
+
 fn redirects_all_paths(directive: &Directive<'_>) -> bool {
     directive.name == "redir" && directive.split_matcher().0.is_none()
+}
+
+fn redirects_to_itself(directive: &Directive<'_>, (host, scheme): &Address) -> bool {
+    let prefix = if *scheme == Scheme::Https { "https://" } else { "http://" };
+    let target = directive.split_matcher().1.strip_prefix(prefix);
+    // The name is empty if the target has `{host}`.
+    let name = target.and_then(|target| target.split(['/', '{', '?', ':', ' ']).next());
+    let is_own = |name: &str| name.is_empty() || host.as_ref().is_none_or(|host| host.covers(name));
+    redirects_all_paths(directive) && name.is_some_and(is_own)
 }
 
 fn unknown<'a>(directive: &Directive<'a>) -> Unsupported<'a> {

@@ -123,3 +123,11 @@ fn a_site_that_only_redirects_some_paths_forwards_no_others() {
     Outcome::of_labels("caddy=a\ncaddy.redir=/old https://b/new")
         .assert(&["web a deny redirect"], &["redirects only some paths"]);
 }
+
+#[test]
+fn a_site_that_redirects_to_itself_forwards_nothing() {
+    for target in ["https://a{uri}", "https://{host}{uri}", "https://a/login permanent"] {
+        Outcome::of_labels(&format!("caddy=a\ncaddy.redir={target}"))
+            .assert(&["web a deny redirect"], &["redirects the site to itself"]);
+    }
+}
