@@ -15,18 +15,37 @@ fn is_derived(route: &Json) -> bool {
     route.get("from").is_some_and(|source| !source.is_null())
 }
 
+/// Whether a key of a route is a filter that is turned off. Older nodes refuse the key regardless of its value.
+fn has_no_effect(key: &str, value: &Json) -> bool {
+    let text = value.as_str().map_or_else(|| value.to_string(), str::to_ascii_lowercase);
+    match key {
+        "deny" => text == "false",
+        "allow" | "forward_auth" => false,
+        "add_prefix" => ["null", "", "/"].contains(&text.as_str()),
+        _ => FILTER_KEYS.contains(&key) && ["null", "", "false", "[]"].contains(&text.as_str()),
+    }
+}
+
 /// Removes the filters of derived routes from a canonical model, for nodes that do not know them. A route that needs one
-/// refuses all requests instead. Returns whether the model has changed.
+/// refuses all requests instead. Returns whether a route now behaves differently.
 pub fn remove_derived_filters(model: &mut Json) -> bool {
     let services = model.get_mut("services").and_then(Json::as_object_mut);
     let lists = services
         .into_iter()
         .flatten()
         .filter_map(|(_, service)| service.pointer_mut("/x-fizz/http"));
-    let routes = lists.filter_map(Json::as_array_mut).flatten().filter(|route| is_derived(route));
+    let routes = lists.flat_map(|list| match list {
+        Json::Array(routes) => routes.as_mut_slice(),
+        Json::Null | Json::Bool(_) | Json::Number(_) | Json::String(_) | Json::Object(_) => {
+            std::slice::from_mut(list)
+        }
+    });
     let mut has_changed = false;
-    for route in routes.filter_map(Json::as_object_mut) {
-        for key in FILTER_KEYS {
+    for route in routes {
+        let is_derived = is_derived(route);
+        let Some(route) = route.as_object_mut() else { continue };
+        route.retain(|key, value| !has_no_effect(key, value));
+        for key in FILTER_KEYS.into_iter().filter(|_| is_derived) {
             let is_removed = route.shift_remove(key).is_some();
             has_changed |= is_removed;
             if is_removed && !HARMLESS_FILTERS.contains(&key) {

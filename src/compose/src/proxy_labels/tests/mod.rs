@@ -256,6 +256,15 @@ fn for_older_nodes_a_route_loses_its_filters_but_never_becomes_more_open() {
     Outcome::of(model["services"].take());
 }
 
+#[test]
+fn for_older_nodes_a_filter_that_is_turned_off_is_left_out() {
+    let route =
+        json!({"host": "a", "compress": false, "deny": "false", "redirect": [], "allow": []});
+    let mut model = json!({"services": {"a": {"x-fizz": {"http": route}}}});
+    assert!(!remove_derived_filters(&mut model));
+    assert_eq!(model["services"]["a"]["x-fizz"]["http"], json!({"host": "a", "allow": []}));
+}
+
 /// A label of some proxy, with a value that may be invalid.
 const ANY_LABEL: &str = concat!(
     r#"R\.[ab]\.rule=!?(Host|PathPrefix|Path|HostRegexp)\(`(a|/|/a|/a/|\*\.a|\.\+|é)`\)( (&&|\|\|) PathPrefix\(`/[a/]?`\))?"#,
