@@ -134,6 +134,8 @@ async fn only_the_authentication_service_decides_who_a_user_is() {
     assert_lines(&refused, &["HTTP/1.1 302 Found", "location: /login", "x-forwarded-proto: http"]);
     assert_lines(&refused, &question);
     assert!(!refused.contains("forged") && backend.requests() == 0, "{refused}");
+    let head = hyper::Request::builder().method("HEAD");
+    assert_eq!(Client::h2c(proxy.http).await.fetch(head, "/").await, (302, String::new()));
 
     let forged = "remote-user: forged\r\nremote_groups: forged\r\nconnection: remote-user\r\ncontent-length: 0\r\n";
     let allowed = send(&proxy, "POST /b", &format!("cookie: session=ann\r\n{forged}")).await;

@@ -65,10 +65,12 @@ async fn handle(
         // After a malformed request, the client and the proxy may disagree on where the next one begins.
         must_close |= matches!(error.status().as_u16(), 400 | 405 | 408 | 501);
         exchange.record.error = Some(error.detail());
-        // hyper omits the body for HTTP/1 only.
-        let omit = |content| if is_head && !is_http1 { Content::Text("".into()) } else { content };
-        response::for_error(&error).map(omit)
+        response::for_error(&error)
     });
+    // hyper omits the body for HTTP/1 only. The proxy's own responses have one, as do those of a service for logins.
+    if is_head && !is_http1 && !response.body().is_empty() {
+        *response.body_mut() = Content::Text("".into());
+    }
     if let Some((route, origin)) = exchange.cors.take().map(|cors| *cors)
         && let Some(policy) = &route.filters.cors
     {

@@ -21,6 +21,15 @@ pub(super) enum Content {
     Backend { body: Incoming, gzip: Option<Box<Gzip>>, _lease: Lease },
 }
 
+impl Content {
+    pub(super) fn is_empty(&self) -> bool {
+        match self {
+            Self::Text(text) => text.is_end_stream(),
+            Self::Backend { body, gzip, .. } => gzip.is_none() && body.is_end_stream(),
+        }
+    }
+}
+
 pub(super) fn text(status: StatusCode, text: String) -> Response<Content> {
     let mut response = Response::new(Content::Text(text.into()));
     *response.status_mut() = status;
@@ -72,10 +81,7 @@ impl Body for ResponseBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        match &self.content {
-            Content::Text(text) => text.is_end_stream(),
-            Content::Backend { body, gzip, .. } => gzip.is_none() && body.is_end_stream(),
-        }
+        self.content.is_empty()
     }
 
     fn size_hint(&self) -> SizeHint {
