@@ -16,12 +16,16 @@ fn site(version: &str, has_volume: bool) -> String {
     format!("{service}    x-fizz: {{http: [{{port: 80, tls: false}}]}}\n{volume}")
 }
 
-/// Updates the site without and with a volume, and restarts it. `FIZZ_E2E_UPDATES` is the number of updates of each kind.
+/// Updates the site without and with a volume, and restarts it. `FIZZ_E2E_UPDATES` is the number of updates of each kind,
+/// and `FIZZ_E2E_CLIENTS` that of the clients for each page.
 fn expect_no_failures(nodes: &Nodes, servers: &[&str]) {
-    let updates = std::env::var("FIZZ_E2E_UPDATES").map_or(1, |count| count.parse().unwrap());
+    let count = |name, default| std::env::var(name).map_or(default, |count| count.parse().unwrap());
+    let (updates, clients) =
+        (count("FIZZ_E2E_UPDATES", 1), count("FIZZ_E2E_CLIENTS", servers.len()));
+    let servers: Vec<&str> = servers.iter().copied().cycle().take(clients).collect();
     let mut versions = ["two", "one"].into_iter().cycle();
     for has_volume in [false, true] {
-        expect_no_failures_through(nodes, servers, 80, |_| {
+        expect_no_failures_through(nodes, &servers, 80, |_| {
             for version in versions.by_ref().take(updates) {
                 deploy(nodes, "a", &site(version, has_volume));
             }
