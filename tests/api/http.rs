@@ -53,6 +53,11 @@ async fn two_projects_cannot_have_one_route_unless_it_comes_from_labels() {
         json!(["shop.example.com/api", "api/web", null]),
     ];
     assert_eq!(routes, expected);
+
+    let denial =
+        json!([{"host": "shop.example.com", "path": "/api", "deny": true, "from": "caddy"}]);
+    let plan = deploy(&harness, "denied", denial).await.json()["plan"].to_string();
+    assert!(plan.contains("api/web already has a route for shop.example.com/api"), "{plan}");
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! The services that run the original proxy (Traefik, caddy-docker-proxy or nginx-proxy), and whether they show that its
 //! sites were public. Such a service counts even if its profile is not active, which is how users turn it off.
 
-use fizz_model::spec::ThirdPartyProxy;
+use fizz_model::{registry::proxy_of_image, spec::ThirdPartyProxy};
 
 use super::label::Service;
 use crate::{tree::Node, x_fizz::http::TRUST_LABELS};
@@ -11,12 +11,8 @@ pub(super) fn services_of<'a>(
     services: &[Service<'a>],
     proxy: ThirdPartyProxy,
 ) -> Vec<Service<'a>> {
-    let image = match proxy {
-        ThirdPartyProxy::Traefik => "traefik",
-        ThirdPartyProxy::NginxProxy => "nginx-proxy",
-        ThirdPartyProxy::Caddy => "caddy-docker-proxy",
-    };
-    services.iter().copied().filter(|service| service.image_name() == image).collect()
+    let runs_proxy = |service: &Service<'_>| proxy_of_image(service.image_name()) == Some(proxy);
+    services.iter().copied().filter(runs_proxy).collect()
 }
 
 /// Whether a service is in the host's network.

@@ -13,6 +13,8 @@ pub use digest::Digest;
 pub use name::{ImageName, is_path_component, is_tag};
 pub use reference::{InvalidReference, Reference, is_loopback};
 
+use crate::spec::ThirdPartyProxy;
+
 /// The domain of references that name none.
 const DOCKER_HUB: &str = "docker.io";
 
@@ -109,13 +111,21 @@ pub fn image_name(image: &str) -> &str {
     name.split([':', '@']).next().unwrap_or_default()
 }
 
-/// The images of the proxies whose Compose labels Fizz reads.
-const PROXY_IMAGES: [&str; 3] = ["caddy-docker-proxy", "nginx-proxy", "traefik"];
+/// The proxy that an image runs, if Fizz reads that proxy's Compose labels.
+#[must_use]
+pub fn proxy_of_image(image: &str) -> Option<ThirdPartyProxy> {
+    match image_name(image) {
+        "caddy-docker-proxy" => Some(ThirdPartyProxy::Caddy),
+        "nginx-proxy" => Some(ThirdPartyProxy::NginxProxy),
+        "traefik" => Some(ThirdPartyProxy::Traefik),
+        _ => None,
+    }
+}
 
 /// Whether an image is that of a proxy whose Compose labels Fizz reads.
 #[must_use]
 pub fn is_proxy_image(image: &str) -> bool {
-    PROXY_IMAGES.contains(&image_name(image))
+    proxy_of_image(image).is_some()
 }
 
 #[cfg(test)]

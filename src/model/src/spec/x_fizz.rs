@@ -58,6 +58,12 @@ impl ServiceFizzSettings {
         self.http.iter().filter(|route| route.forwards())
     }
 
+    /// Whether the HTTP proxy can forward requests to the service.
+    #[must_use]
+    pub fn is_routed(&self) -> bool {
+        self.forwarding_routes().next().is_some()
+    }
+
     /// Whether the data at a path in the container is scratch data.
     #[must_use]
     pub fn is_disposable(&self, target: &str) -> bool {

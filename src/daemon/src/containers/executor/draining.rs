@@ -83,7 +83,7 @@ impl ExecutorState {
         let view = self.context.view.borrow();
         let key = view.state.container(container).map(|record| &record.service);
         let spec = key.and_then(|key| view.projects.get(&key.project)?.services.get(&key.service));
-        spec.is_some_and(|spec| spec.x_fizz.forwarding_routes().next().is_some())
+        spec.is_some_and(|spec| spec.x_fizz.is_routed())
     }
 
     async fn has_connections(&self, namespace: &Path) -> bool {
