@@ -136,7 +136,7 @@ pub(crate) async fn print_lines(
     let next = lines.next().await;
     let Ok(Some(mut line)) = next else {
         for line in writer.partial.take_incomplete() {
-            output.bytes(writer.format(&line).as_bytes())?;
+            output.logs(&writer.format(&line))?;
         }
         return next.map(|_| false);
     };
@@ -153,14 +153,14 @@ pub(crate) async fn print_lines(
         match lines.next_buffered()? {
             Some(next) if batch.len() < BATCH_BYTES => line = next,
             Some(next) => {
-                output.bytes(batch.as_bytes())?;
+                output.logs(&batch)?;
                 batch.clear();
                 line = next;
             }
             None => break,
         }
     }
-    output.bytes(batch.as_bytes())?;
+    output.logs(&batch)?;
     Ok(true)
 }
 

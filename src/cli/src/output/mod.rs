@@ -1,6 +1,8 @@
 //! The output of all commands: results on standard output, progress and errors on standard error. Colours are used only
-//! on a terminal, unless an option says otherwise.
+//! on a terminal, unless an option says otherwise. Lines are [sanitized](escapes); only the methods for bytes write
+//! their argument unchanged.
 
+mod escapes;
 pub(crate) mod format;
 pub(crate) mod printf;
 pub(crate) mod progress_display;
@@ -17,6 +19,7 @@ use std::io::{self, IsTerminal, Write};
 use fizz_client::{Notice, Notifier};
 
 use super::error::{CliError, message};
+use escapes::sanitize;
 
 /// When to colour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -131,7 +134,16 @@ impl Output {
 
     /// Prints a line of the result.
     pub(super) fn line(&self, text: &str) -> Result<(), CliError> {
-        self.bytes(format!("{text}\n").as_bytes())
+        self.bytes(format!("{}\n", sanitize(text, self.colour)).as_bytes())
+    }
+
+    /// Prints the logs of containers. A terminal gets their colours but no other escape sequences. A file or a pipe gets
+    /// them unchanged.
+    pub(super) fn logs(&self, text: &str) -> Result<(), CliError> {
+        match io::stdout().is_terminal() {
+            true => self.bytes(sanitize(text, self.colour).as_bytes()),
+            false => self.bytes(text.as_bytes()),
+        }
     }
 
     /// Prints a part of the result without changes.
@@ -149,7 +161,7 @@ impl Output {
 
     /// Prints a line on standard error. Errors are ignored, so that a closed pipe does not end the command's work.
     pub(super) fn note(&self, text: &str) {
-        self.note_bytes(format!("{text}\n").as_bytes());
+        self.note_bytes(format!("{}\n", sanitize(text, self.colour_err)).as_bytes());
     }
 
     /// Writes bytes to standard error.
@@ -181,7 +193,7 @@ impl Output {
     /// Asks a question, and returns whether the answer is yes. The answer is a
     /// line of standard input; at its end it is no, as in `docker compose`.
     pub(super) fn confirm(&self, question: &str) -> Result<bool, CliError> {
-        self.note_bytes(format!("{question} [y/N] ").as_bytes());
+        self.note_bytes(format!("{} [y/N] ", sanitize(question, self.colour_err)).as_bytes());
         let mut answer = String::new();
         io::stdin().read_line(&mut answer).map_err(CliError::io("can't read the answer"))?;
         if answer.is_empty() {

@@ -11,6 +11,7 @@ use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::{
     FAINT, GREEN, Output, ProgressMode, RED, YELLOW,
+    escapes::sanitize,
     progress_row::{Row, Severity},
     styled, terminal,
 };
@@ -108,8 +109,8 @@ impl LiveDisplay {
         };
         let time = styled(output.colour_err, FAINT, "{elapsed}");
         set_mark(&line.bar, &styled(output.colour_err, style, mark), &time);
-        let status = styled(output.colour_err, style, &row.status);
-        line.bar.set_message(format!("{} {}  {status}", row.kind, row.name));
+        let status = styled(output.colour_err, style, &sanitize(&row.status, false));
+        line.bar.set_message(format!("{} {}  {status}", row.kind, sanitize(&row.name, false)));
         match row.severity {
             Severity::Working => line.bar.enable_steady_tick(SPINNER_INTERVAL),
             // This also stops the elapsed time until the next change.
