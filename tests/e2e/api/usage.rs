@@ -39,6 +39,8 @@ async fn processes_and_the_engines_description_of_a_container_are_returned() {
     assert_eq!(top["name"], json!(name));
     assert!(top["titles"].as_array().unwrap().contains(&json!("PID")), "{top}");
     assert!(top["processes"].to_string().contains("sleep 3600"), "{top}");
+    let refused = api.client.get(&format!("/v1/containers/{name}/top?ps=--no-such-option")).await;
+    assert_eq!(refused.status, 400, "{:?}", refused.body);
     let inspect = api.client.get(&format!("/v1/containers/{name}/inspect")).await.json();
     assert_eq!(inspect["Id"], json!(&*id.0));
 }

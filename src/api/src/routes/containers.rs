@@ -10,6 +10,7 @@ use axum::{
 };
 use fizz_model::ContainerId;
 use fizz_node::{NodeView, Request};
+use fizz_runtime::RuntimeError;
 use fizz_wire as wire;
 use serde::Deserialize;
 use serde_json::Value;
@@ -117,7 +118,16 @@ pub(super) async fn top(
     let view = app.backend.view();
     let record = lookup::container(&view, &id)?;
     let id = lookup::runtime_id(&view, &record)?;
-    let list = app.backend.runtime.top(&id, &query.ps).await?;
+    let (runtime, default) = (&app.backend.runtime, default_ps_arguments());
+    let list = match runtime.top(&id, &query.ps).await {
+        // Runtimes report wrong arguments like any other failure.
+        Err(RuntimeError::Failed { why, .. })
+            if query.ps != default && runtime.top(&id, &default).await.is_ok() =>
+        {
+            return Err(ApiError::Query(format!("`ps`: {why}")));
+        }
+        result => result?,
+    };
     let name = record.name.to_string();
     Ok(Json(wire::Top { name, titles: list.titles, processes: list.processes }))
 }

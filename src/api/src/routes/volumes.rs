@@ -1,6 +1,6 @@
 //! `/v1/volumes`: the volumes of all nodes that deployments created.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use axum::{
     Json,
