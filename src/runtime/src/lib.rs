@@ -12,6 +12,7 @@ mod freezer;
 mod kill;
 mod lines;
 mod locks;
+mod log_rotation;
 mod machine;
 mod mount_point;
 mod none;

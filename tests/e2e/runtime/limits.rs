@@ -267,3 +267,21 @@ async fn the_logging_driver_and_its_options_are_applied() {
     let expected = json!({ "Type": "json-file", "Config": { "max-file": "2", "max-size": "1m" } });
     assert_eq!(fixture.inspect_value(&id, "/HostConfig/LogConfig").await, expected);
 }
+
+#[tokio::test]
+async fn a_log_is_rotated_by_default() {
+    let fixture = Fixture::new();
+    let id = fixture.run(&fixture.request("web")).await;
+    if fixture.is_podman() {
+        // Podman's own configuration decides.
+        return assert_ne!(fixture.inspect_libpod(&id, "/HostConfig/LogConfig/Size"), "20MB");
+    }
+    if fixture.is_containerd() {
+        let expected = json!({ "kept": true, "bytes_max": 20 << 20, "files_max": 5 });
+        return assert_eq!(fixture.inspect_value(&id, "/fizz/log").await, expected);
+    }
+    let expected = json!({ "max-file": "5", "max-size": "20m" });
+    assert_eq!(fixture.inspect_value(&id, "/HostConfig/LogConfig/Config").await, expected);
+    let helper = format!("name=fizz-log-options-{}", fixture.node.short());
+    assert_eq!(fixture.engine.docker(&["ps", "-aq", "--filter", &helper]), "");
+}

@@ -14,7 +14,8 @@ use std::{
     time::Duration,
 };
 
-use bollard::{BollardRequest, ClientVersion};
+use bollard::{BollardRequest, ClientVersion, models::HostConfigLogConfig};
+use tokio::sync::OnceCell;
 use tracing::info;
 
 use super::{
@@ -76,6 +77,8 @@ pub(super) struct Engine {
     pub(super) api: ApiVersion,
     /// The path of its socket.
     pub(super) socket: PathBuf,
+    /// The log driver and options that the engine gives a container by default, once they are known.
+    pub(super) default_log_config: OnceCell<HostConfigLogConfig>,
     /// Whether the engine has failed to answer since, so that its version must be queried again.
     stale: AtomicBool,
 }
@@ -280,8 +283,16 @@ async fn connect(socket: &Path, selector: &EngineSelector) -> Result<Engine, Run
         .map_err(|error| identity.unreachable(error.to_string()))?
         .with_request_modifier(move |request| fix_request(request, api, ""));
     let (flavour, version) = (engine_version.flavour, engine_version.version);
-    let stale = AtomicBool::new(false);
-    Ok(Engine { client, flavour, version, api, socket: socket.to_owned(), stale })
+    let (stale, default_log_config) = (AtomicBool::new(false), OnceCell::new());
+    Ok(Engine {
+        client,
+        flavour,
+        version,
+        api,
+        socket: socket.to_owned(),
+        default_log_config,
+        stale,
+    })
 }
 
 /// Corrects a request of bollard. bollard leaves out the API version, so that the engine would use its newest one,

@@ -22,6 +22,7 @@ mod http_client;
 mod freezer;
 mod images;
 mod listing;
+mod log_config;
 mod logs;
 mod networks;
 mod observed;

@@ -27,7 +27,7 @@ use super::{
     errors::unsupported,
     metadata::{ContainerMetadata, LogSettings},
 };
-use crate::RuntimeError;
+use crate::{RuntimeError, log_rotation};
 
 /// The hidden argument that runs Fizz as the log writer.
 pub(super) const WRITE_LOG_ARGUMENT: &str = "container-log";
@@ -46,13 +46,18 @@ pub(super) const STDERR_PIPE: &str = "stderr";
 
 /// The log settings of a container, from `logging` of its service.
 pub(super) fn log_settings(logging: Option<&LoggingSpec>) -> Result<LogSettings, RuntimeError> {
-    let mut settings = LogSettings::default();
+    let mut settings = LogSettings {
+        is_kept: true,
+        bytes_max: Some(log_rotation::FILE_BYTES_MAX),
+        files_max: log_rotation::FILES_MAX,
+    };
     let Some(logging) = logging else { return Ok(settings) };
     match logging.driver.as_deref() {
-        None | Some("" | "json-file") => {}
-        Some("local") => {
-            settings = LogSettings { bytes_max: Some(20 << 20), files_max: 5, ..settings };
+        // With a size of the service's own, `json-file` keeps one file by default.
+        None | Some("" | "json-file") if logging.options.contains_key("max-size") => {
+            settings.files_max = 1;
         }
+        None | Some("" | "json-file" | "local") => {}
         Some("none") => settings.is_kept = false,
         Some(other) => {
             let instead = "use `json-file`, `local` or `none`, or run this on a node with Docker";

@@ -12,8 +12,8 @@ mod security;
 use std::collections::BTreeMap;
 
 use bollard::models::{
-    ContainerCreateBody, HealthConfig, HostConfig, HostConfigLogConfig, NetworkingConfig,
-    PortBinding, PortMap, RestartPolicy, RestartPolicyNameEnum,
+    ContainerCreateBody, HealthConfig, HostConfig, NetworkingConfig, PortBinding, PortMap,
+    RestartPolicy, RestartPolicyNameEnum,
 };
 
 pub(super) use endpoints::{Endpoint, networks};
@@ -26,7 +26,7 @@ use fizz_model::{
 use super::{
     connect::{ApiVersion, Engine},
     flavour::Flavour,
-    podman,
+    log_config, podman,
 };
 use crate::{CreateContainer, RuntimeError};
 use optional::{non_empty_list, non_empty_map};
@@ -149,10 +149,7 @@ async fn host_config(
         dns_search: non_empty_list(&spec.dns_search),
         extra_hosts: Some(extra_hosts.collect()),
         group_add: non_empty_list(&spec.group_add),
-        log_config: spec.logging.as_ref().map(|logging| HostConfigLogConfig {
-            typ: logging.driver.clone(),
-            config: Some(logging.options.clone().into_iter().collect()),
-        }),
+        log_config: log_config::for_container(engine, request).await,
         // The creator of the network namespace publishes the ports.
         port_bindings: request
             .network_namespace
