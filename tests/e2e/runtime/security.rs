@@ -65,6 +65,19 @@ async fn a_read_only_root_file_system_has_writable_tmpfs_mounts() {
 }
 
 #[tokio::test]
+async fn system_calls_are_filtered_unless_the_service_turns_that_off() {
+    let fixture = Fixture::new();
+    let filters = "awk '/^Seccomp:/ {print $2}' /proc/1/status /proc/self/status";
+    let id = fixture.run(&fixture.request("web")).await;
+    assert_eq!(fixture.sh(&id, filters).await, "2\n2");
+    // A user namespace needs no capability, so only the filter prevents it. Podman's profile allows it.
+    assert_eq!(fixture.try_sh(&id, "unshare -U true").await.1 == 0, fixture.is_podman());
+    let unconfined = vec!["seccomp=unconfined".to_owned()];
+    let id = fixture.run_with(|request| request.spec.security.options = unconfined).await;
+    fixture.sh(&id, "unshare -U true").await;
+}
+
+#[tokio::test]
 async fn security_options_are_applied() {
     let fixture = Fixture::new();
     let profile = fixture.engine.dir().join(format!("{}-seccomp.json", fixture.project));

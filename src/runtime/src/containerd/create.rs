@@ -16,6 +16,7 @@ use prost_types::Any;
 use serde_json::{Value, json};
 
 use super::{
+    apparmor,
     connect::{CHANGE_TIMEOUT, Connection, SNAPSHOTTER},
     errors::{CallError, ErrorContext, error_context, unsupported},
     hosts,
@@ -197,6 +198,7 @@ async fn prepare_container(
     let directory = connection.container_directory(&id);
     tokio::fs::create_dir_all(&directory).await.map_err(|error| context.failed(error))?;
     let joined_namespaces = joined_namespaces(connection, request).await?;
+    let has_default_apparmor = apparmor::applies_to(&request.spec.security).await;
     let rootfs = Rootfs::mount(&rootfs_mounts, connection.temporary_directory().join(&id));
     let rootfs =
         rootfs.map_err(|error| context.failed(format!("mount its file system: {error}")))?;
@@ -206,7 +208,10 @@ async fn prepare_container(
     hosts::write(&directory, &request.spec, &hostname, uses_host_network(request))
         .map_err(|error| context.failed(error))?;
     let bounding_set = connection.bounding_set();
-    let process = spec::process(&request.spec, &defaults, &user, &hostname, bounding_set)?;
+    let mut process = spec::process(&request.spec, &defaults, &user, &hostname, bounding_set)?;
+    if has_default_apparmor {
+        process["apparmorProfile"] = apparmor::DEFAULT_PROFILE.into();
+    }
     if process["args"].as_array().is_none_or(Vec::is_empty) {
         return Err(context.failed("no command is set, and the image has none; set `command`"));
     }

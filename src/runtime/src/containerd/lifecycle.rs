@@ -21,6 +21,7 @@ use prost_types::{Any, FieldMask};
 use serde_json::{Value, json};
 
 use super::{
+    apparmor,
     connect::{CHANGE_TIMEOUT, Connection, SNAPSHOTTER},
     errors::{CallError, ErrorContext, error_context},
     log,
@@ -79,6 +80,9 @@ pub(super) async fn start(
             }
         }
         container.spec = Some(write_spec(connection, id, &spec, &context).await?);
+    }
+    if read_spec(&container, &context)?["process"]["apparmorProfile"] == apparmor::DEFAULT_PROFILE {
+        apparmor::ensure_loaded().await.map_err(|error| context.failed(error))?;
     }
     join_namespaces(connection, &container, &metadata, &context).await?;
     start_task(connection, id, &metadata, &context).await

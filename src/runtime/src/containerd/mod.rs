@@ -8,6 +8,7 @@
 //! Fizz and containerd must run on the same machine, and see the same files and processes, because both open the same
 //! volumes, logs and pipes.
 
+mod apparmor;
 mod calls;
 mod cgroup_metrics;
 mod cifs;

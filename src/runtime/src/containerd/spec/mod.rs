@@ -4,6 +4,7 @@
 //! order, placement, health checks). Settings that containerd and runc do not support are refused by name.
 
 mod cdi;
+mod default_seccomp;
 mod mounts;
 mod process;
 mod resources;

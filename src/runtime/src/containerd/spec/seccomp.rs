@@ -1,7 +1,5 @@
 //! Converts seccomp profiles, which restrict a container's system calls, from Docker's format to that of the OCI
 //! runtime specification.
-//!
-//! Without a profile no system call is restricted, because Fizz has no built-in profile. The guide warns about that.
 
 use std::fs;
 
@@ -9,6 +7,7 @@ use fizz_model::spec::Security;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::default_seccomp;
 use crate::RuntimeError;
 
 /// A profile in Docker's format, in which rules can have conditions.
@@ -69,17 +68,16 @@ pub(super) fn profile(
         let (name, value) = option.split_once(['=', ':'])?;
         (name == "seccomp").then_some(value)
     });
-    let Some(path) = option_value.filter(|path| *path != "unconfined" && !security.privileged)
-    else {
-        return Ok(None);
+    let path = match option_value {
+        _ if security.privileged => return Ok(None),
+        Some("unconfined") => return Ok(None),
+        None | Some("builtin") => return Ok(Some(default_seccomp::profile(capabilities))),
+        Some(path) => path,
     };
     let failed = |why: String| RuntimeError::Failed {
         operation: format!("read seccomp profile {path}"),
         why: format!("{why}; specify a JSON file on this node, or `unconfined`"),
     };
-    if path == "builtin" {
-        return Err(failed("Fizz has no built-in profile for containerd".to_owned()));
-    }
     let text = if path.starts_with('{') {
         path.to_owned()
     } else {
