@@ -12,7 +12,9 @@ use std::{
     time::Duration,
 };
 
-use fizz::network::{Gateway, Namespace, NetworkError, VethPair, host, udp_flows};
+use fizz::network::{
+    Gateway, Namespace, NetworkError, VethPair, firewall::Forwarding, host, udp_flows,
+};
 use nix::sched::{CloneFlags, setns};
 
 use crate::wait::{TIMEOUT, poll_until_async};
@@ -355,4 +357,47 @@ fn a_host_that_begins_to_forward_still_accepts_router_advertisements() {
         host::enable_forwarding().unwrap();
     });
     assert_eq!(netns.run(&["cat", &setting("all/forwarding"), &setting("lo/accept_ra")]), "1\n2");
+}
+
+#[test]
+fn a_host_routes_between_its_networks_only_if_it_did_so_before() {
+    let [host, left, right, container] = ["host", "left", "right", "container"].map(Netns::new);
+    for (number, link, peer) in [(1, "eth1", &left), (2, "eth2", &right), (3, "fz1", &container)] {
+        let script = format!(
+            "ip link add {link} type veth peer name eth0 netns {} && ip link set {link} up && \
+             ip address add 10.9.{number}.1/24 dev {link}",
+            peer.0
+        );
+        host.run(&["sh", "-c", &script]);
+        let script = format!(
+            "ip link set eth0 up && ip address add 10.9.{number}.2/24 dev eth0 && \
+             ip route add default via 10.9.{number}.1"
+        );
+        peer.run(&["sh", "-c", &script]);
+    }
+    let run_dir = std::env::temp_dir().join(&host.0);
+    let forwarding = Forwarding::new(&run_dir);
+    let set = |is_enabled: bool| {
+        in_netns(&host.file(), || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            runtime.unwrap().block_on(async {
+                if is_enabled { forwarding.enable().await } else { forwarding.disable().await }
+            })
+        })
+        .unwrap();
+    };
+    let setting = "/proc/sys/net/ipv4/ip_forward";
+    for was_router in [false, true] {
+        let value = u8::from(was_router).to_string();
+        host.run(&["sh", "-c", &format!("echo {value} > {setting}")]);
+        // The second time is a restart of the daemon.
+        set(true);
+        set(true);
+        assert!(container.reaches("10.9.2.2"));
+        assert_eq!(left.reaches("10.9.2.2"), was_router);
+        set(false);
+        assert_eq!(host.run(&["cat", setting]), value);
+        assert_eq!(host.run(&["nft", "list", "tables"]), "");
+    }
+    std::fs::remove_dir(run_dir).unwrap();
 }

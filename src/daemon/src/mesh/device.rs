@@ -69,7 +69,6 @@ impl MeshDevice {
         let outbound_mtu = host::outbound_mtu(host, advertised).await?;
         let default_mtu = outbound_mtu.saturating_sub(WIREGUARD_BYTES).max(MTU_BYTES_MIN);
         let mtu = config.network.mtu.unwrap_or(default_mtu);
-        host::enable_forwarding().map_err(MeshError::Forwarding)?;
         match (&device, degraded) {
             (Device::Kernel, _) => info!(mtu, "the mesh uses kernel WireGuard"),
             (Device::Userspace(_), false) => info!(mtu, "the mesh uses userspace WireGuard"),

@@ -1,7 +1,11 @@
 //! The errors of the controller of the WireGuard mesh.
 
 use fizz_cluster::topology::AddressPlanError;
-use fizz_network::{NetworkError, dns::DnsError, firewall::FirewallError};
+use fizz_network::{
+    NetworkError,
+    dns::DnsError,
+    firewall::{FirewallError, ForwardingError},
+};
 
 use super::ingress::IngressProgramsError;
 use crate::{identity::IdentityError, persistence::disk::DiskError};
@@ -33,4 +37,13 @@ pub enum MeshError {
     /// IP forwarding could not be enabled.
     #[error("can't enable IP forwarding: {0}")]
     Forwarding(std::io::Error),
+}
+
+impl From<ForwardingError> for MeshError {
+    fn from(error: ForwardingError) -> Self {
+        match error {
+            ForwardingError::Setting(error) => Self::Forwarding(error),
+            ForwardingError::Firewall(error) => Self::Firewall(error),
+        }
+    }
 }

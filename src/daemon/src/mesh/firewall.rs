@@ -11,7 +11,7 @@ use std::{
 use fizz_cluster::topology::{Pool, PublishedPort, TopologyView, gateway};
 use fizz_model::spec::Protocol;
 use fizz_network::{
-    firewall::{self, FirewallError, Rules},
+    firewall::{self, FirewallError, Forwarding, Rules},
     host::{self, HostLink},
 };
 use fizz_node::NodeView;
@@ -29,12 +29,19 @@ pub(super) struct FirewallTables {
 
 impl FirewallTables {
     /// Sets the tables, if their rules have changed.
-    pub(super) async fn apply(&mut self, rules: Rules) -> Result<(), FirewallError> {
+    pub(super) async fn apply(
+        &mut self,
+        rules: Rules,
+        forwarding: &Forwarding,
+    ) -> Result<(), FirewallError> {
         if self.rules.as_ref() == Some(&rules) {
             return Ok(());
         }
         let is_unchanged =
             self.generation.is_some() && self.generation == firewall::generation().ok();
+        if self.rules.is_none() {
+            forwarding.restrict().await?;
+        }
         firewall::apply(&rules).await?;
         self.rules = Some(rules);
         if is_unchanged {

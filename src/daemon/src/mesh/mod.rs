@@ -34,7 +34,9 @@ use fizz_cluster::{
 };
 use fizz_model::{ClusterId, ContainerId, NodeId, spec::Protocol};
 use fizz_network::{
-    Namespace, NetworkError, host,
+    Namespace, NetworkError,
+    firewall::Forwarding,
+    host,
     wireguard::{self, PeerStatus},
 };
 use fizz_node::{Event, MeshConfig, NodeView};
@@ -84,6 +86,7 @@ struct Inner {
     address_order: AddressOrder,
     host: Arc<Namespace>,
     device: MeshDevice,
+    forwarding: Forwarding,
     attachments: Attachments,
     /// The ports for Fizz's own traffic between members (the cluster's nodes).
     member_ports: BTreeSet<(Protocol, u16)>,
@@ -118,6 +121,8 @@ impl MeshController {
             host::routes(&host, is_own_link).await?.into_iter().filter(|route| !route.is_address);
         plan.check_routes(routes.map(|route| route.destination))?;
         let device = MeshDevice::open(driver, config, key_epoch, &host).await?;
+        let forwarding = Forwarding::new(&config.run_dir);
+        forwarding.enable().await?;
         let (cluster_port, mesh_port) = (config.cluster.listen.port(), config.network.port);
         let member_ports = [
             (Protocol::Tcp, cluster_port),
@@ -132,6 +137,7 @@ impl MeshController {
             attachments: Attachments::new(Arc::clone(&host), plan, device.network_mtu),
             host,
             device,
+            forwarding,
             member_ports: member_ports.into(),
             ingress_driver: config.network.ingress,
             programs: tokio::sync::Mutex::default(),
@@ -341,7 +347,7 @@ impl MeshController {
         if has_new_gateways {
             inner.attachments.restore_routes(&topology, &local_containers).await?;
         }
-        applied.firewall.apply(rules).await?;
+        applied.firewall.apply(rules, &inner.forwarding).await?;
         let udp_backends = ingress::udp_backends(&pools, topology.plan());
         let ingress_result =
             programs.apply(inner.device.mtu(), &inner.attachments, view, &topology, pools, &links);
@@ -380,8 +386,12 @@ impl MeshController {
     /// Removes the mesh after this node has left its cluster.
     pub(super) async fn close(&self) {
         systemd::store_sockets(vec![]);
-        if let Err(error) =
-            teardown::remove_from_kernel(&self.0.device.implementation, &self.0.host).await
+        if let Err(error) = teardown::remove_from_kernel(
+            &self.0.device.implementation,
+            &self.0.host,
+            &self.0.forwarding,
+        )
+        .await
         {
             warn!(%error, "can't remove the mesh completely");
         }

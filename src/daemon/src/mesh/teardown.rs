@@ -1,7 +1,11 @@
 //! Removes the WireGuard mesh from a host. Its configuration stays in the kernel when the daemon stops, for the next
 //! daemon, so it must be removed explicitly.
 
-use fizz_network::{Gateway, Namespace, firewall, wireguard::Device};
+use fizz_network::{
+    Gateway, Namespace,
+    firewall::{self, Forwarding},
+    wireguard::Device,
+};
 use tracing::{info, warn};
 
 use super::{
@@ -31,15 +35,20 @@ pub(crate) async fn remove_stale_mesh(config: &Config) {
 pub(crate) async fn remove_mesh(config: &Config) -> Result<(), MeshError> {
     let host = Namespace::current()?;
     Device::Userspace(userspace(config)).remove(&host, MESH).await?;
-    remove_from_kernel(&Device::Kernel, &host).await
+    remove_from_kernel(&Device::Kernel, &host, &Forwarding::new(&config.run_dir)).await
 }
 
 /// Removes the programs, the device, the gateway link and the firewall's tables. The tables are last, as
 /// [`remove_stale_mesh`] recognises an incomplete removal by them.
-pub(super) async fn remove_from_kernel(device: &Device, host: &Namespace) -> Result<(), MeshError> {
+pub(super) async fn remove_from_kernel(
+    device: &Device,
+    host: &Namespace,
+    forwarding: &Forwarding,
+) -> Result<(), MeshError> {
     let ingress_result = IngressPrograms::remove();
     device.remove(host, MESH).await?;
     Gateway::remove(GATEWAY, host).await?;
+    forwarding.disable().await?;
     firewall::remove().await?;
     Ok(ingress_result.map_err(IngressProgramsError::Ingress)?)
 }

@@ -3,6 +3,7 @@
 //! The table `fizz` belongs to this node alone, and is replaced as a whole in one transaction of the kernel. So it is
 //! never missing, and open connections continue. A packet passes only if no other table drops it, such as Docker's.
 
+mod forwarding;
 mod host_firewalls;
 mod presence;
 mod rules;
@@ -11,6 +12,7 @@ use std::{process::Stdio, time::Duration};
 
 use tokio::{io::AsyncWriteExt, process::Command, time::timeout};
 
+pub use forwarding::{Forwarding, ForwardingError};
 pub use host_firewalls::accept_in_host_firewalls;
 pub use presence::{generation, table_exists};
 pub use rules::Rules;
