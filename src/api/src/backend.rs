@@ -183,6 +183,11 @@ pub trait Doctor: Send + Sync {
     /// Runs all checks.
     fn examine(&self) -> BoxFuture<'_, wire::Examination>;
 
+    /// The host's firewall rules that restrict the ports that Docker publishes, but not those of the mesh.
+    fn bypassed_rules(&self) -> BoxFuture<'_, Result<Vec<String>, String>> {
+        Box::pin(async { Ok(vec![]) })
+    }
+
     /// Returns what this node observes of another member. Fails with the reason if this node is in no cluster.
     fn check_peer(&self, peer: NodeId) -> BoxFuture<'_, Result<wire::PeerCheck, String>>;
 }

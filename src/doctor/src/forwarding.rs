@@ -1,7 +1,9 @@
 //! Forwarding: whether this machine forwards packets between containers and nodes, and whether a firewall blocks these
 //! packets or the DNS queries of containers. The *mesh* is the WireGuard network between the nodes.
 
-use super::{BlockingChain, Check, FactResult, Finding, Hook, MeshMode, finding::join_names};
+use super::{
+    BlockingChain, Check, FactResult, Finding, Hook, MeshMode, docker_user, finding::join_names,
+};
 
 const NAME: &str = "forwarding";
 
@@ -21,6 +23,8 @@ pub struct ForwardingFacts {
     pub blocking_chains: FactResult<Result<Vec<BlockingChain>, String>>,
     /// Whether `iptables` is installed. The daemon needs it to add exceptions to iptables' own chains.
     pub has_iptables: bool,
+    /// The rules in the chain `DOCKER-USER` that may block packets.
+    pub docker_user_rules: FactResult<Vec<String>>,
 }
 
 pub(super) fn check(facts: &ForwardingFacts, mesh: MeshMode) -> Check {
@@ -46,6 +50,7 @@ pub(super) fn check(facts: &ForwardingFacts, mesh: MeshMode) -> Check {
             findings.push(Finding::unchecked(format!("can't check firewall rules: {error}")))
         }
     }
+    findings.extend(docker_user::finding(&facts.docker_user_rules, facts.has_mesh));
     let summary = match (&facts.ipv4, &facts.blocking_chains) {
         (Ok(true), Ok(Ok(chains))) if chains.is_empty() => {
             "on, and no firewall rule drops forwarded packets".to_owned()
@@ -169,6 +174,7 @@ mod tests {
             ipv6: Ok(Some(true)),
             blocking_chains: Ok(Ok(vec![])),
             has_iptables: true,
+            docker_user_rules: Ok(vec![]),
         }
     }
 

@@ -134,3 +134,13 @@ pub struct PeerCheck {
     /// The member's clock when the response is sent. In between, it waits for datagrams.
     pub answers_ms: u64,
 }
+
+/// A rule of a node's firewall that restricts the ports that Docker publishes, but not those that Fizz publishes in a
+/// mesh.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BypassedRule {
+    /// The node's name.
+    pub node: String,
+    /// The rule, as the command that adds it.
+    pub rule: String,
+}

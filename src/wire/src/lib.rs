@@ -72,7 +72,8 @@ pub use deployments::{
     TiedService,
 };
 pub use doctor::{
-    Check, CheckName, CheckState, Examination, Examiner, Finding, PeerCheck, PeerCheckQuery,
+    BypassedRule, Check, CheckName, CheckState, Examination, Examiner, Finding, PeerCheck,
+    PeerCheckQuery,
 };
 pub use events::{Event, EventKind, HealthOutcome, ResourceKind};
 pub use grants::{AccessRole, CreateGrant, Grant, NewGrant};

@@ -18,7 +18,8 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::{
-    compose_checks, existing_volumes::ExistingVolumes, http_checks, networks, preflight, volumes,
+    compose_checks, existing_volumes::ExistingVolumes, firewall, http_checks, networks, preflight,
+    volumes,
 };
 use crate::{
     app::App,
@@ -81,6 +82,9 @@ pub(super) async fn deploy(
     }
     if let Some(spec) = spec.filter(|_| violations.is_empty()) {
         warnings.extend(http_checks::warnings(app, spec).await);
+        if dry_run && planned.overlay {
+            warnings.extend(firewall::warnings(app, spec).await);
+        }
     }
     // About standby copies, which volumes can have on other nodes for failover.
     warnings.extend(spec.and_then(|spec| standby_copy_warning(state, spec)));

@@ -19,6 +19,7 @@ mod deployments;
 mod doctor;
 mod events;
 mod existing_volumes;
+mod firewall;
 mod grants;
 mod http;
 mod http_checks;
@@ -59,6 +60,7 @@ pub(super) fn table() -> Vec<Route> {
     let mut table = cluster();
     table.extend(grants());
     table.extend(nodes());
+    table.push(firewall::route());
     table.extend(deployments());
     table.extend(rollouts());
     table.extend(compose_projects::routes());

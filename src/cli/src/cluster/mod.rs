@@ -28,7 +28,7 @@ use fizz_client::{
     token_file::{read_token, read_token_file},
 };
 use fizz_model::Millis;
-use fizz_wire::{Cluster, Founded, Join, Joined, Node, Rotated};
+use fizz_wire::{BypassedRule, Cluster, Founded, Join, Joined, Node, Rotated};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -139,6 +139,7 @@ pub(super) async fn init(invocation: &Invocation, args: InitArgs) -> Result<(), 
     if let Some(backup) = backup.as_ref().filter(|_| args.restore.dry_run) {
         return output.line(&restore::listing(backup));
     }
+    warn_of_bypassed_rules(invocation).await;
     // The file must exist before the cluster is created, as the daemon returns the secret only once.
     let secret_file = args.secret_file.as_deref().map(create_secret_file).transpose()?;
     let created = match &backup {
@@ -171,6 +172,23 @@ pub(super) async fn init(invocation: &Invocation, args: InitArgs) -> Result<(), 
         output.note(&format!("\n{}", restore::restored_text(backup, &cluster.node)));
     }
     Ok(())
+}
+
+/// Warns about the firewall rules that stop applying when this node enters a mesh. Older daemons cannot list them.
+async fn warn_of_bypassed_rules(invocation: &Invocation) {
+    let route = Route::new(&["firewall", "bypassed"]);
+    let (rules, warnings): (Vec<BypassedRule>, _) =
+        invocation.client.get_with_warnings(&route).await.unwrap_or_default();
+    warnings.iter().for_each(|warning| invocation.output.warn(warning));
+    let rules: Vec<String> = rules.into_iter().map(|bypassed| bypassed.rule).collect();
+    if !rules.is_empty() {
+        invocation.output.warn(&format!(
+            "in a cluster, these firewall rules do not apply to the ports that services publish:\n    {}\n  hint: \
+             before you deploy a service whose ports they restrict, list the allowed addresses in its \
+             `x-fizz.ingress.allow`",
+            rules.join("\n    ")
+        ));
+    }
 }
 
 /// The route of an action on the cluster.
@@ -213,6 +231,7 @@ pub(super) async fn join(invocation: &Invocation, args: JoinArgs) -> Result<(), 
     client.require_single_node("join")?;
     let address = with_port(&args.address);
     let token = read_join_token(&args)?;
+    warn_of_bypassed_rules(invocation).await;
     let joined: Joined =
         client.post(&cluster_route("join"), &Join { address, ticket: token }).await?;
     let cluster =

@@ -195,6 +195,15 @@ impl api::Doctor for Doctor {
         Box::pin(self.run_checks())
     }
 
+    fn bypassed_rules(&self) -> BoxFuture<'_, Result<Vec<String>, String>> {
+        Box::pin(async {
+            match self.mesh_mode() == MeshMode::Disabled {
+                true => Ok(vec![]),
+                false => network::docker_user_rules().await,
+            }
+        })
+    }
+
     fn check_peer(&self, peer: NodeId) -> BoxFuture<'_, Result<wire::PeerCheck, String>> {
         Box::pin(async move {
             let daemon = self.daemon.as_ref().ok_or("checking other nodes requires the daemon")?;

@@ -12,6 +12,7 @@ use fizz_cluster::topology::RESOLVER;
 use fizz_doctor::{
     BlockingChain, DnsFacts, DnsServerStatus, FactResult, ForwardingFacts, Holder, MeshMode,
     MtuFacts, RangeFacts, Resolver, Route, WireguardFacts, blocking_chains, legacy_blocking_chains,
+    restricting_rules,
 };
 use fizz_network::{
     Namespace, NetworkError, dns,
@@ -109,7 +110,20 @@ pub(super) async fn forwarding_facts(has_mesh: bool) -> ForwardingFacts {
         ipv6: read_sysctl_flag("/proc/sys/net/ipv6/conf/all/forwarding"),
         blocking_chains,
         has_iptables: is_installed("iptables"),
+        docker_user_rules: docker_user_rules().await,
     }
+}
+
+/// The rules in the chain `DOCKER-USER` that may block packets, each as a command line.
+pub(super) async fn docker_user_rules() -> FactResult<Vec<String>> {
+    if !is_root() {
+        return Err(ONLY_ROOT.to_owned());
+    }
+    let outputs = firewall::iptables_rules().await.map_err(|error| error.to_string())?;
+    let rules = outputs.iter().flat_map(|(program, printed)| {
+        restricting_rules(printed).map(move |rule| format!("{program} {rule}"))
+    });
+    Ok(rules.collect())
 }
 
 /// Whether a boolean sysctl is on. `None` if the kernel does not have it.

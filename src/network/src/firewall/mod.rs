@@ -72,6 +72,19 @@ pub async fn legacy_rules() -> Result<Vec<(&'static str, String)>, FirewallError
     Ok(families)
 }
 
+/// The output of `-S` of each iptables program that is installed, with the program's name.
+pub async fn iptables_rules() -> Result<Vec<(&'static str, String)>, FirewallError> {
+    let mut outputs = vec![];
+    for program in ["iptables", "ip6tables"] {
+        match run(program, &["-w", "-S"], "").await {
+            Ok(rules) => outputs.push((program, rules)),
+            Err(FirewallError::Program { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(outputs)
+}
+
 async fn run(
     program: &'static str,
     arguments: &[&str],

@@ -8,6 +8,7 @@ mod draining;
 mod failures;
 mod first_deployment;
 mod five_nodes;
+mod host_firewalls;
 mod http;
 mod ingress;
 pub(super) mod nat;

@@ -1,0 +1,76 @@
+//! `/v1/firewall/bypassed`: the nodes' rules in `DOCKER-USER`, which do not apply to the ports that Fizz publishes in a
+//! mesh. A deployment with such a port is warned about them.
+
+use std::collections::BTreeSet;
+
+use axum::{Json, extract::State, http::HeaderMap};
+use fizz_model::spec::{ProjectSpec, ServiceSpec};
+use fizz_node::FieldError;
+use fizz_wire::BypassedRule;
+
+use crate::{
+    app::App,
+    fan_out::{self, Scope},
+    rights::{RouteScope::Cluster, read},
+    table::Route,
+};
+
+const PATH: &str = "/v1/firewall/bypassed";
+
+/// The row of this route in the table.
+pub(super) fn route() -> Route {
+    Route::get(PATH, read(Cluster), list)
+        .summary("Lists the nodes' rules in `DOCKER-USER` that do not apply to ports in a mesh")
+        .list_response::<BypassedRule>("Rules")
+}
+
+async fn list(State(app): State<App>, scope: Scope) -> (HeaderMap, Json<Vec<BypassedRule>>) {
+    let (rules, warnings) = collect(&app, scope).await;
+    (fan_out::warning_headers(&warnings), Json(rules))
+}
+
+/// The rules, and a warning for each node whose rules are unknown.
+async fn collect(app: &App, scope: Scope) -> (Vec<BypassedRule>, Vec<String>) {
+    let view = app.backend.view();
+    // `fizz up` must not wait for nodes that are known to be unreachable.
+    let mut nodes = scope.members_to_ask(&view);
+    nodes.retain(|node| view.unreachable_state(*node).is_none());
+    let (own, (lists, mut warnings)) =
+        tokio::join!(app.backend.doctor.bypassed_rules(), fan_out::fetch_lists(app, nodes, PATH));
+    let node = view.name_of(view.me);
+    let own = own.unwrap_or_else(|why| {
+        warnings.push(format!("can't read the firewall rules of node {node}: {why}"));
+        vec![]
+    });
+    let own = own.into_iter().map(|rule| BypassedRule { node: node.clone(), rule });
+    (own.chain(lists.into_iter().flat_map(|(_, list)| list)).collect(), warnings)
+}
+
+/// For a project in the mesh: a warning for each service whose ports are open to everyone, if a node has such rules.
+pub(super) async fn warnings(app: &App, project: &ProjectSpec) -> Vec<FieldError> {
+    let open: Vec<_> = project.services.values().filter(|service| is_open(service)).collect();
+    if open.is_empty() {
+        return vec![];
+    }
+    let (rules, _) = collect(app, Scope::Cluster).await;
+    let nodes: BTreeSet<String> = rules.into_iter().map(|rule| rule.node).collect();
+    if nodes.is_empty() {
+        return vec![];
+    }
+    let message = format!(
+        "are open to everyone, because the rules in the firewall chain DOCKER-USER on {} do not apply in a mesh; list \
+         the allowed addresses in `x-fizz.ingress.allow`, or `[0.0.0.0/0, \"::/0\"]` if the ports are public",
+        Vec::from_iter(nodes).join(", ")
+    );
+    let path = |name| ["services", name, "ports"];
+    open.iter()
+        .map(|service| FieldError::new(&path(service.name.as_str()), message.clone()))
+        .collect()
+}
+
+/// Whether a service publishes a port for all clients.
+fn is_open(service: &ServiceSpec) -> bool {
+    let mut addresses = service.container.ports.iter().map(|port| port.host_ip);
+    addresses.any(|address| address.is_none_or(|address| !address.is_loopback()))
+        && service.x_fizz.ingress.as_ref().is_none_or(|ingress| ingress.allow.is_empty())
+}
