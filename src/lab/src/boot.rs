@@ -63,7 +63,7 @@ pub fn boot_nodes(
     nodes: &[LabNode],
     is_cancelled: &AtomicBool,
 ) -> Result<(), Error> {
-    let switch = switch::ensure_running(paths, lock)?;
+    let switch = switch::ensure_running(paths, lock, record.number)?;
     switch::reapply_injected_faults(paths)?;
     let (init_processes, _) = namespace_holders(paths)?;
     let queue = Mutex::new(nodes.iter());

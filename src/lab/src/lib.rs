@@ -20,5 +20,6 @@ pub mod namespaces;
 pub mod node_state;
 pub mod process;
 pub mod record;
+mod resolver;
 pub mod spawn;
 pub mod switch;

@@ -19,7 +19,7 @@ use rtnetlink::{
     packet_route::link::{InfoData, InfoVeth},
 };
 
-use super::{model::LabNode, record::LabRecord};
+use super::{model::LabNode, record::LabRecord, resolver};
 
 /// The name of the bridge in the switch's namespace.
 const BRIDGE: &str = "lab";
@@ -30,14 +30,17 @@ const NODE_INTERFACE: &str = "eth0";
 /// The prefix length of a lab's network.
 const PREFIX_BITS: u8 = 24;
 
-/// Creates the switch's bridge, unless it exists.
-pub(crate) fn create_bridge() -> Result<(), Error> {
+/// Creates the switch's bridge with the resolver's address, unless it exists.
+pub(crate) fn create_bridge(lab_number: u8) -> Result<(), Error> {
     with_netlink("create the switch's bridge", async |netlink| {
         if link_index(netlink, BRIDGE).await?.is_some() {
             return Ok(());
         }
         let bridge = LinkBridge::new(BRIDGE).mcast_snooping(false).up();
-        netlink.link().add(bridge.build()).execute().await
+        netlink.link().add(bridge.build()).execute().await?;
+        let bridge = link_index(netlink, BRIDGE).await?.ok_or(rtnetlink::Error::RequestFailed)?;
+        let address = IpAddr::V4(resolver::address(lab_number));
+        netlink.address().add(bridge, address, PREFIX_BITS).execute().await
     })
 }
 

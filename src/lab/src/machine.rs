@@ -1,6 +1,6 @@
 //! `fizz lab machine`: the init process of a node, started in new namespaces. It sets the namespaces up like a machine,
 //! starts the runtime and the daemon, and reaps processes that have ended. When it is killed, the kernel kills all
-//! processes of the node (pid_namespaces(7)). The switch has such a process, too, which only keeps its namespace alive.
+//! processes of the node (pid_namespaces(7)). The switch has such a process, too, which keeps its namespace alive and runs the [`resolver`].
 //!
 //! A lab is a test cluster on one machine, with Linux namespaces as its nodes. The *switch* is the network namespace
 //! with the bridge that connects the nodes. The lab's *record* is the file with its properties, such as the number of
@@ -24,8 +24,9 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::{
     cgroups,
-    model::{Engine, LabName, LabNode, Role},
+    model::{LabName, LabNode, Role},
     record::{LabPaths, LabRecord},
+    resolver,
     spawn::{empty_log, own_binary, search_path},
 };
 
@@ -46,12 +47,17 @@ pub async fn run(name: LabName, role: Role, log: &dyn Fn(&str)) -> Result<(), Er
     let _ = setsid();
     let paths = LabPaths::new(name);
     match role {
-        Role::Switch => std::future::pending().await,
+        Role::Switch => {
+            if let Err(error) = resolver::serve().await {
+                log(&format!("the resolver has failed: {error}"));
+            }
+            std::future::pending().await
+        }
         Role::Node(node) if getpid() == Pid::from_raw(1) => {
             let record = paths
                 .record()?
                 .ok_or_else(|| Error::Failed(format!("lab `{}` has no record", paths.name)))?;
-            set_up_namespaces(&paths, node, record.runtime)?;
+            set_up_namespaces(&paths, node, record)?;
             Machine { log, paths, node, record, programs: Vec::new() }.run().await
         }
         Role::Node(_) => Err(Error::Usage(
@@ -62,12 +68,13 @@ pub async fn run(name: LabName, role: Role, log: &dyn Fn(&str)) -> Result<(), Er
 }
 
 /// Gives the node its own host name, control groups and mounts, and lets it forward packets.
-fn set_up_namespaces(paths: &LabPaths, node: LabNode, engine: Engine) -> Result<(), Error> {
+fn set_up_namespaces(paths: &LabPaths, node: LabNode, record: LabRecord) -> Result<(), Error> {
     let failed = |message: &'static str| move |error: nix::Error| Error::io(message)(error.into());
     sethostname(node.to_string()).map_err(failed("can't set the host name"))?;
     cgroups::create_and_enter(&paths.name, node)?;
     mount_run(&paths.node_run_dir(node)).map_err(Error::io("can't mount /run"))?;
-    for dir in engine.private_dirs() {
+    resolver::select(record.number).map_err(Error::io("can't replace /etc/resolv.conf"))?;
+    for dir in record.runtime.private_dirs() {
         mount_private_dir(Path::new(dir)).map_err(Error::io(format!("can't mount {dir}")))?;
     }
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;

@@ -21,12 +21,16 @@ use super::{
 };
 
 /// Returns the process that holds the switch's namespace. If the switch does not run, this starts it.
-pub(crate) fn ensure_running(paths: &LabPaths, lock: &Lock) -> Result<Process, Error> {
+pub(crate) fn ensure_running(
+    paths: &LabPaths,
+    lock: &Lock,
+    lab_number: u8,
+) -> Result<Process, Error> {
     if let Some(switch) = find_running(paths)? {
         return Ok(switch);
     }
     namespaces::in_new_network(|| {
-        links::create_bridge()?;
+        links::create_bridge(lab_number)?;
         spawn_namespace_holder(paths, lock, Role::Switch, &paths.run_dir.join("switch.log"))
     })?;
     find_running(paths)?.ok_or_else(|| {

@@ -215,6 +215,9 @@ fn set_resolver(nodes: &Nodes, node: &str, address: &str) {
 #[test]
 fn a_node_answers_dns_beside_a_resolver_that_listens_at_all_addresses() {
     let nodes = Nodes::cluster(2, "none");
+    nodes.wait_until("the lab's resolver answers", || {
+        check_result(&examine(&nodes, "b"), "dns").0 == "ok"
+    });
     set_resolver(&nodes, "a", "127.0.0.1");
     let expect_answers = |situation: &str| {
         for protocol in ["+notcp", "+tcp"] {
