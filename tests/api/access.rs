@@ -331,7 +331,7 @@ async fn only_trusted_tokens_can_reach_beyond_a_project() {
             "post",
             deployments.clone(),
             deploy_with("images", json!({"web": "sha256:1"})),
-            "images.web",
+            "services.web.image",
         ),
         ("post", deployments, deploy_with("credentials", login), "a login to `r.example`"),
         ("post", RUN.to_owned(), json!({"volumes": bind}), "web.volumes"),
@@ -414,18 +414,36 @@ async fn untrusted_tokens_can_neither_change_nor_enter_a_project_that_reaches_th
     }
 }
 
+/// The status of the response to an empty tar stream.
+async fn post_tar(harness: &Harness, token: &str, path: &str) -> StatusCode {
+    let mut request = request_with_token(token, "post", path, Value::Null);
+    request.headers_mut().insert("content-type", "application/x-tar".parse().unwrap());
+    harness.send_remote(request).await.status
+}
+
 #[tokio::test]
-async fn a_build_needs_a_trusted_token() {
+async fn a_token_builds_and_loads_only_images_with_names_of_its_projects() {
     let harness = Harness::new();
-    let (untrusted, trusted) =
-        (create_token(&harness, "deploy", &[]).await, create_trusted_token(&harness).await);
-    for (token, status) in [(untrusted, 403), (trusted, 200)] {
-        let path = "/v1/images/build?request=%7B%22tags%22:%5B%22web%22%5D%7D";
-        let mut request = request(Method::POST, path, None);
-        let headers = request.headers_mut();
-        headers.insert("authorization", format!("Bearer {token}").parse().unwrap());
-        headers.insert("content-type", "application/x-tar".parse().unwrap());
-        assert_eq!(harness.send_remote(request).await.status, status);
+    harness.deploy("blog", json!({"web": {"image": "blog"}})).await;
+    let grant = json!({"name": "ci", "role": "deploy", "projects": ["shop"], "trusted": true, "ttl_ms": 60_000});
+    let (ci, trusted) = (create_grant(&harness, grant).await, create_trusted_token(&harness).await);
+    let untrusted = create_token(&harness, "deploy", &["shop"]).await;
+    let (own, foreign) = ("fizz.internal/project/shop/web", "fizz.internal/project/blog/web");
+    for (token, name, may_build, may_load) in [
+        (&trusted, "blog", true, true),
+        (&ci, "shop-web", true, true),
+        (&ci, own, true, true),
+        (&ci, "docker.io/library/blog:latest", false, false),
+        (&ci, "localhost/blog", false, false),
+        (&ci, foreign, false, false),
+        (&untrusted, own, false, true),
+        (&untrusted, "shop-web", false, false),
+        (&untrusted, foreign, false, false),
+    ] {
+        let build = format!("/v1/images/build?request=%7B%22tags%22:%5B%22{name}%22%5D%7D");
+        assert_eq!(post_tar(&harness, token, &build).await != 403, may_build, "{name}");
+        let load = format!("/v1/cluster/images?name={name}");
+        assert_eq!(post_tar(&harness, token, &load).await != 403, may_load, "{name}");
     }
 }
 

@@ -67,6 +67,7 @@ async fn expect_rights(role: &str, projects: &[&str]) {
         for project in PROJECTS {
             let is_allowed = level(needed_role) <= level(role)
                 && !(is_limited && scope == "cluster")
+                && (scope != "engine" || role == "admin")
                 && (!is_limited
                     || project == "shop"
                     || ["common", "container"].contains(&scope.as_str()));

@@ -9,7 +9,10 @@
 //! *template* is the stored definition from which containers are created. A *grant* is the cluster's record of an
 //! access token.
 
-use std::{collections::BTreeMap, convert::Infallible};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+};
 
 use axum::{extract::FromRequestParts, http::request::Parts};
 use fizz_cluster::state::{ClusterState, GrantRecord, RevisionRecord};
@@ -20,7 +23,7 @@ use fizz_compose::{
     problem::{Problem, Problems},
     tree::{Path, PathSegment, Position},
 };
-use fizz_model::{ProjectName, spec::ProjectSpec};
+use fizz_model::{ProjectName, ServiceName, spec::ProjectSpec};
 use fizz_node::{DeployRequest, FieldError, ParsedCompose, RollbackRequest, RunRequest};
 use serde_json::{Map, Value, json};
 
@@ -88,6 +91,8 @@ pub(super) struct ExistingNames {
     pub(super) owners: ResourceOwners,
     /// Volumes with a driver or options of their own, by name, in the form that a model has.
     pub(super) custom_volumes: BTreeMap<String, Value>,
+    /// The services whose requested image is the one that has the name in their definition.
+    pub(super) verified_images: BTreeSet<ServiceName>,
 }
 
 impl ExistingNames {
@@ -120,7 +125,9 @@ pub(super) fn check_deploy(
         problems.error(Position::default(), Path::default().key("credentials"), why);
     }
     if let Some(spec) = spec {
-        problems.add_unless_reported(check_images(spec, &request.images));
+        let mut images = request.images.clone();
+        images.retain(|service, _| !existing.verified_images.contains(service));
+        problems.add_unless_reported(check_images(spec, &images));
         problems.add_unless_reported(existing.check(spec));
     }
     problems

@@ -124,6 +124,11 @@ async fn check_right(
     let (mut parts, body) = request.into_parts();
     let body = match right.scope {
         RouteScope::Common => body,
+        RouteScope::Engine => {
+            // Not left to the handler, which may run on another node that does not know the token.
+            Trust::from_grant(grant).require_trusted("building or sharing an image on a node")?;
+            body
+        }
         RouteScope::Cluster => {
             authorize_target(Target::Cluster)?;
             body

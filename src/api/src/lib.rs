@@ -26,6 +26,7 @@ pub mod metrics;
 mod names;
 mod fan_out;
 mod guard;
+mod image_rights;
 mod proxy;
 mod problem;
 mod refusing_server;

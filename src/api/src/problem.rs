@@ -158,6 +158,14 @@ pub(super) enum ApiError {
         /// Each violation with its place in the Compose model; none if the request as a whole is not allowed.
         violations: Vec<String>,
     },
+    /// The access token may not give an image this name.
+    #[error("the access token may not use the image name `{name}`: {why}")]
+    ForeignImage {
+        /// The name.
+        name: String,
+        /// The reason.
+        why: String,
+    },
     /// An exec or attach session needs an upgrade of the connection.
     #[error(
         "this route opens a session, so the request must upgrade the connection to `{}`",
@@ -275,6 +283,7 @@ impl ApiError {
             }
             Self::Denied { .. } => denied_problem(GET_RIGHT),
             Self::LeavesProject { .. } => denied_problem(GET_TRUSTED),
+            Self::ForeignImage { .. } => denied_problem(RENAME_IMAGE),
             Self::NeedsUpgrade => upgrade_problem(),
             Self::Frame(_) => bad_request(K::Frame, "bad frame", SEE_DOCUMENT),
             Self::TooManyStreams(_) => {
@@ -318,6 +327,7 @@ const GET_TOKEN: &str =
     "run `fizz access create` on a node, and send the token as `Authorization: Bearer TOKEN`";
 const GET_RIGHT: &str = "use a token that has this permission: see `fizz access create --help`";
 const GET_TRUSTED: &str = "run this on a node, or use a token from `fizz access create --trusted`";
+const RENAME_IMAGE: &str = "tag the image as `fizz.internal/project/PROJECT/NAME:TAG`, and use that name in the Compose file";
 const CLOSE_STREAMS: &str = "close a stream (logs, events, stats, exec) and try again";
 const CHECK_BEFORE_RETRY: &str =
     "the request may still take effect: check the current state before you try again";

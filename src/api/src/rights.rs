@@ -33,6 +33,9 @@ pub(super) enum RouteScope {
     Filtered,
     /// Nothing that belongs to a project.
     Common,
+    /// A node's container engine, for a token that was created with `--trusted`. The handler checks that the images
+    /// belong to the token's projects.
+    Engine,
     /// All projects, or the cluster that they run on: the token must cover all projects.
     Cluster,
 }
@@ -65,6 +68,7 @@ impl RouteScope {
             Self::Model => "model",
             Self::Filtered => "filtered",
             Self::Common => "common",
+            Self::Engine => "engine",
             Self::Cluster => "cluster",
         }
     }

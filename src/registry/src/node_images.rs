@@ -45,7 +45,10 @@ pub fn engine_name(name: &str, digest: BlobDigest, platform: Option<&str>) -> St
 
 fn engine_repository(name: &str) -> String {
     let path = reference::familiar_name(name);
-    format!("{CLUSTER_IMAGE_PREFIX}{}", path.rsplit('/').next().unwrap_or(path))
+    // The engine's name has only the first digits of the digest, which another project could match on purpose.
+    let project = reference::project_of_image(name).map(|project| format!("{project}/"));
+    let project = project.unwrap_or_default();
+    format!("{CLUSTER_IMAGE_PREFIX}{project}{}", path.rsplit('/').next().unwrap_or(path))
 }
 
 /// The images of the cluster on this node: in its store and in its engine. Cheap to clone.
@@ -250,6 +253,8 @@ mod tests {
                 "fizz.internal/cluster/app:abababababab"
             );
         }
+        let name = engine_name("fizz.internal/project/shop/app", BlobDigest([0xab; 32]), None);
+        assert_eq!(name, "fizz.internal/cluster/shop/app:abababababab");
         let name = engine_name("app", BlobDigest([0xab; 32]), Some("linux/arm64"));
         assert_eq!(name, "fizz.internal/cluster/app:abababababab-linux-arm64");
     }

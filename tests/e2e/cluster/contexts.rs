@@ -12,7 +12,7 @@ use super::{
     access::{BackgroundCommand, api_address},
     nodes::Nodes,
 };
-use crate::wait::poll_until;
+use crate::{harness::busybox_archive, wait::poll_until};
 
 const FIZZ: &str = env!("CARGO_BIN_EXE_fizz");
 
@@ -88,8 +88,7 @@ fn a_project_is_deployed_with_a_token_until_it_is_revoked() {
     let nodes = Nodes::cluster(2, "docker");
     nodes.load_busybox(&["a".into(), "b".into()]);
     let client = Client::new(&nodes);
-    // The image is only on the nodes, so Fizz can't tell whether it belongs to another project.
-    client.create_token("a", "ci", &["--role", "deploy", "--project", "shop", "--trusted"]);
+    client.create_token("a", "ci", &["--role", "deploy", "--project", "shop"]);
     let b_address = api_address(&nodes, "b");
     client.run(&format!("context create prod --token-file ci.token --at localhost:1,{b_address}"));
     client.run_script("rm ci.token");
@@ -135,6 +134,48 @@ fn a_project_is_deployed_with_a_token_until_it_is_revoked() {
     assert_contains_all(&client.expect_error("-p shop ps"), &revoked);
     client.run("context rm --force prod");
     assert!(!Path::new(&token_file).exists());
+}
+
+#[test]
+fn a_pipeline_deploys_its_own_images_and_none_of_other_projects() {
+    let nodes = Nodes::cluster(2, "docker");
+    nodes.load_busybox(&["a".into(), "b".into()]);
+    let client = Client::new(&nodes);
+    client.create_token("a", "shop", &["--role", "deploy", "--project", "shop"]);
+    client.create_token("a", "blog", &["--role", "deploy", "--project", "blog", "--trusted"]);
+    client.create_token("a", "all", &["--role", "deploy"]);
+    let address = api_address(&nodes, "a");
+    let with = |token: &str, args: &str| {
+        format!(
+            "export FIZZ_HOST=https://{address} FIZZ_TOKEN_FILE={token}.token; fizz {args} 2>&1"
+        )
+    };
+    let run = |token: &str, args: &str| client.run_script(&with(token, args));
+    let fail = |token: &str, args: &str| client.run_script(&(with(token, args) + "; test $? = 1"));
+    let write =
+        |file: &str, text: &str| fs::write(format!("{}/{file}", client.home.0), text).unwrap();
+
+    write("Dockerfile", "FROM busybox\nRUN echo built > /word\n");
+    write("blog.yaml", &SHOP.replace("shop", "blog").replace("image: busybox", "build: ."));
+    run("blog", "-f blog.yaml up --build --wait");
+    assert_eq!(run("blog", "-p blog exec -T web cat /word"), "built");
+    // The node that builds does not know the token.
+    assert_contains_all(&fail("all", "-f blog.yaml build --on b"), &["is not trusted"]);
+
+    let own = "fizz.internal/project/shop/web:1";
+    fs::write(format!("{}/image.tar", client.home.0), busybox_archive()).unwrap();
+    assert_contains_all(&fail("shop", "image load image.tar"), &["must begin with"]);
+    run("shop", &format!("image load --name {own} image.tar"));
+    write("shop.yaml", &format!("{}    deploy: {{mode: global}}\n", SHOP.replace("busybox", own)));
+    run("shop", "-f shop.yaml up --wait");
+    let (shop_images, blog_images) = (run("shop", "image ls"), run("blog", "image ls"));
+    assert!(shop_images.contains(own) && !shop_images.contains("blog"), "{shop_images}");
+    assert!(blog_images.contains("blog-web") && !blog_images.contains("shop"), "{blog_images}");
+
+    write("shop.yaml", &SHOP.replace("busybox", "blog-web"));
+    assert_contains_all(&fail("shop", "-f shop.yaml up -d"), &["belongs to project `blog`"]);
+    write("other.yaml", &SHOP.replace("shop", "other").replace("busybox", own));
+    assert_contains_all(&fail("all", "-f other.yaml up -d"), &["another project's image"]);
 }
 
 /// Follows the project's logs into a file. Returns once the first line has arrived.

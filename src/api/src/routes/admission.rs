@@ -6,7 +6,8 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use fizz_model::{
-    ProjectName,
+    ClusterImage, ProjectName, ServiceName,
+    registry::{ImageName, project_of_image},
     spec::{ProjectSpec, is_node_local_volume},
 };
 use fizz_node::{
@@ -18,12 +19,13 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::{
-    compose_checks, existing_volumes::ExistingVolumes, firewall, http_checks, networks, preflight,
-    volumes,
+    cluster_images, compose_checks, existing_volumes::ExistingVolumes, firewall, http_checks,
+    networks, preflight, volumes,
 };
 use crate::{
     app::App,
     confinement::{self, Trust},
+    fan_out::Scope,
     problem::{ApiError, ApiResult},
     render,
 };
@@ -128,7 +130,10 @@ async fn find_violations(
     request: &DeployRequest,
     spec: Option<&Arc<ProjectSpec>>,
 ) -> ApiResult<Vec<FieldError>> {
-    let existing = volumes::existing_names(app, project).await;
+    let mut existing = volumes::existing_names(app, project).await;
+    if let Some(spec) = spec {
+        existing.verified_images = verified_images(app, spec, request).await;
+    }
     let mut problems =
         confinement::check_deploy(project, request, spec.map(AsRef::as_ref), &existing);
     if let Some(spec) = spec.filter(|_| !problems.has_errors()) {
@@ -140,6 +145,39 @@ async fn find_violations(
         confinement::refuse_violations("the model", &problems)?;
     }
     Ok(problems.sorted().into_iter().map(confinement::field_error).collect())
+}
+
+/// The services whose requested image has the name in their definition: in this node's engine, or in the cluster under
+/// a name that is reserved for the project.
+async fn verified_images(
+    app: &App,
+    project: &ProjectSpec,
+    request: &DeployRequest,
+) -> BTreeSet<ServiceName> {
+    let stored = match request.images.values().any(ClusterImage::has_id_prefix) {
+        true => cluster_images::collect(app, Scope::Cluster).await.unwrap_or_default().0,
+        false => vec![],
+    };
+    let mut verified = BTreeSet::new();
+    for (service, pin) in &request.images {
+        let Some(name) = project.services.get(service).map(|spec| &spec.container.image) else {
+            continue;
+        };
+        let is_verified = if ClusterImage::has_id_prefix(pin) {
+            let full_name = name.parse::<ImageName>().map(|name| name.to_string());
+            let images = stored.iter().filter(|image| image.reference == *pin.0);
+            let mut names = images.flat_map(|image| &image.names);
+            project_of_image(name).as_ref() == Some(&project.name)
+                && names.any(|entry| Ok(&entry.name) == full_name.as_ref())
+        } else if pin.0.contains('@') {
+            false
+        } else {
+            let image = timeout(RUNTIME_TIMEOUT, app.backend.runtime.image(name)).await;
+            matches!(image, Ok(Ok(Some(image))) if image.id == *pin)
+        };
+        verified.extend(is_verified.then(|| service.clone()));
+    }
+    verified
 }
 
 /// The project's external volumes whose data is only on this machine. The runtime is asked, as volumes may have been

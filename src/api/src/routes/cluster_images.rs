@@ -22,16 +22,16 @@ use crate::{
     confinement::Trust,
     extract::{self, NDJSON, PathParams, QueryParams, Tar},
     fan_out::{self, Scope},
+    image_rights::{require_own_name, retain_visible},
     lookup,
     problem::{ApiError, ApiResult},
     render,
-    rights::{RouteScope::Cluster, deploy, read},
+    rights::{
+        RouteScope::{Cluster, Common, Engine},
+        deploy, read,
+    },
     table::Route,
 };
-
-/// The action's name in the error for an access token that was not created with `--trusted`.
-const ADD_IMAGE_ACTION: &str =
-    "adding an image to the cluster, which can replace the images of all projects,";
 
 /// The path at which other nodes prune their images.
 const PRUNE_PATH: &str = "/v1/cluster/images/prune";
@@ -39,10 +39,10 @@ const PRUNE_PATH: &str = "/v1/cluster/images/prune";
 /// The rows of these routes in the table.
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/v1/cluster/images", read(Cluster), list)
+        Route::get("/v1/cluster/images", read(Common), list)
             .summary("Lists the images in the nodes' own image stores")
             .list_response::<wire::ClusterImage>("Images"),
-        Route::post("/v1/cluster/images", deploy(Cluster), load)
+        Route::post("/v1/cluster/images", deploy(Common), load)
             .summary("Adds the images in a Docker or OCI archive to the cluster")
             .query::<LoadQuery>()
             .tar_body()
@@ -50,14 +50,14 @@ pub(super) fn routes() -> Vec<Route> {
         Route::post(PRUNE_PATH, deploy(Cluster), prune)
             .summary("Removes images that no deployment or past version uses")
             .list_response::<wire::PrunedImages>("The images removed from each node"),
-        Route::post("/v1/nodes/{id}/images/build", deploy(Cluster), images::build_on_node)
+        Route::post("/v1/nodes/{id}/images/build", deploy(Engine), images::build_on_node)
             .on_named_node()
             .summary("Builds an image on a node")
             .query::<images::BuildQuery>()
             .header(wire::header::CREDENTIALS, "A base64-encoded JSON list of RegistryCredentials")
             .tar_body()
             .stream_response::<wire::Progress>(NDJSON, "Progress, ending in `image` or `error`"),
-        Route::post("/v1/nodes/{id}/images/share", deploy(Cluster), share)
+        Route::post("/v1/nodes/{id}/images/share", deploy(Engine), share)
             .on_named_node()
             .summary("Adds an image from a node's container runtime to the cluster")
             .json_body::<wire::ShareImage>()
@@ -67,16 +67,30 @@ pub(super) fn routes() -> Vec<Route> {
 
 async fn list(
     State(app): State<App>,
+    trust: Trust,
     scope: Scope,
 ) -> ApiResult<(HeaderMap, Json<Vec<wire::ClusterImage>>)> {
-    require_support(&app)?;
+    let (mut images, warnings) = collect(&app, scope).await?;
+    // A member's list is filtered by the node that merges the lists.
+    if scope == Scope::Cluster {
+        retain_visible(&app, trust, &mut images);
+    }
+    Ok((fan_out::warning_headers(&warnings), Json(images)))
+}
+
+/// The images of all projects, and a warning for each node that did not answer.
+pub(super) async fn collect(
+    app: &App,
+    scope: Scope,
+) -> ApiResult<(Vec<wire::ClusterImage>, Vec<String>)> {
+    require_support(app)?;
     let view = app.backend.view();
     // Each `fizz up` asks, and must not wait for nodes that are known to be unreachable.
     let mut nodes = scope.members_to_ask(&view);
     nodes.retain(|node| view.unreachable_state(*node).is_none());
     let (stored, (lists, mut warnings)) = tokio::join!(
         app.backend.images.registry().store().images(),
-        fan_out::fetch_lists::<wire::ClusterImage>(&app, nodes, "/v1/cluster/images"),
+        fan_out::fetch_lists::<wire::ClusterImage>(app, nodes, "/v1/cluster/images"),
     );
     let own =
         stored.map_err(store_error)?.into_iter().map(|image| render::stored_image(&view, image));
@@ -88,7 +102,7 @@ async fn list(
             render::cluster_images(&view, own.chain(lists.into_iter().flat_map(|(_, list)| list)))
         }
     };
-    Ok((fan_out::warning_headers(&warnings), Json(images)))
+    Ok((images, warnings))
 }
 
 /// The name for a loaded image.
@@ -105,9 +119,10 @@ async fn load(
     QueryParams(query): QueryParams<LoadQuery>,
     Tar(archive): Tar,
 ) -> ApiResult<Json<Vec<wire::ClusterImage>>> {
-    trust.require_trusted(ADD_IMAGE_ACTION)?;
     require_support(&app)?;
     let name = query.name.as_deref().map(parse_name).transpose()?;
+    let require_own = |name: &ImageName| require_own_name(&app, trust, &name.to_string());
+    name.iter().try_for_each(require_own)?;
     let _permit = app.stream_permit()?;
     let store = app.backend.images.registry().store();
     let loaded = store.load(StreamReader::new(archive)).await.map_err(store_error)?;
@@ -117,6 +132,9 @@ async fn load(
     if name.is_some() && digests.len() != 1 {
         let problem = format!("name: the archive contains {} images; omit the name", digests.len());
         return Err(ApiError::Invalid(vec![problem]));
+    }
+    if name.is_none() {
+        loaded.iter().filter_map(|(own_name, _)| own_name.as_ref()).try_for_each(require_own)?;
     }
     let now = (app.backend.clock)().wall;
     for (own_name, digest) in &loaded {
@@ -129,6 +147,10 @@ async fn load(
         let image = store.image(digest).await.map_err(store_error)?;
         images.extend(image.map(|image| render::stored_image(&view, image)));
     }
+    // Another project may have the same image under its own name.
+    for image in images.iter_mut().filter(|_| !app.projects.is_all()) {
+        image.names.retain(|entry| require_own_name(&app, trust, &entry.name).is_ok());
+    }
     Ok(Json(images))
 }
 
@@ -139,11 +161,11 @@ async fn share(
     PathParams(node): PathParams<String>,
     extract::Json(request): extract::Json<wire::ShareImage>,
 ) -> ApiResult<Response> {
-    trust.require_trusted(ADD_IMAGE_ACTION)?;
     let view = app.backend.view();
     require_this_node(&view, lookup::node(&view, &node)?.0)?;
     require_support(&app)?;
     let name = parse_name(&request.name)?;
+    require_own_name(&app, trust, &request.name)?;
     let permit = app.stream_permit()?;
     let (images, clock) = (app.backend.images.clone(), app.backend.clock.clone());
     let (progress, steps) = mpsc::channel(QUEUED_STEPS_MAX);

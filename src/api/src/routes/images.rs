@@ -27,6 +27,7 @@ use crate::{
     confinement::Trust,
     extract::{self, PathParams, QueryParams, Tar},
     fan_out::{self, Scope},
+    image_rights::require_own_name,
     lookup::{self, Filter},
     problem::{ApiError, ApiResult},
     render,
@@ -176,8 +177,13 @@ pub(super) async fn pull(
 
 pub(super) async fn push(
     State(app): State<App>,
+    trust: Trust,
     extract::Json(push): extract::Json<wire::Push>,
 ) -> ApiResult<Response> {
+    if !app.projects.is_all() {
+        trust.require_trusted("pushing an image from a node")?;
+        require_own_name(&app, trust, &push.image)?;
+    }
     let permit = app.stream_permit()?;
     let credentials = credentials_of(&push.image, push.credentials);
     let runtime = app.backend.runtime.clone();
@@ -216,9 +222,9 @@ pub(super) async fn build(
     QueryParams(query): QueryParams<BuildQuery>,
     Tar(context): Tar,
 ) -> ApiResult<Response> {
-    trust.require_trusted("a build, which can replace the images of all projects,")?;
     let build: wire::Build = serde_json::from_str(&query.request)
         .map_err(|why| ApiError::Query(format!("`request`: {why}")))?;
+    build.tags.iter().try_for_each(|tag| require_own_name(&app, trust, tag))?;
     let credentials = header_credentials(&headers)?.into_iter().map(credentials).collect();
     let permit = app.stream_permit()?;
     let runtime = app.backend.runtime.clone();

@@ -3,7 +3,7 @@
 //! Each row has a path, the right that an access token needs, and a handler. The right is a role (`read`, `deploy` or
 //! `ADMIN`) and a scope, which says what the token must cover: the `Project` in the path, that of the `Container` in
 //! the path (`Processes` and `Command` also give access to its processes), that of the Compose `Model` in the body, or
-//! the whole `Cluster`. `Common` routes need no project, and `Filtered` ones show only the token's projects. `wire` has
+//! the whole `Cluster`. `Common` routes need no project, `Engine` ones a trusted token, and `Filtered` ones show only the token's projects. `wire` has
 //! the JSON types.
 
 mod admission;
@@ -49,7 +49,9 @@ use super::{
     extract::{JSON, NDJSON, TAR},
     rights::{
         ADMIN,
-        RouteScope::{Cluster, Command, Common, Container, Filtered, Model, Processes, Project},
+        RouteScope::{
+            Cluster, Command, Common, Container, Engine, Filtered, Model, Processes, Project,
+        },
         deploy, read,
     },
     table::Route,
@@ -361,11 +363,11 @@ fn resources() -> Vec<Route> {
             .summary("Pulls an image")
             .json_body::<wire::Pull>()
             .stream_response::<wire::Progress>(NDJSON, "Progress, ending in `image` or `error`"),
-        Route::post("/v1/images/push", deploy(Cluster), images::push)
+        Route::post("/v1/images/push", deploy(Common), images::push)
             .summary("Pushes an image to its registry")
             .json_body::<wire::Push>()
             .stream_response::<wire::Progress>(NDJSON, "Progress, ending in `image` or `error`"),
-        Route::post("/v1/images/build", deploy(Cluster), images::build)
+        Route::post("/v1/images/build", deploy(Engine), images::build)
             .summary("Builds an image from a build context")
             .query::<images::BuildQuery>()
             .header(wire::header::CREDENTIALS, "A base64-encoded JSON list of RegistryCredentials")

@@ -107,7 +107,7 @@ pub(super) async fn existing_names(app: &App, project: &ProjectName) -> Existing
     let others = view.projects.iter().filter(|(name, _)| *name != project);
     let mut existing = ExistingNames {
         owners: ResourceOwners::of(others.map(|(_, spec)| spec.as_ref())),
-        custom_volumes: BTreeMap::new(),
+        ..ExistingNames::default()
     };
     let app = app.clone().limited_to(ProjectSelector::all());
     let volumes = timeout(EXISTING_NAMES_TIMEOUT, list_all(&app, Scope::Cluster, None, true)).await;

@@ -25,10 +25,13 @@ pub fn check_images(project: &ProjectSpec, images: &BTreeMap<ServiceName, ImageI
         if !is_same_repository {
             problems.error(
                 Position::default(),
-                Path::default().key("images").key(service.as_str()),
+                Path::default().key("services").key(service.as_str()).key("image"),
                 format!(
                     "reaches outside the project: `{image}` may be another project's image; push the service's image to \
-                     a registry so that it has a digest, or ask for an access token that was created with `--trusted`"
+                     a registry, or to the cluster as `{}{}/NAME`, or ask for an access token that was created with \
+                     `--trusted`",
+                    registry::PROJECT_IMAGE_PREFIX,
+                    project.name
                 ),
             );
         }

@@ -128,8 +128,11 @@ fn with_tag(image: &str) -> String {
 pub fn check_shared(project: &ProjectSpec, owners: &ResourceOwners) -> Problems {
     let mut problems = Problems::default();
     for ResourceName { kind, name, path, .. } in resource_names(project) {
+        let reserved_for =
+            registry::project_of_image(&name).filter(|_| kind == ResourceKind::Image);
         let key = (kind, name);
-        let Some(owner) = owners.resources.get(&key).filter(|owner| **owner != project.name) else {
+        let owner = reserved_for.as_ref().or_else(|| owners.resources.get(&key));
+        let Some(owner) = owner.filter(|owner| **owner != project.name) else {
             continue;
         };
         let name = &key.1;

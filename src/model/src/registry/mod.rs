@@ -13,7 +13,11 @@ pub use digest::Digest;
 pub use name::{ImageName, is_path_component, is_tag};
 pub use reference::{InvalidReference, Reference, is_loopback};
 
-use crate::spec::ThirdPartyProxy;
+use crate::{ProjectName, spec::ThirdPartyProxy};
+
+/// The beginning of the names that are reserved for a project's images in the cluster. The project's name follows. No
+/// public registry can have this domain.
+pub const PROJECT_IMAGE_PREFIX: &str = "fizz.internal/project/";
 
 /// The domain of references that name none.
 const DOCKER_HUB: &str = "docker.io";
@@ -109,6 +113,14 @@ pub fn split_tag(reference: &str) -> (&str, &str) {
 pub fn image_name(image: &str) -> &str {
     let name = image.rsplit('/').next().unwrap_or_default();
     name.split([':', '@']).next().unwrap_or_default()
+}
+
+/// The project for which the name of an image is reserved.
+#[must_use]
+pub fn project_of_image(image: &str) -> Option<ProjectName> {
+    let name = familiar_name(image);
+    let name = name.strip_prefix("localhost/").unwrap_or(name);
+    name.strip_prefix(PROJECT_IMAGE_PREFIX)?.split_once('/')?.0.parse().ok()
 }
 
 /// The proxy that an image runs, if Fizz reads that proxy's Compose labels.
