@@ -20,7 +20,7 @@ use crate::{
     data::volumes,
     deployment::up,
     images::{build, image, list, pull, push},
-    networking::{certificates, dns, http, ingress, network, port},
+    networking::{certificates, dns, forward, http, ingress, network, port},
     projects::{actions, deployments, down, events, explain, history, rollout},
     security::{access, secrets},
 };
@@ -42,7 +42,7 @@ pub(super) const GROUPS: [(&str, &str); 8] = [
     ("Projects", "up down ls config scale watch history rollback rollout explain"),
     (
         "Containers",
-        "ps logs exec run create start stop restart kill rm cp inspect top stats events port wait",
+        "ps logs exec run create start stop restart kill rm cp inspect top stats events port forward wait",
     ),
     ("Images", "build pull push images image"),
     ("Data", "volume volumes secret"),
@@ -96,6 +96,8 @@ pub(super) enum Command<D: Args> {
     Image(image::ImageCommand),
     /// Print the public port for a port binding
     Port(port::PortArgs),
+    /// Forward local ports to a service
+    Forward(forward::ForwardArgs),
     /// Display a live stream of container resource usage statistics
     Stats(stats::StatsArgs),
     /// Display the running processes

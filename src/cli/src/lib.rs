@@ -153,6 +153,7 @@ async fn dispatch<D: clap::Args>(
         Command::Image(command) => Box::pin(images::image::image(invocation, command)),
         Command::Images(args) => Box::pin(images::list::images(invocation, args)),
         Command::Port(args) => Box::pin(networking::port::port(invocation, args)),
+        Command::Forward(args) => Box::pin(networking::forward::forward(invocation, args)),
         Command::Stats(args) => Box::pin(containers::stats::stats(invocation, args)),
         Command::Top(args) => Box::pin(containers::top::top(invocation, args)),
         Command::Events(args) => Box::pin(projects::events::events(invocation, args)),

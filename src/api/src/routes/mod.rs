@@ -31,6 +31,7 @@ mod names;
 mod networks;
 mod nodes;
 mod one_off;
+mod port_forward;
 mod preflight;
 mod rollouts;
 mod secrets;
@@ -67,6 +68,7 @@ pub(super) fn table() -> Vec<Route> {
     table.extend(rollouts());
     table.extend(compose_projects::routes());
     table.extend(containers());
+    table.push(port_forward::route());
     table.extend(resources());
     table.extend(volume_moves::routes());
     table.extend(data::routes());

@@ -68,9 +68,18 @@ impl FromRequestParts<App> for Upgrade {
 
 impl Upgrade {
     /// Fails if the client did not ask for the upgrade. To be called before anything is started.
-    fn require(self) -> ApiResult<(OnUpgrade, AfterResponse)> {
+    pub(super) fn require(self) -> ApiResult<(OnUpgrade, AfterResponse)> {
         self.upgrade.zip(self.after_response).ok_or(ApiError::NeedsUpgrade)
     }
+}
+
+/// The response that upgrades the connection.
+pub(super) fn switching_protocols() -> Response {
+    let headers = [
+        (header::CONNECTION, HeaderValue::from_static("Upgrade")),
+        (header::UPGRADE, HeaderValue::from_static(frame::PROTOCOL)),
+    ];
+    (StatusCode::SWITCHING_PROTOCOLS, headers, Body::empty()).into_response()
 }
 
 pub(super) async fn exec(
@@ -197,11 +206,7 @@ impl PendingSession {
                 Err(why) => debug!(%why, "a session's connection was not upgraded"),
             }
         }));
-        let headers = [
-            (header::CONNECTION, HeaderValue::from_static("Upgrade")),
-            (header::UPGRADE, HeaderValue::from_static(frame::PROTOCOL)),
-        ];
-        (StatusCode::SWITCHING_PROTOCOLS, headers, Body::empty()).into_response()
+        switching_protocols()
     }
 
     /// Forwards input and output until the process has ended, the client disconnects, or the server stops. Dropping the

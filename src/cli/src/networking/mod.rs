@@ -2,6 +2,7 @@
 
 pub(crate) mod certificates;
 pub(crate) mod dns;
+pub(crate) mod forward;
 pub(crate) mod http;
 pub(crate) mod ingress;
 pub(crate) mod network;

@@ -11,9 +11,13 @@ mod stream;
 use std::{pin::pin, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
-use hyper::{Method, Request, StatusCode, body::Body, header};
+use hyper::{Method, Request, StatusCode, body::Body, header, upgrade::Upgraded};
+use hyper_util::rt::TokioIo;
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::time::timeout;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    time::timeout,
+};
 
 pub use connection::{HttpResponse, RequestBody, full_body};
 pub use route::Route;
@@ -254,16 +258,30 @@ impl Client {
         route: &Route,
         body: &impl Serialize,
     ) -> Result<Session, Error> {
+        Ok(Session::new(self.upgrade(route, json_body(body)?).await?))
+    }
+
+    /// Opens a TCP connection to a port of a container, through the container's node.
+    pub async fn connect_to_port(
+        &self,
+        container: &str,
+        port: u16,
+    ) -> Result<impl AsyncRead + AsyncWrite + Send + Unpin + use<>, Error> {
+        let route = Route::new(&["containers", container, "forward"]).with_param("port", port);
+        self.upgrade(&route, full_body("")).await
+    }
+
+    async fn upgrade(&self, route: &Route, body: RequestBody) -> Result<TokioIo<Upgraded>, Error> {
         let request = self
             .request(Method::POST, route)
             .header(header::CONNECTION, "Upgrade")
             .header(header::UPGRADE, wire::frame::PROTOCOL)
             .header(header::CONTENT_TYPE, "application/json");
-        let reply = self.send_with_failover(request, json_body(body)?).await?;
+        let reply = self.send_with_failover(request, body).await?;
         if reply.status != StatusCode::SWITCHING_PROTOCOLS {
             return Err(malformed_response("the connection was not upgraded to a session"));
         }
-        Ok(Session::new(reply.upgraded().await?))
+        reply.upgraded().await
     }
 
     /// Decodes the JSON body of a response. An empty body counts as null.

@@ -8,6 +8,7 @@ mod draining;
 mod failures;
 mod first_deployment;
 mod five_nodes;
+mod forward;
 mod host_firewalls;
 mod http;
 mod ingress;
