@@ -30,7 +30,6 @@ const PURE_FILES: &[&str] = &[
     "src/client/src/context/certificate.rs",
     "src/client/src/context/choice.rs",
     "src/client/src/context/file.rs",
-    "src/client/src/context/ssh.rs",
     "src/daemon/src/backup/collect.rs",
     "src/daemon/src/backup/data.rs",
     "src/daemon/src/backup/restore.rs",

@@ -38,6 +38,9 @@ printf 'ops:x:4711:\nguest:x:4712:\n' >> group
 for file in passwd shadow group; do mount --bind $file /etc/$file; done
 mkdir -p /run/sshd
 chmod 711 .
+mkdir -m 755 bin
+touch bin/fizz
+mount --bind "$fizz" bin/fizz
 chown 0:4711 fizz.sock
 chmod 660 fizz.sock
 "#;
@@ -48,7 +51,7 @@ fn machine() -> &'static Machine {
     SHARED.get_or_init(|| {
         let machine = Machine::start();
         let directory = machine.engine().dir().display();
-        machine.engine().shell(&format!("set -e; cd {directory}; {USERS}"));
+        machine.engine().shell(&format!("set -e; cd {directory}; fizz={FIZZ}; {USERS}"));
         machine
     })
 }
@@ -74,7 +77,7 @@ impl Laptop {
             "umask 022; chmod 755 .; mkdir -m 700 $XDG_RUNTIME_DIR
             for key in host user; do ssh-keygen -q -t ed25519 -N '' -f $key; done",
         );
-        let home = laptop.home.display();
+        let (home, directory) = (laptop.home.display(), engine().dir().display());
         let mut config = format!(
             "HostName 127.0.0.1\nUser ops\nIdentityFile {home}/user\nIdentitiesOnly yes\n\
              UserKnownHostsFile {home}/known\nStrictHostKeyChecking accept-new\n"
@@ -84,7 +87,7 @@ impl Laptop {
             config.push_str(&format!("Host {node}\nPort {port}\n"));
             let server = format!(
                 "ListenAddress 127.0.0.1:{port}\nHostKey {home}/host\nAuthorizedKeysFile {home}/user.pub\n\
-                 PidFile {home}/{node}.pid\nStrictModes no\nUsePAM no\n"
+                 PidFile {home}/{node}.pid\nStrictModes no\nUsePAM no\nSetEnv PATH={directory}/bin:/usr/bin:/bin\n"
             );
             fs::write(laptop.home.join(format!("{node}.conf")), server).unwrap();
         }
@@ -174,16 +177,63 @@ fn assert_contains_all(output: &str, expected: &[&str]) {
 #[test]
 fn a_project_is_built_deployed_and_used_from_a_laptop() {
     let laptop = Laptop::ready();
+    use_project(&laptop);
+    assert_eq!(laptop.logins(), 1);
+}
+
+#[test]
+fn all_commands_work_where_sshd_forbids_forwarding() {
+    let laptop = Laptop::new();
+    laptop.run_script("echo 'AllowTcpForwarding no' >> node1.conf");
+    laptop.start_sshd("node1");
+    laptop.create("prod", "node1,node2");
+    laptop.run("context use prod");
+    use_project(&laptop);
+    assert_eq!(laptop.logins(), 1);
+}
+
+/// As on Windows.
+#[test]
+fn without_a_control_master_each_command_logs_in_once() {
+    let laptop = Laptop::new();
+    laptop.start_sshd("node2");
+    laptop.create("prod", "node1,node2");
+    laptop.create("guest", "guest@node2");
+    let run = |args: &str| {
+        laptop.run_script(&format!("export FIZZ_SSH_MULTIPLEX=0; fizz {args} 2>&1 || true"))
+    };
+    let skipped = ["can't log in to node1: ", "Connection refused; trying node2", "Node here"];
+    assert_contains_all(&run("--context prod doctor --all"), &skipped);
+    assert_eq!(laptop.logins(), 1);
+    assert_contains_all(&run("--context guest ls"), &["on guest@node2, ", "permission denied for"]);
+    assert_eq!(laptop.run_script("ls $XDG_RUNTIME_DIR"), "");
+}
+
+#[test]
+fn a_jump_host_gets_no_time_limit_from_fizz() {
+    let laptop = Laptop::ready();
+    laptop.run_script("printf 'Host inner\\nPort %s\\nProxyJump node1\\n' $(awk '/^Port/ {port = $2} END {print port}' ssh.conf) >> ssh.conf");
+    laptop.create("inner", "inner");
+    let ssh = r#"mkdir spy; printf '#!/bin/sh\necho "$*" >> %s/spy/log; exec /usr/bin/ssh "$@"' $PWD > spy/ssh; chmod +x spy/ssh"#;
+    laptop.run_script(&format!("{ssh}; PATH=$PWD/spy:$PATH; fizz --context inner ls; fizz ls"));
+    let log = laptop.run_script("grep -e '^-f -N' spy/log");
+    let limits: Vec<bool> = log.lines().map(|line| line.contains("ConnectTimeout")).collect();
+    assert_eq!(limits, [false, true], "{log}");
+}
+
+/// Builds and deploys a project, and uses the commands that stream data.
+fn use_project(laptop: &Laptop) {
+    let name = format!("shop{}", laptop.number);
     fs::create_dir(laptop.home.join("shop")).unwrap();
     for (file, content) in [
-        ("compose.yaml", SHOP),
+        ("compose.yaml", format!("name: {name}{SHOP}").as_str()),
         ("Dockerfile", "FROM busybox\nCOPY greeting /greeting\n"),
         ("greeting", "hello from afar\n"),
     ] {
         fs::write(laptop.home.join("shop").join(file), content).unwrap();
     }
     laptop.run("-f shop/compose.yaml up --build --wait");
-    assert_contains_all(&laptop.run("-f shop/compose.yaml ps"), &["shop-web-1"]);
+    assert_contains_all(&laptop.run("-f shop/compose.yaml ps"), &[&format!("{name}-web-1")]);
     assert_eq!(
         laptop.run_script("fizz -f shop/compose.yaml logs -f --no-log-prefix | grep -m 1 hello"),
         "hello from afar"
@@ -206,7 +256,6 @@ fn a_project_is_built_deployed_and_used_from_a_laptop() {
         &["`fizz leave` applies to a single node", "node1, node2"],
     );
     laptop.run("-f shop/compose.yaml down -v");
-    assert_eq!(laptop.logins(), 1);
 }
 
 #[test]

@@ -194,6 +194,9 @@ pub(super) enum Command<D: Args> {
     /// Print completions for the last word of a command line (used by completion scripts)
     #[command(hide = true)]
     CompleteNames(completion::NamesArgs),
+    /// Carry connections to a daemon's socket over standard input and output (used over SSH)
+    #[command(hide = true)]
+    DialStdio(context::DialStdioArgs),
     /// Run the Fizz daemon on this machine
     Daemon(D),
     /// Clean up after a stopped daemon, before uninstalling Fizz

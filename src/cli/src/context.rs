@@ -11,6 +11,7 @@ use fizz_client::context::{
         check_name, check_socket,
     },
     forward::SshEndpoint,
+    stdio,
     store::ContextStore,
     tls::read_access_token,
 };
@@ -107,6 +108,18 @@ pub(super) struct RmArgs {
     /// Contexts to remove
     #[arg(value_name = "CONTEXT", required = true)]
     names: Vec<String>,
+}
+
+/// `fizz dial-stdio`.
+#[derive(Args, Debug)]
+pub(super) struct DialStdioArgs {
+    /// Path of the daemon's socket
+    socket: PathBuf,
+}
+
+/// `fizz dial-stdio`: the node's end of an SSH connection that cannot forward the socket.
+pub(super) async fn dial_stdio(args: DialStdioArgs) -> Result<(), CliError> {
+    stdio::serve(&args.socket, tokio::io::join(tokio::io::stdin(), tokio::io::stdout())).await
 }
 
 /// Makes a value parser for clap from a check.

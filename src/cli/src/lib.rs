@@ -193,6 +193,7 @@ async fn dispatch<D: clap::Args>(
         Command::Completion(args) => return completion::completion(invocation, &args),
         Command::Man(args) => return manual::man(invocation, &args),
         Command::CompleteNames(args) => Box::pin(completion::names(invocation, args)),
+        Command::DialStdio(args) => Box::pin(context::dial_stdio(args)),
         // `invoke` has returned these to its caller.
         Command::Daemon(_) | Command::Reset(_) | Command::WireguardDevice(_) => return Ok(()),
     };

@@ -14,8 +14,8 @@ use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use hyper::{Request, StatusCode, upgrade::Upgraded};
 use hyper_util::rt::TokioIo;
 
-use super::daemon::{Daemon, Stream};
-use crate::error::Error as CliError;
+use super::daemon::Daemon;
+use crate::{context::local::Stream, error::Error as CliError};
 
 /// The body of a request.
 pub type RequestBody = UnsyncBoxBody<Bytes, io::Error>;

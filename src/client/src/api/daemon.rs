@@ -1,34 +1,22 @@
 //! The daemon that a client sends its requests to: on this machine by a Unix socket, or on another by SSH or TLS.
 
-use std::{
-    fmt, io,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::{fmt, path::PathBuf, sync::Arc};
 
 use fizz_wire::{Problem, ProblemKind};
 use hyper::HeaderMap;
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::UnixStream,
-};
 
 use crate::{
     context::{
         choice::{DaemonChoice, tls_nodes},
         file::{DEFAULT_CONTEXT, DEFAULT_SOCKET},
         forward::SshEndpoint,
+        local::{Stream, connect_socket},
         store::ContextStore,
         tls::TlsEndpoint,
     },
     error::Error,
     notice::Notifier,
 };
-
-/// A byte stream to a daemon.
-pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// The daemon of a client, and how to reach it.
 #[derive(Clone, Debug)]
@@ -95,11 +83,8 @@ impl Daemon {
     /// Opens a connection to the daemon.
     pub(super) async fn connect(&self) -> Result<Box<dyn Stream>, Error> {
         Ok(match self {
-            Self::Local(socket) => {
-                let stream = UnixStream::connect(socket).await;
-                Box::new(stream.map_err(|error| connect_error(socket, &error))?)
-            }
-            Self::Ssh(endpoint) => Box::new(endpoint.connect().await?),
+            Self::Local(socket) => connect_socket(socket).await?,
+            Self::Ssh(endpoint) => endpoint.connect().await?,
             Self::Tls(endpoint) => Box::new(endpoint.connect().await?),
             Self::Unknown(reason) => return Err(Error::Usage(reason.clone())),
         })
@@ -196,24 +181,4 @@ impl fmt::Display for Daemon {
             Self::Unknown(reason) => f.write_str(reason),
         }
     }
-}
-
-/// The error for a socket to which no connection is possible, with a hint for its cause.
-fn connect_error(socket: &Path, error: &io::Error) -> Error {
-    let path = socket.display();
-    let start_hint = "start it with `sudo systemctl start fizz` or `sudo fizz daemon`, or select another daemon with \
-         `--host unix:///path` or `--context NAME`";
-    let group_hint = "join the group `fizz` (`sudo usermod -aG fizz \"$USER\"`, then log in again), or use \
-                sudo";
-    let is_kind = |kind| error.kind() == kind;
-    let (message, hint) = if is_kind(io::ErrorKind::NotFound) {
-        (format!("the Fizz daemon is not running: socket {path} does not exist"), start_hint)
-    } else if is_kind(io::ErrorKind::ConnectionRefused) {
-        (format!("the Fizz daemon is not running: nothing is listening on {path}"), start_hint)
-    } else if is_kind(io::ErrorKind::PermissionDenied) {
-        (format!("can't connect to the Fizz daemon: permission denied for {path}"), group_hint)
-    } else {
-        (format!("can't reach the Fizz daemon at {path}: {error}"), start_hint)
-    };
-    Error::Daemon { message, hint: hint.to_owned() }
 }

@@ -1,65 +1,21 @@
-//! Connections to a daemon by SSH: a local socket that `ssh` forwards to the daemon's socket on a node. All commands
-//! share one login.
-//!
-//! The user's own `ssh` logs in, with the keys, agents, jump hosts and prompts of the user's configuration. It stays in
-//! the background as the control master (ssh_config(5), `ControlMaster`), and exits after ten idle minutes. The first
-//! command logs in under a lock, for which others wait. So a hundred commands at once need one login. If a node does
-//! not answer, the next one is tried.
+//! Connections to a daemon by SSH. Where possible, commands share the login of a control master, which forwards the
+//! daemon's socket. Otherwise a command has its own [tunnel](super::stdio).
 
-use std::{
-    fs::{self, DirBuilder, File, OpenOptions},
-    io::{self, IsTerminal, Read, Seek, Write},
-    os::unix::{
-        fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
-        process::ExitStatusExt,
-    },
-    path::{Path, PathBuf},
-    process::Stdio,
-    sync::atomic::{AtomicBool, Ordering},
-    time::Duration,
-};
+use std::sync::Arc;
 
-use nix::{sys::signal::Signal, unistd::geteuid};
-use serde::{Deserialize, Serialize};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::UnixStream,
-    process::Command,
-    time::{sleep, timeout},
-};
+use tokio::sync::Mutex;
 
 use super::{
+    control_master::{Access, ControlMaster},
     file::Context,
-    ssh::{ConnectionFiles, SocketState, explain_unresponsive_daemon, login_error, ssh_command},
+    local::Stream,
+    ssh::ssh_command,
+    stdio::Tunnel,
 };
 use crate::{
     error::Error,
     notice::{Notice, Notifier},
 };
-
-/// The request that probes whether a daemon answers.
-const PROBE_REQUEST: &[u8] = b"GET /v1/version HTTP/1.1\r\nHost: fizz\r\nConnection: close\r\n\r\n";
-
-/// The timeout of a probe. After it the daemon counts as busy but alive, as `ssh` disconnects from a dead node sooner.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// The timeout of a command to the control master.
-const CONTROL_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// How long the control master may take to exit.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The interval of retries and checks.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// How often a connection is retried while the backlog of the socket is full.
-const CONNECT_RETRIES_MAX: u32 = 250;
-
-/// How often a command starts over because another one has replaced the login in the meantime.
-const ATTEMPTS_MAX: u32 = 5;
-
-/// After this time a command reports that it waits for the login of another command.
-const LOCK_NOTE_DELAY: Duration = Duration::from_secs(3);
 
 /// A daemon that is reached by SSH.
 #[derive(Debug)]
@@ -67,72 +23,72 @@ pub struct SshEndpoint {
     /// The name of the context: the user's saved settings for this daemon, as in `docker context`.
     name: String,
     context: Context,
-    files: ConnectionFiles,
     /// Gets warnings about nodes that do not answer. Without it no user can answer prompts, so no login is tried.
     notifier: Option<Notifier>,
-    /// Whether the daemon has answered, and no request has failed since.
-    is_verified: AtomicBool,
-}
-
-/// The result of a login, for the commands that waited for it.
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum LoginResult {
-    /// The login to this node succeeded.
-    Node(String),
-    /// The login failed at every node.
-    Failed {
-        #[serde(rename = "what")]
-        message: String,
-        hint: String,
-    },
+    master: Option<ControlMaster>,
+    /// The lock is held while a tunnel is opened, so that concurrent requests wait for the same one.
+    tunnel: Mutex<Option<Arc<Tunnel>>>,
 }
 
 impl SshEndpoint {
     /// The daemon of a context.
     pub fn new(name: &str, context: Context, notifier: Option<Notifier>) -> Result<Self, Error> {
-        let files = connection_files(&context)?;
-        Ok(Self { name: name.to_owned(), context, files, notifier, is_verified: false.into() })
+        let master = ControlMaster::for_context(name, &context, notifier.clone())?;
+        Ok(Self { name: name.to_owned(), context, notifier, master, tunnel: Mutex::default() })
     }
 
     /// Opens a connection to the daemon. Logs in, if no login exists.
-    pub(crate) async fn connect(&self) -> Result<UnixStream, Error> {
-        if self.is_verified.load(Ordering::Relaxed)
-            && let Ok(stream) = self.open_socket().await
+    pub(crate) async fn connect(&self) -> Result<Box<dyn Stream>, Error> {
+        let known = self.tunnel.lock().await.clone();
+        if let Some(tunnel) = &known
+            && let Some(stream) = tunnel.connect().await
         {
-            return Ok(stream);
+            return Ok(Box::new(stream));
         }
-        for _ in 0..ATTEMPTS_MAX {
-            let previous_id = self.socket_id();
-            if !self.is_responsive().await {
-                let Some(notifier) = &self.notifier else {
-                    return Err(Error::Failed(format!("not logged in to `{}`", self.name)));
-                };
-                let (lock, has_waited) = self.lock_login(notifier).await?;
-                if let Some(LoginResult::Failed { message, hint }) =
-                    read_login_result(&lock).filter(|_| has_waited)
-                {
-                    return Err(Error::Daemon { message, hint });
-                }
-                if self.socket_id() != previous_id {
-                    // Another command has logged in in the meantime.
-                    continue;
-                }
-                self.log_in(notifier, lock).await?;
-            }
-            if let Ok(stream) = self.open_socket().await {
-                self.is_verified.store(true, Ordering::Relaxed);
-                return Ok(stream);
-            }
-        }
-        Err(Error::Daemon {
+        let shared_node = match &self.master {
+            Some(master) => match master.connect().await? {
+                Access::Socket(stream) => return Ok(Box::new(stream)),
+                Access::Tunnel(node) => Some(node),
+            },
+            None => None,
+        };
+        let mut current = self.tunnel.lock().await;
+        let is_new = |tunnel: &Arc<Tunnel>| !known.iter().any(|old| Arc::ptr_eq(old, tunnel));
+        let tunnel = match current.clone().filter(is_new) {
+            Some(tunnel) => tunnel,
+            None => Arc::clone(current.insert(Arc::new(self.open_tunnel(shared_node).await?))),
+        };
+        drop(current);
+        let stream = tunnel.connect().await.ok_or_else(|| Error::Daemon {
             message: format!("the SSH connection for context `{}` keeps closing", self.name),
-            hint: format!("check its log: {}", self.files.log.display()),
-        })
+            hint: format!("check that `{} fizz version` works", self.ssh_command()),
+        })?;
+        Ok(Box::new(stream))
+    }
+
+    /// Opens a tunnel to the first node where a daemon answers. That of the shared login is tried first.
+    async fn open_tunnel(&self, shared_node: Option<String>) -> Result<Tunnel, Error> {
+        let mut nodes: Vec<&String> = shared_node.iter().collect();
+        if self.notifier.is_some() {
+            nodes.extend(self.nodes().iter().filter(|node| shared_node.as_ref() != Some(node)));
+        }
+        let mut nodes = nodes.into_iter().peekable();
+        while let Some(node) = nodes.next() {
+            let master = self.master.as_ref().filter(|_| shared_node.as_ref() == Some(node));
+            let control = master.map(ControlMaster::control_path);
+            match (Tunnel::open(&self.context, node, control).await, nodes.peek(), &self.notifier) {
+                (Err(Error::Daemon { message, .. }), Some(next), Some(notifier)) => {
+                    notifier.notify(Notice::Warning(&format!("{message}; trying {next}")));
+                }
+                (result, ..) => return result,
+            }
+        }
+        Err(Error::Failed(format!("not logged in to `{}`", self.name)))
     }
 
     /// Records that a request failed, so that the next connection probes the daemon first.
     pub(crate) fn probe_before_next_use(&self) {
-        self.is_verified.store(false, Ordering::Relaxed);
+        self.master.iter().for_each(ControlMaster::probe_before_next_use);
     }
 
     /// All nodes of the context.
@@ -152,264 +108,17 @@ impl SshEndpoint {
         ssh_command(&self.context, &self.node().unwrap_or_else(first))
     }
 
-    /// Ends the SSH connection, if there is one.
+    /// Ends the shared SSH connection, if there is one.
     pub async fn close(&self, notifier: &Notifier) -> Result<(), Error> {
-        let (lock, _) = self.lock_login(notifier).await?;
-        self.end_control_master().await;
-        write_login_result(&lock, None)
+        match &self.master {
+            Some(master) => master.close(notifier).await,
+            None => Ok(()),
+        }
     }
 
     /// The node of the last login, if that succeeded.
     fn node(&self) -> Option<String> {
-        match read_login_result(&File::open(&self.files.login).ok()?)? {
-            LoginResult::Node(node) => Some(node),
-            LoginResult::Failed { .. } => None,
-        }
-    }
-
-    /// Connects to the forwarded socket. Its backlog may be full for a moment when many commands start at once.
-    async fn open_socket(&self) -> io::Result<UnixStream> {
-        let mut retries = 0;
-        loop {
-            match UnixStream::connect(&self.files.socket).await {
-                Err(error)
-                    if error.kind() == io::ErrorKind::WouldBlock
-                        && retries < CONNECT_RETRIES_MAX =>
-                {
-                    retries += 1;
-                    sleep(POLL_INTERVAL).await;
-                }
-                result => return result,
-            }
-        }
-    }
-
-    /// Whether a daemon answers at the forwarded socket.
-    async fn is_responsive(&self) -> bool {
-        let Ok(mut stream) = self.open_socket().await else { return false };
-        let probe = async {
-            stream.write_all(PROBE_REQUEST).await?;
-            stream.read_u8().await
-        };
-        match timeout(PROBE_TIMEOUT, probe).await {
-            Ok(result) => result.is_ok(),
-            Err(_) => true,
-        }
-    }
-
-    /// Identifies the forwarded socket by its inode and its time of change. Each login creates a new socket.
-    fn socket_id(&self) -> Option<(u64, i64, i64)> {
-        let metadata = fs::symlink_metadata(&self.files.socket).ok()?;
-        Some((metadata.ino(), metadata.ctime(), metadata.ctime_nsec()))
-    }
-
-    /// Locks the file of the login result. Also returns whether another command held the lock.
-    async fn lock_login(&self, notifier: &Notifier) -> Result<(File, bool), Error> {
-        let path = self.files.login.display();
-        let lock_error = || Error::io(format!("can't lock {path}"));
-        let mut options = OpenOptions::new();
-        let options = options.read(true).write(true).create(true).truncate(false).mode(0o600);
-        let file = options.open(&self.files.login).map_err(lock_error())?;
-        if file.try_lock().is_ok() {
-            return Ok((file, false));
-        }
-        let mut waiting = tokio::task::spawn_blocking(move || file.lock().map(|()| file));
-        let result = match timeout(LOCK_NOTE_DELAY, &mut waiting).await {
-            Ok(result) => result,
-            Err(_) => {
-                notifier.notify(Notice::Waiting("Waiting for another command to log in over SSH"));
-                waiting.await
-            }
-        };
-        let file =
-            result.map_err(|error| Error::Failed(error.to_string()))?.map_err(lock_error())?;
-        Ok((file, true))
-    }
-
-    /// Logs in to the first node where a daemon answers.
-    async fn log_in(&self, notifier: &Notifier, lock: File) -> Result<(), Error> {
-        // An interrupted login has no result.
-        write_login_result(&lock, None)?;
-        self.end_control_master().await;
-        let mut nodes = self.context.ssh_nodes.iter().peekable();
-        while let Some(node) = nodes.next() {
-            match self.log_in_to(node).await {
-                Ok(()) => return write_login_result(&lock, Some(&LoginResult::Node(node.clone()))),
-                Err(Error::Daemon { message, hint }) => match nodes.peek() {
-                    Some(next) => {
-                        notifier.notify(Notice::Warning(&format!("{message}; trying {next}")))
-                    }
-                    None => {
-                        let result =
-                            LoginResult::Failed { message: message.clone(), hint: hint.clone() };
-                        write_login_result(&lock, Some(&result))?;
-                        return Err(Error::Daemon { message, hint });
-                    }
-                },
-                Err(error) => return Err(error),
-            }
-        }
-        Err(Error::Usage(format!("context `{}` has no nodes", self.name)))
-    }
-
-    /// Logs in to a node, and forwards its daemon's socket.
-    async fn log_in_to(&self, node: &str) -> Result<(), Error> {
-        drop(fs::remove_file(&self.files.log));
-        // `ssh` prompts on the terminal itself. A pipe would stay open for as long as the control master runs.
-        let messages = if io::stderr().is_terminal() { Stdio::inherit() } else { Stdio::null() };
-        let status = Command::new("ssh")
-            .args(self.files.login_args(&self.context, node))
-            .current_dir("/")
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(messages)
-            .status()
-            .await
-            .map_err(Error::io("can't run `ssh` (Debian package: openssh-client)"))?;
-        if status.signal() == Some(Signal::SIGINT as i32) {
-            return Err(Error::Interrupted);
-        }
-        if !status.success() {
-            let log = fs::read_to_string(&self.files.log).unwrap_or_default();
-            return Err(Error::Daemon {
-                message: format!("can't log in to {node}: {}", login_error(&log)),
-                hint: format!("check that `{}` works", ssh_command(&self.context, node)),
-            });
-        }
-        let socket = self.context.socket();
-        let is_forwarded = self.run_ssh(self.files.forward_args(socket)).await == Some(0);
-        if is_forwarded && self.is_responsive().await {
-            return Ok(());
-        }
-        let test_socket =
-            async |flag: &str| match self.run_ssh(self.files.test_args(flag, socket)).await {
-                Some(0) => Some(true),
-                Some(1) => Some(false),
-                Some(_) | None => None,
-            };
-        let state =
-            SocketState { exists: test_socket("-S").await, is_writable: test_socket("-w").await };
-        self.end_control_master().await;
-        let (message, hint) = explain_unresponsive_daemon(node, socket, state);
-        Err(Error::Daemon { message, hint })
-    }
-
-    /// Ends the control master, and removes the files that it left. A control master that was killed leaves files, too.
-    async fn end_control_master(&self) {
-        if self.run_ssh(self.files.exit_args()).await == Some(0) {
-            // Waits until the old control master has removed its socket. Otherwise it could remove its successor's.
-            let is_gone = async {
-                while self.files.control.exists() {
-                    sleep(POLL_INTERVAL).await;
-                }
-            };
-            drop(timeout(EXIT_TIMEOUT, is_gone).await);
-        }
-        for file in [&self.files.control, &self.files.socket, &self.files.log] {
-            drop(fs::remove_file(file));
-        }
-    }
-
-    /// Runs `ssh` with these arguments for the control master. Returns its exit status, if it exited in time.
-    async fn run_ssh(&self, args: Vec<String>) -> Option<i32> {
-        let mut command = Command::new("ssh");
-        command.args(args).current_dir("/").kill_on_drop(true);
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        timeout(CONTROL_TIMEOUT, command.status()).await.ok()?.ok()?.code()
-    }
-}
-
-/// Reads the result of the last login. `None` if the file has none.
-fn read_login_result(mut file: &File) -> Option<LoginResult> {
-    let mut text = String::new();
-    file.rewind().ok()?;
-    file.read_to_string(&mut text).ok()?;
-    serde_json::from_str(&text).ok()
-}
-
-/// Replaces the result of the last login. `None` empties the file.
-fn write_login_result(mut file: &File, login: Option<&LoginResult>) -> Result<(), Error> {
-    let text = login.and_then(|login| serde_json::to_string(login).ok()).unwrap_or_default();
-    let result = file.set_len(0).and_then(|()| file.rewind());
-    let result = result.and_then(|()| file.write_all(text.as_bytes()));
-    result.map_err(Error::io("can't record which node is in use"))
-}
-
-/// The files of a context's connection, in a directory that only the user can access.
-fn connection_files(context: &Context) -> Result<ConnectionFiles, Error> {
-    let runtime = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
-    // After `sudo -E` this is the directory of another user.
-    let runtime = runtime.filter(|path| path.is_absolute() && is_owned_by_user(path));
-    let runtime = runtime.map(|path| path.join("fizz"));
-    if let Some(directory) = runtime
-        && let Some(files) = ConnectionFiles::in_directory(&directory, context)
-        && create_private_directory(&directory).is_ok()
-    {
-        return Ok(files);
-    }
-    let directory = PathBuf::from(format!("/tmp/fizz-{}", geteuid()));
-    create_private_directory(&directory).map_err(Error::io(format!(
-        "no safe directory for SSH sockets; set XDG_RUNTIME_DIR, or fix {}",
-        directory.display()
-    )))?;
-    ConnectionFiles::in_directory(&directory, context)
-        .ok_or_else(|| Error::Failed(format!("the path {} is too long", directory.display())))
-}
-
-fn is_owned_by_user(directory: &Path) -> bool {
-    fs::symlink_metadata(directory)
-        .is_ok_and(|metadata| metadata.is_dir() && metadata.uid() == geteuid().as_raw())
-}
-
-/// Creates a directory that only the user can access. An existing one is checked, as another user may have created it,
-/// or a symbolic link in its place.
-fn create_private_directory(directory: &Path) -> io::Result<()> {
-    match DirBuilder::new().mode(0o700).create(directory) {
-        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
-        Ok(()) | Err(_) => {}
-    }
-    let is_private = fs::symlink_metadata(directory)?.mode() & 0o077 == 0;
-    match is_owned_by_user(directory) && is_private {
-        true => Ok(()),
-        false => Err(io::Error::other("other users can access it, or you don't own it")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::os::unix::fs::{PermissionsExt, symlink};
-
-    use super::*;
-
-    #[test]
-    fn a_directory_that_others_can_access_is_refused() {
-        let root = std::env::temp_dir().join(format!("fizz-forward-{}", std::process::id()));
-        fs::create_dir_all(&root).unwrap();
-        let directory = root.join("fizz");
-        create_private_directory(&directory).unwrap();
-        create_private_directory(&directory).unwrap();
-        assert_eq!(fs::metadata(&directory).unwrap().mode() & 0o777, 0o700);
-        fs::set_permissions(&directory, fs::Permissions::from_mode(0o755)).unwrap();
-        assert!(create_private_directory(&directory).is_err());
-        symlink(&directory, root.join("link")).unwrap();
-        assert!(create_private_directory(&root.join("link")).is_err());
-        assert!(create_private_directory(&root.join("none/fizz")).is_err());
-        fs::remove_dir_all(root).unwrap();
-    }
-
-    #[test]
-    fn the_login_result_is_read_as_written() {
-        let path = std::env::temp_dir().join(format!("fizz-outcome-{}", std::process::id()));
-        let mut options = OpenOptions::new();
-        let file = options.read(true).write(true).create(true).truncate(true).open(&path).unwrap();
-        assert_eq!(read_login_result(&file), None);
-        let failed = LoginResult::Failed { message: "no way to node1".into(), hint: "look".into() };
-        for result in [failed, LoginResult::Node("node2".into())] {
-            write_login_result(&file, Some(&result)).unwrap();
-            assert_eq!(read_login_result(&file), Some(result));
-        }
-        write_login_result(&file, None).unwrap();
-        assert_eq!(read_login_result(&file), None);
-        fs::remove_file(path).unwrap();
+        let tunnel = self.tunnel.try_lock().ok().and_then(|tunnel| tunnel.clone());
+        tunnel.map(|tunnel| tunnel.node.clone()).or_else(|| self.master.as_ref()?.node())
     }
 }

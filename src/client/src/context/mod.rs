@@ -4,8 +4,14 @@
 pub mod address;
 mod certificate;
 pub mod choice;
+#[cfg(unix)]
+mod control_files;
+#[cfg_attr(not(unix), path = "no_control_master.rs")]
+mod control_master;
 pub mod file;
 pub mod forward;
+pub(crate) mod local;
 mod ssh;
+pub mod stdio;
 pub mod store;
 pub mod tls;

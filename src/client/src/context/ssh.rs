@@ -1,17 +1,11 @@
-//! The arguments of `ssh` for the connections to nodes, and the messages for its failures.
-//!
-//! One `ssh` is the control master (ssh_config(5), `ControlMaster`): it logs in, and runs in the background. All others
-//! use its connection, and never log in. They forward the daemon's socket, inspect the node, and end the control
-//! master.
+//! The options with which Fizz runs the user's own `ssh`, and the messages for its failures.
 
-use std::path::{Path, PathBuf};
+use std::{path::Path, process::Stdio};
 
-use sha2::{Digest, Sha256};
+use tokio::process::Command;
 
-use super::file::{Context, SOCKET_PATH_BYTES_MAX, is_literal};
-
-/// How long the control master keeps an idle connection.
-const CONTROL_PERSIST: &str = "ControlPersist=10m";
+use super::file::Context;
+use crate::error::Error;
 
 /// The keepalive: `ssh` ends the connection after two unanswered messages, which are five seconds apart.
 const SERVER_ALIVE: [&str; 2] = ["ServerAliveInterval=5", "ServerAliveCountMax=2"];
@@ -19,106 +13,70 @@ const SERVER_ALIVE: [&str; 2] = ["ServerAliveInterval=5", "ServerAliveCountMax=2
 /// How many seconds a node may take to accept the connection.
 const CONNECT_TIMEOUT: &str = "ConnectTimeout=10";
 
-/// The length of the suffix that `ssh` adds to the path of the control socket while it creates that.
-const TEMPORARY_SUFFIX_BYTES: usize = 17;
-
 /// How many lines of the log of a failed login are shown.
 const LOG_LINES_MAX: usize = 20;
 
-/// The files of one SSH connection.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ConnectionFiles {
-    /// The local socket that is forwarded to the daemon's socket.
-    pub(super) socket: PathBuf,
-    /// The control master's socket.
-    pub(super) control: PathBuf,
-    /// The log of the control master.
-    pub(super) log: PathBuf,
-    /// The result of the last login. The command that logs in locks the file.
-    pub(super) login: PathBuf,
+/// The exit status of `ssh` for its own errors, as opposed to those of the remote command.
+pub(super) const SSH_FAILED: i32 = 255;
+
+pub(super) const CANNOT_RUN: &str = "can't run `ssh` (Debian package: openssh-client)";
+
+/// The options for a login to a node. The user's configuration applies except for its forwardings and its command, which
+/// belong to the user's own sessions.
+pub(super) async fn login_options(context: &Context, node: &str) -> Vec<String> {
+    let mut args: Vec<String> =
+        context.ssh_config.iter().flat_map(|file| ["-F".to_owned(), file.clone()]).collect();
+    let mut query = Command::new("ssh");
+    let output = query.args(&args).args(["-G", "--", node]).stdin(Stdio::null()).output().await;
+    // If this fails, so does the login, and that reports why.
+    let config = output.map(|output| output.stdout).unwrap_or_default();
+    let options = default_options(&String::from_utf8_lossy(&config));
+    for option in options.into_iter().chain(["ClearAllForwardings=yes", "RemoteCommand=none"]) {
+        args.extend(["-o".to_owned(), option.to_owned()]);
+    }
+    args
 }
 
-impl ConnectionFiles {
-    /// The files in a directory for the connection of a context (a daemon's saved address, as in `docker context`).
-    /// Contexts with the same nodes and options share a connection. `None` if the directory's path is too long for a
-    /// socket, or has characters that `ssh` would expand.
-    pub(super) fn in_directory(directory: &Path, context: &Context) -> Option<Self> {
-        let mut hash = Sha256::new();
-        for option in [&context.socket, &context.ssh_config].into_iter().map(Option::as_deref) {
-            hash.update(option.unwrap_or_default());
-            hash.update([0_u8]);
-        }
-        for node in &context.ssh_nodes {
-            hash.update(node);
-            hash.update([0_u8]);
-        }
-        let name = hex::encode(&hash.finalize()[..8]);
-        let file = |kind: &str| directory.join(format!("{name}.{kind}"));
-        let files = Self {
-            socket: file("sock"),
-            control: file("ctl"),
-            log: file("log"),
-            login: file("login"),
-        };
-        let fits = |path: &Path| {
-            path.to_str().is_some_and(|path| {
-                is_literal(path) && path.len() + TEMPORARY_SUFFIX_BYTES <= SOCKET_PATH_BYTES_MAX
-            })
-        };
-        (fits(&files.control) && fits(&files.socket)).then_some(files)
+/// The time limits that the user's configuration does not set. `config` is the output of `ssh -G`.
+fn default_options(config: &str) -> Vec<&'static str> {
+    let is_set = |name: &str| {
+        let mut settings = config.lines().filter_map(|line| line.trim_end().split_once(' '));
+        settings.any(|(key, value)| key == name && !["none", "0"].contains(&value))
+    };
+    let mut options = vec![];
+    // The limit would include the login to a jump host, which may wait for a second factor.
+    if !["connecttimeout", "proxyjump", "proxycommand"].into_iter().any(is_set) {
+        options.push(CONNECT_TIMEOUT);
     }
-
-    /// The arguments that log in to a node, and then run `ssh` in the background. The user's configuration applies
-    /// except for its forwardings, which belong to the user's own sessions.
-    pub(super) fn login_args(&self, context: &Context, node: &str) -> Vec<String> {
-        let (control, log) = (path_text(&self.control), path_text(&self.log));
-        let mut args = ["-f", "-N", "-M", "-S", &control, "-E", &log].map(str::to_owned).to_vec();
-        if let Some(file) = &context.ssh_config {
-            args.extend(["-F".to_owned(), file.clone()]);
-        }
-        let options = [
-            CONTROL_PERSIST,
-            CONNECT_TIMEOUT,
-            "ClearAllForwardings=yes",
-            "StreamLocalBindUnlink=yes",
-        ];
-        for option in options.into_iter().chain(SERVER_ALIVE).chain(["RemoteCommand=none"]) {
-            args.extend(["-o".to_owned(), option.to_owned()]);
-        }
-        args.extend(["--".to_owned(), node.to_owned()]);
-        args
+    if !is_set("serveraliveinterval") {
+        options.extend(SERVER_ALIVE);
     }
-
-    /// The arguments that forward the local socket to the daemon's socket at the path `remote`.
-    pub(super) fn forward_args(&self, remote: &str) -> Vec<String> {
-        let forwarding = format!("{}:{remote}", path_text(&self.socket));
-        self.control_args(&["-O", "forward", "-L", &forwarding])
-    }
-
-    /// The arguments that end the control master.
-    pub(super) fn exit_args(&self) -> Vec<String> {
-        self.control_args(&["-O", "exit"])
-    }
-
-    /// The arguments that run test(1) for a file on the node.
-    pub(super) fn test_args(&self, flag: &str, path: &str) -> Vec<String> {
-        let mut args = self.control_args(&[]);
-        args.extend(["test", flag, path].map(str::to_owned));
-        args
-    }
-
-    /// The arguments of an `ssh` that uses the control master. Without a control master, `ProxyCommand=false` prevents
-    /// a login.
-    fn control_args(&self, args: &[&str]) -> Vec<String> {
-        let control = path_text(&self.control);
-        let options =
-            ["-F", "/dev/null", "-o", "BatchMode=yes", "-o", "ProxyCommand=false", "-S", &control];
-        options.iter().chain(args).chain(&["control-master"]).map(|arg| (*arg).to_owned()).collect()
-    }
+    options
 }
 
-fn path_text(path: &Path) -> String {
-    path.display().to_string()
+/// An `ssh` that runs a command on a node, with or without a terminal. It uses the control master at `control` if that
+/// has a session left, and otherwise logs in.
+pub(super) async fn session(
+    context: &Context,
+    (node, control): (&str, Option<&Path>),
+    has_terminal: bool,
+    command: &str,
+) -> Command {
+    let mut ssh = Command::new("ssh");
+    ssh.args(login_options(context, node).await).args(["-o", "ControlMaster=no"]);
+    if let Some(control) = control {
+        ssh.arg("-S").arg(control);
+    }
+    ssh.args([if has_terminal { "-t" } else { "-T" }, "--", node, command]).kill_on_drop(true);
+    ssh
+}
+
+/// The error for a failed login. `log` has the messages of `ssh`.
+pub(super) fn login_failed(context: &Context, node: &str, log: &str) -> Error {
+    Error::Daemon {
+        message: format!("can't log in to {node}: {}", login_error(log)),
+        hint: format!("check that `{}` works", ssh_command(context, node)),
+    }
 }
 
 /// The `ssh` command line for a node, as the user would type it: `ssh ops@node1`.
@@ -144,110 +102,17 @@ pub(super) fn login_error(log: &str) -> String {
     }
 }
 
-/// The state of a daemon's socket that does not answer. `None` where the check on the node failed.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct SocketState {
-    /// Whether the socket exists.
-    pub(super) exists: Option<bool>,
-    /// Whether the user may write to the socket, as connecting requires.
-    pub(super) is_writable: Option<bool>,
-}
-
-/// The message and the hint for a node where the login succeeds, but no daemon answers.
-pub(super) fn explain_unresponsive_daemon(
-    node: &str,
-    socket: &str,
-    state: SocketState,
-) -> (String, String) {
-    let start_hint = "start it on that node with `sudo systemctl start fizz`; if it uses another socket, create the \
-         context with `--socket`";
-    let (message, hint) = match state {
-        SocketState { exists: Some(false), .. } => (
-            format!("the Fizz daemon is not running on {node}: socket {socket} does not exist"),
-            start_hint,
-        ),
-        SocketState { exists: Some(true), is_writable: Some(false) } => (
-            format!("can't connect to the Fizz daemon on {node}: permission denied for {socket}"),
-            "join the group `fizz` on that node: `sudo usermod -aG fizz \"$USER\"`",
-        ),
-        // A refusal by sshd and a daemon that was killed look the same to the client.
-        SocketState { exists: Some(true), is_writable: Some(true) } => (
-            format!("no response from {socket} on {node}"),
-            "on that node, check that the daemon is running (`systemctl status fizz`) and that \
-             `AllowStreamLocalForwarding` is not `no` in sshd_config(5)",
-        ),
-        SocketState { .. } => (
-            format!("no Fizz daemon is responding at {socket} on {node}"),
-            "on that node, check that it is running (`systemctl status fizz`) and that you are in the group `fizz`",
-        ),
-    };
-    (message, hint.to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn prod() -> Context {
-        Context { ssh_nodes: vec!["ops@node1".into(), "node2".into()], ..Context::default() }
-    }
-
-    fn files() -> ConnectionFiles {
-        ConnectionFiles::in_directory(Path::new("/run/user/1000/fizz"), &prod()).unwrap()
-    }
-
     #[test]
-    fn a_login_uses_the_users_configuration_without_its_forwardings() {
-        let control = path_text(&files().control);
-        let line = files().login_args(&prod(), "ops@node1").join(" ");
-        assert!(line.starts_with(&format!("-f -N -M -S {control} -E ")), "{line}");
-        assert!(line.ends_with(" -- ops@node1") && !line.contains("-F"), "{line}");
-        for option in ["ControlPersist=10m", "ClearAllForwardings=yes", "ServerAliveInterval=5"] {
-            assert!(line.contains(&format!(" -o {option} ")), "{line}");
-        }
-        let context = Context { ssh_config: Some("/my/config".into()), ..prod() };
-        assert!(files().login_args(&context, "a").join(" ").contains(" -F /my/config "));
-        assert_eq!(ssh_command(&context, "a"), "ssh -F /my/config a");
-    }
-
-    #[test]
-    fn other_commands_use_the_control_master_and_never_log_in() {
-        let (files, socket) = (files(), path_text(&files().socket));
-        let forward_end = format!("-O forward -L {socket}:/run/fizz/fizz.sock control-master");
-        for (args, end) in [
-            (files.forward_args("/run/fizz/fizz.sock"), forward_end.as_str()),
-            (files.exit_args(), "-O exit control-master"),
-            (files.test_args("-S", "/run/x"), "control-master test -S /run/x"),
-        ] {
-            let line = args.join(" ");
-            assert!(line.ends_with(end), "{line}");
-            assert!(line.contains("-o ProxyCommand=false") && line.starts_with("-F /dev/null"));
-        }
-    }
-
-    #[test]
-    fn contexts_with_other_nodes_socket_or_configuration_have_other_connections() {
-        let directory = Path::new("/run/user/1000/fizz");
-        let socket_of =
-            |context: &Context| ConnectionFiles::in_directory(directory, context).unwrap().socket;
-        let contexts = [
-            prod(),
-            Context { ssh_nodes: vec!["ops@node1".into()], ..Context::default() },
-            Context { socket: Some("/a".into()), ..prod() },
-            Context { ssh_config: Some("/a".into()), ..prod() },
-        ];
-        let sockets: std::collections::BTreeSet<PathBuf> = contexts.iter().map(socket_of).collect();
-        assert_eq!(sockets.len(), contexts.len());
-        assert_eq!(socket_of(&prod()), socket_of(&prod()));
-    }
-
-    #[test]
-    fn a_directory_where_ssh_cannot_create_sockets_is_not_used() {
-        let fits = |path: &str| ConnectionFiles::in_directory(Path::new(path), &prod()).is_some();
-        assert!(fits(&format!("/{}", "a".repeat(67))));
-        assert!(!fits(&format!("/{}", "a".repeat(68))));
-        for path in ["/run/a:b", "/run/a b", "/run/%h", "/run/ü"] {
-            assert!(!fits(path), "{path}");
+    fn the_users_time_limits_win_and_a_jump_host_has_none() {
+        let options = |config: &str| default_options(config).join(" ");
+        let all = "ConnectTimeout=10 ServerAliveInterval=5 ServerAliveCountMax=2";
+        assert_eq!(options("connecttimeout none\r\nserveraliveinterval 0\r\n"), all);
+        for line in ["connecttimeout 90", "proxyjump bastion", "proxycommand nc %h %p"] {
+            assert_eq!(options(&format!("{line}\nserveraliveinterval 60\n")), "", "{line}");
         }
     }
 
@@ -258,25 +123,5 @@ mod tests {
         assert_eq!(login_error(log), "ops@a: Permission denied (publickey).");
         assert_eq!(login_error(""), "ssh gave no reason");
         assert_eq!(login_error(&"x\n".repeat(50)).lines().count(), LOG_LINES_MAX);
-    }
-
-    #[test]
-    fn the_error_for_a_silent_daemon_has_a_hint() {
-        let explain = |exists, is_writable| {
-            let state = SocketState { exists, is_writable };
-            let (message, hint) = explain_unresponsive_daemon("node1", "/run/fizz.sock", state);
-            format!("{message}: {hint}")
-        };
-        for (text, expected) in [
-            (
-                explain(Some(false), None),
-                "is not running on node1: socket /run/fizz.sock does not exist",
-            ),
-            (explain(Some(true), Some(false)), "usermod -aG fizz"),
-            (explain(Some(true), Some(true)), "AllowStreamLocalForwarding"),
-            (explain(None, None), "no Fizz daemon is responding at /run/fizz.sock on node1"),
-        ] {
-            assert!(text.contains(expected), "no `{expected}` in {text}");
-        }
     }
 }
