@@ -1,28 +1,30 @@
 //! Fizz: a container orchestrator with no leader.
 //!
 //! The code is in the crates below `src/`, which `docs/ARCHITECTURE.md` describes. This crate re-exports them under
-//! stable paths, and has the [`entrypoint`] of the binary.
+//! stable paths, and has the entry point of the binary. On other systems than Linux, it has only the client.
 
+#[cfg(target_os = "linux")]
 pub mod entrypoint;
 
-// Pure code, which makes the decisions.
-pub use fizz_cluster::{access, gossip, secrets, state, swim, topology};
-pub use fizz_compose as compose;
-pub use fizz_doctor as doctor;
-pub use fizz_model as model;
-pub use fizz_node::{self as node, health};
-pub use fizz_reconcile as reconcile;
-pub use fizz_scheduler as scheduler;
-
-// Code with input and output.
-pub use fizz_api as api;
-pub use fizz_certificates as certificates;
 pub use fizz_cli as cli;
 pub use fizz_client as client;
-pub use fizz_daemon as daemon;
+pub use fizz_compose as compose;
 pub use fizz_io::early_response;
-pub use fizz_network as network;
-pub use fizz_proxy as proxy;
-pub use fizz_registry as registry;
-pub use fizz_runtime as runtime;
-pub use fizz_storage as storage;
+pub use fizz_model as model;
+
+// The pure code of a node, which makes the decisions.
+#[cfg(target_os = "linux")]
+pub use {
+    fizz_cluster::{access, gossip, secrets, state, swim, topology},
+    fizz_doctor as doctor,
+    fizz_node::{self as node, health},
+    fizz_reconcile as reconcile, fizz_scheduler as scheduler,
+};
+
+// The code of a node with input and output.
+#[cfg(target_os = "linux")]
+pub use {
+    fizz_api as api, fizz_certificates as certificates, fizz_daemon as daemon,
+    fizz_network as network, fizz_proxy as proxy, fizz_registry as registry,
+    fizz_runtime as runtime, fizz_storage as storage,
+};

@@ -3,5 +3,8 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    fizz::entrypoint::run()
+    #[cfg(target_os = "linux")]
+    return fizz::entrypoint::run();
+    #[cfg(not(target_os = "linux"))]
+    return fizz::cli::run_client();
 }

@@ -113,6 +113,7 @@ main() {
     }
     count 1 0
     e2e=$PWD/$(binaries | grep '/e2e-')
+    export FIZZ_E2E_CLIENT=$PWD/target/debug/fizz-client
     if [[ -n $all ]]; then full_run; else short_run; fi
 
     echo
@@ -199,6 +200,7 @@ other_builds() {
 # The checks that only --all runs. The simulator is last, as it has no deadlines and can use whatever CPU time is left.
 deep_checks() {
     check "bans and sources" cargo_deny
+    check "other systems" other_systems
     check "vagrant" vagrantfile
     check "packages" tests/packages.sh
     check "dashboard and alerts" tests/prometheus.sh
@@ -430,6 +432,17 @@ cargo_deny() {
     local deny
     deny=$(cargo_tool cargo-deny "$CARGO_DENY") || return
     as_user "$deny" --locked --config .config/deny.toml check licenses bans sources
+}
+
+# Type-checks and lints the client for macOS and Windows. Nothing is linked, so the C code of ring is left out.
+other_systems() {
+    local target links
+    links=ring_core_$(sed -n '/^name = "ring"/{n;s/version = "\(.*\)"/\1/;y/./_/;p}' Cargo.lock)_
+    for target in aarch64-apple-darwin x86_64-pc-windows-gnu; do
+        as_user rustup target add "$target" || return
+        as_user cargo clippy --locked --target "$target" --package fizz --bin fizz \
+            --config "target.$target.$links.rustc-cfg=[]" -- -D warnings || return
+    done
 }
 
 # Validates vagrant/ with Vagrant if the distribution has its package, and otherwise checks only the syntax.

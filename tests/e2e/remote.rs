@@ -21,6 +21,11 @@ use crate::{
 
 const FIZZ: &str = env!("CARGO_BIN_EXE_fizz");
 
+/// The binary on the laptops. `FIZZ_E2E_CLIENT` is the path of one that is only a client.
+fn client() -> String {
+    std::env::var("FIZZ_E2E_CLIENT").unwrap_or_else(|_| FIZZ.to_owned())
+}
+
 const SHOP: &str = r#"
 services:
   web:
@@ -146,9 +151,10 @@ impl Laptop {
     fn run_script(&self, script: &str) -> String {
         engine().shell(&format!(
             "cd {home}; unset FIZZ_HOST FIZZ_CONTEXT; export HOME=$PWD XDG_CONFIG_HOME=$PWD/config \
-             XDG_RUNTIME_DIR=/run/laptop-{number}; fizz() {{ timeout 300 {FIZZ} \"$@\"; }}\n{script}",
+             XDG_RUNTIME_DIR=/run/laptop-{number}; fizz() {{ timeout 300 {client} \"$@\"; }}\n{script}",
             home = self.home.display(),
             number = self.number,
+            client = client(),
         ))
     }
 
@@ -238,8 +244,10 @@ fn use_project(laptop: &Laptop) {
         laptop.run_script("fizz -f shop/compose.yaml logs -f --no-log-prefix | grep -m 1 hello"),
         "hello from afar"
     );
-    let terminal =
-        format!("script -qec '{FIZZ} -f shop/compose.yaml exec web tty' /dev/null </dev/null");
+    let terminal = format!(
+        "script -qec '{} -f shop/compose.yaml exec web tty' /dev/null </dev/null",
+        client()
+    );
     assert_contains_all(&laptop.run_script(&terminal), &["/dev/pts/"]);
     assert_eq!(
         laptop.run_script("echo piped | fizz -f shop/compose.yaml exec -T web cat"),

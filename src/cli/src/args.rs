@@ -11,8 +11,9 @@ use clap::{
 
 use super::{
     cluster, completion, context,
+    edition::Edition,
     globals::{Globals, globals_after_command},
-    help, lab, manual, version,
+    help, manual, version,
 };
 use crate::{
     cluster::{doctor, drain, nodes, rebalance, tokens},
@@ -181,8 +182,9 @@ pub(super) enum Command<D: Args> {
     #[command(subcommand)]
     Context(context::ContextCommand),
     /// Run a test cluster on this machine
+    #[cfg(target_os = "linux")]
     #[command(subcommand)]
-    Lab(lab::LabCommand),
+    Lab(crate::lab::LabCommand),
     /// Show version information for Fizz and the components it uses
     Version(version::VersionArgs),
     /// Print a shell completion script
@@ -220,7 +222,11 @@ pub(super) struct WireguardDeviceArgs {
 /// The definition of the command line, with the global options added to each command.
 #[must_use]
 pub fn command<D: Args>() -> clap::Command {
-    let root = help::describe(Cli::<D>::command(), &GROUPS);
+    command_of::<D>(Edition::Full)
+}
+
+pub(super) fn command_of<D: Args>(edition: Edition) -> clap::Command {
+    let root = help::describe(edition.adapt(Cli::<D>::command()), &GROUPS);
     let globals: Vec<Arg> =
         Globals::augment_args(clap::Command::new("globals")).get_arguments().cloned().collect();
     root.mut_subcommands(|subcommand| {

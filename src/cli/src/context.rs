@@ -152,7 +152,12 @@ fn create(invocation: &Invocation, store: &ContextStore, args: CreateArgs) -> Re
     let CreateArgs { name, ssh, at, token_file, socket, ssh_config } = args;
     let absolute = |path: PathBuf| {
         let io_error = CliError::io(format!("can't find {}", path.display()));
-        path.canonicalize().map(|path| path.display().to_string()).map_err(io_error)
+        // On Windows, a canonical path begins with `\\?\`, which `ssh` does not accept.
+        let absolute = match cfg!(windows) {
+            true => fs::metadata(&path).and_then(|_| std::path::absolute(&path)),
+            false => path.canonicalize(),
+        };
+        absolute.map(|path| path.display().to_string()).map_err(io_error)
     };
     let token = token_file.as_deref().map(read_access_token).transpose()?;
     let saved_token = token.and_then(|token| Some((store.token_file(&name)?, token)));

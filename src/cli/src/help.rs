@@ -20,7 +20,8 @@ fn grouped_template(root: &Command, groups: &[(&str, &str)]) -> StyledStr {
     let mut text = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
     for (heading, names) in groups {
         let _ = writeln!(text, "\n{header}{heading}:{header:#}");
-        for command in names.split(' ').filter_map(|name| root.find_subcommand(name)) {
+        let commands = names.split(' ').filter_map(|name| root.find_subcommand(name));
+        for command in commands.filter(|command| !command.is_hide_set()) {
             let (name, about) =
                 (command.get_name(), command.get_about().cloned().unwrap_or_default());
             let _ = writeln!(text, "  {literal}{name:12}{literal:#}{about}");

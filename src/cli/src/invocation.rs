@@ -4,7 +4,7 @@ use fizz_client::{Client, Project, error::problem_lines, project};
 
 use std::collections::BTreeMap;
 
-use super::{error::CliError, globals::Globals, output::Output};
+use super::{edition::Edition, error::CliError, globals::Globals, output::Output};
 
 /// One run of `fizz`: its global options, its output and its client.
 #[derive(Debug)]
@@ -15,6 +15,8 @@ pub(super) struct Invocation {
     pub(super) output: Output,
     /// The client of the daemon that the command uses.
     pub(super) client: Client,
+    /// What this binary contains.
+    pub(super) edition: Edition,
     /// The definition of the command line, for completions and man pages.
     pub(super) clap_command: clap::Command,
 }

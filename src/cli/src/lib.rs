@@ -7,11 +7,13 @@ mod containers;
 mod context;
 mod data;
 mod deployment;
+mod edition;
 mod error;
 mod globals;
 mod help;
 mod images;
 mod invocation;
+#[cfg(target_os = "linux")]
 mod lab;
 mod manual;
 mod networking;
@@ -19,6 +21,7 @@ mod option_names;
 mod output;
 mod projects;
 mod security;
+mod signals;
 mod version;
 
 use std::{ffi::OsString, path::PathBuf, process::ExitCode};
@@ -27,11 +30,15 @@ use args::Command;
 pub use args::command;
 use clap::error::ErrorKind;
 pub use cluster::doctor::Examine;
+use edition::Edition;
 use error::CliError;
 use futures_util::future::LocalBoxFuture;
 use globals::Globals;
 use invocation::Invocation;
 use output::Output;
+
+/// The size of the main thread's stack on Linux. Windows has an eighth of it.
+const STACK_BYTES: usize = 8 << 20;
 
 /// What the process does after the command line was parsed.
 #[derive(Debug)]
@@ -58,10 +65,41 @@ pub fn invoke<D: clap::Args>(
     arguments: impl IntoIterator<Item = OsString>,
     examine: Examine<D>,
 ) -> MainAction<D> {
-    let clap_command = args::command::<D>();
-    let arguments: Vec<OsString> = arguments.into_iter().collect();
+    invoke_edition(Edition::Full, arguments.into_iter().collect(), examine)
+}
+
+/// Runs the command line of a binary without the daemon and the lab, as on macOS and Windows.
+#[must_use]
+pub fn run_client() -> ExitCode {
+    #[derive(clap::Args)]
+    struct NoSettings {}
+
+    let examine: Examine<NoSettings> = |_| {
+        let message = "this binary is only a client, so it can't check this machine; select a node with `--context`";
+        Box::pin(std::future::ready(Err(message.to_owned())))
+    };
+    let run = move || match invoke_edition(Edition::Client, std::env::args_os().collect(), examine)
+    {
+        MainAction::Done(code) => code,
+        // `invoke_edition` has refused these.
+        MainAction::Daemon(_) | MainAction::Reset(_) | MainAction::WireguardDevice { .. } => {
+            ExitCode::FAILURE
+        }
+    };
+    let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(run);
+    thread.ok().and_then(|thread| thread.join().ok()).unwrap_or(ExitCode::FAILURE)
+}
+
+fn invoke_edition<D: clap::Args>(
+    edition: Edition,
+    arguments: Vec<OsString>,
+    examine: Examine<D>,
+) -> MainAction<D> {
+    let clap_command = args::command_of::<D>(edition);
     let matches = clap_command.clone().try_get_matches_from(&arguments);
-    let cli = match matches.and_then(|matches| args::parse::<D>(&matches)) {
+    let cli = match matches
+        .and_then(|matches| edition.check(&matches).and_then(|()| args::parse::<D>(&matches)))
+    {
         Ok(cli) => cli,
         Err(error)
             if error.kind() == ErrorKind::DisplayHelp
@@ -88,7 +126,7 @@ pub fn invoke<D: clap::Args>(
     let globals = cli.globals;
     let output =
         Output::new(globals.ansi.unwrap_or_default(), globals.progress.unwrap_or_default());
-    let status = match run_command(clap_command, globals, output, cli.command, examine) {
+    let status = match run_command((edition, clap_command), globals, output, cli.command, examine) {
         Ok(()) => 0,
         Err(error) => {
             output.error(&error);
@@ -100,7 +138,7 @@ pub fn invoke<D: clap::Args>(
 
 /// Runs a command on a new async runtime.
 fn run_command<D: clap::Args>(
-    clap_command: clap::Command,
+    (edition, clap_command): (Edition, clap::Command),
     globals: Globals,
     output: Output,
     command: Command<D>,
@@ -110,7 +148,7 @@ fn run_command<D: clap::Args>(
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.map_err(CliError::io("can't start"))?;
-    let invocation = Invocation { globals, output, client, clap_command };
+    let invocation = Invocation { globals, output, client, edition, clap_command };
     let result = runtime.block_on(async {
         let result = dispatch(&invocation, command, examine).await;
         match result {
@@ -188,6 +226,7 @@ async fn dispatch<D: clap::Args>(
         Command::Uncordon(args) => Box::pin(cluster::drain::uncordon(invocation, args)),
         Command::Rebalance(args) => Box::pin(cluster::rebalance::rebalance(invocation, args)),
         Command::Doctor(args) => Box::pin(cluster::doctor::doctor(invocation, *args, examine)),
+        #[cfg(target_os = "linux")]
         Command::Lab(command) => Box::pin(lab::lab(invocation, command)),
         Command::Version(args) => Box::pin(version::version(invocation, args)),
         Command::Completion(args) => return completion::completion(invocation, &args),

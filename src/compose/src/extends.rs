@@ -288,7 +288,7 @@ pub(super) fn count_values(node: &Node) -> usize {
 impl Folder {
     /// The absolute path of a file that is named relative to this directory.
     pub(super) fn locate(&self, name: &str) -> PathBuf {
-        lexical::clean(&self.path.join(name).to_string_lossy()).into()
+        lexical::clean_local(&self.path.join(name).to_string_lossy()).into()
     }
 
     /// The directory of a file, with its prefix relative to this one.

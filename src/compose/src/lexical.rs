@@ -22,6 +22,39 @@ pub fn clean(path: &str) -> String {
     }
 }
 
+/// Like [`clean`], for a path on the machine that loads the files. On Windows the result has forward slashes, which that
+/// system accepts too, and keeps its drive or its network share.
+#[must_use]
+pub fn clean_local(path: &str) -> String {
+    if !is_on_windows(path) {
+        return clean(path);
+    }
+    let path = path.replace('\\', "/");
+    let root_bytes = if has_drive(&path) { 2 } else { usize::from(path.starts_with("//")) };
+    let (root, rest) = path.split_at(root_bytes);
+    format!("{root}{}", clean(rest))
+}
+
+/// The path on a Linux node for a bind mount of a path on Windows: `C:/app` is `/c/app`, as in Docker Toolbox.
+#[must_use]
+pub fn linux_path(path: &str) -> String {
+    let path = clean_local(path);
+    match path.split_once(':').filter(|_| has_drive(&path)) {
+        Some((drive, rest)) => clean(&format!("/{}{rest}", drive.to_ascii_lowercase())),
+        None => clean(&path),
+    }
+}
+
+/// Whether the files are loaded on Windows. The path of a local directory shows that in tests, too.
+#[must_use]
+pub fn is_on_windows(directory: &str) -> bool {
+    cfg!(windows) || has_drive(directory)
+}
+
+fn has_drive(path: &str) -> bool {
+    path.starts_with(|first: char| first.is_ascii_alphabetic()) && is_absolute_windows(path)
+}
+
 /// The directories that relative paths are resolved against.
 #[derive(Clone, Copy, Debug)]
 pub struct Folders<'a> {
@@ -39,7 +72,10 @@ impl Folders<'_> {
         if path.is_empty() || path.starts_with('/') {
             return path;
         }
-        clean(&format!("{}/{path}", self.base))
+        if is_on_windows(self.base) && is_absolute_windows(&path) {
+            return clean_local(&path);
+        }
+        clean_local(&format!("{}/{path}", self.base))
     }
 
     /// The absolute path on the host, which can be a Windows machine.
@@ -49,13 +85,21 @@ impl Folders<'_> {
         if path.starts_with('/') || is_absolute_windows(&path) {
             return path;
         }
-        clean(&format!("{}/{path}", self.base))
+        clean_local(&format!("{}/{path}", self.base))
+    }
+
+    /// The absolute path on a node, for a bind mount.
+    #[must_use]
+    pub fn absolute_on_node(&self, path: &str) -> String {
+        let path = self.absolute_on_host(path);
+        let is_converted = is_on_windows(self.base) && is_absolute_windows(&path);
+        if is_converted { linux_path(&path) } else { path }
     }
 
     /// Replaces a leading `~` by the home directory.
     fn expand(&self, path: &str) -> String {
         match (path.strip_prefix('~'), self.home) {
-            (Some(rest), Some(home)) => clean(&format!("{home}/{rest}")),
+            (Some(rest), Some(home)) => clean_local(&format!("{home}/{rest}")),
             _ => path.to_owned(),
         }
     }
@@ -118,6 +162,25 @@ mod tests {
         assert_eq!(folders.absolute_on_host(""), "/work/app");
         assert_eq!(folders.absolute_on_host("C:\\x"), "C:\\x");
         assert_eq!(folders.absolute_on_host("x"), "/work/app/x");
+    }
+
+    #[test]
+    fn on_windows_local_paths_keep_their_drive_and_bind_mounts_get_linux_paths() {
+        let folders = Folders { base: "C:/work/app", home: Some(r"C:\Users\me") };
+        for (path, local, on_node) in [
+            (r".\conf\a", "C:/work/app/conf/a", "/c/work/app/conf/a"),
+            (r"..\..\..\a", "C:/a", "/c/a"),
+            (r"D:\data\..\a", "D:/a", "/d/a"),
+            ("~/a", "C:/Users/me/a", "/c/Users/me/a"),
+            ("/srv/a", "/srv/a", "/srv/a"),
+        ] {
+            assert_eq!(
+                (&*folders.absolute(path), &*folders.absolute_on_node(path)),
+                (local, on_node)
+            );
+        }
+        let on_linux = Folders { base: "/app", home: None };
+        assert_eq!(on_linux.absolute_on_node(r"a\b"), r"/app/a\b");
     }
 
     #[test]

@@ -83,7 +83,7 @@ pub(super) fn resolve_path(folder: &Path, name: &str) -> PathBuf {
         return name.into();
     }
     let joined = folder.join(name);
-    super::lexical::clean(&joined.to_string_lossy()).into()
+    super::lexical::clean_local(&joined.to_string_lossy()).into()
 }
 
 /// The project's directory: that of the request, else that of the first Compose file, else the working directory.
@@ -160,7 +160,7 @@ fn files_of_environment(
     reader: &mut Reader<'_>,
 ) -> Option<Vec<PathBuf>> {
     let separator = environment.get("COMPOSE_PATH_SEPARATOR").filter(|text| !text.is_empty());
-    let separator = separator.map_or(":", String::as_str);
+    let separator = separator.map_or(if cfg!(windows) { ";" } else { ":" }, String::as_str);
     let names = environment.get("COMPOSE_FILE")?.split(separator);
     let paths: Vec<PathBuf> = names.map(|name| resolve_path(&request.working_dir, name)).collect();
     for path in &paths {

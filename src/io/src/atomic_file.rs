@@ -4,9 +4,10 @@
 use std::{
     fs::{self, File, OpenOptions},
     io::{self, Write},
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
+
+use crate::platform::options_with_mode;
 
 /// Creates or replaces a file with the one that `fill` writes. Nothing is synced to disk, unless `fill` does so. A path
 /// must have only one writer at a time.
@@ -75,7 +76,7 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 /// Creates an empty file, and replaces the one that an earlier attempt may have left.
 pub fn create(path: &Path, mode: u32) -> io::Result<File> {
     remove(path)?;
-    OpenOptions::new().write(true).create_new(true).mode(mode).open(path)
+    options_with_mode(mode).write(true).create_new(true).open(path)
 }
 
 /// Removes a file, if it exists.

@@ -4,4 +4,5 @@ pub mod atomic_file;
 pub mod credential_helper;
 pub mod early_response;
 pub mod http_client;
+pub mod platform;
 pub mod tls;

@@ -15,7 +15,7 @@ use fizz_wire::{
 use tokio::time::Instant;
 
 use crate::{
-    containers::{self, attached::ShutdownSignals, operation},
+    containers::{self, operation},
     deployment::data_plan,
     error::CliError,
     invocation::Invocation,
@@ -24,6 +24,7 @@ use crate::{
         progress_row::{Row, Severity},
     },
     projects::{actions, explain},
+    signals::ShutdownSignals,
 };
 
 /// The exit status of a drain that leaves containers that cannot move to another node.

@@ -13,10 +13,9 @@ pub(crate) mod tokens;
 pub(crate) mod upgrade;
 
 use std::{
-    fs::{self, File, OpenOptions},
+    fs::{self, File},
     io::Write,
     net::Ipv6Addr,
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     pin::pin,
     time::Duration,
@@ -197,7 +196,7 @@ fn cluster_route(action: &str) -> Route {
 }
 
 fn create_secret_file(path: &Path) -> Result<File, CliError> {
-    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+    let file = fizz_io::platform::options_with_mode(0o600).write(true).create_new(true).open(path);
     file.map_err(CliError::io(format!("can't create the secret file {}", path.display())))
 }
 

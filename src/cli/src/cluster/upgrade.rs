@@ -10,11 +10,15 @@ use fizz_client::{Route, full_body};
 use fizz_wire::{Node, NodeState, StartUpgrade, Upgrade, UpgradeAction, UpgradeState, UpgradeVerb};
 
 use crate::{
+    edition::Edition,
     error::CliError,
     invocation::Invocation,
     output::{ListFormat, Listing, table::columns},
     security::secrets_lock,
 };
+
+const NO_FILE: &str = "this binary is only a client, so nodes can't run it\n  hint: specify the Linux binary for the \
+                       nodes with `--file`";
 
 /// `fizz cluster upgrade`.
 #[derive(Args, Debug)]
@@ -99,6 +103,9 @@ async fn start(invocation: &Invocation, args: &UpgradeArgs) -> Result<Upgrade, C
     if !args.dry_run {
         let file = match &args.file {
             Some(file) => file.clone(),
+            None if invocation.edition == Edition::Client => {
+                return Err(CliError::Usage(NO_FILE.to_owned()));
+            }
             None => std::env::current_exe().map_err(CliError::io("can't find the fizz binary"))?,
         };
         request.signature = read_signature(&file)?;

@@ -3,7 +3,6 @@
 use std::{
     fs, io,
     io::Read,
-    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
@@ -43,7 +42,8 @@ fn pack_entry(
 ) -> io::Result<()> {
     let metadata = fs::symlink_metadata(source)?;
     if !name.is_empty() {
-        let owner = if keep_owners { (metadata.uid(), metadata.gid()) } else { (0, 0) };
+        let owner = fizz_io::platform::ownership(&metadata).filter(|_| keep_owners);
+        let owner = owner.map_or((0, 0), |owner| (owner.uid, owner.gid));
         append_owned(tar, name, source, &metadata, owner)?;
     }
     if metadata.is_dir() {

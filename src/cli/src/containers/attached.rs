@@ -3,17 +3,15 @@
 use std::pin::pin;
 
 use fizz_client::{Frame, Session, SessionWriter};
-use tokio::{
-    io::{AsyncReadExt, Stdin},
-    signal::unix::{Signal, SignalKind, signal},
-};
+use tokio::io::{AsyncReadExt, Stdin};
 
 use crate::{
-    error::{CliError, EXIT_INTERRUPTED},
+    error::CliError,
     output::{
         Output,
-        terminal::{self, TerminalModeGuard},
+        terminal::{self, Resizes, TerminalModeGuard},
     },
+    signals::ShutdownSignals,
 };
 
 /// The size of the buffer for standard input.
@@ -22,34 +20,6 @@ const STDIN_BUFFER_BYTES: usize = 16 << 10;
 /// Docker's detach keys: Ctrl-P, Ctrl-Q. The Docker engine itself detaches from the process when it receives them,
 /// without telling its client.
 const DETACH_KEYS: [u8; 2] = [0x10, 0x11];
-
-/// The signals that end a command.
-pub(crate) struct ShutdownSignals {
-    interrupt: Signal,
-    terminate: Signal,
-    hang_up: Signal,
-}
-
-impl ShutdownSignals {
-    /// Listens for the signals from now on, in place of their default action.
-    pub(crate) fn new() -> Result<Self, CliError> {
-        let listen = |kind| signal(kind).map_err(CliError::io("can't listen for signals"));
-        Ok(Self {
-            interrupt: listen(SignalKind::interrupt())?,
-            terminate: listen(SignalKind::terminate())?,
-            hang_up: listen(SignalKind::hangup())?,
-        })
-    }
-
-    /// Waits for the next signal, and returns the exit status of a command that it ends.
-    pub(crate) async fn next(&mut self) -> u8 {
-        tokio::select! {
-            _ = self.interrupt.recv() => EXIT_INTERRUPTED,
-            _ = self.terminate.recv() => 143,
-            _ = self.hang_up.recv() => 129,
-        }
-    }
-}
 
 /// Which streams of this command are attached to the process.
 #[derive(Clone, Copy, Debug)]
@@ -91,11 +61,10 @@ async fn copy_streams(
     output: &Output,
 ) -> Result<SessionEnd, CliError> {
     let Some(writer) = session.take_writer() else { return Ok(SessionEnd::Signalled(1)) };
-    let resize_signal =
-        signal(SignalKind::window_change()).map_err(CliError::io("can't watch the terminal"));
+    let resizes = Resizes::new().map_err(CliError::io("can't watch the terminal"))?;
     let mut shutdown = ShutdownSignals::new()?;
     // Input and output are copied at the same time, as a process may read no more input until its output is read.
-    let mut input = pin!(send_input(writer, streams, resize_signal?));
+    let mut input = pin!(send_input(writer, streams, resizes));
     loop {
         tokio::select! {
             frame = session.next() => match frame? {
@@ -115,11 +84,7 @@ async fn copy_streams(
 
 /// Sends standard input and the terminal's size to the process, until the user detaches. Errors are ignored, as the
 /// process may have ended already, and its status is about to arrive.
-async fn send_input(
-    mut writer: SessionWriter,
-    streams: AttachedStreams,
-    mut resize_signal: Signal,
-) {
+async fn send_input(mut writer: SessionWriter, streams: AttachedStreams, mut resizes: Resizes) {
     let mut stdin = streams.stdin.then(tokio::io::stdin);
     let (mut bytes, mut last_key) = (vec![0; STDIN_BUFFER_BYTES], 0);
     if streams.tty {
@@ -140,7 +105,7 @@ async fn send_input(
                     drop(writer.send_stdin(bytes).await);
                 }
             },
-            _ = resize_signal.recv(), if streams.tty => drop(send_terminal_size(&mut writer).await),
+            () = resizes.next(), if streams.tty => drop(send_terminal_size(&mut writer).await),
         }
     }
 }

@@ -64,6 +64,8 @@ enum CopyEndpoint {
 fn parse_endpoint(text: &str) -> CopyEndpoint {
     match text.split_once(':') {
         _ if text == "-" => CopyEndpoint::Stdio,
+        // `C:\file`
+        _ if Path::new(text).is_absolute() => CopyEndpoint::Local(text.into()),
         Some((service, path))
             if !service.is_empty() && !service.contains('/') && !service.starts_with('.') =>
         {

@@ -7,7 +7,6 @@ use fizz_wire::LogLine;
 
 use super::{
     self as containers,
-    attached::ShutdownSignals,
     follow::{LineStyle, LineWriter, print_lines},
 };
 use crate::{
@@ -15,6 +14,7 @@ use crate::{
     invocation::Invocation,
     output::format::{now, parse_time},
     projects::deployments,
+    signals::ShutdownSignals,
 };
 
 /// `fizz logs`.

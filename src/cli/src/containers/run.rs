@@ -18,7 +18,7 @@ use fizz_wire::{
 use serde_json::{Value, json};
 
 use super::{
-    attached::{AttachedStreams, SessionEnd, ShutdownSignals, run_session},
+    attached::{AttachedStreams, SessionEnd, run_session},
     exec::resolve_variables,
 };
 use crate::{
@@ -34,6 +34,7 @@ use crate::{
     },
     invocation::Invocation,
     output::terminal,
+    signals::ShutdownSignals,
 };
 
 /// `fizz run`.

@@ -8,7 +8,7 @@ use fizz_wire::Stats;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{self as containers, attached::ShutdownSignals, container_row::short_id};
+use super::{self as containers, container_row::short_id};
 use crate::{
     error::{CliError, EXIT_INTERRUPTED},
     invocation::Invocation,
@@ -17,6 +17,7 @@ use crate::{
         format::{binary_bytes, decimal_bytes},
         rows::{self, Field, RowFormat, Rows},
     },
+    signals::ShutdownSignals,
 };
 
 /// A container, and its resource usage if it was measured. As JSON, it is only the measurement.

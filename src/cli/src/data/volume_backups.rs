@@ -4,7 +4,6 @@ use std::{
     collections::BTreeMap,
     fs::File,
     io::Read,
-    os::unix::ffi::OsStringExt,
     path::{Path, PathBuf},
 };
 
@@ -122,7 +121,9 @@ impl RepositoryArgs {
             ("rest:", "rest_password", "RESTIC_REST_PASSWORD"),
         ] {
             let value = variable(name).filter(|_| repository.starts_with(scheme));
-            secrets.extend(value.map(|text| (key.to_owned(), SecretValue(text.into_vec().into()))));
+            secrets.extend(
+                value.map(|text| (key.to_owned(), SecretValue(text.into_encoded_bytes().into()))),
+            );
         }
         let password_file =
             self.password_file.clone().or_else(|| variable("RESTIC_PASSWORD_FILE").map(Into::into));

@@ -18,7 +18,6 @@ use super::{
 use crate::{
     containers::{
         self,
-        attached::ShutdownSignals,
         follow::{LineStyle, LineWriter, print_lines, short_name},
         operation,
     },
@@ -27,6 +26,7 @@ use crate::{
     networking::ingress,
     output::Output,
     projects::actions::request_action,
+    signals::ShutdownSignals,
 };
 
 /// How long to wait for the last log lines of ended containers.

@@ -16,7 +16,7 @@ use super::{
     readiness::{ConditionStatus, ServiceFilter, Snapshot},
 };
 use crate::{
-    containers::{self, attached::ShutdownSignals, follow::PartialLines},
+    containers::{self, follow::PartialLines},
     error::CliError,
     invocation::Invocation,
     output::{
@@ -25,6 +25,7 @@ use crate::{
         progress_row::{Row, Severity},
         styled,
     },
+    signals::ShutdownSignals,
 };
 
 /// The interval of reading the project again while no events arrive.

@@ -24,9 +24,7 @@ use nix::{
 use tokio::sync::oneshot;
 
 use super::lab_option::LabOption;
-use crate::{
-    containers::attached::ShutdownSignals, error::CliError, invocation::Invocation, output::Output,
-};
+use crate::{error::CliError, invocation::Invocation, output::Output, signals::ShutdownSignals};
 
 /// `fizz lab exec`.
 #[derive(Args, Debug)]

@@ -18,10 +18,10 @@ use tokio::{task::spawn_blocking, time::Instant};
 
 use super::lab_option::LabOption;
 use crate::{
-    containers::attached::ShutdownSignals,
     error::CliError,
     invocation::Invocation,
     output::{Output, ProgressMode},
+    signals::ShutdownSignals,
 };
 
 /// The number of nodes of a new lab without the option `--nodes`.

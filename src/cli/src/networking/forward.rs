@@ -16,11 +16,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{
-    containers::{self, attached::ShutdownSignals},
-    error::CliError,
-    invocation::Invocation,
-};
+use crate::{containers, error::CliError, invocation::Invocation, signals::ShutdownSignals};
 
 /// How long a connection waits for a replica that accepts it, as during an update that stops the old replica first.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(30);

@@ -15,10 +15,10 @@ use fizz_wire::{IngressPort, IngressReplica, IngressReplicaState, NodeIngress, P
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
-    containers::attached::ShutdownSignals,
     error::{CliError, EXIT_INTERRUPTED},
     invocation::Invocation,
     output::{CLEAR_SCREEN, ListFormat, Listing, table::table},
+    signals::ShutdownSignals,
 };
 
 /// The interval at which `--watch` reads the ports again.

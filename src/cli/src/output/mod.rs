@@ -111,6 +111,7 @@ impl Output {
     /// Selects colours and progress by the options, the terminal and the environment.
     #[must_use]
     pub(super) fn new(ansi: Ansi, progress: ProgressMode) -> Self {
+        terminal::enable_escape_sequences();
         let no_colour = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
         let is_dumb = std::env::var_os("TERM").is_some_and(|value| value == "dumb");
         let has_colour = |is_terminal: bool| match ansi {

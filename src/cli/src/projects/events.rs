@@ -12,10 +12,10 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::{
-    containers::attached::ShutdownSignals,
     error::{CliError, EXIT_INTERRUPTED},
     invocation::Invocation,
     output::format::{now, parse_time, rfc3339_ms},
+    signals::ShutdownSignals,
 };
 
 /// How long to wait for further past events after `--until`. The stream does not mark the last past event.

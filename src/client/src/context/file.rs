@@ -325,7 +325,7 @@ pub fn check_socket(path: &str) -> Result<(), String> {
 
 /// Checks the path of a file: it must be absolute.
 fn check_file(path: &str) -> Result<(), String> {
-    match path.starts_with('/') {
+    match std::path::Path::new(path).is_absolute() {
         true => Ok(()),
         false => Err(format!("`{path}` is not an absolute file path")),
     }

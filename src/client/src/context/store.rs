@@ -23,7 +23,7 @@ pub struct ContextStore {
 impl ContextStore {
     /// The file of the current user, by the XDG Base Directory Specification.
     pub fn for_user() -> Self {
-        Self { path: contexts_path(|name| std::env::var_os(name)) }
+        Self { path: contexts_path(fizz_io::platform::variable) }
     }
 
     /// Reads the contexts. A missing file counts as empty.
@@ -54,7 +54,11 @@ impl ContextStore {
         let write_error = || Error::io(format!("can't write {}", path.display()));
         fs::create_dir_all(path.parent().unwrap_or(path)).map_err(write_error())?;
         // A change replaces the file, so the lock is on another one.
-        let lock = OpenOptions::new().create(true).append(true).open(path.with_extension("lock"));
+        let lock = OpenOptions::new()
+            .create(true)
+            .truncate(false)
+            .write(true)
+            .open(path.with_extension("lock"));
         let lock = lock.map_err(write_error())?;
         lock.lock().map_err(write_error())?;
         let mut contexts = self.read()?;

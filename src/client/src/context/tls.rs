@@ -20,7 +20,7 @@ use hyper::{
     HeaderMap,
     header::{AUTHORIZATION, HOST, HeaderValue},
 };
-use nix::sys::socket::{setsockopt, sockopt};
+use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     net::{TcpStream, lookup_host},
     time::timeout,
@@ -45,10 +45,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The idle time before the first TCP keepalive probe.
-const KEEPALIVE_IDLE_SECONDS: u32 = 30;
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
 
 /// The interval of further keepalive probes.
-const KEEPALIVE_INTERVAL_SECONDS: u32 = 10;
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A daemon that is reached by TLS.
 #[derive(Debug)]
@@ -232,10 +232,8 @@ async fn dial(node: &NodeAddress) -> io::Result<TcpStream> {
 /// Sets the socket options: no delay for small requests, and keepalive probes that detect a dead node.
 fn set_socket_options(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    setsockopt(stream, sockopt::KeepAlive, &true)?;
-    setsockopt(stream, sockopt::TcpKeepIdle, &KEEPALIVE_IDLE_SECONDS)?;
-    setsockopt(stream, sockopt::TcpKeepInterval, &KEEPALIVE_INTERVAL_SECONDS)?;
-    Ok(())
+    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL);
+    SockRef::from(stream).set_tcp_keepalive(&keepalive)
 }
 
 fn timeout_error(limit: Duration) -> io::Error {

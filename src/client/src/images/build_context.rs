@@ -4,7 +4,6 @@
 use std::{
     fs::{self, File, Metadata},
     io::{self, Read, Write},
-    os::unix::fs::{FileTypeExt, MetadataExt},
     path::{Path, PathBuf},
 };
 
@@ -242,15 +241,15 @@ pub fn append_owned(
     (user, group): (u32, u32),
 ) -> io::Result<()> {
     let file_type = metadata.file_type();
-    if file_type.is_socket()
-        || file_type.is_fifo()
-        || file_type.is_block_device()
-        || file_type.is_char_device()
-    {
+    if !(file_type.is_file() || file_type.is_dir() || file_type.is_symlink()) {
         return Ok(());
     }
     let mut header = tar::Header::new_gnu();
     header.set_metadata_in_mode(metadata, tar::HeaderMode::Complete);
+    if cfg!(windows) {
+        // Windows does not know which files are programs, so all can be run, as with `docker build`.
+        header.set_mode(0o755);
+    }
     header.set_uid(user.into());
     header.set_gid(group.into());
     if file_type.is_symlink() {
@@ -265,15 +264,18 @@ pub fn append_owned(
     }
     let file = File::open(source).map_err(|error| with_path(source, &error))?;
     // A file that shrinks while it is read is filled with zeros, as the header has its size already.
-    let content = file.take(metadata.size()).chain(io::repeat(0)).take(metadata.size());
-    header.set_size(metadata.size());
+    let content = file.take(metadata.len()).chain(io::repeat(0)).take(metadata.len());
+    header.set_size(metadata.len());
     tar.append_data(&mut header, path, content)
 }
 
 /// The relative path of a file in a directory. `None` if it is outside.
 fn path_within(directory: &Path, path: &Path) -> Option<String> {
     let (directory, path) = (directory.canonicalize().ok()?, path.canonicalize().ok()?);
-    path.strip_prefix(directory).ok()?.to_str().map(str::to_owned)
+    path.strip_prefix(directory)
+        .ok()?
+        .to_str()
+        .map(|path| path.replace(std::path::MAIN_SEPARATOR, "/"))
 }
 
 fn read_ignore(path: &Path) -> Result<IgnoreRules, Error> {

@@ -4,8 +4,6 @@
 //! an archive.
 
 use std::{
-    ffi::OsString,
-    os::unix::ffi::OsStringExt,
     path::Path,
     process::{Command, Stdio},
 };
@@ -187,10 +185,13 @@ fn add_secrets(command: &mut Command, build: &Value, project: &Project) -> Resul
                  with `file` or `environment`"
             )));
         };
+        let value = fizz_io::platform::variable_value(value).ok_or_else(|| {
+            Error::Failed(format!(
+                "build.secrets: `{key}` is not text, which Windows requires; encode it"
+            ))
+        })?;
         let variable = format!("FIZZ_BUILD_SECRET_{index}");
-        command
-            .arg(format!("--secret={id},env={variable}"))
-            .env(variable, OsString::from_vec(value));
+        command.arg(format!("--secret={id},env={variable}")).env(variable, value);
     }
     Ok(())
 }

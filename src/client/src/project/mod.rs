@@ -10,7 +10,7 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use fizz_compose::{
-    LoadRequest, LoadedProject, check_scaled, decode, init, json, load_to_check,
+    LoadRequest, LoadedProject, check_scaled, decode, init, json, lexical, load_to_check,
     problem::Problems,
     suggest, support,
     tree::{self, Map, Node, Position},
@@ -125,10 +125,13 @@ impl Project {
         let secrets =
             decode::secret_values(&model, &local_files, &content_variables, &mut problems);
         let spec = check_scaled(&model, scale, &mut problems);
-        let project_files =
-            spec.as_ref().map(|project| ProjectFiles::select(project, &folder)).unwrap_or_default();
+        let on_node = folder_on_node(&folder);
+        let project_files = spec
+            .as_ref()
+            .map(|project| ProjectFiles::select(project, &on_node))
+            .unwrap_or_default();
         let why_not_sent = |path: &str| project_files.why_not_sent(path);
-        support::check_project_files(&model, &folder, &why_not_sent, &mut ignored_with_overlay);
+        support::check_project_files(&model, &on_node, &why_not_sent, &mut ignored_with_overlay);
         if options.strict {
             problems.make_strict();
             ignored_with_overlay.make_strict();
@@ -243,6 +246,14 @@ impl Project {
     }
 }
 
+/// A local folder as the sources of bind mounts name it.
+fn folder_on_node(folder: &Path) -> PathBuf {
+    match cfg!(windows) {
+        true => lexical::linux_path(&folder.to_string_lossy()).into(),
+        false => folder.to_owned(),
+    }
+}
+
 fn to_path(path: &[String]) -> tree::Path {
     path.iter().fold(tree::Path::default(), |path, key| path.key(key))
 }
@@ -268,7 +279,9 @@ pub fn no_such_service<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> 
 /// The request to load the project that the options and the environment variables select.
 pub fn load_request(options: &ProjectOptions) -> Result<LoadRequest, Error> {
     let working_dir = working_dir().map_err(Error::io("can't find the working directory"))?;
+    let home = fizz_io::platform::variable("HOME").map(|home| ("HOME".into(), home));
     let environment = std::env::vars_os()
+        .chain(home)
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     Ok(LoadRequest {
         files: options.files.clone(),
@@ -285,6 +298,9 @@ pub fn load_request(options: &ProjectOptions) -> Result<LoadRequest, Error> {
 /// The working directory. If `PWD` names the same directory, possibly by a symbolic link, the result is that path.
 pub fn working_dir() -> std::io::Result<PathBuf> {
     let working_dir = std::env::current_dir()?;
+    if cfg!(windows) {
+        return Ok(lexical::clean_local(&working_dir.to_string_lossy()).into());
+    }
     let shell_path = std::env::var_os("PWD").map(PathBuf::from).filter(|path| path.is_absolute());
     let is_same = |path: &PathBuf| {
         path.canonicalize()

@@ -5,7 +5,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
-    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
@@ -14,6 +13,7 @@ use fizz_compose::{
     json,
     problem::Problems,
 };
+use fizz_io::platform::{self, Ownership};
 use fizz_model::spec::{MountKind, ProjectSpec, ServiceSpec};
 use serde_json::{Map, Value, json};
 
@@ -28,6 +28,8 @@ const FILES_MAX: usize = 64;
 
 /// The maximum depth of folders in a mount.
 const DEPTH_MAX: usize = 8;
+
+const UNKNOWN_PERMISSIONS: &str = "Windows does not show whether its files are secret";
 
 /// The mounted files of a project, and which of them are sent to other nodes.
 #[derive(Clone, Debug, Default)]
@@ -203,6 +205,10 @@ fn collect_files(
     depth: usize,
     found: &mut Vec<ProjectFile>,
 ) -> Result<(), &'static str> {
+    // There the mount's path is not the file's.
+    if cfg!(windows) {
+        return Err(UNKNOWN_PERMISSIONS);
+    }
     let path = if relative_path.as_os_str().is_empty() {
         mount_path.to_owned()
     } else {
@@ -231,7 +237,8 @@ fn collect_files(
         return Err("it contains something other than regular files");
     }
     // Configs are not encrypted, so files that other users of this machine cannot read do not become configs.
-    if metadata.mode() & 0o004 == 0 {
+    let Ownership { uid, gid, mode } = platform::ownership(&metadata).ok_or(UNKNOWN_PERMISSIONS)?;
+    if mode & 0o004 == 0 {
         return Err("not all of it is world-readable");
     }
     if metadata.len() > CONTENT_BYTES_MAX as u64 {
@@ -243,9 +250,9 @@ fn collect_files(
     found.push(ProjectFile {
         path,
         relative_path: relative_path.to_owned(),
-        uid: metadata.uid(),
-        gid: metadata.gid(),
-        mode: metadata.mode() & 0o7777,
+        uid,
+        gid,
+        mode,
         bytes: metadata.len(),
     });
     Ok(())

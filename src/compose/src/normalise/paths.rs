@@ -69,7 +69,7 @@ fn resolve_bind_source(
     let position = mount.position;
     let Some(map) = mount.as_map_mut() else { return };
     match map.get_mut("source").map(|entry| &mut entry.node.value) {
-        Some(Value::Scalar(source)) => source.text = folders.absolute_on_host(&source.text),
+        Some(Value::Scalar(source)) => source.text = folders.absolute_on_node(&source.text),
         Some(Value::Null | Value::List(_) | Value::Map(_)) => {}
         None => {
             let message = "a bind mount needs a `source`, the path on the host";
@@ -90,6 +90,6 @@ fn resolve_volume_device(volume: &mut Node, folders: Folders<'_>) {
     }
     let device = options.as_map_mut().and_then(|map| map.get_mut("device"));
     if let Some(Value::Scalar(device)) = device.map(|device| &mut device.node.value) {
-        device.text = folders.absolute_on_host(&device.text);
+        device.text = folders.absolute_on_node(&device.text);
     }
 }

@@ -44,9 +44,12 @@ pub(crate) async fn collect_all() -> Result<(Vec<RegistryCredentials>, Vec<Strin
 impl Logins {
     /// Reads all sources.
     fn read() -> Result<Self, Error> {
+        #[cfg(unix)]
         let user_id = nix::unistd::getuid().as_raw();
+        #[cfg(not(unix))]
+        let user_id = 0;
         let mut logins = Self::default();
-        for source in sources(|name| std::env::var_os(name), user_id) {
+        for source in sources(fizz_io::platform::variable, user_id) {
             match source.read() {
                 Ok(config) => logins.configs.extend(config.map(|config| (source, config))),
                 // After `su`, a variable may still name the directory of the previous user.
