@@ -150,15 +150,6 @@ pub(super) async fn context(
 
 fn create(invocation: &Invocation, store: &ContextStore, args: CreateArgs) -> Result<(), CliError> {
     let CreateArgs { name, ssh, at, token_file, socket, ssh_config } = args;
-    let absolute = |path: PathBuf| {
-        let io_error = CliError::io(format!("can't find {}", path.display()));
-        // On Windows, a canonical path begins with `\\?\`, which `ssh` does not accept.
-        let absolute = match cfg!(windows) {
-            true => fs::metadata(&path).and_then(|_| std::path::absolute(&path)),
-            false => path.canonicalize(),
-        };
-        absolute.map(|path| path.display().to_string()).map_err(io_error)
-    };
     let token = token_file.as_deref().map(read_access_token).transpose()?;
     let saved_token = token.and_then(|token| Some((store.token_file(&name)?, token)));
     let context = Context {
@@ -166,7 +157,7 @@ fn create(invocation: &Invocation, store: &ContextStore, args: CreateArgs) -> Re
         tls_nodes: at,
         token_file: saved_token.as_ref().map(|(file, _)| file.display().to_string()),
         socket,
-        ssh_config: ssh_config.map(absolute).transpose()?,
+        ssh_config: ssh_config.map(absolute_path).transpose()?,
     };
     store.update(|contexts| {
         contexts.add(&name, &context)?;
@@ -183,6 +174,17 @@ fn create(invocation: &Invocation, store: &ContextStore, args: CreateArgs) -> Re
     }
     invocation.output.note(&format!("Run `fizz context use {name}` to switch to this context"));
     Ok(())
+}
+
+/// The absolute path of a file that exists.
+pub(crate) fn absolute_path(path: PathBuf) -> Result<String, CliError> {
+    // On Windows, a canonical path begins with `\\?\`, which `ssh` does not accept.
+    let absolute = match cfg!(windows) {
+        true => fs::metadata(&path).and_then(|_| std::path::absolute(&path)),
+        false => path.canonicalize(),
+    };
+    let absolute = absolute.map_err(CliError::io(format!("can't find {}", path.display())))?;
+    Ok(absolute.display().to_string())
 }
 
 fn use_context(invocation: &Invocation, store: &ContextStore, name: &str) -> Result<(), CliError> {

@@ -481,6 +481,9 @@ fn upgrades() -> Vec<Route> {
         Route::get("/v1/cluster/upgrade", read(Common), upgrade::show)
             .summary("Shows the last cluster upgrade")
             .response::<wire::Upgrade>("200", "The upgrade"),
+        Route::get("/v1/cluster/upgrade/program", ADMIN, upgrade::download)
+            .summary("Returns the Fizz binary that this node runs, for a new node")
+            .raw_response(upgrade::BINARY, "The binary"),
         Route::put("/v1/cluster/upgrade/program", ADMIN, upgrade::upload)
             .summary("Uploads a Fizz binary to this node for a cluster upgrade")
             .bytes_body()

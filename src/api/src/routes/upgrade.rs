@@ -1,10 +1,11 @@
 //! `/v1/cluster/upgrade`: upgrades the Fizz binary (`program` in JSON) on all nodes, one after the other. The *canary*
 //! is the first node.
 
-use axum::{Json, extract::State};
+use axum::{Json, extract::State, response::Response};
 use fizz_model::BlobDigest;
 use fizz_node::{Request, UpgradeRequest, UpgradeStart, UpgradeVerb, planned_upgrade};
 use fizz_wire as wire;
+use tokio_util::io::ReaderStream;
 
 use crate::{
     app::App,
@@ -14,9 +15,24 @@ use crate::{
     render,
 };
 
+/// The content type of a binary.
+pub(super) const BINARY: &str = "application/octet-stream";
+
+/// The size of the chunks in which a binary is sent.
+const CHUNK_BYTES: usize = 256 << 10;
+
 pub(super) async fn show(State(app): State<App>) -> Json<wire::Upgrade> {
     let view = app.backend.view();
     Json(render::upgrade(&view, view.state.upgrade().map(AsRef::as_ref)))
+}
+
+pub(super) async fn download(State(app): State<App>) -> ApiResult<Response> {
+    let permit = app.stream_permit()?;
+    // This link leads to the running binary even if a package has replaced its file.
+    let binary = tokio::fs::File::open("/proc/self/exe").await;
+    let binary =
+        binary.map_err(|why| ApiError::Internal(format!("can't read the binary: {why}")))?;
+    Ok(app.stream_bytes(permit, BINARY, ReaderStream::with_capacity(binary, CHUNK_BYTES)))
 }
 
 pub(super) async fn upload(

@@ -142,6 +142,15 @@ async fn examine_all(invocation: &Invocation) -> Result<(Vec<Examination>, Vec<S
     Ok((examinations, warnings))
 }
 
+/// The checks that have failed or warn, as text. `None` if there are none.
+pub(super) fn problems_text(examination: &Examination) -> Option<String> {
+    let mut examination = examination.clone();
+    examination
+        .checks
+        .retain(|check| matches!(check.state, CheckState::Failed | CheckState::Warning));
+    (!examination.checks.is_empty()).then(|| examination_text(&examination, false, None))
+}
+
 /// An examination as text. Long lines are wrapped to `columns`, if given.
 fn examination_text(examination: &Examination, colour: bool, columns: Option<usize>) -> String {
     let title = match &examination.node {

@@ -3,6 +3,7 @@
 //! A *member* is a node that belongs to a cluster. A node joins with a join token or with the cluster's secret; the API
 //! calls either one a `ticket`.
 
+mod add_node;
 pub(crate) mod backup;
 pub(crate) mod doctor;
 pub(crate) mod drain;

@@ -8,6 +8,7 @@ use fizz_model::{Millis, WallTime};
 use fizz_wire::{Labels, Node, NodeAvailability};
 use serde_json::Value;
 
+use super::add_node;
 use crate::{
     deployment::data_plan,
     error::CliError,
@@ -38,6 +39,8 @@ pub(crate) struct NodesArgs {
 /// `fizz node`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
+    /// Install Fizz on a machine over SSH, and add it to the cluster or create one
+    Add(add_node::AddArgs),
     /// List nodes
     #[command(visible_alias = "list")]
     Ls(NodesArgs),
@@ -118,6 +121,7 @@ pub(crate) async fn nodes(invocation: &Invocation, args: NodesArgs) -> Result<()
 /// `fizz node`.
 pub(crate) async fn node(invocation: &Invocation, command: NodeCommand) -> Result<(), CliError> {
     match command {
+        NodeCommand::Add(args) => Box::pin(add_node::add(invocation, args)).await,
         NodeCommand::Ls(args) => nodes(invocation, args).await,
         NodeCommand::Inspect(args) => inspect(invocation, &args).await,
         NodeCommand::Label(args) => change_labels(invocation, args).await,

@@ -11,6 +11,7 @@ mod control_master;
 pub mod file;
 pub mod forward;
 pub(crate) mod local;
+pub mod shell;
 mod ssh;
 pub mod stdio;
 pub mod store;
