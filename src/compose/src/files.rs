@@ -1,7 +1,8 @@
 //! The loader's access to files. It is an argument, so that loading is a pure function and tests can load from memory.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
+    ffi::OsString,
     io,
     path::{Path, PathBuf},
 };
@@ -11,6 +12,9 @@ pub const STDIN: &str = "-";
 
 /// The maximum size of a file of a project, in bytes.
 pub const FILE_BYTES_MAX: usize = 16 << 20;
+
+/// The maximum number of entries that are listed for a directory.
+pub const DIRECTORY_ENTRIES_MAX: usize = 1000;
 
 /// Access to files. The command line uses the disk; tests and fuzzers use [`MemoryFiles`].
 pub trait Files {
@@ -22,6 +26,11 @@ pub trait Files {
 
     /// Whether a path is a directory.
     fn is_dir(&self, path: &Path) -> bool;
+
+    /// The names in a directory, in any order. The list may end after one more than [`DIRECTORY_ENTRIES_MAX`].
+    fn list(&self, _directory: &Path) -> io::Result<Vec<OsString>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 /// Files that exist only in memory.
@@ -39,5 +48,11 @@ impl Files for MemoryFiles {
 
     fn is_dir(&self, path: &Path) -> bool {
         self.0.keys().any(|file| file != path && file.starts_with(path))
+    }
+
+    fn list(&self, directory: &Path) -> io::Result<Vec<OsString>> {
+        let names = self.0.keys().filter_map(|file| file.strip_prefix(directory).ok()?.iter().next());
+        let names: BTreeSet<OsString> = names.map(OsString::from).collect();
+        if names.is_empty() { Err(io::ErrorKind::NotFound.into()) } else { Ok(Vec::from_iter(names)) }
     }
 }

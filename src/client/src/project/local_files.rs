@@ -2,12 +2,13 @@
 
 use std::{
     cell::OnceCell,
+    ffi::OsString,
     fs::{self, File},
     io::{self, Read as _},
     path::Path,
 };
 
-use fizz_compose::files::{FILE_BYTES_MAX, Files, STDIN};
+use fizz_compose::files::{DIRECTORY_ENTRIES_MAX, FILE_BYTES_MAX, Files, STDIN};
 
 /// The local files. The path `-` is standard input, whose content is kept so that it can be read several times.
 #[derive(Debug, Default)]
@@ -33,6 +34,11 @@ impl Files for LocalFiles {
 
     fn is_dir(&self, path: &Path) -> bool {
         fs::metadata(path).is_ok_and(|metadata| metadata.is_dir())
+    }
+
+    fn list(&self, directory: &Path) -> io::Result<Vec<OsString>> {
+        let entries = fs::read_dir(directory)?.take(DIRECTORY_ENTRIES_MAX + 1);
+        entries.map(|entry| Ok(entry?.file_name())).collect()
     }
 }
 
