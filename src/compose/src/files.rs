@@ -51,8 +51,13 @@ impl Files for MemoryFiles {
     }
 
     fn list(&self, directory: &Path) -> io::Result<Vec<OsString>> {
-        let names = self.0.keys().filter_map(|file| file.strip_prefix(directory).ok()?.iter().next());
+        let names =
+            self.0.keys().filter_map(|file| file.strip_prefix(directory).ok()?.iter().next());
         let names: BTreeSet<OsString> = names.map(OsString::from).collect();
-        if names.is_empty() { Err(io::ErrorKind::NotFound.into()) } else { Ok(Vec::from_iter(names)) }
+        if names.is_empty() {
+            Err(io::ErrorKind::NotFound.into())
+        } else {
+            Ok(Vec::from_iter(names))
+        }
     }
 }

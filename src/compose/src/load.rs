@@ -211,7 +211,8 @@ fn select_services(loaded: &mut LoadedProject, request: &LoadRequest, reader: &m
     {
         active.extend(selected.iter().cloned());
         read_files_of_inactive_proxies(reader, model, &loaded.environment, &active);
-        proxy_labels::derive_routes(model, &active, &selected, &mut reader.problems);
+        let files = proxy_labels::ProjectFiles { files: reader.files, directory: &loaded.folder };
+        proxy_labels::derive_routes(model, &active, &selected, files, &mut reader.problems);
     }
     if !options.all_services {
         selection.apply(model, &selected);

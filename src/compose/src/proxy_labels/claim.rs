@@ -82,6 +82,8 @@ pub(super) struct Claim<'a> {
 pub(super) struct Findings<'a> {
     pub(super) claims: Vec<Claim<'a>>,
     pub(super) warnings: Warnings<'a>,
+    /// The warnings about the proxy's own service that are shown although that service gets no routes.
+    pub(super) proxy_warnings: Warnings<'a>,
 }
 
 impl<'a> Findings<'a> {

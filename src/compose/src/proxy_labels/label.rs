@@ -36,10 +36,15 @@ impl<'a> Service<'a> {
         map.and_then(Node::as_map).into_iter().flatten().map(move |(name, entry)| Label {
             position: entry.key_position,
             service: self.name,
-            section,
+            section: Some(section),
             name,
             value: entry.node.as_text().unwrap_or_default().trim(),
         })
+    }
+
+    /// One of its own keys, for a warning about the whole value.
+    pub(super) fn key(self, name: &'static str) -> Option<Label<'a>> {
+        self.entries(&[]).find(|label| label.name == name)
     }
 
     /// The items of one of its lists.
@@ -70,20 +75,35 @@ impl<'a> Service<'a> {
     }
 }
 
-/// A label or an environment variable.
+/// A label, an environment variable, or a setting in a file of the service's proxy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Label<'a> {
     pub(super) position: Position,
     pub(super) service: &'a str,
-    /// The keys from the service to the mapping that has it.
-    section: &'static [&'static str],
+    /// The keys from the service to the mapping that has it. `None` for a setting in a file.
+    section: Option<&'static [&'static str]>,
     pub(super) name: &'a str,
     pub(super) value: &'a str,
 }
 
 impl<'a> Label<'a> {
+    /// A setting in a configuration file of the proxy that `service` runs.
+    pub(super) fn in_file(
+        position: Position,
+        service: &'a str,
+        name: &'a str,
+        value: &'a str,
+    ) -> Self {
+        Self { position, service, section: None, name, value }
+    }
+
+    pub(super) fn is_in_file(self) -> bool {
+        self.section.is_none()
+    }
+
     pub(super) fn path(self) -> Path {
-        let keys = ["services", self.service].into_iter().chain(self.section.iter().copied());
+        let Some(section) = self.section else { return Path::default().key(self.name) };
+        let keys = ["services", self.service].into_iter().chain(section.iter().copied());
         keys.fold(Path::default(), |path, key| path.key(key)).key(self.name)
     }
 

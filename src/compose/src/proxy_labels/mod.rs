@@ -28,6 +28,7 @@ use std::{
 };
 
 pub use older_nodes::{remove_derived_filters, remove_derived_routes};
+pub(super) use traefik::ProjectFiles;
 
 use fizz_model::{
     registry::is_proxy_image,
@@ -61,11 +62,12 @@ pub(super) fn is_proxy(service: &Node) -> bool {
 }
 
 /// Adds `x-fizz.http` to the `active` services (those that the profiles enable) that have labels of a proxy instead.
-/// Warns about the labels of the `selected` ones.
+/// Warns about the labels of the `selected` ones, and about the settings of a proxy that is not active.
 pub(super) fn derive_routes(
     model: &mut Node,
     active: &BTreeSet<String>,
     selected: &BTreeSet<String>,
+    files: ProjectFiles<'_>,
     problems: &mut Problems,
 ) {
     let trusts_labels = encode::take_project_flag(model, TRUST_LABELS);
@@ -75,7 +77,9 @@ pub(super) fn derive_routes(
         is_active: active.contains(name),
     });
     let name = model.get("name").and_then(Node::as_text).unwrap_or_default();
-    let project = Project { name, services: services.collect(), trusts_labels };
+    let services: Vec<Service<'_>> = services.collect();
+    let traefiks = traefik::Instance::read_all(&services, model, files, problems);
+    let project = Project { name, services, traefiks: &traefiks, trusts_labels };
     let mut warnings = Warnings::default();
     let routes = project.routes(&mut warnings).unwrap_or_else(|TooManyCells| {
         let message = format!(
@@ -84,9 +88,8 @@ pub(super) fn derive_routes(
         problems.warn(model.position, Path::default().key("services"), message);
         BTreeMap::new()
     });
-    for (label, message) in
-        warnings.into_messages().filter(|(label, _)| selected.contains(label.service))
-    {
+    let is_shown = |service: &str| selected.contains(service) || !active.contains(service);
+    for (label, message) in warnings.into_messages().filter(|(label, _)| is_shown(label.service)) {
         problems.warn(label.position, label.path(), message);
     }
     tree_query::visit_each(model, "services.*", &mut |service, path| {
@@ -100,7 +103,8 @@ pub(super) fn derive_routes(
 struct Project<'a> {
     name: &'a str,
     services: Vec<Service<'a>>,
-    /// Whether the user has confirmed that the files of the original proxy restrict nothing.
+    traefiks: &'a [traefik::Instance<'a>],
+    /// Whether the user has confirmed that the original proxy's settings that Fizz cannot read restrict nothing.
     trusts_labels: bool,
 }
 
@@ -162,8 +166,8 @@ impl<'a> Project<'a> {
         let proxies = original_proxy::services_of(&self.services, source);
         let unread = match source {
             ThirdPartyProxy::Traefik => {
-                traefik::read(self.name, &self.services, &mut findings);
-                proxies.iter().copied().find_map(traefik::unread_settings)
+                traefik::read(self.name, &self.services, self.traefiks, &mut findings);
+                self.traefiks.iter().find_map(traefik::Instance::unread_reason)
             }
             ThirdPartyProxy::Caddy => {
                 caddy::read(&self.services, &mut findings);
@@ -187,7 +191,7 @@ impl<'a> Project<'a> {
                 .and_then(|service| label_source(*service))
                 .is_some_and(|own| own != source)
         };
-        let Findings { mut claims, warnings: mut found } = findings;
+        let Findings { mut claims, warnings: mut found, proxy_warnings } = findings;
         for claim in &mut claims {
             let target = by_name.get(claim.service).and_then(|service| unroutable_reason(*service));
             let other_labels = has_other_labels(claim.label.service)
@@ -209,10 +213,11 @@ impl<'a> Project<'a> {
         let is_read =
             |name: &str| by_name.get(name).is_some_and(|service| service.takes_derived_routes());
         for (label, message) in found.into_messages() {
-            if is_read(label.service) && !has_other_labels(label.service) {
+            if label.is_in_file() || (is_read(label.service) && !has_other_labels(label.service)) {
                 warnings.add(label, message);
             }
         }
+        proxy_warnings.into_messages().for_each(|(label, message)| warnings.add(label, message));
         Ok(claims)
     }
 }

@@ -53,7 +53,7 @@ pub(super) fn unread_reason(proxy: Service<'_>, what: &str) -> String {
 }
 
 /// The paths in a service's container at which files or volumes are mounted.
-pub(super) fn mount_targets<'a>(service: Service<'a>) -> impl Iterator<Item = &'a str> {
+fn mount_targets<'a>(service: Service<'a>) -> impl Iterator<Item = &'a str> {
     let items =
         ["volumes", "configs", "secrets"].into_iter().flat_map(move |key| service.items(key));
     items.filter_map(|item| item.get("target")?.as_text())

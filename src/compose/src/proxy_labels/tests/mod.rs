@@ -4,6 +4,7 @@ mod caddy;
 mod nginx;
 mod original_proxy;
 mod traefik;
+mod traefik_files;
 mod traefik_middlewares;
 
 use proptest::prelude::*;

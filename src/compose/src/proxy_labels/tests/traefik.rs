@@ -78,7 +78,7 @@ fn labels_without_a_rule_give_no_route() {
 fn the_requests_of_a_router_that_fizz_cannot_follow_are_denied_whichever_service_has_the_wider_route()
  {
     for (labels, reason) in [
-        ("R.admin.middlewares=sso@file", "not defined in the labels"),
+        ("R.admin.middlewares=sso@file", "not defined in a file"),
         ("R.admin.middlewares=m\nM.m.digestauth.users=ann", "not support `digestauth`"),
         ("R.admin.middlewares=m\nM.m.forwardauth.address=http://sso", "a service of this project"),
         ("R.admin.middlewares=m\nM.m.ipallowlist.ipstrategy.depth=1", "ipstrategy"),
@@ -87,7 +87,7 @@ fn the_requests_of_a_router_that_fizz_cannot_follow_are_denied_whichever_service
         ("R.admin.middlewares=m\nM.m.basicauth.users=ann:plain", "invalid user"),
         ("R.admin.middlewares=m\nM.m.headers.allowedhosts=b", "allowedhosts"),
         ("R.admin.middlewares=m\nM.m.chain.middlewares=m", "contains itself"),
-        ("R.admin.tls.options=clients@file", "may restrict access"),
+        ("R.admin.tls.options=clients@file", "may require client certificates"),
         ("R.admin.entrypoints=lan", "may be private"),
         ("R.admin.service=noop@internal", "not defined in the labels"),
         ("R.admin.service=oauth2-proxy@file", "not defined in the labels"),

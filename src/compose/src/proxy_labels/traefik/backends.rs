@@ -66,7 +66,7 @@ impl<'a> Backends<'a> {
     ) -> Result<&Backend<'a>, Unsupported<'a>> {
         let reference = router.get("service").filter(|label| !label.value.is_empty());
         let name = match reference {
-            Some(label) => Some(objects::local_name(label.value)),
+            Some(label) => Some(objects::resolve(label.value, *label)),
             None => self.defaults.get(rule.service).cloned(),
         };
         let definitions = name.and_then(|name| self.by_name.get(&name));

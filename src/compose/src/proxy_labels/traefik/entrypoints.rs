@@ -1,11 +1,14 @@
 //! Traefik's entry points: whether they stand for HTTP or HTTPS, and what they do to all their requests.
 //!
-//! They are in Traefik's static configuration. If the project has a service for Traefik, its flags and variables are read.
+//! They are in Traefik's static configuration. If the project has a service for Traefik, its settings are read.
 //! Otherwise only the names of entry points tell what they are.
 
 use std::collections::BTreeMap;
 
-use super::{objects::Options, settings::settings};
+use super::{
+    objects::Options,
+    settings::{Instance, Origin},
+};
 use crate::{
     proxy_labels::{
         claim::Scheme,
@@ -27,6 +30,8 @@ pub(super) struct Listener {
     pub(super) redirects: bool,
     /// The middlewares of the entry point, which come before those of the router.
     pub(super) middlewares: Vec<String>,
+    /// The name of the entry point's TLS options.
+    pub(super) tls_options: Option<String>,
     /// Whether the entry point forwards paths as clients write them.
     pub(super) keeps_raw_paths: bool,
     /// Whether Traefik has the router on the wrong port for its scheme, and the user is assumed to have meant HTTPS.
@@ -39,8 +44,7 @@ struct EntryPoint {
     scheme: Option<Scheme>,
     /// Whether its settings have been read. Otherwise only its name is known.
     is_known: bool,
-    /// Whether it may require certificates of clients.
-    has_tls_options: bool,
+    tls_options: Option<String>,
     keeps_raw_paths: bool,
     has_tls: bool,
     is_default: bool,
@@ -51,20 +55,30 @@ struct EntryPoint {
 /// The parts of Traefik's static configuration that decide about routes.
 pub(super) struct StaticConfig {
     entry_points: BTreeMap<String, EntryPoint>,
+    /// Whether the entry points come from a file, so that Traefik has no others.
+    is_complete: bool,
     /// Whether the labels of services without `traefik.enable` count.
     pub(super) exposes_by_default: bool,
 }
 
 impl StaticConfig {
     /// The configuration of the project's services for Traefik.
-    pub(super) fn of(proxies: &[Service<'_>]) -> Self {
-        let mut config = Self { entry_points: BTreeMap::new(), exposes_by_default: true };
+    pub(super) fn of(proxies: &[Instance<'_>]) -> Self {
+        let mut config =
+            Self { entry_points: BTreeMap::new(), is_complete: false, exposes_by_default: true };
         for proxy in proxies {
-            for (name, value) in settings(*proxy) {
-                config.set(&name, &value, *proxy);
+            for (name, value) in &proxy.settings {
+                config.set(name, value, proxy.service);
             }
         }
+        config.is_complete = !config.entry_points.is_empty()
+            && proxies.iter().all(|proxy| matches!(proxy.origin, Origin::File(_)));
         config
+    }
+
+    /// Whether Traefik is known to have no entry point with this name.
+    pub(super) fn lacks(&self, name: &str) -> bool {
+        self.is_complete && !self.entry_points.contains_key(&name.to_ascii_lowercase())
     }
 
     fn set(&mut self, setting: &str, value: &str, traefik: Service<'_>) {
@@ -89,7 +103,9 @@ impl StaticConfig {
                 let names = value.split(',').map(str::trim).filter(|name| !name.is_empty());
                 entry_point.middlewares.extend(names.map(str::to_owned));
             }
-            "http.tls.options" if value != "default" => entry_point.has_tls_options = true,
+            "http.tls.options" if !value.is_empty() => {
+                (entry_point.tls_options, entry_point.has_tls) = (Some(value.to_owned()), true);
+            }
             _ if option.starts_with("http.tls") => entry_point.has_tls = is_true,
             _ => {}
         }
@@ -106,7 +122,7 @@ impl StaticConfig {
         for name in &names {
             let by_name = EntryPoint::named(name);
             let entry_point = self.entry_points.get(&name.to_ascii_lowercase()).unwrap_or(&by_name);
-            match entry_point.listener(has_tls) {
+            match entry_point.listener(has_tls).filter(|_| !self.lacks(name)) {
                 Some(listener) => listeners.push(listener),
                 None => others.push(*name),
             }
@@ -154,7 +170,7 @@ impl EntryPoint {
 
     /// The listener for a router, unless the entry point may be private.
     fn listener(&self, router_has_tls: bool) -> Option<Listener> {
-        let (scheme, is_assumed) = match self.scheme.filter(|_| !self.has_tls_options)? {
+        let (scheme, is_assumed) = match self.scheme? {
             Scheme::Http if router_has_tls || self.has_tls => (Scheme::Https, true),
             Scheme::Http => (Scheme::Http, false),
             Scheme::Https => (Scheme::Https, self.is_known && !self.has_tls && !router_has_tls),
@@ -164,6 +180,7 @@ impl EntryPoint {
             scheme,
             redirects,
             middlewares: self.middlewares.clone(),
+            tls_options: self.tls_options.clone(),
             keeps_raw_paths,
             is_assumed,
         })

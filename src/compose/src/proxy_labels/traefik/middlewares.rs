@@ -37,7 +37,7 @@ pub(super) struct Middlewares<'a> {
 
 impl<'a> Middlewares<'a> {
     /// The definitions of active services replace those of the others.
-    pub(super) fn of(services: &[Service<'a>]) -> Self {
+    pub(super) fn of(services: &[Service<'a>], mut in_files: Definitions<'a>) -> Self {
         let defined_by = |is_active| {
             objects::definitions(
                 services.iter().filter(|service| service.is_active == is_active),
@@ -46,27 +46,35 @@ impl<'a> Middlewares<'a> {
         };
         let mut definitions = defined_by(false);
         definitions.append(&mut defined_by(true));
+        // A label can't define a middleware of another provider.
+        definitions.retain(|name, _| !name.contains('@'));
+        definitions.append(&mut in_files);
         Self { definitions, services: services.to_vec() }
     }
 
-    /// Combines middlewares in their order. The error says which one is not supported.
+    /// Combines the middlewares with these names in their order. The error says which one is not supported.
     pub(super) fn pipeline(
         &self,
-        references: &[&str],
+        names: Vec<String>,
         warnings: &mut Warnings<'a>,
     ) -> Result<Pipeline, String> {
         let route = HttpRoute { source: Some(ThirdPartyProxy::Traefik), ..HttpRoute::new(None, 0) };
         let mut pipeline = Pipeline { forwarding: route.into(), redirects: false };
-        let mut pending: Vec<&str> = references.iter().rev().copied().collect();
+        let mut pending: Vec<String> = names.into_iter().rev().collect();
         for _ in 0..=MIDDLEWARES_MAX {
-            let Some(reference) = pending.pop() else { return Ok(pipeline) };
-            let result = match self.definitions.get(&objects::local_name(reference)) {
+            let Some(name) = pending.pop() else { return Ok(pipeline) };
+            let result = match self.definitions.get(&name) {
+                None if name.ends_with("@file") => {
+                    Err("is not defined in a file that Fizz has read".to_owned())
+                }
                 None => Err("is not defined in the labels of this project".to_owned()),
                 Some(None) => Err("has several different definitions".to_owned()),
                 Some(Some(options)) => {
                     match options.get("chain.middlewares").filter(|_| options.len() == 1) {
                         Some(chain) => {
-                            pending.extend(chain.list().collect::<Vec<_>>().into_iter().rev());
+                            let names =
+                                chain.list().map(|reference| objects::resolve(reference, *chain));
+                            pending.extend(names.collect::<Vec<_>>().into_iter().rev());
                             Ok(())
                         }
                         None => apply(options, &self.services, &mut pipeline, warnings),
@@ -74,7 +82,7 @@ impl<'a> Middlewares<'a> {
                 }
             };
             result.map_err(|reason| {
-                format!("middleware `{reference}` may restrict access, and {reason}")
+                format!("middleware `{name}` may restrict access, and {reason}")
             })?;
         }
         Err(format!(

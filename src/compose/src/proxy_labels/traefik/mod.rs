@@ -1,5 +1,5 @@
-//! Reads the labels for Traefik 2 and 3, of its Docker and Swarm providers, into [`Claim`]s: what Traefik would do with
-//! which requests. These become routes of Fizz's own HTTP proxy.
+//! Reads the labels for Traefik 2 and 3, of its Docker and Swarm providers, and Traefik's configuration files into
+//! [`Claim`]s: what Traefik would do with which requests. These become routes of Fizz's own HTTP proxy.
 //!
 //! Where Traefik may restrict access in a way that Fizz cannot, the claim denies the requests. A *listener* is an entry
 //! point with a scheme, a *backend* is a Traefik service, and a *pipeline* is the combined effect of a router's
@@ -7,28 +7,31 @@
 
 mod access;
 mod backends;
+mod documents;
 mod entrypoints;
+mod file_provider;
 mod headers;
 mod middlewares;
+mod mounts;
 mod objects;
 mod rule;
 mod settings;
+mod tls_options;
 
 use std::rc::Rc;
-
-use fizz_model::spec::ThirdPartyProxy;
 
 use super::{
     claim::{Action, Claim, Findings, Scheme},
     label::{Label, Service, Unsupported, Warnings},
-    original_proxy,
 };
 use backends::{Backend, Backends};
 use entrypoints::{Listener, StaticConfig};
+use file_provider::Kind;
 use middlewares::{Middlewares, Pipeline};
+pub(crate) use mounts::ProjectFiles;
 use objects::{Definitions, Options};
 use rule::Rule;
-pub(super) use settings::unread_settings;
+pub(super) use settings::Instance;
 
 /// Whether a service has labels for Traefik, and does not turn them off.
 pub(super) fn has_labels(service: Service<'_>) -> bool {
@@ -43,18 +46,27 @@ fn is_enabled(service: Service<'_>) -> Option<bool> {
         .map(|(_, label)| label.is_true())
 }
 
-/// Reads the routers of the active services, and those of Traefik's own service.
-pub(super) fn read<'a>(project: &str, services: &[Service<'a>], findings: &mut Findings<'a>) {
-    let proxies = original_proxy::services_of(services, ThirdPartyProxy::Traefik);
+/// Reads the routers of the active services, and those of Traefik's own service and files.
+pub(super) fn read<'a>(
+    project: &str,
+    services: &[Service<'a>],
+    proxies: &'a [Instance<'a>],
+    findings: &mut Findings<'a>,
+) {
+    let is_proxy =
+        |service: Service<'a>| proxies.iter().any(|proxy| proxy.service.name == service.name);
     let is_read = |service: &&Service<'a>| {
-        has_labels(**service)
-            && (service.is_active || proxies.iter().any(|proxy| proxy.name == service.name))
+        has_labels(**service) && (service.is_active || is_proxy(**service))
+    };
+    let in_files = |kind| {
+        proxies.iter().flat_map(move |proxy| proxy.file_provider.objects(kind, proxy.service.name))
     };
     let labelled: Vec<Service<'a>> = services.iter().filter(is_read).copied().collect();
     let reader = Reader {
-        config: StaticConfig::of(&proxies),
+        config: StaticConfig::of(proxies),
         routers: objects::definitions(labelled.iter(), "routers"),
-        middlewares: Middlewares::of(services),
+        middlewares: Middlewares::of(services, objects::merge(in_files(Kind::Middleware))),
+        tls_options: objects::merge(in_files(Kind::TlsOptions)),
         backends: Backends::of(project, services),
     };
     for service in labelled {
@@ -79,6 +91,19 @@ pub(super) fn read<'a>(project: &str, services: &[Service<'a>], findings: &mut F
             }
         }
     }
+    let file_routers = objects::merge(in_files(Kind::Router));
+    for (name, options) in in_files(Kind::Router) {
+        let first = findings.claims.len();
+        reader.read_router(&options, findings);
+        if file_routers.get(&name).is_some_and(Option::is_none) {
+            for claim in &mut findings.claims[first..] {
+                claim.action = Action::Deny(
+                    claim.label.unsupported("another file defines this router differently"),
+                );
+            }
+        }
+    }
+    proxies.iter().for_each(|proxy| proxy.check_overridden(&mut findings.proxy_warnings));
 }
 
 /// Warns about the labels that belong to no router, service or middleware for HTTP.
@@ -116,6 +141,7 @@ struct Reader<'a> {
     config: StaticConfig,
     routers: Definitions<'a>,
     middlewares: Middlewares<'a>,
+    tls_options: Definitions<'a>,
     backends: Backends<'a>,
 }
 
@@ -154,9 +180,14 @@ impl<'a> Reader<'a> {
         let names = other_entry_points.join("`, `");
         if listeners.is_empty() {
             let names = if names.is_empty() { names } else { format!(" (`{names}`)") };
-            let reason = format!(
-                "its entry points{names} may be private, and routes are public on ports 80 and 443"
-            );
+            let are_undefined =
+                !names.is_empty() && other_entry_points.iter().all(|name| self.config.lacks(name));
+            let reason = match are_undefined {
+                true => format!("its entry points{names} are not in Traefik's configuration file"),
+                false => format!(
+                    "its entry points{names} may be private, and routes are public on ports 80 and 443"
+                ),
+            };
             let claim = router.claim(Scheme::Https, Action::Deny(entry_points.unsupported(reason)));
             // A router with the same rule on a public entry point is meant to be public, so it has the higher priority.
             findings.add(Claim { priority: claim.priority.saturating_sub(1), ..claim });
@@ -209,8 +240,7 @@ impl<'a> Reader<'a> {
         for (option, label) in router.options {
             match option.as_str() {
                 "entrypoints" | "middlewares" | "priority" | "rule" | "rulesyntax" | "service"
-                | "tls" | "tls.certresolver" => {}
-                "tls.options" if label.value == "default" => {}
+                | "tls" | "tls.certresolver" | "tls.options" => {}
                 _ if option.starts_with("tls.domains") => {
                     warnings.ignore(*label, "each host gets its own certificate")
                 }
@@ -224,12 +254,38 @@ impl<'a> Reader<'a> {
                 }
             }
         }
+        if listener.scheme == Scheme::Https {
+            self.check_tls_options(router, listener, warnings)?;
+        }
         let label = router.options.get("middlewares").copied();
         let of_entry_point = listener.middlewares.iter().map(String::as_str);
-        let mut references: Vec<&str> = of_entry_point.collect();
-        references.extend(label.iter().flat_map(|label| label.list()));
-        let pipeline = self.middlewares.pipeline(&references, warnings);
+        let references = of_entry_point.chain(label.iter().flat_map(|label| label.list()));
+        let names = references.map(|reference| objects::resolve(reference, router.label));
+        let pipeline = self.middlewares.pipeline(names.collect(), warnings);
         pipeline.map_err(|reason| label.unwrap_or(router.label).unsupported(reason))
+    }
+
+    /// Checks all TLS options that Traefik may apply to a router. Which ones it does depends on the host's other routers.
+    fn check_tls_options(
+        &self,
+        router: &Router<'a, '_>,
+        listener: &Listener,
+        warnings: &mut Warnings<'a>,
+    ) -> Result<(), Unsupported<'a>> {
+        let own = router.options.get("tls.options").map(|label| (*label, label.value, "its"));
+        let of_entry_point =
+            listener.tls_options.as_deref().map(|name| (router.label, name, "its entry point's"));
+        let default = (router.label, tls_options::DEFAULT, "Traefik's");
+        for (label, reference, whose) in own.into_iter().chain(of_entry_point).chain([default]) {
+            let name = match reference {
+                tls_options::DEFAULT => reference.to_owned(),
+                _ => objects::resolve(reference, label),
+            };
+            tls_options::check(&name, &self.tls_options, warnings).map_err(|reason| {
+                label.unsupported(format!("{whose} TLS options `{reference}` {reason}"))
+            })?;
+        }
+        Ok(())
     }
 }
 

@@ -7,7 +7,7 @@ use crate::proxy_labels::label::{Label, Service};
 /// The labels of a router, service or middleware, by the names of their options in lower case.
 pub(super) type Options<'a> = BTreeMap<String, Label<'a>>;
 
-/// The objects of one kind by name. `None`: services define it differently, and Traefik uses none of these.
+/// The objects of one kind by name. `None`: it has several different definitions.
 pub(super) type Definitions<'a> = BTreeMap<String, Option<Options<'a>>>;
 
 /// The labels of a service for Traefik, with their names in lower case and without `traefik.`.
@@ -36,11 +36,16 @@ pub(super) fn definitions<'a: 'b, 'b>(
     services: impl Iterator<Item = &'b Service<'a>>,
     kind: &str,
 ) -> Definitions<'a> {
+    merge(services.flat_map(|service| objects(*service, kind)))
+}
+
+/// Collects objects of which several may have the same name.
+pub(super) fn merge<'a>(objects: impl Iterator<Item = (String, Options<'a>)>) -> Definitions<'a> {
     let values = |options: &Options<'a>| -> Vec<(String, &str)> {
         options.iter().map(|(option, label)| (option.clone(), label.value)).collect()
     };
     let mut definitions = BTreeMap::new();
-    for (name, options) in services.flat_map(|service| objects(*service, kind)) {
+    for (name, options) in objects {
         match definitions.entry(name) {
             btree_map::Entry::Vacant(entry) => drop(entry.insert(Some(options))),
             btree_map::Entry::Occupied(mut entry) => {
@@ -51,8 +56,19 @@ pub(super) fn definitions<'a: 'b, 'b>(
     definitions
 }
 
-/// The name that a reference has in labels. One with another provider, such as `@file`, keeps it, and matches no label.
-pub(super) fn local_name(reference: &str) -> String {
+/// The name of an object of the file provider. Unlike the names in labels, it is case-sensitive.
+pub(super) fn file_name(name: &str) -> String {
+    format!("{name}@file")
+}
+
+/// The name of the object that a reference means. Without `@`, the object has the same provider as `referrer`. Objects in
+/// labels have no provider in their names.
+pub(super) fn resolve(reference: &str, referrer: Label<'_>) -> String {
+    if reference.ends_with("@file") {
+        return reference.to_owned();
+    } else if referrer.is_in_file() && !reference.contains('@') {
+        return file_name(reference);
+    }
     let name = reference.to_ascii_lowercase();
     name.strip_suffix("@docker").or_else(|| name.strip_suffix("@swarm")).unwrap_or(&name).to_owned()
 }
