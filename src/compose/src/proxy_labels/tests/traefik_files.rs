@@ -189,3 +189,12 @@ fn tls_options_are_harmless_unless_they_may_require_client_certificates() {
     with_files("", &[("traefik.yml", &of_entry_point)])
         .assert(DENIED, &["entry point's TLS options `own@file` may require client certificates"]);
 }
+
+#[test]
+fn plain_http_gets_a_warning_if_an_unread_static_file_may_redirect_it() {
+    let keys = json!({"volumes": ["/srv/traefik.yml:/traefik.yml"]});
+    let outcome = |labels| load(trusted(project(&keys, labels)), &[]);
+    outcome("").assert(&["web a 8080 off"], &["is served over plain HTTP"]);
+    outcome("R.a.entrypoints=web").assert(&["web a 8080 off"], &[]);
+    outcome("R.a.tls.certresolver=acme").assert(SERVED, &[]);
+}

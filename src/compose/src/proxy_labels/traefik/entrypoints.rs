@@ -57,6 +57,8 @@ pub(super) struct StaticConfig {
     entry_points: BTreeMap<String, EntryPoint>,
     /// Whether the entry points come from a file, so that Traefik has no others.
     is_complete: bool,
+    /// Whether Traefik may have entry points in a file that Fizz cannot read.
+    has_unread_file: bool,
     /// Whether the labels of services without `traefik.enable` count.
     pub(super) exposes_by_default: bool,
 }
@@ -64,8 +66,14 @@ pub(super) struct StaticConfig {
 impl StaticConfig {
     /// The configuration of the project's services for Traefik.
     pub(super) fn of(proxies: &[Instance<'_>]) -> Self {
-        let mut config =
-            Self { entry_points: BTreeMap::new(), is_complete: false, exposes_by_default: true };
+        let mut config = Self {
+            entry_points: BTreeMap::new(),
+            is_complete: false,
+            has_unread_file: proxies
+                .iter()
+                .any(|proxy| matches!(proxy.origin, Origin::UnreadFile(_))),
+            exposes_by_default: true,
+        };
         for proxy in proxies {
             for (name, value) in &proxy.settings {
                 config.set(name, value, proxy.service);
@@ -136,6 +144,12 @@ impl StaticConfig {
         listeners.sort_by_key(|listener| listener.scheme);
         listeners.dedup();
         (listeners, others)
+    }
+
+    /// Whether only a file that Fizz cannot read says which schemes a router has.
+    pub(super) fn hides_schemes(&self, router: &Options<'_>) -> bool {
+        self.has_unread_file
+            && !router.keys().any(|option| option == "entrypoints" || option.starts_with("tls"))
     }
 
     /// The listeners of a router that names no entry points.

@@ -199,6 +199,14 @@ impl<'a> Reader<'a> {
         }
         for listener in &listeners {
             let action = self.action(&router, listener, &mut findings.warnings);
+            if listener.scheme == Scheme::Http
+                && matches!(action, Action::Forward(_))
+                && self.config.hides_schemes(options)
+            {
+                let message = "is served over plain HTTP, although Traefik may redirect it to HTTPS in a configuration file \
+                               that Fizz can't read; set the router's `tls=true` for HTTPS, or its `entrypoints`";
+                findings.warnings.add(label, message);
+            }
             let mut claim = router.claim(listener.scheme, action);
             if listener.is_assumed && !matches!(claim.action, Action::Deny(_)) {
                 // It must not take requests from the routers that Traefik really has for this scheme.
