@@ -9,7 +9,7 @@ use crate::x_fizz::http::{filters::FILTER_KEYS, values::DEFAULT_PORT};
 const HARMLESS_FILTERS: [&str; 4] = ["compress", "cors", "raw_path", "sticky"];
 
 /// A user whose password nobody has: its hash is all zeros.
-const NOBODY: &str = "denied:{SHA}AAAAAAAAAAAAAAAAAAAAAAAAAAA=";
+pub(super) const NOBODY: &str = "denied:{SHA}AAAAAAAAAAAAAAAAAAAAAAAAAAA=";
 
 fn is_derived(route: &Json) -> bool {
     route.get("from").is_some_and(|source| !source.is_null())

@@ -3,6 +3,7 @@
 use serde_json::{Value as Json, json};
 
 use super::{BCRYPT, Outcome, service, with};
+use crate::proxy_labels::older_nodes::NOBODY;
 
 /// A public Traefik that a profile turns off, with further keys.
 fn traefik(keys: &Json) -> Json {
@@ -97,4 +98,34 @@ fn a_router_for_any_host_stays_without_a_route_when_the_printed_model_is_loaded(
     let web = service("R.a.rule=PathPrefix(`/`)\nR.a.tls=true");
     Outcome::of(json!({"proxy": traefik(&json!({"ports": []})), "web": web}))
         .assert(&[], &["may be private"]);
+}
+
+#[test]
+fn a_router_that_only_redirects_gets_a_route_that_forwards_nothing() {
+    let with_labels = |labels: &str| {
+        let labels = format!(
+            "R.root.rule=Host(`b`)\nR.root.tls=true\nR.root.middlewares=www\nM.users.basicauth.users=ann:{BCRYPT}
+             M.www.redirectregex.regex=^https://b/x\nM.www.redirectregex.replacement=https://a/\n{labels}"
+        );
+        let labels = service(&labels)["labels"].as_array().unwrap().clone();
+        let labels = labels.iter().filter_map(|label| label.as_str()?.split_once('='));
+        Outcome::of_project(project(&json!({"labels": labels.collect::<Json>()})), &[])
+    };
+    for labels in ["", "R.root.service=noop@internal", "S.dummy.loadbalancer.server.port=9"] {
+        let outcome = with_labels(labels);
+        outcome.assert(&["web a 8080 redirect", "web b 80 redirect"], &[]);
+        let route = &outcome.http("web")[1];
+        assert_eq!(route["redirect"], json!([{"from": "^https://b/x", "to": "https://a/"}]));
+        assert_eq!(route["basic_auth"], json!([NOBODY]));
+    }
+    for (labels, reason) in [
+        ("R.root.rule=Path(`/`)\nR.root.priority=1", "redirects any host"),
+        ("R.root.middlewares=users,www", "has a login"),
+        ("R.root.middlewares=sso@file,www", "`sso@file`"),
+        ("R.root.middlewares=\nR.root.service=noop@internal", "`noop@internal`"),
+        ("R.root.service=other@file", "`other@file`"),
+    ] {
+        with_labels(labels).assert(&["web a 8080 redirect"], &[reason]);
+    }
+    with_labels("R.root.service=api@internal").assert(&["web a 8080 redirect"], &[]);
 }

@@ -14,6 +14,7 @@ mod headers;
 mod middlewares;
 mod mounts;
 mod objects;
+mod redirect_only;
 mod rule;
 mod settings;
 mod tls_options;
@@ -24,6 +25,7 @@ use super::{
     claim::{Action, Claim, Findings, Scheme},
     label::{Label, Service, Unsupported, Warnings},
 };
+use crate::x_fizz::http::values;
 use backends::{Backend, Backends};
 use entrypoints::{Listener, StaticConfig};
 use file_provider::Kind;
@@ -68,6 +70,10 @@ pub(super) fn read<'a>(
         middlewares: Middlewares::of(services, objects::merge(in_files(Kind::Middleware))),
         tls_options: objects::merge(in_files(Kind::TlsOptions)),
         backends: Backends::of(project, services),
+        proxies,
+        redirect_owner: labelled.iter().copied().find(|service| {
+            service.takes_derived_routes() && values::unroutable_reason(service.node).is_none()
+        }),
     };
     for service in labelled {
         let is_exposed = is_enabled(service).unwrap_or(reader.config.exposes_by_default);
@@ -88,6 +94,11 @@ pub(super) fn read<'a>(
                         "another service defines this router differently, so Traefik uses neither";
                     claim.action = Action::Deny(claim.label.unsupported(reason));
                 }
+                if let (Action::Deny(unsupported), false) =
+                    (&claim.action, service.is_active || is_dashboard(&options))
+                {
+                    findings.proxy_warnings.refuse(unsupported.clone());
+                }
             }
         }
     }
@@ -104,6 +115,13 @@ pub(super) fn read<'a>(
         }
     }
     proxies.iter().for_each(|proxy| proxy.check_overridden(&mut findings.proxy_warnings));
+}
+
+/// Whether a router is for Traefik's own dashboard, health check or metrics, which go away with Traefik.
+fn is_dashboard(router: &Options<'_>) -> bool {
+    router
+        .get("service")
+        .is_some_and(|label| label.value.ends_with("@internal") && label.value != "noop@internal")
 }
 
 /// Warns about the labels that belong to no router, service or middleware for HTTP.
@@ -143,6 +161,9 @@ struct Reader<'a> {
     middlewares: Middlewares<'a>,
     tls_options: Definitions<'a>,
     backends: Backends<'a>,
+    proxies: &'a [Instance<'a>],
+    /// The service that gets the routes of routers that only redirect.
+    redirect_owner: Option<Service<'a>>,
 }
 
 /// A router with a rule.
@@ -208,6 +229,11 @@ impl<'a> Reader<'a> {
                 findings.warnings.add(label, message);
             }
             let mut claim = router.claim(listener.scheme, action);
+            if let (Action::Forward(_), Err(_), Some(owner)) =
+                (&claim.action, &router.backend, self.redirect_owner)
+            {
+                claim.service = owner.name;
+            }
             if listener.is_assumed && !matches!(claim.action, Action::Deny(_)) {
                 // It must not take requests from the routers that Traefik really has for this scheme.
                 claim.priority =
@@ -231,11 +257,28 @@ impl<'a> Reader<'a> {
             return Action::Redirect;
         }
         let forwarding = pipeline.and_then(|Pipeline { mut forwarding, .. }| {
+            if !forwarding.route.filters.redirects.is_empty() && self.has_no_application(router) {
+                self.redirect_owner.ok_or_else(|| {
+                    router.label.unsupported(
+                        "its redirect needs a service that gets routes from its labels",
+                    )
+                })?;
+                let sealed = redirect_only::seal(forwarding, &router.rule.matcher);
+                return sealed.map_err(|reason| router.label.unsupported(reason));
+            }
             router.backend.clone()?.configure(&mut forwarding.route, router.label, warnings)?;
             forwarding.route.filters.raw_path = listener.keeps_raw_paths;
             Ok(forwarding)
         });
         forwarding.map_or_else(Action::Deny, |forwarding| Action::Forward(Rc::new(forwarding)))
+    }
+
+    /// Whether a router can only redirect.
+    fn has_no_application(&self, router: &Router<'a, '_>) -> bool {
+        let is_on_proxy = !router.label.is_in_file()
+            && self.proxies.iter().any(|proxy| proxy.service.name == router.label.service);
+        router.backend.is_err()
+            && redirect_only::has_placeholder_backend(router.options, is_on_proxy)
     }
 
     /// What happens to requests before they are forwarded. An error means that access may be restricted.
