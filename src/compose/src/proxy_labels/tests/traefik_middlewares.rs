@@ -130,3 +130,28 @@ fn middlewares_that_fizz_would_apply_differently_deny_the_requests() {
         project(definitions).assert(&["web a deny off"], &[reason]);
     }
 }
+
+#[test]
+fn each_replaced_well_known_path_gets_its_own_route() {
+    let replace = |name: &str, new: &str| {
+        project(&format!(
+            "M.m.replacepathregex.regex=^/.well-known/{name}\nM.m.replacepathregex.replacement={new}"
+        ))
+    };
+    let outcome = replace("ca(l|rd)dav", "/remote.php/dav/");
+    outcome.assert(
+        &[
+            "web a 8080 off",
+            "web a/.well-known/caldav 8080 off",
+            "web a/.well-known/carddav 8080 off",
+        ],
+        &[],
+    );
+    let route = &outcome.http("web")[1];
+    assert_eq!([&route["strip"], &route["add_prefix"]], ["/.well-known/caldav", "/remote.php/dav"]);
+    for (name, new) in
+        [("(a|b)?", "/x/"), ("a|b", "/x/"), ("(a|b)(c)", "/x/"), ("(a|b)", "/$1/"), ("a", "/x")]
+    {
+        replace(name, new).assert(&["web a deny off"], &["more than replace a prefix"]);
+    }
+}

@@ -18,6 +18,9 @@ use crate::{
 /// The maximum number of middlewares of a router, with those in chains. This also ends a chain that contains itself.
 const MIDDLEWARES_MAX: usize = 64;
 
+/// The maximum number of alternatives in the regular expression of a `replacepathregex`.
+const ALTERNATIVES_MAX: usize = 16;
+
 /// The kinds of middlewares that neither restrict access nor change which resource a request is for.
 const HARMLESS: [&str; 4] = ["circuitbreaker", "contenttype", "errors", "retry"];
 
@@ -199,8 +202,17 @@ fn strip_prefix(options: &Options<'_>, forwarding: &mut Forwarding) -> Result<()
     if forwarding.prefixes.is_empty() { Err("has no prefixes".to_owned()) } else { Ok(()) }
 }
 
-/// A `replacepathregex` of the form `^/OLD/(.*)` with the replacement `/NEW/$1`.
+/// A `replacepathregex` of the form `^/OLD/(.*)` with the replacement `/NEW/$1`, or one for [`well_known_paths`].
 fn replace_prefix(options: &Options<'_>, forwarding: &mut Forwarding) -> Result<(), String> {
+    let value = |option| options.get(option).map_or("", |label| label.value);
+    if let Some(paths) = well_known_paths(value("replacepathregex.regex"))
+        && let Some(new) = value("replacepathregex.replacement").strip_suffix('/')
+        && !new.contains(['$', '%'])
+    {
+        plain_path(new)?.clone_into(&mut forwarding.replacement);
+        forwarding.prefixes = paths;
+        return Ok(());
+    }
     let parts = || {
         let regex = options.get("replacepathregex.regex")?.value.trim_end_matches('$');
         let replacement = options.get("replacepathregex.replacement")?.value;
@@ -216,4 +228,21 @@ fn replace_prefix(options: &Options<'_>, forwarding: &mut Forwarding) -> Result<
         literal_path(new)?.trim_end_matches('/').clone_into(&mut forwarding.replacement);
     }
     Ok(())
+}
+
+/// The prefixes that a regular expression such as `^/.well-known/ca(l|rd)dav` stands for. It has at most one group.
+fn well_known_paths(regex: &str) -> Option<Vec<String>> {
+    let name =
+        regex.strip_prefix("^/.well-known/").or_else(|| regex.strip_prefix(r"^/\.well-known/"))?;
+    let (before, group, after) = match name.split_once('(') {
+        Some((before, rest)) => {
+            rest.split_once(')').map(|(group, after)| (before, group, after))?
+        }
+        None => (name, "", ""),
+    };
+    let paths = group.split('|').map(|choice| {
+        Some(format!("/.well-known{}", literal_path(&format!("/{before}{choice}{after}")).ok()?))
+    });
+    let paths: Vec<String> = paths.take(ALTERNATIVES_MAX + 1).collect::<Option<_>>()?;
+    (paths.len() <= ALTERNATIVES_MAX).then_some(paths)
 }
