@@ -113,13 +113,13 @@ fn a_router_that_only_redirects_gets_a_route_that_forwards_nothing() {
     };
     for labels in ["", "R.root.service=noop@internal", "S.dummy.loadbalancer.server.port=9"] {
         let outcome = with_labels(labels);
-        outcome.assert(&["web a 8080 redirect", "web b 80 redirect"], &[]);
+        outcome.assert(&["web a 8080 redirect", "web b 8080 redirect"], &[]);
         let route = &outcome.http("web")[1];
         assert_eq!(route["redirect"], json!([{"from": "^https://b/x", "to": "https://a/"}]));
         assert_eq!(route["basic_auth"], json!([NOBODY]));
     }
     for (labels, reason) in [
-        ("R.root.rule=Path(`/`)\nR.root.priority=1", "redirects any host"),
+        ("R.root.rule=Path(`/`)\nR.root.priority=1", "not limited to named hosts"),
         ("R.root.middlewares=users,www", "has a login"),
         ("R.root.middlewares=sso@file,www", "`sso@file`"),
         ("R.root.middlewares=\nR.root.service=noop@internal", "`noop@internal`"),
@@ -128,4 +128,8 @@ fn a_router_that_only_redirects_gets_a_route_that_forwards_nothing() {
         with_labels(labels).assert(&["web a 8080 redirect"], &[reason]);
     }
     with_labels("R.root.service=api@internal").assert(&["web a 8080 redirect"], &[]);
+    let alone = "R.a.rule=Host(`a`)\nR.a.service=noop@internal\nR.a.middlewares=m
+                 M.m.redirectregex.regex=a\nM.m.redirectregex.replacement=b";
+    Outcome::of_labels(alone)
+        .assert(&["web a deny off"], &["needs a service that has another route"]);
 }

@@ -25,7 +25,6 @@ use super::{
     claim::{Action, Claim, Findings, Scheme},
     label::{Label, Service, Unsupported, Warnings},
 };
-use crate::x_fizz::http::values;
 use backends::{Backend, Backends};
 use entrypoints::{Listener, StaticConfig};
 use file_provider::Kind;
@@ -71,11 +70,8 @@ pub(super) fn read<'a>(
         tls_options: objects::merge(in_files(Kind::TlsOptions)),
         backends: Backends::of(project, services),
         proxies,
-        redirect_owner: labelled.iter().copied().find(|service| {
-            service.takes_derived_routes() && values::unroutable_reason(service.node).is_none()
-        }),
     };
-    for service in labelled {
+    for &service in &labelled {
         let is_exposed = is_enabled(service).unwrap_or(reader.config.exposes_by_default);
         let checked = check_labels(service, &mut findings.warnings);
         checked.clone().unwrap_or_else(|unsupported| findings.warnings.refuse(unsupported));
@@ -114,6 +110,7 @@ pub(super) fn read<'a>(
             }
         }
     }
+    redirect_only::assign_service(&labelled, findings);
     proxies.iter().for_each(|proxy| proxy.check_overridden(&mut findings.proxy_warnings));
 }
 
@@ -162,8 +159,6 @@ struct Reader<'a> {
     tls_options: Definitions<'a>,
     backends: Backends<'a>,
     proxies: &'a [Instance<'a>],
-    /// The service that gets the routes of routers that only redirect.
-    redirect_owner: Option<Service<'a>>,
 }
 
 /// A router with a rule.
@@ -229,11 +224,6 @@ impl<'a> Reader<'a> {
                 findings.warnings.add(label, message);
             }
             let mut claim = router.claim(listener.scheme, action);
-            if let (Action::Forward(_), Err(_), Some(owner)) =
-                (&claim.action, &router.backend, self.redirect_owner)
-            {
-                claim.service = owner.name;
-            }
             if listener.is_assumed && !matches!(claim.action, Action::Deny(_)) {
                 // It must not take requests from the routers that Traefik really has for this scheme.
                 claim.priority =
@@ -258,11 +248,6 @@ impl<'a> Reader<'a> {
         }
         let forwarding = pipeline.and_then(|Pipeline { mut forwarding, .. }| {
             if !forwarding.route.filters.redirects.is_empty() && self.has_no_application(router) {
-                self.redirect_owner.ok_or_else(|| {
-                    router.label.unsupported(
-                        "its redirect needs a service that gets routes from its labels",
-                    )
-                })?;
                 let sealed = redirect_only::seal(forwarding, &router.rule.matcher);
                 return sealed.map_err(|reason| router.label.unsupported(reason));
             }
