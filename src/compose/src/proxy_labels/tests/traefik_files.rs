@@ -198,3 +198,14 @@ fn plain_http_gets_a_warning_if_an_unread_static_file_may_redirect_it() {
     outcome("R.a.entrypoints=web").assert(&["web a 8080 off"], &[]);
     outcome("R.a.tls.certresolver=acme").assert(SERVED, &[]);
 }
+
+#[test]
+fn a_router_does_not_reach_a_service_that_is_not_enabled_for_traefik() {
+    let mut project = project(&json!({}), "");
+    project["services"]["db"] = service("traefik.enable=false");
+    load(
+        project,
+        &[("rules/a.yml", "http: {routers: {x: {rule: 'Host(`b`)', service: db-p@docker}}}")],
+    )
+    .assert(&["db b deny redirect", "web a 8080 redirect"], &["is not enabled for Traefik"]);
+}

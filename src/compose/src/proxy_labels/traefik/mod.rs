@@ -72,7 +72,7 @@ pub(super) fn read<'a>(
         proxies,
     };
     for &service in &labelled {
-        let is_exposed = is_enabled(service).unwrap_or(reader.config.exposes_by_default);
+        let is_exposed = reader.is_exposed(service);
         let checked = check_labels(service, &mut findings.warnings);
         checked.clone().unwrap_or_else(|unsupported| findings.warnings.refuse(unsupported));
         for (name, options) in objects::objects(service, "routers") {
@@ -251,11 +251,22 @@ impl<'a> Reader<'a> {
                 let sealed = redirect_only::seal(forwarding, &router.rule.matcher);
                 return sealed.map_err(|reason| router.label.unsupported(reason));
             }
-            router.backend.clone()?.configure(&mut forwarding.route, router.label, warnings)?;
+            let backend = router.backend.clone()?;
+            if !self.is_exposed(backend.service) {
+                return Err(router
+                    .label
+                    .unsupported("its target service is not enabled for Traefik"));
+            }
+            backend.configure(&mut forwarding.route, router.label, warnings)?;
             forwarding.route.filters.raw_path = listener.keeps_raw_paths;
             Ok(forwarding)
         });
         forwarding.map_or_else(Action::Deny, |forwarding| Action::Forward(Rc::new(forwarding)))
+    }
+
+    /// Whether Traefik knows a service's containers.
+    fn is_exposed(&self, service: Service<'_>) -> bool {
+        is_enabled(service).unwrap_or(self.config.exposes_by_default)
     }
 
     /// Whether a router can only redirect.
