@@ -48,14 +48,15 @@ pub(super) fn check(facts: &MtuFacts, peers: &FactResult<Vec<Peer>>, mesh: MeshM
     Check::new(NAME, summary, findings)
 }
 
-/// The finding if a link's MTU is too small for the packets of the mesh.
+/// The finding if a link's MTU is too small for the packets of the mesh. The kernel then fragments them, which works
+/// unless the path drops fragments. That is a black hole, which has its own finding.
 fn small_link_finding(outbound_mtu: u32, configured_mtu: Option<u32>) -> Option<Finding> {
     let required_mtu = configured_mtu.unwrap_or(MTU_BYTES_MIN) + WIREGUARD_BYTES;
     (outbound_mtu < required_mtu).then(|| {
-        Finding::failed(format!("this machine's MTU is {outbound_mtu} bytes, but the mesh needs {required_mtu}"))
-            .seen(format!("the smallest MTU of this machine's outbound interfaces is {outbound_mtu}"))
-            .why("large packets between containers are lost: connections open and then hang")
-            .fix(format!("raise the interface's MTU to at least {required_mtu}: `ip link set dev LINK mtu {required_mtu}`; make it permanent in your network configuration"))
+        Finding::warning(format!("this machine's MTU is {outbound_mtu} bytes, so large packets of the mesh are fragmented"))
+            .seen(format!("the smallest MTU of this machine's outbound interfaces is {outbound_mtu}, and the mesh sends packets of up to {required_mtu} bytes"))
+            .why("large transfers between nodes are slower, and hang if a firewall between the nodes drops fragments")
+            .fix(format!("if the network allows it, raise the interface's MTU to at least {required_mtu}: `ip link set dev LINK mtu {required_mtu}`; make it permanent in your network configuration"))
             .fix("or, if `network.mtu` is above 1280, lower it on all nodes")
     })
 }
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_must_have_room_for_the_packets_of_the_mesh() {
+    fn a_link_that_fragments_the_packets_of_the_mesh_is_a_warning() {
         let no_peers = Err("no cluster".to_owned());
         let severity = |outbound_mtu, configured_mtu| {
             check(
@@ -128,9 +129,9 @@ mod tests {
             .severity
         };
         assert_eq!(severity(1360, None), Severity::Ok);
-        assert_eq!(severity(1359, None), Severity::Failed);
+        assert_eq!(severity(1359, None), Severity::Warning);
         assert_eq!(severity(1400, Some(1320)), Severity::Ok);
-        assert_eq!(severity(1400, Some(1321)), Severity::Failed);
+        assert_eq!(severity(1400, Some(1321)), Severity::Warning);
         let unchecked = MtuFacts { outbound_mtu: Err("no".to_owned()), configured_mtu: None };
         assert_eq!(check(&unchecked, &no_peers, MeshMode::Auto).severity, Severity::Unchecked);
         assert_eq!(check(&unchecked, &no_peers, MeshMode::Disabled).severity, Severity::Ok);

@@ -95,8 +95,8 @@ time.sleep(600)'";
 #[test]
 fn a_link_with_a_too_small_mtu_is_reported() {
     let report = examine("ip link set eth0 mtu 1300", "");
-    let fault = "this machine's MTU is 1300 bytes, but the mesh needs 1360";
-    assert_eq!(check_result(&report, "mtu"), failed(fault));
+    let fault = "this machine's MTU is 1300 bytes, so large packets of the mesh are fragmented";
+    assert_eq!(check_result(&report, "mtu"), ("warning".to_owned(), vec![fault.to_owned()]));
 }
 
 #[test]
