@@ -73,7 +73,7 @@ create_root() {
 bootstrap_debian() {
     local suite=$1 root=$2
     shift 2
-    apt_sources >"$work/sources.list"
+    apt_sources | sed "s/ $(debian_suite)/ $suite/" >"$work/sources.list"
     # This machine's apt settings for downloads apply, too, such as a proxy or an expired snapshot.
     apt-config dump --format '%f "%v";%n' --no-empty | grep -E '^Acquire::(Check-|http)' >"$work/apt.conf" || true
     mmdebstrap --mode=root --variant=minbase --aptopt='APT::Install-Recommends "false"' --aptopt="$work/apt.conf" \

@@ -94,6 +94,11 @@ impl Fixture {
         self.engine.kind() == EngineKind::Podman
     }
 
+    pub(crate) async fn major_version(&self) -> u32 {
+        let version = self.runtime.info().await.unwrap().version;
+        version.split('.').next().unwrap().parse().unwrap()
+    }
+
     pub(crate) fn is_containerd(&self) -> bool {
         self.engine.kind() == EngineKind::Containerd
     }
@@ -309,4 +314,9 @@ pub(crate) fn stderr_text(bytes: &[u8]) -> String {
         }
     }
     filtered
+}
+
+/// Adds the capability that `ping` needs, which Podman 4.4 and newer do not grant by default.
+pub(crate) fn allow_ping(request: &mut CreateContainer) {
+    request.spec.security.cap_add.push("NET_RAW".to_owned());
 }

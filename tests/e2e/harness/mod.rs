@@ -9,6 +9,6 @@ mod skipped;
 use engine::Options;
 pub(crate) use engine::{Engine, EngineKind};
 pub(crate) use fixture::{
-    Fixture, REGISTRY, REGISTRY_OPEN, command_line, join_networks, stderr_text, text,
+    Fixture, REGISTRY, REGISTRY_OPEN, allow_ping, command_line, join_networks, stderr_text, text,
 };
 pub(crate) use image::{busybox_archive, busybox_tar, import_dockerfile};

@@ -420,10 +420,14 @@ async fn a_build_by_buildkit_supports_its_own_instructions() {
         matches!(&result, Err(RuntimeError::Unauthorized { image, .. }) if image.contains("closed")),
         "{result:?}"
     );
-    // Docker 20.10's BuildKit would ignore the option.
     let limited = BuildRequest { shm_bytes: Some(1 << 20), ..request };
     let result = build(&fixture, limited, &files).await.0;
-    assert!(matches!(&result, Err(RuntimeError::Unsupported(_))), "{result:?}");
+    if fixture.major_version().await < 23 {
+        // Podman, and the BuildKit of Docker 20.10, would ignore the option.
+        assert!(matches!(&result, Err(RuntimeError::Unsupported(_))), "{result:?}");
+    } else {
+        result.unwrap();
+    }
 }
 
 #[tokio::test]

@@ -58,8 +58,8 @@ async fn lines_have_their_stream_and_their_time() {
 
     let last =
         read_logs(&fixture, &id, LogsRequest { tail: Some(2), ..LogsRequest::default() }).await;
-    // Podman does not count the empty line.
-    assert_eq!(line_texts(&last), [if fixture.is_podman() { "two" } else { "" }, "three"]);
+    let skips_empty_lines = fixture.is_podman() && fixture.major_version().await < 5;
+    assert_eq!(line_texts(&last), [if skips_empty_lines { "two" } else { "" }, "three"]);
     let between_lines = WallTime(lines[1].at_ns / 1_000_000 - 50);
     let after = read_logs(
         &fixture,

@@ -234,9 +234,9 @@ async fn bind_mounts_have_their_options() {
         // Podman lists all bind mounts in this form, and the label only if the node has SELinux.
         let binds: Vec<&str> =
             binds.as_array().unwrap().iter().filter_map(|bind| bind.as_str()).collect();
-        for (target, options) in [("/slave", "ro,rslave,rbind"), ("/single", "bind,rw,rprivate")] {
+        for (target, options) in [("/slave", "ro,rslave,rbind"), ("/single", "bind,rw,")] {
             let line = format!("{source}:{target}:{options}");
-            assert!(binds.contains(&line.as_str()), "{line} in {binds:?}");
+            assert!(binds.iter().any(|bind| bind.starts_with(&line)), "{line} in {binds:?}");
         }
     } else {
         assert_eq!(

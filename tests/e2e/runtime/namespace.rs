@@ -10,7 +10,7 @@ use fizz::{
 use futures_util::{StreamExt, stream};
 use tokio::sync::mpsc;
 
-use crate::harness::{EngineKind, Fixture, join_networks};
+use crate::harness::{EngineKind, Fixture, allow_ping, join_networks};
 
 /// Addresses of the host's end and of the container's end of the link between them.
 const HOST_ADDRESS: &str = "10.99.7.1";
@@ -50,6 +50,7 @@ async fn a_container_joins_the_given_network_namespace() {
         request.network_namespace = Some(path.clone().into());
         // Whoever created the namespace is responsible for networks and ports, so these are ignored.
         join_networks(request, &[("nowhere", &["web"])]);
+        allow_ping(request);
         request.spec.ports = vec![port()];
         request.spec.hostname = Some("web-1".to_owned());
         request.spec.dns = vec![HOST_ADDRESS.to_owned()];

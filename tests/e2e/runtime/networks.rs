@@ -11,7 +11,7 @@ use fizz::{
 use serde_json::{Value, json};
 
 use crate::{
-    harness::{Fixture, join_networks},
+    harness::{Fixture, allow_ping, join_networks},
     wait::shell_poll_until,
 };
 
@@ -42,8 +42,8 @@ async fn of_two_networks_with_one_name_the_older_is_kept() {
         fixture.engine.socket().display()
     );
     let first: Value = serde_json::from_str(&fixture.engine.shell(&create)).unwrap();
-    if fixture.is_podman() {
-        // Podman refuses a second network with the name.
+    if fixture.is_podman() || 25 <= fixture.major_version().await {
+        // These refuse a second network with the name.
         return assert_eq!(fixture.engine.shell(&format!("{create} || echo refused")), "refused");
     }
     let second: Value = serde_json::from_str(&fixture.engine.shell(&create)).unwrap();
@@ -183,11 +183,16 @@ async fn containers_reach_each_other_by_alias_and_only_in_common_networks() {
     let fixture = Fixture::new();
     let front = fixture.create_network("front", |_| {}).await;
     let back = fixture.create_network("back", |request| request.internal = true).await;
-    let db = fixture.run_with(|request| join_networks(request, &[(&back, &["db", "store"])])).await;
-    let app = fixture
-        .run_with(|request| join_networks(request, &[(&front, &["app"]), (&back, &["app"])]))
-        .await;
-    let web = fixture.run_with(|request| join_networks(request, &[(&front, &["web"])])).await;
+    let run_in = async |networks: &[(&str, &[&str])]| {
+        let request = fixture.request_with(|request| {
+            join_networks(request, networks);
+            allow_ping(request);
+        });
+        fixture.run(&request).await
+    };
+    let db = run_in(&[(&back, &["db", "store"])]).await;
+    let app = run_in(&[(&front, &["app"]), (&back, &["app"])]).await;
+    let web = run_in(&[(&front, &["web"])]).await;
     for name in ["db", "store"] {
         expect_ping(&fixture, &app, name).await;
         assert_ne!(
@@ -229,7 +234,13 @@ async fn a_container_that_joined_only_some_networks_joins_the_others_when_create
     assert!(aliases.as_array().unwrap().contains(&json!("late")), "{aliases}");
     let unknown_network =
         fixture.request_with(|request| join_networks(request, &[(&first, &[]), ("nowhere", &[])]));
-    let error = fixture.runtime.create(&unknown_network).await.unwrap_err();
+    let created = fixture.runtime.create(&unknown_network).await;
+    if !fixture.is_podman() && 25 <= fixture.major_version().await {
+        // Docker looks for the network only when the container starts.
+        let error = fixture.runtime.start(&created.unwrap()).await.unwrap_err();
+        return assert!(error.to_string().contains("nowhere"), "{error}");
+    }
+    let error = created.unwrap_err();
     assert!(matches!(error, RuntimeError::NotFound { kind: "network", .. }), "{error}");
     assert_eq!(
         fixture.runtime.list_containers(fixture.node).await.unwrap().len(),

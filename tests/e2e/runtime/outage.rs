@@ -52,7 +52,8 @@ async fn containers_keep_running_while_the_engine_restarts() {
     fixture.sh(&id, "true").await;
     let mut events = fixture.subscribe().await;
     fixture.runtime.kill(&id, "KILL").await.unwrap();
-    assert_eq!(events.next().await.unwrap().unwrap().kind, RuntimeEventKind::Ended);
+    // Docker 26 first reports that the container has left its network.
+    while events.next().await.unwrap().unwrap().kind != RuntimeEventKind::Ended {}
 }
 
 #[tokio::test]
