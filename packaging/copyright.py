@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """Prints the licences of all crates that are linked into the binary, for /usr/share/doc/fizz/copyright.
 
+The argument is the target of the binary, such as x86_64-unknown-linux-gnu.
+
 If a crate offers several licences, Apache-2.0 is chosen, as Debian includes its text. Other licences require that their texts,
 with the names of the copyright holders, are distributed with the binary.
 """
@@ -8,6 +10,7 @@ with the names of the copyright holders, are distributed with the binary.
 import json
 import re
 import subprocess
+import sys
 import textwrap
 from pathlib import Path
 
@@ -30,11 +33,11 @@ def cargo(*arguments):
     return subprocess.run(["cargo", *arguments, "--locked"], check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
-def linked_packages():
+def linked_packages(target):
     """The packages that are linked into the binary, except for Fizz itself."""
-    tree = cargo("tree", "--edges", "normal,no-proc-macro", "--prefix", "none", "--format", "{p}")
+    tree = cargo("tree", "--target", target, "--edges", "normal,no-proc-macro", "--prefix", "none", "--format", "{p}")
     names = {tuple(line.split()[:2]) for line in tree.splitlines()}
-    packages = json.loads(cargo("metadata", "--format-version", "1"))["packages"]
+    packages = json.loads(cargo("metadata", "--format-version", "1", "--filter-platform", target))["packages"]
     linked = [package for package in packages if (package["name"], "v" + package["version"]) in names]
     return sorted((package for package in linked if package["source"]), key=lambda package: package["name"])
 
@@ -53,7 +56,7 @@ def wrap_names(names):
 
 def main():
     apache, others = [], {}
-    for package in linked_packages():
+    for package in linked_packages(sys.argv[1]):
         name = f"{package['name']} {package['version']}"
         licence = package["license"]
         if APACHE in licence and " AND " not in licence:

@@ -1,5 +1,5 @@
-# Prepares the machine for tests/run.sh, examples/demo.sh and packaging/build.sh, and cleans up after them. This file is
-# sourced by a script that has `set -euo pipefail`.
+# Prepares the machine for tests/run.sh, examples/demo.sh and the scripts in packaging/, and cleans up after them. This
+# file is sourced by a script that has `set -euo pipefail`.
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

@@ -22,13 +22,14 @@ main() {
     trap finish EXIT
     trap 'exit 130' INT TERM HUP
 
-    packaging/build.sh --binary "${1:-target/debug/fizz}"
-    local deb=(target/packages/*.deb) rpm=(target/packages/*.rpm)
-    has_the_same "${deb[0]}" "${rpm[0]}"
-    lintian --fail-on error,warning --info "${deb[0]}"
-    rpmlint --config packaging/rpm/rpmlint.toml "${rpm[0]}"
-    on_debian "${deb[0]}"
-    by_rpm "${rpm[0]}"
+    local packages deb rpm
+    packages=$(packaging/build.sh --format all --binary "${1:-target/debug/fizz}")
+    { read -r deb && read -r rpm; } <<<"$packages"
+    has_the_same "$deb" "$rpm"
+    lintian --fail-on error,warning --info "$deb"
+    rpmlint --config packaging/rpm/rpmlint.toml "$rpm"
+    on_debian "$deb"
+    by_rpm "$rpm"
     echo "the packages are right"
 }
 
@@ -111,4 +112,4 @@ files() {
     (cd "$1" && find . -mindepth 1 -printf '%P %M %u %g\n' | grep -vE "$NOT_OURS" | sort)
 }
 
-main
+main "$@"

@@ -75,9 +75,10 @@ build() {
 
 # Builds the package, which the machine has at /mnt/share/fizz.deb.
 share_package() {
-    packaging/build.sh --binary "${FIZZ_VM_FIZZ:-target/debug/fizz}"
+    local package
+    package=$(packaging/build.sh --format deb --binary "${FIZZ_VM_FIZZ:-target/debug/fizz}")
     mkdir "$work/share"
-    cp target/packages/*.deb "$work/share/fizz.deb"
+    cp "$package" "$work/share/fizz.deb"
 }
 
 # run_test BINARY TEST: runs a test of tests/vm/main.rs in the background, so that an interruption ends it at once.
