@@ -52,7 +52,7 @@ demonstrate() {
     cd examples/shop
     on a fizz up --wait
     local db_node other_node
-    db_node=$(find_db_node)
+    db_node=$(find_db_node a)
     other_node=$(choose_other_node "$db_node")
     say "any node tells how it is: its services are on several nodes, its database on node $db_node"
     on b fizz ps
@@ -148,9 +148,9 @@ on() {
     fizz lab exec "$node" -- "$@" </dev/null
 }
 
-# find_db_node [NODE]: prints the name of the node that runs the shop's database, as NODE reports it.
+# find_db_node NODE: prints the name of the node that runs the shop's database, as NODE reports it.
 find_db_node() {
-    fizz lab exec "${1:-a}" -- fizz ps --format json db </dev/null |
+    fizz lab exec "$1" -- fizz ps --format json db </dev/null |
         tr '{' '\n' | sed -n 's/.*"node_name": *"\([^"]*\)".*/\1/p' | tail -n 1
 }
 

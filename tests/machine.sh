@@ -1,7 +1,8 @@
+# shellcheck shell=bash
 # Prepares the machine for tests/run.sh, examples/demo.sh and the scripts in packaging/, and cleans up after them. This
 # file is sourced by a script that has `set -euo pipefail`.
 
-cd "$(dirname "${BASH_SOURCE[0]}")/.."
+cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 
 # The Rust version that Cargo.toml requires.
 RUST_MIN=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
@@ -77,6 +78,7 @@ is_there() {
 # The user who called sudo builds, so that target/ and the package cache stay theirs.
 as_user() {
     if [[ -n ${SUDO_UID:-} && $SUDO_UID -ne 0 ]]; then
+        # shellcheck disable=SC2153 # sudo sets SUDO_GID.
         setpriv --reuid "$SUDO_UID" --regid "$SUDO_GID" --init-groups \
             env HOME="$(user_home)" USER="$SUDO_USER" LOGNAME="$SUDO_USER" "$@"
     else

@@ -318,6 +318,7 @@ slowest() {
 begin_beside() {
     set -m
     (
+        # shellcheck disable=SC2030 # The subshell tracks its own steps.
         running=''
         trap '[[ -z $running ]] || kill -- "-$running"; exit 130' TERM
         renice -n 10 "$BASHPID" >/dev/null
@@ -337,6 +338,7 @@ end_beside() {
 }
 
 # The EXIT trap: ends the running steps, and cleans up.
+# shellcheck disable=SC2031 # $running is that of the main shell.
 stop() {
     local status=$?
     if [[ -n $beside ]]; then
@@ -412,7 +414,7 @@ tests() {
 
 # Checks that .config/deny.toml allows each part of the licence of every linked crate.
 licences() {
-    local allowed line part status=0
+    local allowed crate licence part status=0
     allowed=$(sed -n '/^allow = \[/,/^\]/s/^ *"\(.*\)",$/\1/p' .config/deny.toml | paste -sd '|')
     while IFS='|' read -r crate licence; do
         [[ -n $crate ]] || continue
@@ -422,7 +424,7 @@ licences() {
                 echo "$crate: \`$licence\` is not allowed by .config/deny.toml"
                 status=1
             }
-        done < <(sed 's/ AND /\n/g' <<<"$licence")
+        done <<<"${licence// AND /$'\n'}"
     done < <(as_user cargo tree --locked --edges normal,build --prefix none --format '{p}|{l}' | sed 's/ (\*)$//' | sort -u)
     return $status
 }
