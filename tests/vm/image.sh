@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2154 # The caller sets $work.
 # The disk image of the virtual machines of tests/vm/main.rs: this machine's Debian release with its kernel, systemd and
 # the container runtimes. Sourced, not run; the caller has sourced `tests/machine.sh` and set $work.
 
@@ -52,6 +53,7 @@ debian_suite() {
 
 # Prints this machine's apt sources of Debian.
 apt_sources() {
+    # shellcheck disable=SC2016 # apt expands these fields.
     apt-get indextargets --format 'deb $(REPO_URI) $(RELEASE) $(COMPONENT)' 'Created-By: Packages' 'Origin: Debian' |
         sort -u
 }
