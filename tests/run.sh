@@ -16,6 +16,7 @@ OLD_RSYNC=3.2.7
 CORPUS=../shared/compose-corpus
 PACKAGES=(
     cc:gcc clang:clang ld:binutils /usr/include/stdio.h:libc6-dev git:git python3:python3 curl:curl
+    shellcheck:shellcheck
     protoc:protobuf-compiler /usr/include/google/protobuf/any.proto:libprotobuf-dev
     dockerd:docker.io docker:docker.io docker-compose:docker-compose docker-registry:docker-registry skopeo:skopeo
     podman:podman /usr/lib/podman/netavark:netavark /usr/lib/podman/aardvark-dns:aardvark-dns
@@ -107,6 +108,7 @@ main() {
     [[ -z $all ]] || find_traefik
 
     check "format" as_user cargo fmt --check
+    check "shell scripts" shell_scripts
     step "build and lints" build || {
         echo "0 passed, 1 failed"
         exit 1
@@ -410,6 +412,14 @@ tests() {
     # A test runner that crashed has not counted the failure.
     ((status == 0 || failed > 0)) || failed=1
     count "$passed" "$failed"
+}
+
+# Runs ShellCheck on the files that end in .sh or begin with a shell's shebang.
+shell_scripts() {
+    local scripts
+    mapfile -t scripts < <(find . \( -name target -o -name .git \) -prune -o -type f -exec awk \
+        '{ if (FILENAME ~ /\.sh$/ || /^#!.*[\/ ](ba)?sh( |$)/) print FILENAME; nextfile }' {} +)
+    shellcheck "${scripts[@]}"
 }
 
 # Checks that .config/deny.toml allows each part of the licence of every linked crate.
